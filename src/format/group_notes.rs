@@ -55,7 +55,7 @@ pub(crate) struct Active {
 pub(crate) struct Extras {
     /// What the next delivery reports.
     pub(crate) missed: u64,
-    /// The lanes and offsets of the jobs whose process has died once.
+    /// The log indexes and offsets of the jobs whose process has died once.
     pub(crate) died: Vec<(usize, Offset)>,
 }
 
@@ -100,12 +100,12 @@ pub(crate) struct Job {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Waiting,
-    Delayed(Timer),
+    Delayed(Countdown),
     /// `serial` is the member's request that received it.
     Held {
         member: MemberId,
         serial: u64,
-        limit: Option<Timer>,
+        limit: Option<Countdown>,
     },
     /// It becomes a dead letter as soon as that can be stored.
     Failed,
@@ -116,7 +116,7 @@ pub(crate) enum Phase {
 
 /// A wall time, and how far ahead it was set. The length bounds the wait if the clock is set back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Timer {
+pub(crate) struct Countdown {
     pub(crate) due_ms: i64,
     pub(crate) length_ms: i64,
 }
@@ -167,8 +167,8 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn timer(&mut self) -> Option<Timer> {
-        Some(Timer {
+    fn countdown(&mut self) -> Option<Countdown> {
+        Some(Countdown {
             due_ms: self.long()?,
             length_ms: self.long()?,
         })
@@ -199,8 +199,11 @@ impl Extras {
     pub(crate) fn write(&self) -> Option<Vec<u8>> {
         let mut out = vec![EXTRAS_VERSION];
         put(&mut out, &[self.missed.cast_signed()]);
-        for (lane, offset) in &self.died {
-            put(&mut out, &[i64::try_from(*lane).unwrap_or(0), offset.0]);
+        for (log_index, offset) in &self.died {
+            put(
+                &mut out,
+                &[i64::try_from(*log_index).unwrap_or(0), offset.0],
+            );
         }
         (*self != Self::default()).then_some(out)
     }
@@ -285,9 +288,9 @@ impl Head {
 pub(crate) fn write_page(jobs: impl Iterator<Item = Job>) -> Option<Vec<u8>> {
     let (mut out, mut previous) = (begin(&[]), Offset::ZERO);
     for job in jobs {
-        let (tag, timer) = match job.phase {
+        let (tag, countdown) = match job.phase {
             Phase::Waiting => (0, None),
-            Phase::Delayed(timer) => (1, Some(timer)),
+            Phase::Delayed(countdown) => (1, Some(countdown)),
             Phase::Held { limit, .. } => (2 + i64::from(limit.is_some()), limit),
             Phase::Failed | Phase::Letter => (4, None),
         };
@@ -308,8 +311,8 @@ pub(crate) fn write_page(jobs: impl Iterator<Item = Job>) -> Option<Vec<u8>> {
                 ],
             );
         }
-        if let Some(timer) = timer {
-            put(&mut out, &[timer.due_ms, timer.length_ms]);
+        if let Some(countdown) = countdown {
+            put(&mut out, &[countdown.due_ms, countdown.length_ms]);
         }
         previous = job.offset;
     }
@@ -325,12 +328,12 @@ pub(crate) fn parse_page(value: &[u8]) -> Option<Vec<Job>> {
         let bits = fields.long()?;
         let phase = match bits & 7 {
             0 => Phase::Waiting,
-            1 => Phase::Delayed(fields.timer()?),
+            1 => Phase::Delayed(fields.countdown()?),
             tag @ (2 | 3) => Phase::Held {
                 member: fields.member()?,
                 serial: fields.long()?.cast_unsigned(),
                 limit: if tag == 3 {
-                    Some(fields.timer()?)
+                    Some(fields.countdown()?)
                 } else {
                     None
                 },

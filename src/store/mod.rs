@@ -21,12 +21,11 @@
 
 mod api;
 mod backoff;
-mod engine;
 mod job_list;
 mod node;
 mod options;
+mod owner;
 mod protocol;
-mod state;
 mod status;
 mod values;
 

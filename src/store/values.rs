@@ -148,8 +148,8 @@ impl Deref for Delivery {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Token {
     pub(super) member: MemberId,
-    /// The index of the partition. The one after the last is the dead-letter queue.
-    pub(super) lane: u32,
+    /// The index of the partition among the topic's logs. For a worker, the one after the last is the dead-letter queue.
+    pub(super) log_index: u32,
     pub(super) offset: i64,
     /// The epoch of an ordered group, or the number of a worker's request.
     pub(super) serial: u64,
@@ -163,7 +163,7 @@ impl Token {
     pub(crate) fn to_words(self) -> [u64; 4] {
         [
             self.member.session,
-            u64::from(self.member.number) << 32 | u64::from(self.lane),
+            u64::from(self.member.number) << 32 | u64::from(self.log_index),
             self.offset.cast_unsigned(),
             self.serial,
         ]
@@ -175,7 +175,7 @@ impl Token {
                 session,
                 number: (pair >> 32) as u32,
             },
-            lane: (pair & 0xffff_ffff) as u32,
+            log_index: (pair & 0xffff_ffff) as u32,
             offset: offset.cast_signed(),
             serial,
         }

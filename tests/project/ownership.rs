@@ -1,4 +1,4 @@
-//! The parts of `Log` and `Manager` own their state, and call each other in one direction only (design.md).
+//! The parts of `Log`, `Manager` and the store's `Engine` own their state, and call each other in one direction only (design.md).
 
 use std::path::Path;
 
@@ -7,9 +7,13 @@ use crate::architecture::{Source, sources};
 /// A module, the types that hold its state, and the modules that it may call. Names are separated by blanks.
 type Part = (&'static str, &'static str, &'static str);
 
-/// A struct that consists of parts, in the layer of the same name.
+/// A struct that consists of parts.
 struct Owner {
     name: &'static str,
+    /// Its directory in `src`.
+    dir: &'static str,
+    /// What precedes the name of a part in a path.
+    roots: &'static str,
     /// The modules with its methods, which may call every part.
     front: &'static str,
     /// Any other module is a helper, and may call only these parts.
@@ -17,9 +21,11 @@ struct Owner {
     parts: &'static [Part],
 }
 
-const OWNERS: [Owner; 2] = [
+const OWNERS: [Owner; 3] = [
     Owner {
         name: "Log",
+        dir: "log",
+        roots: "super log manager",
         front: "mod api cursor",
         helpers_call: "dir local",
         parts: &[
@@ -40,6 +46,8 @@ const OWNERS: [Owner; 2] = [
     },
     Owner {
         name: "Manager",
+        dir: "manager",
+        roots: "super log manager",
         front: "mod api atomic for_store tasks",
         helpers_call: "",
         parts: &[
@@ -90,6 +98,86 @@ const OWNERS: [Owner; 2] = [
             ("startup", "", "context report registry dirs topics"),
         ],
     },
+    Owner {
+        name: "Engine",
+        dir: "store/owner",
+        roots: "owner",
+        front: "mod open close requests",
+        helpers_call: "",
+        parts: &[
+            ("context", "Context", ""),
+            ("sessions", "Sessions Session", "context"),
+            ("upkeep", "Upkeep Signal", "context sessions"),
+            ("gate", "Gate", "context upkeep"),
+            ("read", "Cursors", "sessions"),
+            ("continuation", "", ""),
+            (
+                "topics",
+                "Catalog Topic Quota",
+                "context sessions upkeep read",
+            ),
+            ("views", "", "context topics"),
+            (
+                "receipts",
+                "ReceiptPlace ReceiptWriter",
+                "context sessions topics views",
+            ),
+            ("recovery", "Recovery", "context upkeep gate topics"),
+            ("commits", "Commits StoredGroup", "context upkeep topics"),
+            (
+                "queue",
+                "WorkQueue StoredJobs Jobs SourceState",
+                "context sessions read topics views commits",
+            ),
+            (
+                "groups",
+                "Groups Group Assignment GroupSlot",
+                "context sessions read topics views commits queue",
+            ),
+            (
+                "lookup",
+                "Lookups Contention Indexer",
+                "context sessions gate read topics views",
+            ),
+            ("sends", "Sends", "context sessions upkeep topics receipts"),
+            (
+                "timers",
+                "Timers TimerThread",
+                "context upkeep gate continuation topics receipts recovery sends",
+            ),
+            (
+                "write",
+                "Writes",
+                "context sessions upkeep topics views receipts commits queue groups lookup sends timers",
+            ),
+            (
+                "subscriptions",
+                "Subscriptions",
+                "context sessions upkeep read topics views commits queue groups timers",
+            ),
+            (
+                "jobs",
+                "JobRequests",
+                "context sessions read continuation topics receipts commits queue groups timers",
+            ),
+            (
+                "admin",
+                "Administration",
+                "context upkeep read topics views receipts commits groups timers",
+            ),
+            (
+                "report",
+                "Reports",
+                "context read topics queue groups timers jobs",
+            ),
+            (
+                "repeats",
+                "Repeats",
+                "context sessions topics views queue groups",
+            ),
+            ("transfer", "", "topics views commits queue"),
+        ],
+    },
 ];
 
 fn has(list: &str, name: &str) -> bool {
@@ -97,11 +185,11 @@ fn has(list: &str, name: &str) -> bool {
 }
 
 impl Owner {
-    /// The source files of its layer, each with its module.
+    /// The source files of its directory, each with its module.
     fn files(&self) -> Vec<(String, Source)> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("src")
-            .join(self.name.to_lowercase());
+            .join(self.dir);
         let with_module = |source: Source| {
             let first = source.path.strip_prefix(&root).ok()?.iter().next()?;
             Some((first.to_str()?.trim_end_matches(".rs").to_owned(), source))
@@ -124,7 +212,7 @@ impl Owner {
         // A variant, such as `Task::Retention`, names something else.
         let names_type = |name: &str| {
             let is_variant = code == format!("{name},") || code.starts_with(&format!("{name} ="));
-            let code = ["Kind", "Task", "Upkeep", "Self"]
+            let code = ["Kind", "Task", "Upkeep", "Self", "keys"]
                 .iter()
                 .fold(code.clone(), |code, of| {
                     code.replace(&format!("{of}::{name}"), "")
@@ -133,9 +221,12 @@ impl Owner {
             !name.is_empty() && !is_variant && words.any(|word| word == name)
         };
         let names_module = |name: &str| {
-            ["super", "log", "manager"]
-                .iter()
-                .any(|root| code.contains(&format!("{root}::{name}::")))
+            let mut roots = self.roots.split(' ');
+            roots.any(|root| {
+                ["::", ";"]
+                    .iter()
+                    .any(|end| code.contains(&format!("{root}::{name}{end}")))
+            })
         };
         if names_type(self.name) || self.front.split(' ').any(names_module) {
             return Some(format!("{module} refers to {}", self.name));
@@ -189,7 +280,7 @@ fn parts_call_only_earlier_parts_and_never_their_owner() {
 
 #[test]
 fn planted_calls_are_found() {
-    let [log, manager] = &OWNERS;
+    let [log, manager, store] = &OWNERS;
     for (owner, module, line) in [
         (log, "writer", "use super::flush::Flusher;"),
         (log, "writer", "fn roll(flusher: &Flusher) {"),
@@ -197,6 +288,10 @@ fn planted_calls_are_found() {
         (log, "segments", "use crate::log::writer::Writer;"),
         (manager, "registry", "use crate::manager::dirs::LogDir;"),
         (manager, "retention", "fn retain(manager: &Manager) {"),
+        (store, "queue", "use crate::store::owner::groups::Group;"),
+        (store, "topics", "use crate::store::owner::views;"),
+        (store, "sends", "fn fire(timers: &Timers) {"),
+        (store, "timers", "impl Engine {"),
     ] {
         assert!(
             owner.forbidden_use(module, line).is_some(),
@@ -272,6 +367,63 @@ fn one_file_holds_the_set_of_logs() {
     let mut holders = OWNERS[1].files();
     holders.retain(|(_, source)| holds_logs(source));
     assert!(matches!(&holders[..], [(_, only)] if only.path.ends_with("manager/registry.rs")));
+}
+
+/// The check above knows a part of the store only by its full path, so no other may be used.
+#[test]
+fn the_parts_of_the_store_name_each_other_in_full() {
+    let store = &OWNERS[2];
+    for (module, source) in store.files() {
+        if has(store.front, &module) {
+            continue;
+        }
+        assert!(
+            store.parts.iter().any(|part| part.0 == module),
+            "{module} is not in the table"
+        );
+        let is_root = source.path.ends_with(format!("owner/{module}.rs"))
+            || source.path.ends_with(format!("owner/{module}/mod.rs"));
+        for (number, line) in source.product_code() {
+            let leaves_part = line.contains("super::super") || is_root && line.contains("super::");
+            assert!(
+                !leaves_part && !line.contains("owner::{"),
+                "{}: {line}",
+                source.at(number)
+            );
+        }
+    }
+}
+
+/// That file stores what it lets others change.
+#[test]
+fn one_file_hands_out_mutable_jobs() {
+    let holds_jobs = |source: &Source| {
+        let mut lines = source.product_code();
+        lines.any(|(_, line)| line.ends_with("jobs: Jobs,") || line.contains("-> &mut Jobs"))
+    };
+    let mut holders = OWNERS[2].files();
+    holders.retain(|(_, source)| holds_jobs(source));
+    assert!(matches!(&holders[..], [(_, only)] if only.path.ends_with("queue/stored.rs")));
+}
+
+#[test]
+fn the_state_of_jobs_does_no_io() {
+    let mut files = OWNERS[2].files();
+    files.retain(|(_, source)| source.path.parent().unwrap().ends_with("queue/state"));
+    assert!(files.len() > 5);
+    for (_, source) in &files {
+        for (number, line) in source.product_code() {
+            for word in [
+                "crate::log",
+                "crate::manager",
+                "StoredGroup",
+                "Result",
+                "Mutex",
+            ] {
+                assert!(!line.contains(word), "{}: {word}", source.at(number));
+            }
+        }
+    }
 }
 
 #[test]

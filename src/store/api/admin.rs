@@ -12,13 +12,13 @@ use crate::io::{FileLock, FileSystem, Holder, RealFs, Stopwatch, SystemClock, ab
 use crate::log::Log;
 use crate::manager::{Manager, Pass};
 use crate::service::Patience;
-use crate::store::engine::{self, Host, is_brokers, source_of};
 use crate::store::node::{Election, Node, Sockets, Vote, pause};
+use crate::store::owner::{self, Host, dead_letter_origin, is_brokers};
 use crate::store::protocol::{Admin, Call, Request};
 use crate::store::{Position, StoreOptions};
 use crate::types::Offset;
 
-pub use crate::store::engine::{
+pub use crate::store::owner::{
     Declaration, GroupProgress, LogSnapshot, Requeued, Restore, Snapshot, Unfinished,
 };
 
@@ -147,7 +147,7 @@ pub fn skip(topic: &Topic, group: &str, below: Vec<Position>) -> Result<()> {
 /// How many finished jobs of a group run again if its offset in `log` is reset, or committed in order. The manager must have
 /// loaded the committed offsets.
 pub fn finished_ahead(manager: &Manager, log: &Log, group: &str) -> Result<u64> {
-    engine::finished_ahead(manager, log, group)
+    owner::finished_ahead(manager, log, group)
 }
 
 /// Deletes the records below these positions, and returns the new log start offsets.
@@ -163,7 +163,7 @@ pub fn create(topic: &Topic, partition: i32) -> Result<()> {
 /// The topic and the group whose dead letters a queue of this name holds.
 #[must_use]
 pub fn dead_letter_source(name: &str) -> Option<(&str, &str)> {
-    source_of(name)
+    dead_letter_origin(name)
 }
 
 /// The topic that holds a store's scheduled sends.
@@ -183,5 +183,5 @@ pub fn erase_timers(
     key: &[u8],
     pass: Pass,
 ) -> Result<Erased> {
-    engine::erase_timers(manager, log, topics, key, pass)
+    owner::erase_timers(manager, log, topics, key, pass)
 }

@@ -22,7 +22,7 @@ pub(super) struct Holdings {
 
 #[derive(Debug)]
 struct State {
-    /// The serial of each record's token, by lane and offset.
+    /// The serial of each record's token, by log index and offset.
     records: BTreeMap<(u32, Offset), u64>,
     /// The link whose owner knows them, as [`Node::links`](crate::store::node::Node::links) counts.
     told: Option<u64>,
@@ -41,7 +41,7 @@ impl Holdings {
     }
 
     pub(super) fn add(&self, tokens: impl Iterator<Item = Token>) {
-        let entries = tokens.map(|token| ((token.lane, Offset(token.offset)), token.serial));
+        let entries = tokens.map(|token| ((token.log_index, Offset(token.offset)), token.serial));
         let records = &mut self.state.lock().records;
         records.extend(entries);
         while self.has_time_limit && records.len() > LIMITED_MAX {
@@ -52,10 +52,10 @@ impl Holdings {
     /// The token of the record, if the member holds exactly one.
     pub(super) fn only(&self, member: MemberId) -> Option<Token> {
         let records = &self.state.lock().records;
-        let (&(lane, offset), &serial) = records.first_key_value()?;
+        let (&(log_index, offset), &serial) = records.first_key_value()?;
         (records.len() == 1).then_some(Token {
             member,
-            lane,
+            log_index,
             offset: offset.0,
             serial,
         })
@@ -63,7 +63,7 @@ impl Holdings {
 
     pub(super) fn remove(&self, token: Token) {
         let records = &mut self.state.lock().records;
-        let place = (token.lane, Offset(token.offset));
+        let place = (token.log_index, Offset(token.offset));
         if records.get(&place) == Some(&token.serial) {
             records.remove(&place);
         }

@@ -16,8 +16,8 @@ use crate::format::group_notes::MemberId;
 use crate::io::{Deadline, RealFs, SystemClock, absolute};
 use crate::long_call::Job;
 use crate::service::Patience;
-use crate::store::engine::Host;
 use crate::store::node::{Attempt, Node, Sockets};
+use crate::store::owner::Host;
 use crate::store::protocol::{Call, Reply, Request, SPACE, unexpected_reply};
 use crate::store::{Nack, Position, Status, StoreOptions, Token, TopicOptions};
 
@@ -191,7 +191,7 @@ impl Store {
             (
                 token.member.session,
                 token.member.number,
-                token.lane,
+                token.log_index,
                 token.serial,
             )
         };

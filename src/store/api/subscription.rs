@@ -11,8 +11,8 @@ use super::holdings::Holdings;
 use super::{Store, Topic};
 use crate::error::{Error, ErrorKind, Result};
 use crate::service::{Patience, TokenWatch, WaitLine};
-use crate::store::engine::{MaxAge, Peer};
 use crate::store::node::{Attempt, Node};
+use crate::store::owner::{MaxAge, Peer};
 use crate::store::protocol::{
     Call, Progress, Reader, Reply, Request, Take, View, unexpected_reply,
 };
@@ -58,11 +58,11 @@ struct State {
 }
 
 impl State {
-    /// Has the next fetch start at the records that were read ahead. The lane of a record is what `lane_of` returns.
-    fn unread(&mut self, lane_of: impl Fn(&Delivery) -> u32) {
+    /// Has the next fetch start at the records that were read ahead.
+    fn unread(&mut self, log_index_of: impl Fn(&Delivery) -> u32) {
         for record in self.ready.drain(..).rev() {
             let mut places = self.progress.places.iter_mut();
-            let place = places.find(|place| place.lane == lane_of(&record));
+            let place = places.find(|place| place.log_index == log_index_of(&record));
             // A dead letter that is not stored yet has no offset.
             if let Some(place) = place.filter(|_| record.offset != Offset::NONE) {
                 place.offset = record.offset;
@@ -192,7 +192,7 @@ impl Member {
     }
 
     pub(super) fn view_of(&self, token: Token) -> Option<View> {
-        self.view.lock().as_ref()?.of_lane(token.lane)
+        self.view.lock().as_ref()?.of_log(token.log_index)
     }
 
     pub(super) fn answer(
@@ -237,7 +237,7 @@ impl Member {
         }
         let state = &mut *self.state.lock();
         if state.progress.epoch == refused.serial {
-            state.unread(|record| record.token.lane);
+            state.unread(|record| record.token.log_index);
         }
     }
 

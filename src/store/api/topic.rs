@@ -3,7 +3,7 @@
 use super::{Store, Subscription};
 use crate::error::Result;
 use crate::service::Patience;
-use crate::store::engine::dead_letters_of;
+use crate::store::owner::dead_letters_of;
 use crate::store::protocol::{Call, Reply, Request, Write, unexpected_reply};
 use crate::store::{Delivery, Message, Position, SubscribeOptions};
 

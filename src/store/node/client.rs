@@ -17,7 +17,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::socket::{EagerPoll, Interest, Socket, poll};
 use crate::io::{Bell, Deadline, EventFd, Holder, thread};
-use crate::store::engine::{Host, Peer};
+use crate::store::owner::{Host, Peer};
 use crate::store::protocol::wire::{Wire, decode, first_number, frame};
 use crate::store::protocol::{
     Call, Greeting, Hello, Reply, Request, Response, SPACE, TURN, VERSION,

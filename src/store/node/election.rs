@@ -14,7 +14,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::{Deadline, FileLock, FileSystem, Holder, borrowing_reserve, remove_file_if_exists};
 use crate::store::backoff::Backoff;
-use crate::store::engine::Engine;
+use crate::store::owner::Engine;
 use crate::store::{Setting, StoreOptions};
 
 /// A killed process loses its socket and its locks one after the other. What contradicts itself for longer is final.

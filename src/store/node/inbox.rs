@@ -15,7 +15,7 @@ use crate::io::{Bell, Deadline, EventFd, Heard};
 use crate::log::escape;
 use crate::service::{Ending, Look, Patience, Sleepers, WaitLine, wait_for};
 use crate::store::StoreOptions;
-use crate::store::engine::Peer;
+use crate::store::owner::Peer;
 use crate::store::protocol::{REPLACED, SPACE, TURN, WARNING, turn_channel};
 
 /// Further warnings are dropped while this many events wait.

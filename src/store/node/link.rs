@@ -9,7 +9,7 @@ use super::{Inbox, Node};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Deadline, FileLock};
 use crate::service::Patience;
-use crate::store::engine::{Engine, Host};
+use crate::store::owner::{Engine, Host};
 use crate::store::protocol::{Call, Hello, REVISION, Reply, Request, unexpected_reply};
 
 /// How often a handle checks its session file, and the owner also its socket and its logs.

@@ -24,7 +24,7 @@ use std::time::Duration;
 use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
 
 use super::api::Member;
-use super::engine::{Host, Warnings, is_brokers};
+use super::owner::{Host, Warnings, is_brokers};
 use super::protocol::{Hello, Reply, Request, VERSION, random_id};
 use super::{Setting, StoreOptions};
 use crate::error::{Error, ErrorKind, Result};

@@ -11,7 +11,7 @@ use super::presence::Presence;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::{Deadline, FileIdentity, FileLock, borrowing_reserve, remove_file_if_exists};
-use crate::store::engine::{Engine, Session};
+use crate::store::owner::{Engine, Session};
 use crate::store::protocol::{Call, REVISION};
 
 /// Another process holds the owner lock only until it finds the directory locked.

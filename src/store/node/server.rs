@@ -17,7 +17,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::socket::{EagerPoll, Interest, Socket, poll};
 use crate::io::{Bell, Deadline, EventFd, FileIdentity, FileSystem, default_max_open, thread};
-use crate::store::engine::{Engine, Host, Peer, Session};
+use crate::store::owner::{Engine, Host, Peer, Session};
 use crate::store::protocol::wire::{Wire, decode, first_number};
 use crate::store::protocol::{Greeting, Hello, OwnedCall, REQUEST_BYTES_MAX, Response, VERSION};
 

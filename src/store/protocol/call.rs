@@ -58,7 +58,7 @@ pub(in crate::store) struct Ticket {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::store) struct View {
     pub(in crate::store) instance: u64,
-    /// Lanes in ascending order, each with the last writer in its history after the read.
+    /// Log indexes in ascending order, each with the last writer in its history after the read.
     pub(in crate::store) writers: Vec<(u32, WrittenBy)>,
 }
 
@@ -66,7 +66,7 @@ pub(in crate::store) struct View {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::store) struct Stretch {
     pub(in crate::store) instance: u64,
-    pub(in crate::store) lane: u32,
+    pub(in crate::store) log_index: u32,
     pub(in crate::store) writer: WrittenBy,
 }
 
@@ -118,16 +118,18 @@ impl OwnedCall {
 }
 
 impl View {
-    pub(in crate::store) fn writer(&self, lane: u32) -> Option<WrittenBy> {
-        let at = self.writers.binary_search_by_key(&lane, |(lane, _)| *lane);
+    pub(in crate::store) fn writer(&self, log_index: u32) -> Option<WrittenBy> {
+        let at = self
+            .writers
+            .binary_search_by_key(&log_index, |(log_index, _)| *log_index);
         at.ok().map(|at| self.writers[at].1)
     }
 
-    /// The part that is about one lane.
-    pub(in crate::store) fn of_lane(&self, lane: u32) -> Option<Self> {
+    /// The part that is about one log.
+    pub(in crate::store) fn of_log(&self, log_index: u32) -> Option<Self> {
         Some(Self {
             instance: self.instance,
-            writers: vec![(lane, self.writer(lane)?)],
+            writers: vec![(log_index, self.writer(log_index)?)],
         })
     }
 }

@@ -90,7 +90,7 @@ pub(super) struct Reader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place {
     /// The index of the partition among the topic's logs.
-    pub(super) lane: u32,
+    pub(super) log_index: u32,
     pub(super) offset: Offset,
     /// Where it stops.
     pub(super) end: Offset,

@@ -20,7 +20,7 @@ const MEMBER: MemberId = MemberId {
 };
 const TOKEN: Token = Token {
     member: MEMBER,
-    lane: 13,
+    log_index: 13,
     offset: 14,
     serial: 15,
 };
@@ -71,7 +71,7 @@ fn delivery() -> Delivery {
 
 fn progress() -> Progress {
     let place = Place {
-        lane: 27,
+        log_index: 27,
         offset: Offset(28),
         end: Offset(i64::MAX),
         missed: 29,
@@ -360,7 +360,7 @@ fn the_additions_of_revision_1_keep_their_bytes() {
     };
     let stretch = Stretch {
         instance: 88,
-        lane: 89,
+        log_index: 89,
         writer: WrittenBy::Creator,
     };
     let sends = DeferredSends {

@@ -350,7 +350,7 @@ structs! {
     Hello { version, session, defers_sync, members }
     MemberId { session, number }
     Reader { id, topic, instance, group, options }
-    Place { lane, offset, end, missed }
+    Place { log_index, offset, end, missed }
     Progress { epoch, places }
     Take { serial, confirmed, max }
     Condition { topic, key, offset }
@@ -364,13 +364,13 @@ structs! {
     Ticket { id, inode, position, bytes, is_repeated }
     View { instance, writers }
     Contender { number, may_wait }
-    Stretch { instance, lane, writer }
+    Stretch { instance, log_index, writer }
     DeferredSends { topic, stretch, last }
     Sent { instance, partitions, unkeyed, appended }
     Appended { partition, first, end, writer }
     Message { key, value, headers, timestamp }
     Delivery { message, partition, offset, attempt, missed, token }
-    Token { member, lane, offset, serial }
+    Token { member, log_index, offset, serial }
     Position { partition, offset }
     TopicOptions { partitions, max_bytes, max_age_ms, groups, config }
     SubscribeOptions { start, work, stop_at_end, skip_corrupt }

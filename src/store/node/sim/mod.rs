@@ -14,7 +14,7 @@ use crate::error::{Error, Result};
 use crate::format::store_file::session_lock;
 use crate::io::{Clock, FileOperation, FileSystem, FileWatch, OpenMode, WatchedFs};
 use crate::service::Patience;
-use crate::store::engine::Host;
+use crate::store::owner::Host;
 use crate::store::protocol::wire::decode;
 use crate::store::protocol::{
     Call, Greeting, Hello, OwnedCall, REQUEST_BYTES_MAX, Request, Response, Ticket, Write, receipt,

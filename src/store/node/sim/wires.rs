@@ -7,9 +7,9 @@ use parking_lot::Mutex;
 
 use super::Life;
 use crate::error::{Error, ErrorKind, Result};
-use crate::store::engine::{Engine, Host, Peer, Session};
 use crate::store::node::Inbox;
 use crate::store::node::link::{Limit, Link, Listener, Outcome, Transport, negotiate};
+use crate::store::owner::{Engine, Host, Peer, Session};
 use crate::store::protocol::wire::{Wire, decode, frame};
 use crate::store::protocol::{Call, Hello, OwnedCall, REQUEST_BYTES_MAX, Request};
 

@@ -1,0 +1,143 @@
+//! The changes that the `klog` command makes to one topic of a store. It asks the owner, so that an application can keep running.
+use std::sync::Arc;
+
+use super::Administration;
+use crate::config::{ConfigSet, TopicKind};
+use crate::error::{Error, ErrorKind, Result};
+use crate::log::{AppendOptions, Log, WriteDurability};
+use crate::manager::CreateOptions;
+use crate::store::Position;
+use crate::store::owner::receipts::{self, PlannedSend, Receipt, record_intent};
+use crate::store::owner::topics::{Share, Topic, is_internal};
+use crate::store::protocol::Admin;
+use crate::store::protocol::receipt::Intent;
+use crate::types::{Offset, TopicPartition};
+
+impl Administration {
+    /// Returns the position of an appended batch, or the new log start offsets after a deletion.
+    pub(crate) fn change(
+        &self,
+        name: &str,
+        change: &Admin,
+        receipt: Receipt<'_>,
+    ) -> Result<Vec<Position>> {
+        if is_internal(name) {
+            let text = format!(
+                "{name} is internal to the store; change offsets with `klog groups`, and scheduled sends with `klog jobs`"
+            );
+            return Err(Error::new(ErrorKind::InvalidTopic, text));
+        }
+        // This comes first, because it may create the topic.
+        if let &Admin::Create { partition } = change {
+            self.create_partition(&TopicPartition::new(name, partition))?;
+        }
+        let topic = self.catalog.topic(name)?;
+        let mut positions = Vec::new();
+        match change {
+            Admin::Create { .. } => {}
+            &Admin::Append {
+                partition,
+                ref batch,
+                only_deletes,
+            } => {
+                let share = match topic.kind() {
+                    Some(TopicKind::Table) if only_deletes => Share::Unlimited,
+                    _ => Share::Plain,
+                };
+                let _space =
+                    topic.claim_space(self.context.manager(), batch.len() as u64, share)?;
+                let offset = append(&topic, &self.log_of(name, partition)?, batch, receipt)?;
+                positions.push(Position { partition, offset });
+            }
+            Admin::Configure { keys } => self.configure(name, keys)?,
+            Admin::Reset { group, offsets } => {
+                record_intent(receipt, Intent::Change)?;
+                self.reset(&self.groups.named(&topic, group), offsets)?;
+            }
+            Admin::Skip { group, below } => self
+                .groups
+                .existing(&topic, group)?
+                .lock()
+                .skip_below(below)?,
+            Admin::DeleteRecords { below } => {
+                for &Position { partition, offset } in below {
+                    let offset = self.delete_records(&self.log_of(name, partition)?, offset)?;
+                    positions.push(Position { partition, offset });
+                }
+            }
+        }
+        // Any of these may give a waiting subscription its record, or a waiting send its space.
+        topic.signal().wake();
+        self.upkeep.space_changed();
+        Ok(positions)
+    }
+
+    fn create_partition(&self, partition: &TopicPartition) -> Result<()> {
+        let manager = self.context.manager();
+        let _no_change = self.catalog.block_changes();
+        if manager.log(partition).is_err() {
+            manager
+                .get_or_create_log(partition, &CreateOptions::default())?
+                .flush()?;
+            self.catalog.forget(&partition.topic);
+        }
+        Ok(())
+    }
+
+    /// Sets keys to their values, and deletes those without one.
+    fn configure(&self, name: &str, keys: &[(String, Option<String>)]) -> Result<()> {
+        let _no_change = self.catalog.block_changes();
+        let mut set = ConfigSet::topic();
+        let mut deleted = Vec::new();
+        for (key, value) in keys {
+            match value {
+                Some(value) => set.set(key, value)?,
+                None => deleted.push(key.as_str()),
+            }
+        }
+        self.context
+            .manager()
+            .alter_topic_config(name, &set.topic_overrides()?, &deleted)
+    }
+
+    /// Returns the new log start offset.
+    fn delete_records(&self, log: &Arc<Log>, below: Offset) -> Result<Offset> {
+        let manager = self.context.manager();
+        let start = manager.delete_records(log, below)?;
+        // The operator expects the space at once, so the segments that lie wholly below the start are removed now.
+        let bases: Vec<_> = log
+            .segments()
+            .iter()
+            .map(|segment| segment.base_offset())
+            .collect();
+        let whole = bases
+            .into_iter()
+            .chain([log.end_offset()])
+            .rfind(|base| *base <= start);
+        // If retention or compaction is working on the log, the next pass frees the space.
+        let _ = manager.remove_segments_below(log, whole.unwrap_or_default());
+        Ok(start)
+    }
+}
+
+/// Durably appends an encoded batch, and returns its first offset.
+fn append(
+    topic: &Arc<Topic>,
+    log: &Arc<Log>,
+    batch: &[u8],
+    receipt: Receipt<'_>,
+) -> Result<Offset> {
+    let send = PlannedSend {
+        topic: Arc::clone(topic),
+        unkeyed: log.partition().partition,
+        batches: vec![Arc::clone(log)],
+    };
+    let witness = receipt.map(|writer| receipts::witness(writer, vec![send]));
+    let options = AppendOptions {
+        durability: WriteDurability::Synced,
+        ..AppendOptions::default()
+    };
+    Ok(log
+        .append_batches_under(&log.config(), batch, &options, witness.as_deref())?
+        .first_offset)
+}

@@ -1,0 +1,97 @@
+//! Pauses, resets and deletes a group.
+
+use super::Administration;
+use crate::error::Result;
+use crate::format::group_notes::Marks;
+use crate::log::WriteDurability;
+use crate::store::owner::groups::GroupHandle;
+use crate::store::owner::receipts::{Receipt, record_intent};
+use crate::store::owner::topics::{Topic, check_group, is_own_dead_letters};
+use crate::store::protocol::receipt::Intent;
+use crate::types::Offset;
+
+impl Administration {
+    /// A paused group hands out no records. Those that its members hold can still be answered.
+    pub(crate) fn set_paused(&self, topic: &Topic, group: &str, is_paused: bool) -> Result<()> {
+        let handle = self.groups.existing(topic, group)?;
+        let offsets_log = handle.lock().set_paused(is_paused)?;
+        handle.stored().wake();
+        offsets_log.flush()
+    }
+
+    pub(crate) fn delete_group(
+        &self,
+        topic: &str,
+        group: &str,
+        receipt: Receipt<'_>,
+    ) -> Result<()> {
+        let topic = self.catalog.topic(topic)?;
+        let handle = self.groups.existing(&topic, group)?;
+        record_intent(receipt, Intent::Change)?;
+        let offsets: Vec<_> = topic
+            .logs()
+            .iter()
+            .map(|log| (log.partition().partition, None))
+            .collect();
+        self.reset(&handle, &offsets)
+    }
+
+    /// Sets committed offsets by partition, or deletes them for `None`. That drops the state of the group's jobs in those partitions.
+    /// A group without any offset is deleted.
+    pub(super) fn reset(
+        &self,
+        handle: &GroupHandle<'_>,
+        offsets: &[(i32, Option<Offset>)],
+    ) -> Result<()> {
+        let stored = handle.stored();
+        let (topic, group) = (stored.topic(), stored.name());
+        let manager = self.context.manager();
+        let mut locked = handle.lock();
+        let _no_change = self.catalog.block_changes();
+        // Its members load it again with their next request, and continue from the new offsets.
+        locked.unload();
+        stored.wake();
+        // A reset may create the group, and a queue must then keep its records for it.
+        if offsets.iter().any(|(_, offset)| offset.is_some()) && topic.kind().is_some() {
+            check_group(topic.name(), group)?;
+            self.catalog.groups().add(topic, group)?;
+        }
+        let marks = stored.marks()?;
+        for (partition, offset) in offsets {
+            let log = self.log_of(topic.name(), *partition)?;
+            match offset {
+                Some(offset) => {
+                    manager.commit_offset(&log, group, *offset, WriteDurability::Synced)?;
+                }
+                None => manager.delete_offset(&log, group)?,
+            }
+        }
+        let is_deleted = topic
+            .logs()
+            .iter()
+            .all(|log| matches!(manager.committed_offset(log, group), Ok(None)));
+        // The marks, such as "paused", are deleted with the offset of the first partition, but they belong to the whole group.
+        let marks = if is_deleted { Marks::default() } else { marks };
+        if stored.marks()? != marks {
+            stored.store_marks(&marks)?.flush()?;
+        }
+        // A dead-letter queue must always list its own group, or it would drop the letters.
+        if is_deleted && !is_own_dead_letters(topic.name(), group) {
+            self.catalog.groups().remove(topic, group)?;
+            // Dead letters outlast their group, because nobody has seen them yet.
+            if let Some(dead) = stored.dead_letters()?
+                && !has_letters(&dead)
+            {
+                self.catalog.delete(dead.name())?;
+            }
+        }
+        self.upkeep.space_changed();
+        Ok(())
+    }
+}
+
+/// Whether a dead-letter queue has a letter that is not finished.
+pub(super) fn has_letters(dead_letters: &Topic) -> bool {
+    let log = dead_letters.first_log();
+    log.first_unconsumed() < log.end_offset()
+}

@@ -1,0 +1,115 @@
+//! What every part of the owner needs: the directory, its manager and clock, and the way to warn the program.
+//!
+//! None of it changes while the engine is open. A new size limit therefore needs a new engine.
+
+mod warnings;
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::error::{Error, Result};
+use crate::io::{Bell, Clock, FileSystem};
+use crate::log::Log;
+use crate::manager::{Access, Manager};
+use crate::store::StoreOptions;
+use crate::types::TimestampMs;
+
+pub(crate) use warnings::Warnings;
+
+/// Where a handle runs: on the real machine, or in a simulation.
+pub(crate) struct Host {
+    pub(crate) dir: PathBuf,
+    pub(crate) fs: Arc<dyn FileSystem>,
+    pub(crate) clock: Arc<dyn Clock>,
+    /// False in a simulation, which runs the background work itself.
+    pub(crate) has_threads: bool,
+    /// Wakes the thread that runs the owner's periodic work.
+    pub(crate) bell: Arc<Bell>,
+    /// How many bytes of a topic may lack an index file before one is written. A simulation lowers it.
+    pub(crate) index_tail_bytes: u64,
+}
+
+pub(crate) struct Context {
+    dir: PathBuf,
+    fs: Arc<dyn FileSystem>,
+    manager: Arc<Manager>,
+    warnings: Arc<Warnings>,
+    has_threads: bool,
+    is_for_command: bool,
+}
+
+impl Context {
+    pub(crate) fn new(
+        host: &Host,
+        options: &StoreOptions,
+        manager: Manager,
+        warnings: &Arc<Warnings>,
+    ) -> Self {
+        Self {
+            dir: host.dir.clone(),
+            fs: Arc::clone(&host.fs),
+            manager: Arc::new(manager),
+            warnings: Arc::clone(warnings),
+            has_threads: host.has_threads,
+            is_for_command: options.is_for_command,
+        }
+    }
+
+    pub(crate) fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    pub(crate) fn fs(&self) -> &dyn FileSystem {
+        &*self.fs
+    }
+
+    pub(crate) fn manager(&self) -> &Arc<Manager> {
+        &self.manager
+    }
+
+    /// The wall clock, which may be set. Only such times mean anything to the next owner.
+    pub(crate) fn now(&self) -> TimestampMs {
+        self.manager.clock().now()
+    }
+
+    /// The clock for waits within this process.
+    pub(crate) fn monotonic(&self) -> TimestampMs {
+        self.manager.clock().monotonic()
+    }
+
+    /// Warns the program that owns the store, which may not be the one whose request is running.
+    pub(crate) fn warn(&self, text: impl fmt::Display) {
+        self.warnings.warn(text);
+    }
+
+    pub(crate) fn has_threads(&self) -> bool {
+        self.has_threads
+    }
+
+    /// Whether the command has opened a stopped store. It does only what it was asked to: no retention, indexing or recovery.
+    pub(crate) fn is_for_command(&self) -> bool {
+        self.is_for_command
+    }
+
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.manager.access() == Access::ReadOnly
+    }
+
+    /// The size limit of the whole store.
+    pub(crate) fn limit(&self) -> Option<u64> {
+        self.manager.config().broker.dir_max_bytes
+    }
+
+    /// Whether a refusal for lack of space comes from the store's limit. Only those name the directory; a topic's do not.
+    pub(crate) fn is_store_refusal(&self, refusal: &Error) -> bool {
+        refusal.path() == Some(&self.dir)
+    }
+
+    /// Syncs the logs with deferred sends or acknowledgements.
+    pub(crate) fn sync_all(&self) -> Result<()> {
+        let mut logs = self.manager.logs();
+        logs.retain(|log| log.published().durable_offset() < log.end_offset());
+        Log::flush_each(&logs, |log| log.flush_appended(log.end_offset()))
+    }
+}

@@ -1,0 +1,132 @@
+//! A group that reads in order: which one of its members is *active* and receives all partitions, and what it has committed.
+//!
+//! Each assignment has a random *epoch*. A member's position and its tokens carry that, so those of an earlier assignment are void.
+
+use crate::error::Result;
+use crate::format::group_notes::{ACTIVE, Active, MemberId};
+use crate::manager::Noted;
+use crate::store::Token;
+use crate::store::owner::commits::StoredGroup;
+use crate::store::owner::queue::TokenState;
+use crate::store::protocol::{Progress, random_id};
+use crate::types::Offset;
+
+#[derive(Debug)]
+pub(crate) struct Assignment {
+    active: Option<Active>,
+    /// For each of the topic's logs.
+    committed: Vec<Offset>,
+}
+
+impl Assignment {
+    /// `noted` has what the group has stored in each partition.
+    pub(super) fn load(group: StoredGroup<'_>, noted: &[Noted]) -> Self {
+        let active_in = |noted: &Noted| {
+            noted
+                .notes
+                .get(&ACTIVE)
+                .and_then(|note| Active::parse(note))
+        };
+        // A member is active only if all partitions name it. A reset of one partition thus makes it start again.
+        let active = noted.first().and_then(active_in);
+        let logs = group.topic().logs();
+        Self {
+            active: active.filter(|_| noted.iter().all(|other| active_in(other) == active)),
+            committed: (noted.iter().zip(logs))
+                .map(|(noted, log)| noted.position.unwrap_or(log.start_offset()))
+                .collect(),
+        }
+    }
+
+    pub(super) fn member(&self) -> Option<MemberId> {
+        self.active.map(|active| active.member)
+    }
+
+    pub(crate) fn committed(&self) -> &[Offset] {
+        &self.committed
+    }
+
+    /// Makes a member active in a new epoch, or none. It is stored, so that the next owner leaves the group to that member.
+    pub(super) fn assign(
+        &mut self,
+        group: StoredGroup<'_>,
+        member: Option<MemberId>,
+    ) -> Result<()> {
+        let epoch = random_id()?;
+        let active = member.map(|member| Active { member, epoch });
+        for log in group.topic().logs() {
+            group.store(log, None, &[(ACTIVE, active.map(Active::write))])?;
+        }
+        self.active = active;
+        Ok(())
+    }
+
+    /// Returns whether the member is the active one, which it becomes if there is none.
+    pub(crate) fn claim(
+        &mut self,
+        group: StoredGroup<'_>,
+        member: MemberId,
+        progress: &mut Progress,
+    ) -> Result<bool> {
+        if self.active.is_none() {
+            self.assign(group, Some(member))?;
+        }
+        let Some(active) = self.active.filter(|active| active.member == member) else {
+            return Ok(false);
+        };
+        // In a new epoch it continues from the committed offsets, wherever it was before.
+        if std::mem::replace(&mut progress.epoch, active.epoch) != active.epoch {
+            for place in &mut progress.places {
+                let committed = self.committed.get(place.log_index as usize);
+                place.offset = committed.copied().unwrap_or(place.end);
+                place.missed = 0;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Ends this epoch, in which the member has read records that were replaced since. Its acknowledgements would skip the new ones,
+    /// so it starts again from the committed offsets.
+    pub(crate) fn restart(
+        &mut self,
+        group: StoredGroup<'_>,
+        member: MemberId,
+        epoch: u64,
+    ) -> Result<()> {
+        if self.active == Some(Active { member, epoch }) {
+            self.assign(group, Some(member))?;
+        }
+        Ok(())
+    }
+
+    /// Whether a token is of the present epoch.
+    pub(crate) fn is_current(&self, token: Token) -> bool {
+        self.active
+            == Some(Active {
+                member: token.member,
+                epoch: token.serial,
+            })
+    }
+
+    pub(super) fn token_state(&self, token: Token) -> TokenState {
+        match self.committed.get(token.log_index as usize) {
+            Some(committed) if token.offset < committed.0 => TokenState::Finished,
+            Some(_) if self.is_current(token) => TokenState::Held,
+            _ => TokenState::Lost,
+        }
+    }
+
+    /// Commits the offset after a held record, which finishes the earlier ones too.
+    pub(crate) fn acknowledge(&mut self, group: StoredGroup<'_>, token: Token) -> Result<()> {
+        let log_index = token.log_index as usize;
+        let next = Offset(token.offset).saturating_next();
+        group.store(&group.topic().logs()[log_index], Some(next), &[])?;
+        self.note_commit(log_index, next);
+        Ok(())
+    }
+
+    /// Must follow the write of a commit.
+    pub(super) fn note_commit(&mut self, log_index: usize, offset: Offset) {
+        self.committed[log_index] = offset;
+    }
+}

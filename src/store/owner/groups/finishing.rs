@@ -1,0 +1,47 @@
+//! The records that one atomic write acknowledges in one group.
+
+use std::collections::BTreeMap;
+
+use crate::store::Token;
+use crate::types::Offset;
+
+/// The offsets in ascending order, by the index of their log. No list is empty.
+#[derive(Default)]
+pub(crate) struct Finishing(BTreeMap<u32, Vec<Offset>>);
+
+impl Finishing {
+    /// Adds the record of a token, unless it is there already.
+    pub(crate) fn add(&mut self, token: Token) {
+        let offsets = self.0.entry(token.log_index).or_default();
+        if let Err(at) = offsets.binary_search(&Offset(token.offset)) {
+            offsets.insert(at, Offset(token.offset));
+        }
+    }
+
+    pub(super) fn contains(&self, token: Token) -> bool {
+        let offsets = self.0.get(&token.log_index);
+        offsets.is_some_and(|offsets| offsets.binary_search(&Offset(token.offset)).is_ok())
+    }
+
+    /// The records of the `tokens`, together with those that this one has in the same logs.
+    pub(super) fn extended_by(&self, tokens: impl Iterator<Item = Token>) -> Self {
+        let mut extended = Self::default();
+        for token in tokens {
+            let earlier = || self.0.get(&token.log_index).cloned().unwrap_or_default();
+            extended.0.entry(token.log_index).or_insert_with(earlier);
+            extended.add(token);
+        }
+        extended
+    }
+
+    /// Takes over a result of [`Self::extended_by`].
+    pub(super) fn merge(&mut self, extended: Self) {
+        self.0.extend(extended.0);
+    }
+
+    pub(crate) fn by_log(&self) -> impl Iterator<Item = (usize, &[Offset])> {
+        self.0
+            .iter()
+            .map(|(index, offsets)| (*index as usize, &offsets[..]))
+    }
+}

@@ -1,0 +1,253 @@
+//! One group in memory: its members, and whether they read in order or are workers.
+//!
+//! A *member* is one subscription. The owner gets no message when its process dies, so each request of any member first checks the
+//! others, and takes back what the missing ones were holding.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Assignment, Finishing};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::group_notes::MemberId;
+use crate::manager::WriteBatch;
+use crate::store::owner::commits::{RECHECK, StoredGroup};
+use crate::store::owner::queue::{TokenState, WorkQueue};
+use crate::store::owner::sessions::{Liveness, Sessions};
+use crate::store::owner::views;
+use crate::store::protocol::View;
+use crate::store::{Retries, Token};
+use crate::types::Offset;
+
+/// How a group consumes. That can change only while it has no members.
+pub(crate) enum Mode {
+    /// One member at a time reads all partitions in order.
+    Ordered(Assignment),
+    /// All members are workers, and take single jobs.
+    Parallel(Box<WorkQueue>),
+}
+
+pub(crate) struct Group {
+    mode: Mode,
+    is_paused: bool,
+    /// Each has the number of its last request for work, if this owner has seen one.
+    members: BTreeMap<MemberId, Option<u64>>,
+    /// The version of the sessions as of which all members were connected.
+    checked_version: Option<u64>,
+}
+
+impl Group {
+    /// Its members are those that hold something. They may have been connected only to an earlier owner.
+    pub(super) fn new(mode: Mode, is_paused: bool) -> Self {
+        let members = match &mode {
+            Mode::Ordered(assignment) => assignment
+                .member()
+                .into_iter()
+                .map(|member| (member, None))
+                .collect(),
+            Mode::Parallel(queue) => queue
+                .jobs()
+                .selection()
+                .holders()
+                .map(|member| (member, None))
+                .collect(),
+        };
+        Self {
+            mode,
+            is_paused,
+            members,
+            checked_version: None,
+        }
+    }
+
+    pub(crate) fn mode(&self) -> &Mode {
+        &self.mode
+    }
+
+    /// Present if the group reads in order.
+    pub(crate) fn assignment(&mut self) -> Option<&mut Assignment> {
+        match &mut self.mode {
+            Mode::Ordered(assignment) => Some(assignment),
+            Mode::Parallel(_) => None,
+        }
+    }
+
+    /// Present if its members are workers.
+    pub(crate) fn queue(&mut self) -> Option<&mut WorkQueue> {
+        match &mut self.mode {
+            Mode::Parallel(queue) => Some(queue),
+            Mode::Ordered(_) => None,
+        }
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.is_paused
+    }
+
+    pub(super) fn set_paused(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
+    }
+
+    pub(crate) fn has_members(&self) -> bool {
+        !self.members.is_empty()
+    }
+
+    pub(super) fn add_member(&mut self, member: MemberId) {
+        self.members.entry(member).or_insert_with(|| {
+            // It may have left again since the last check.
+            self.checked_version = None;
+            None
+        });
+    }
+
+    /// The members whose subscriptions are open.
+    pub(super) fn live_members(&self, sessions: &Sessions) -> BTreeSet<MemberId> {
+        let lives = |member: &MemberId| {
+            matches!(
+                sessions.liveness(*member),
+                Liveness::Attached | Liveness::Detached
+            )
+        };
+        self.members.keys().copied().filter(lives).collect()
+    }
+
+    /// Records a member's request for work, and returns its latest one before that.
+    pub(crate) fn note_request(&mut self, member: MemberId, serial: u64) -> Option<u64> {
+        let latest = self.members.entry(member).or_default();
+        std::mem::replace(latest, Some(serial).max(*latest))
+    }
+
+    /// Takes back what the members that have gone were holding, and ends the delays and time limits that have passed. The `policy`
+    /// is that of the worker whose request is running, because a group stores none.
+    pub(super) fn update(
+        &mut self,
+        sessions: &Sessions,
+        stored: StoredGroup<'_>,
+        policy: Option<&Retries>,
+    ) -> Result<()> {
+        if let Some(queue) = self.queue() {
+            queue.set_time();
+        }
+        self.remove_gone(sessions, stored, policy)?;
+        if let Some((queue, policy)) = self.queue().zip(policy) {
+            queue.run_deadlines(policy);
+        }
+        Ok(())
+    }
+
+    fn remove_gone(
+        &mut self,
+        sessions: &Sessions,
+        stored: StoredGroup<'_>,
+        policy: Option<&Retries>,
+    ) -> Result<()> {
+        let mut checked = Some(sessions.version());
+        if self.checked_version == checked {
+            return Ok(());
+        }
+        for member in self.members.keys().copied().collect::<Vec<_>>() {
+            let liveness = sessions.liveness(member);
+            match (liveness, &mut self.mode, policy) {
+                (Liveness::Attached, ..) => continue,
+                // It keeps its records. Its death would not change the sessions' version, so it is polled.
+                (Liveness::Detached, ..) => {
+                    checked = None;
+                    stored.wake_within(RECHECK);
+                    continue;
+                }
+                (_, Mode::Ordered(assignment), _) if assignment.member() == Some(member) => {
+                    assignment.assign(stored, None)?;
+                }
+                (_, Mode::Ordered(_), _) => {}
+                (Liveness::Dead, Mode::Parallel(queue), Some(policy)) => {
+                    queue.note_death(member, policy);
+                }
+                // A worker that closes has done nothing wrong, so its jobs are not charged an attempt.
+                (_, Mode::Parallel(queue), _) => queue.take_back(member, 0),
+            }
+            self.members.remove(&member);
+            stored.wake();
+            if liveness == Liveness::Dead {
+                sessions.remove_stale_locks();
+            }
+        }
+        self.checked_version = checked;
+        Ok(())
+    }
+
+    pub(crate) fn token_state(&self, token: Token) -> TokenState {
+        match &self.mode {
+            Mode::Ordered(assignment) => assignment.token_state(token),
+            Mode::Parallel(queue) => queue.jobs().token_state(token),
+        }
+    }
+
+    /// As [`Self::token_state`]. A member in order first loses its records if the log has replaced this one since its `view`.
+    pub(crate) fn token_state_in(
+        &mut self,
+        stored: StoredGroup<'_>,
+        token: Token,
+        view: Option<&View>,
+    ) -> Result<TokenState> {
+        if Offset(token.offset) >= views::replaced_from(view, stored.topic(), token.log_index)?
+            && let Some(assignment) = self.assignment()
+        {
+            assignment.restart(stored, token.member, token.serial)?;
+        }
+        Ok(self.token_state(token))
+    }
+
+    /// Adds the commits for held records to an atomic write. The group must stay locked until [`Self::complete`].
+    pub(crate) fn prepare(
+        &self,
+        stored: StoredGroup<'_>,
+        finishing: &Finishing,
+        batch: &mut WriteBatch,
+    ) -> Result<()> {
+        for (index, offsets) in finishing.by_log() {
+            match (&self.mode, offsets.last()) {
+                (Mode::Ordered(_), Some(last)) => {
+                    batch.commit_offset(
+                        &stored.topic().logs()[index],
+                        stored.name(),
+                        last.saturating_next(),
+                    );
+                }
+                (Mode::Parallel(queue), _) => {
+                    queue.prepare(stored, queue.jobs().source(index), offsets, batch)?;
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Must follow that write, if it has succeeded.
+    pub(crate) fn complete(&mut self, stored: StoredGroup<'_>, finishing: &Finishing) {
+        for (index, offsets) in finishing.by_log() {
+            match (&mut self.mode, offsets.last()) {
+                (Mode::Ordered(assignment), Some(last)) => {
+                    assignment.note_commit(index, last.saturating_next());
+                }
+                (Mode::Parallel(queue), _) => {
+                    queue.complete(stored, queue.jobs().source(index), offsets);
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+/// The error for an answer to a record that is not held.
+pub(crate) fn not_held(stored: StoredGroup<'_>, token: Token, state: TokenState) -> Error {
+    let why = if state == TokenState::Finished {
+        "it is finished"
+    } else {
+        "it was answered, its time limit has passed, or the group was reset, and it is delivered again"
+    };
+    let text = format!(
+        "group {} does not hold the record at offset {} of topic {}: {why}",
+        stored.name(),
+        token.offset,
+        stored.topic().name()
+    );
+    Error::new(ErrorKind::NotHeld, text).at_offset(token.offset)
+}

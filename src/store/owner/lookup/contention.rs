@@ -1,0 +1,288 @@
+//! Lets transactions take turns with a key that has caused a conflict. Otherwise all would read it, and all but one run again.
+//!
+//! Only a transaction that writes the key starts a line, and one that merely reads it ends the line.
+//!
+//! A turn is only advice. It passes on when its transaction commits or after [`TURN`], and the conditions alone decide a commit.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use crate::io::Deadline;
+use crate::store::owner::sessions::Session;
+use crate::store::protocol::{Condition, Contender, TURN, Write, turn_channel};
+
+/// Further transactions do not wait for a key, because each that waits holds a thread.
+const WAITING_MAX: usize = 256;
+/// Further keys are not remembered.
+const KEYS_MAX: usize = 1024;
+
+#[derive(Default)]
+pub(crate) struct Contention {
+    /// By topic and key.
+    lines: Mutex<BTreeMap<(String, Vec<u8>), Line>>,
+    /// Spares the usual transaction the lock.
+    has_lines: AtomicBool,
+}
+
+/// The transactions that want one key.
+struct Line {
+    /// The first has the turn.
+    transactions: VecDeque<Waiter>,
+    /// When the turn passes on. A line without transactions is forgotten then.
+    until: Deadline,
+}
+
+struct Waiter {
+    session: Weak<Session>,
+    number: u64,
+    /// It asks again after each [`TURN`]. If it has not by this time, its process is stopped, and it loses its place.
+    silent_at: Deadline,
+}
+
+impl Waiter {
+    fn is(&self, session: &Arc<Session>, number: u64) -> bool {
+        self.session.as_ptr() == Arc::as_ptr(session) && self.number == number
+    }
+
+    /// Returns false if its session has ended.
+    fn wake(&self) -> bool {
+        let session = self.session.upgrade();
+        session
+            .inspect(|session| session.peer().wake(&turn_channel(self.number)))
+            .is_some()
+    }
+}
+
+impl Line {
+    /// Ends the first transaction's turn, and wakes the next.
+    fn pass_on(&mut self) {
+        self.transactions.pop_front();
+        self.until = Deadline::within(TURN);
+        while let Some(next) = self.transactions.front() {
+            if !next.silent_at.has_passed() && next.wake() {
+                return;
+            }
+            self.transactions.pop_front();
+        }
+    }
+}
+
+/// Whether a write changes the key of one of its conditions.
+fn changes(write: &Write, condition: &Condition) -> bool {
+    let sends = write
+        .sends
+        .iter()
+        .filter(|(topic, _)| *topic == condition.topic);
+    let mut records = sends.flat_map(|(_, records)| records);
+    records.any(|record| record.key.as_ref() == Some(&condition.key))
+}
+
+impl Contention {
+    /// The commit of `write` has failed because of this condition.
+    pub(crate) fn note_conflict(&self, write: &Write, condition: &Condition) {
+        if !changes(write, condition) {
+            return;
+        }
+        let mut lines = self.lines.lock();
+        if lines.len() >= KEYS_MAX {
+            lines.retain(|_, line| !line.until.has_passed());
+        }
+        if lines.len() < KEYS_MAX {
+            let key = (condition.topic.clone(), condition.key.clone());
+            lines.entry(key).or_insert_with(|| Line {
+                transactions: VecDeque::new(),
+                until: Deadline::within(TURN),
+            });
+            self.has_lines.store(true, SeqCst);
+        }
+    }
+
+    /// Returns whether a transaction should read a key now. If not, it is woken when it gets the turn.
+    pub(crate) fn admit(
+        &self,
+        session: &Arc<Session>,
+        contender: Contender,
+        topic: &str,
+        key: &[u8],
+    ) -> bool {
+        if !self.has_lines.load(SeqCst) {
+            return true;
+        }
+        let mut lines = self.lines.lock();
+        let id = (topic.to_owned(), key.to_vec());
+        let Some(line) = lines.get_mut(&id) else {
+            return true;
+        };
+        let is_own = |waiter: &Waiter| waiter.is(session, contender.number);
+        // The transaction that has the turn may have given up, which tells the owner nothing.
+        if line.until.has_passed() && !line.transactions.front().is_some_and(is_own) {
+            line.pass_on();
+        }
+        let place = line.transactions.iter().position(is_own);
+        let is_first = place.unwrap_or(line.transactions.len()) == 0;
+        let has_place = place.is_some() || line.transactions.len() < WAITING_MAX;
+        if is_first {
+            line.until = Deadline::within(TURN);
+        }
+        // Two transactions that each have a turn must not wait for each other.
+        let has_turn = |line: &Line| line.transactions.front().is_some_and(is_own);
+        let waits = !is_first && has_place && contender.may_wait && !lines.values().any(has_turn);
+        let Some(Line { transactions, .. }) = lines.get_mut(&id) else {
+            return true;
+        };
+        let silent_at = Deadline::within(2 * TURN);
+        match place {
+            None if is_first || waits => transactions.push_back(Waiter {
+                session: Arc::downgrade(session),
+                number: contender.number,
+                silent_at,
+            }),
+            None => {}
+            Some(place) if is_first || waits => transactions[place].silent_at = silent_at,
+            Some(place) => _ = transactions.remove(place),
+        }
+        !waits
+    }
+
+    /// Ends a transaction's turns with the keys of a commit. Unless that `has_conflict`, a key that nobody waits for is forgotten.
+    pub(crate) fn release(
+        &self,
+        session: &Arc<Session>,
+        number: u64,
+        write: &Write,
+        has_conflict: bool,
+    ) {
+        if write.conditions.is_empty() || !self.has_lines.load(SeqCst) {
+            return;
+        }
+        let mut lines = self.lines.lock();
+        for condition in &write.conditions {
+            let id = (condition.topic.clone(), condition.key.clone());
+            let Some(line) = lines.get_mut(&id) else {
+                continue;
+            };
+            if !line
+                .transactions
+                .front()
+                .is_some_and(|first| first.is(session, number))
+            {
+                continue;
+            }
+            let is_changed = changes(write, condition);
+            if is_changed {
+                line.pass_on();
+            } else {
+                // Readers do not conflict with each other, so all that wait may try at once.
+                line.transactions
+                    .drain(..)
+                    .skip(1)
+                    .for_each(|waiter| _ = waiter.wake());
+            }
+            if line.transactions.is_empty() && !(has_conflict && is_changed) {
+                lines.remove(&id);
+            }
+        }
+        self.has_lines.store(!lines.is_empty(), SeqCst);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::io::{ManualClock, SimFs};
+    use crate::store::Message;
+    use crate::store::owner::context::Host;
+    use crate::store::owner::sessions::{Peer, Sessions};
+    use crate::store::protocol::Hello;
+    use crate::types::TimestampMs;
+
+    struct Deaf;
+
+    impl Peer for Deaf {
+        fn wake(&self, _: &str) {}
+    }
+
+    fn session() -> Arc<Session> {
+        let host = Host {
+            dir: "/".into(),
+            fs: Arc::new(SimFs::new()),
+            clock: Arc::new(ManualClock::new(TimestampMs(0))),
+            has_threads: false,
+            bell: Arc::default(),
+            index_tail_bytes: crate::keys::TAIL_BYTES,
+        };
+        let hello = Hello {
+            version: 1,
+            session: 1,
+            defers_sync: false,
+            members: Vec::new(),
+        };
+        Sessions::new(&host).attach(&hello, Arc::new(Deaf)).unwrap()
+    }
+
+    /// A transaction that has read the key `k`, and writes `key`.
+    fn writing(key: &str) -> Write {
+        let condition = Condition {
+            topic: "t".into(),
+            key: b"k".into(),
+            offset: None,
+        };
+        Write {
+            timers: Vec::new(),
+            sends: vec![("t".into(), vec![Message::new(key, "v")])],
+            conditions: vec![condition],
+            acks: Vec::new(),
+        }
+    }
+
+    /// The result of a conflict of `write`, after which 100 transactions want the key.
+    fn crowded(session: &Arc<Session>, write: &Write) -> Contention {
+        let contention = Contention::default();
+        contention.note_conflict(write, &write.conditions[0]);
+        for number in 0..100 {
+            let contender = Contender {
+                number,
+                may_wait: true,
+            };
+            contention.admit(session, contender, "t", b"k");
+        }
+        contention
+    }
+
+    #[test]
+    fn a_conflict_of_a_reader_starts_no_line() {
+        let contention = crowded(&session(), &writing("other"));
+        assert!(contention.lines.lock().is_empty());
+    }
+
+    #[test]
+    fn the_commit_of_a_reader_ends_the_line() {
+        let session = session();
+        let contention = crowded(&session, &writing("k"));
+        let first = contention
+            .lines
+            .lock()
+            .values()
+            .next()
+            .unwrap()
+            .transactions[0]
+            .number;
+        contention.release(&session, first, &writing("other"), false);
+        assert!(contention.lines.lock().is_empty());
+    }
+
+    #[test]
+    fn stopped_transactions_lose_their_places_together() {
+        let session = session();
+        let contention = crowded(&session, &writing("k"));
+        crate::io::thread::sleep(2 * TURN);
+        let contender = Contender {
+            number: 100,
+            may_wait: true,
+        };
+        assert!(contention.admit(&session, contender, "t", b"k"));
+    }
+}

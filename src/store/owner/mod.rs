@@ -1,0 +1,194 @@
+//! The owner's side of a store. One process at a time owns the directory, and its [`Engine`] executes the requests of all handles.
+//!
+//! The engine consists of *parts*, one for each module. A part keeps its state private, and calls only the parts above it in the
+//! table of docs/design.md. Only this file, `open`, `close` and `requests` see them all.
+//!
+//! **Lock order**, outermost first: the gate, the claims on timers, the groups by topic and name, the catalog, a topic's quota or key
+//! index, the manager's locks.
+
+mod admin;
+mod close;
+mod commits;
+mod context;
+mod continuation;
+mod gate;
+mod groups;
+mod jobs;
+mod lookup;
+mod open;
+mod queue;
+mod read;
+mod receipts;
+mod recovery;
+mod repeats;
+mod report;
+mod requests;
+mod sends;
+mod sessions;
+mod subscriptions;
+mod timers;
+mod topics;
+mod transfer;
+mod upkeep;
+mod views;
+mod write;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::protocol::{Call, Hello, REPLACED, Reply, outcome_unknown};
+use crate::error::{Error, ErrorKind, Result};
+use crate::io::{Deadline, Stopwatch};
+use crate::service::Background;
+
+use context::Context;
+pub(super) use context::{Host, Warnings};
+use gate::Gate;
+use lookup::Indexer;
+pub(super) use open::is_brokers;
+pub use queue::Requeued;
+pub(super) use queue::finished_ahead;
+pub(super) use read::MaxAge;
+use recovery::Recovery;
+use requests::Requests;
+use sessions::Sessions;
+pub(super) use sessions::{Peer, Session};
+use timers::TimerThread;
+pub(super) use timers::erase_timers;
+use topics::Catalog;
+pub(super) use topics::{dead_letter_origin, dead_letters_of};
+pub use transfer::{Declaration, GroupProgress, LogSnapshot, Restore, Snapshot, Unfinished};
+use upkeep::Upkeep;
+
+/// Once it is *retired*, by a close, a failure or a new size limit, it executes nothing more, and another engine takes over.
+pub(super) struct Engine {
+    context: Arc<Context>,
+    sessions: Arc<Sessions>,
+    upkeep: Arc<Upkeep>,
+    gate: Arc<Gate>,
+    catalog: Arc<Catalog>,
+    recovery: Arc<Recovery>,
+    indexer: Arc<Indexer>,
+    timer_thread: Arc<TimerThread>,
+    requests: Requests,
+    background: Mutex<Option<Background>>,
+    opened: Stopwatch,
+}
+
+impl Engine {
+    /// Returns `None` while the session has an earlier connection. The calls that it gave up there must end before its later ones.
+    pub(super) fn attach(&self, hello: &Hello, peer: Arc<dyn Peer>) -> Option<Arc<Session>> {
+        self.sessions.attach(hello, peer)
+    }
+
+    /// A session's connection has ended, and none of its requests is running. Its process may be dead.
+    pub(super) fn detach(&self, session: &Arc<Session>) {
+        // The other members of its groups check that when they repeat their requests, and take over its records.
+        if self.sessions.detach(session) {
+            self.catalog.wake_all();
+        }
+    }
+
+    /// Tells the clients that the directory was replaced, which they may have no other way to notice.
+    pub(super) fn announce_replacement(&self) {
+        self.sessions.wake_all(REPLACED);
+    }
+
+    pub(super) fn is_retired(&self) -> bool {
+        self.gate.is_retired()
+    }
+
+    pub(super) fn retire(&self) {
+        self.gate.retire();
+    }
+
+    /// Stops all changes, including those of running requests.
+    pub(super) fn fail(&self, error: Error) {
+        drop(self.context.manager().health().fail(error));
+        self.retire();
+    }
+
+    /// Whether the same process must open the next engine, and drop the corrupt records while it does.
+    pub(super) fn wants_salvage(&self) -> bool {
+        self.recovery.wants_salvage()
+    }
+
+    /// Returns `None` if the call was not executed, and must go to the next owner or the next connection.
+    pub(super) fn execute(&self, session: &Arc<Session>, call: Call<'_>) -> Option<Result<Reply>> {
+        let request = call.request;
+        let _running = self.gate.enter();
+        if self.is_retired() {
+            // A failure in the background wakes nobody.
+            self.retire();
+            return None;
+        }
+        if !request.only_reads() && session.peer().is_gone() {
+            return None;
+        }
+        match catch_unwind(AssertUnwindSafe(|| self.requests.execute(session, call))) {
+            // Only the engine cancels a request, and only before its change.
+            Ok(Err(e))
+                if e.kind() == ErrorKind::Cancelled
+                    && (self.wants_salvage() || session.peer().is_gone()) =>
+            {
+                None
+            }
+            Ok(Err(e)) if self.recovery.passes_on(request, &e) => None,
+            Ok(Err(e)) => {
+                self.recovery.note_error(&e);
+                Some(Err(self.recovery.while_loading(&e).unwrap_or(e)))
+            }
+            Ok(reply) => Some(reply),
+            Err(_) => {
+                self.gate.note_panic();
+                self.retire();
+                let error = Error::new(
+                    ErrorKind::Panic,
+                    "the store had an internal error, and recovers its files",
+                );
+                Some(Err(if request.is_repeatable() {
+                    error
+                } else {
+                    outcome_unknown(error)
+                }))
+            }
+        }
+    }
+
+    /// Runs the syncs and wake-ups that are due, or all if `is_forced`. Returns when the next is due.
+    pub(super) fn maintain(&self, is_forced: bool) -> Deadline {
+        let _running = self.gate.enter();
+        if self.is_retired() {
+            return Deadline::NEVER;
+        }
+        if self.context.is_read_only() {
+            let topics = self.catalog.loaded();
+            return self
+                .upkeep
+                .follow(topics.iter().map(|topic| (topic.signal(), topic.logs())));
+        }
+        if is_forced {
+            // A failed task is reported as a warning.
+            let _ = self.context.manager().tick();
+        }
+        self.timer_thread.tend();
+        let next = self.upkeep.run(&self.context, is_forced);
+        self.indexer.tend();
+        if self.is_retired() {
+            Deadline::AT_ONCE
+        } else {
+            next
+        }
+    }
+
+    /// Runs about once a second. Removes the files of dead clients, and loads the logs that an I/O error or a full disk has kept out.
+    pub(super) fn inspect(&self) {
+        let _running = self.gate.enter();
+        if !self.is_retired() {
+            self.sessions.remove_stale_locks_if_changed();
+            self.recovery.retry_logs();
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Copies a group's dead letters to another dead-letter queue, when the group is renamed.
+//!
+//! The copies get other offsets. So the group's state for that log is built anew, letter by letter: a requeued letter stays
+//! requeued, a dead one stays dead, and one that is already a job keeps its attempts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::mover::letter_time;
+use super::state::SourceState;
+use super::stored::StoredJobs;
+use crate::error::Result;
+use crate::log::Log;
+use crate::manager::WriteBatch;
+use crate::store::owner::read::{Cursors, OnCorruption};
+use crate::types::Offset;
+
+/// Appends the letters that the group still needs to `target`. Returns its state there, which the caller must store.
+pub(super) fn copy_letters(
+    cursors: &Cursors,
+    stored: &StoredJobs,
+    target: &Arc<Log>,
+) -> Result<SourceState> {
+    let source = stored.jobs().dead_letter_source();
+    let log = stored.log(source);
+    let state = stored.jobs().state_of(source);
+    let mut copy = SourceState::new(Offset::ZERO, &BTreeMap::new());
+    let mut uncopied = state.first_unfinished()..log.end_offset();
+    loop {
+        let letters = cursors.read_range(log, uncopied.clone(), OnCorruption::Fail)?;
+        let Some(last) = letters.last() else {
+            return Ok(copy);
+        };
+        uncopied.start = last.offset.next();
+        let mut appends = WriteBatch::new();
+        let builder = appends.append(target);
+        let mut new_offset = target.end_offset();
+        for letter in &letters {
+            if letter.offset < state.next() {
+                // The group has read this letter. Unless it is a job, it is finished, and is not copied.
+                if !copy.push_copy(new_offset, state, letter.offset) {
+                    continue;
+                }
+            } else if letter.offset < state.requeued() {
+                copy.requeue_below(new_offset.next());
+            }
+            builder.push(
+                letter_time(letter, target),
+                letter.key.as_deref(),
+                letter.value.as_deref(),
+                letter.header_refs(),
+            )?;
+            new_offset = new_offset.next();
+        }
+        stored.context().manager().write(&mut appends)?;
+    }
+}

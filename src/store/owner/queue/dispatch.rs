@@ -1,0 +1,258 @@
+//! Hands jobs to a worker: chooses the next ready one, finds its record, and starts an attempt.
+//!
+//! A record becomes a job only when no job is ready. The group then *reads ahead* in its logs, its *sources*, which take turns. So a
+//! long backlog costs no memory, and only the records that had to be passed over stay as jobs.
+
+use std::sync::Arc;
+
+use super::expiry::Expiry;
+use super::letters::restore_identity;
+use super::prefetch::Prefetch;
+use super::rotation::Rotation;
+use super::state::{Candidate, KeyHash};
+use super::stored::{Change, StoredJobs};
+use super::{JobId, window};
+use crate::error::Result;
+use crate::format::group_notes::{MemberId, PAGE_JOBS};
+use crate::store::owner::commits::{RECHECK, StoredGroup};
+use crate::store::owner::read::{Bounds, Cursors, MaxAge, OnCorruption, visible_end};
+use crate::store::owner::sessions::Session;
+use crate::store::protocol::{Place, Take};
+use crate::store::{Delivery, Retries, Token};
+
+/// Each read that finds no job for an idle worker is twice as long as the one before, up to this.
+const READ_RECORDS_MAX: usize = 1024;
+/// How far a read of one job's record looks for those of other jobs.
+const PREFETCH_RECORDS: usize = 256;
+/// A reply ends with the record that takes it beyond this size.
+const REPLY_BYTES: usize = 1 << 20;
+
+/// The worker that asks for jobs.
+#[derive(Clone, Copy)]
+pub(crate) struct Worker<'a> {
+    pub(crate) session: &'a Session,
+    pub(crate) member: MemberId,
+    pub(crate) policy: &'a Retries,
+    pub(crate) on_corruption: OnCorruption,
+}
+
+pub(super) struct Dispatcher {
+    cursors: Arc<Cursors>,
+    expiry: Expiry,
+    prefetch: Prefetch,
+    /// The number of the source that is read next.
+    next_source: usize,
+    rotation: Rotation,
+}
+
+impl Dispatcher {
+    pub(super) fn new(cursors: &Arc<Cursors>, sources: usize) -> Self {
+        Self {
+            cursors: Arc::clone(cursors),
+            expiry: Expiry::new(sources),
+            prefetch: Prefetch::default(),
+            next_source: 0,
+            rotation: Rotation::default(),
+        }
+    }
+
+    /// Finishes the first jobs of each source if their records are deleted or expired.
+    pub(super) fn finish_gone(&mut self, change: &mut Change<'_>) -> Result<()> {
+        self.expiry.finish_gone(&self.cursors, change)
+    }
+
+    /// Starts up to `take.max` attempts, and returns their records.
+    pub(super) fn start_jobs(
+        &mut self,
+        group: StoredGroup<'_>,
+        change: &mut Change<'_>,
+        worker: Worker<'_>,
+        take: Take,
+    ) -> Result<Vec<Delivery>> {
+        let mut started = Vec::new();
+        let mut bytes = 0;
+        while started.len() < take.max as usize && bytes < REPLY_BYTES {
+            let (id, mut record) = match self.next_job(group, change, worker) {
+                Ok(Some(found)) => found,
+                Err(e) if started.is_empty() => return Err(e),
+                // The jobs that have started must reach the worker. Its next request meets the error again.
+                _ => break,
+            };
+            record.attempt = change
+                .jobs_mut()
+                .start(id, worker.member, take.serial, worker.policy);
+            let manager = change.context().manager();
+            if let Some(next) =
+                self.rotation
+                    .note_start(manager, group.topic(), id.source.index(), record.bytes())
+            {
+                self.next_source = next;
+                change.jobs_mut().continue_at(next);
+            }
+            record.token = Token {
+                member: worker.member,
+                log_index: id.source.log_index(),
+                offset: id.offset.0,
+                serial: take.serial,
+            };
+            if id.source.is_dead_letters() {
+                restore_identity(&mut record);
+            }
+            bytes += record.bytes();
+            started.push(record);
+        }
+        Ok(started)
+    }
+
+    /// The job that the worker may start now, with its record.
+    fn next_job(
+        &mut self,
+        group: StoredGroup<'_>,
+        change: &mut Change<'_>,
+        worker: Worker<'_>,
+    ) -> Result<Option<(JobId, Delivery)>> {
+        let session = worker.session;
+        // The first read fills one page of the stored state, which is usually enough.
+        let mut records = PAGE_JOBS;
+        loop {
+            let Some(Candidate { id, is_suspect }) = change.jobs_mut().choose(session.id()) else {
+                // More jobs would not help a session that waits for a job which must run alone.
+                if change
+                    .jobs()
+                    .selection()
+                    .suspect_holding_up(session.id())
+                    .is_some()
+                {
+                    change.waits_mut().note_idle_worker();
+                    return Ok(None);
+                }
+                if !self.read_ahead(group, change, worker, records)? {
+                    return Ok(None);
+                }
+                records = READ_RECORDS_MAX.min(2 * records);
+                continue;
+            };
+            // A session that defers syncs may have read the record ahead, before this one may see it.
+            if id.offset >= visible_end(change.log(id.source), session) {
+                return Ok(None);
+            }
+            let record = self.record_of(change, id, worker.on_corruption)?;
+            let has_expired =
+                |record: &Delivery| MaxAge::of(change.log(id.source)).has_passed(record.timestamp);
+            let Some(record) = record.filter(|record| !has_expired(record)) else {
+                change.count_gone(id);
+                change.jobs_mut().finish(id);
+                // Its neighbours have probably gone too, and this finishes them without a read for each.
+                self.finish_gone(change)?;
+                continue;
+            };
+            if is_suspect {
+                // A suspect of another group may be running in the session, and its end does not wake this one.
+                let Some(isolation) = session.isolate(change.context().monotonic()) else {
+                    group.wake_within(RECHECK);
+                    return Ok(None);
+                };
+                change.waits_mut().add_isolated(id, isolation);
+            }
+            return Ok(Some((id, record)));
+        }
+    }
+
+    /// Returns `None` if the record is gone.
+    fn record_of(
+        &mut self,
+        stored: &StoredJobs,
+        id: JobId,
+        on_corruption: OnCorruption,
+    ) -> Result<Option<Delivery>> {
+        let JobId { source, offset } = id;
+        let log = stored.log(source);
+        let jobs = stored.jobs();
+        if let Some(record) = self.prefetch.take(id)
+            && offset >= log.start_offset()
+        {
+            return Ok(Some(record));
+        }
+        // A retry is alone, unless many jobs have failed together. Reading its neighbours would then be wasted.
+        let has_neighbours = jobs.selection().has_ready_after(id, PREFETCH_RECORDS)
+            || jobs.get(id).is_some_and(|job| job.attempts == 0);
+        let count = if has_neighbours { PREFETCH_RECORDS } else { 1 };
+        let end = jobs
+            .state_of(source)
+            .next()
+            .min(offset + i64::try_from(count).unwrap_or(1));
+        let read = match self.cursors.read_range(log, offset..end, on_corruption) {
+            // A later record may be the corrupt one.
+            Err(_) if count > 1 => return self.cursors.read_one(log, offset, on_corruption),
+            read => read?,
+        };
+        let unfinished = read
+            .into_iter()
+            .filter(|record| jobs.get(source.job(record.offset)).is_some());
+        self.prefetch.add(source, unfinished);
+        Ok(self.prefetch.take(id))
+    }
+
+    /// Makes jobs of up to so many `records` of the next source that has any. Returns whether one had.
+    fn read_ahead(
+        &mut self,
+        group: StoredGroup<'_>,
+        change: &mut Change<'_>,
+        worker: Worker<'_>,
+        records: usize,
+    ) -> Result<bool> {
+        let records = records.min(window::left(
+            change.context().manager(),
+            change.jobs().unfinished(),
+        ));
+        if records == 0 {
+            // The window opens when a job ends, or when the store has more space, which wakes no worker.
+            change.waits_mut().note_idle_worker();
+            group.wake_within(RECHECK * 10);
+            return Ok(false);
+        }
+        let mut read = Vec::new();
+        // A source that cannot be read must not stop the others. Its error is returned only if they have nothing.
+        let mut outcome = Ok(false);
+        for index in (self.next_source..change.logs().len()).chain(0..self.next_source) {
+            let source = change.jobs().source(index);
+            let log = change.log(source);
+            let mut place = Place {
+                log_index: 0,
+                offset: change.jobs().state_of(source).next(),
+                end: change.end_of(source),
+                missed: 0,
+            };
+            let bounds = Bounds {
+                end: visible_end(log, worker.session),
+                records,
+                on_corruption: worker.on_corruption,
+                max_age: MaxAge::of(log),
+            };
+            if let Err(error) = self.cursors.read(log, &mut place, bounds, &mut read) {
+                outcome = Err(error);
+            }
+            let missed = read
+                .first_mut()
+                .map_or(place.missed, |first| std::mem::take(&mut first.missed));
+            // Dead letters are deleted only on request, so nobody misses them.
+            if !source.is_dead_letters() {
+                change.add_missed(missed);
+            }
+            let jobs = change.jobs_mut();
+            jobs.read_up_to(source, place.offset);
+            if !read.is_empty() {
+                for record in &read {
+                    jobs.admit(
+                        source.job(record.offset),
+                        KeyHash::of(record.key.as_deref()),
+                    );
+                }
+                self.prefetch.add(source, read);
+                self.next_source = index + 1;
+                return Ok(true);
+            }
+        }
+        outcome
+    }
+}

@@ -1,0 +1,100 @@
+//! Ends the jobs whose records were deleted, or have exceeded the topic's `max_age`.
+//!
+//! A delivery notices that for its own job. But a job that is delayed, dead or behind another of its key has no delivery soon, and
+//! would hold the committed offset back meanwhile. So each request for work also checks the start of each log.
+
+use super::Source;
+use super::stored::{Change, StoredJobs};
+use crate::error::Result;
+use crate::format::group_notes::{Job, Phase};
+use crate::store::Start;
+use crate::store::owner::read::{Cursors, MaxAge, OnCorruption, start_of};
+use crate::types::Offset;
+
+pub(super) struct Expiry {
+    /// For each log, the job that was checked last. That spares most requests a read.
+    checked: Vec<Checked>,
+}
+
+#[derive(Clone, Copy)]
+struct Checked {
+    offset: Offset,
+    timestamp: Option<i64>,
+}
+
+fn is_running(job: &Job) -> bool {
+    matches!(job.phase, Phase::Held { .. })
+}
+
+impl Expiry {
+    pub(super) fn new(logs: usize) -> Self {
+        let none = Checked {
+            offset: Offset::NONE,
+            timestamp: None,
+        };
+        Self {
+            checked: vec![none; logs],
+        }
+    }
+
+    /// Finishes such jobs at the start of each log. A running job is left to its worker.
+    pub(super) fn finish_gone(&mut self, cursors: &Cursors, change: &mut Change<'_>) -> Result<()> {
+        for source in change.jobs().sources() {
+            let state = change.jobs().state_of(source);
+            if state.offsets().next().is_none() {
+                continue;
+            }
+            let log_start = change.log(source).start_offset();
+            let start = log_start.max(self.expired_below(cursors, change, source)?);
+            let before = state.jobs().take_while(|job| job.offset < start);
+            let gone: Vec<_> = before
+                .filter(|job| !is_running(job))
+                .map(|job| source.job(job.offset))
+                .collect();
+            for id in gone {
+                change.count_gone(id);
+                change.jobs_mut().finish(id);
+            }
+        }
+        Ok(())
+    }
+
+    /// The offset below which the records of a log have expired. It is negative unless the first job that does not run has.
+    fn expired_below(
+        &mut self,
+        cursors: &Cursors,
+        stored: &StoredJobs,
+        source: Source,
+    ) -> Result<Offset> {
+        let log = stored.log(source);
+        if MaxAge::length_ms(log).is_none() {
+            return Ok(Offset::NONE);
+        }
+        let Some(first) = stored
+            .jobs()
+            .state_of(source)
+            .jobs()
+            .find(|job| !is_running(job))
+        else {
+            return Ok(Offset::NONE);
+        };
+        // While jobs are being handed out, a waiting one is left to its delivery, which reads the record anyway.
+        if first.phase == Phase::Waiting && stored.jobs().selection().next_ready().is_some() {
+            return Ok(Offset::NONE);
+        }
+        let checked = &mut self.checked[source.index()];
+        if checked.offset != first.offset {
+            let record = cursors.read_one(log, first.offset, OnCorruption::Skip)?;
+            *checked = Checked {
+                offset: first.offset,
+                timestamp: record.and_then(|record| record.timestamp),
+            };
+        }
+        let max_age = MaxAge::of(log);
+        if !max_age.has_passed(checked.timestamp) {
+            return Ok(Offset::NONE);
+        }
+        // Timestamps need not ascend, so the search by time may end before the job that is known to have expired.
+        Ok(start_of(log, Start::Time(max_age.oldest()))?.max(first.offset.next()))
+    }
+}

@@ -1,0 +1,65 @@
+//! Where a job is.
+//!
+//! A group of workers takes jobs from several logs, its *sources*: each partition of the topic, and the group's dead-letter queue,
+//! whose letters become jobs again when they are requeued. Tokens, notes and listings number them, with the dead-letter queue last.
+//! For example, with three partitions the sources 0 to 2 are the partitions, and source 3 is the dead-letter queue.
+
+use crate::types::Offset;
+
+/// One log from which a group takes jobs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Source {
+    index: u32,
+    is_dead_letters: bool,
+}
+
+impl Source {
+    /// The source with this number, in a topic of so many `partitions`. A number that is too high names no log.
+    pub(crate) fn numbered(index: usize, partitions: usize) -> Self {
+        Self {
+            index: index.try_into().unwrap_or(u32::MAX),
+            is_dead_letters: index == partitions,
+        }
+    }
+
+    /// The dead-letter queue, in a topic of so many `partitions`.
+    pub(super) fn dead_letters(partitions: usize) -> Self {
+        Self::numbered(partitions, partitions)
+    }
+
+    /// Its number, as an index.
+    pub(crate) fn index(self) -> usize {
+        self.index as usize
+    }
+
+    /// Its number, as a token has it.
+    pub(super) fn log_index(self) -> u32 {
+        self.index
+    }
+
+    pub(crate) fn is_dead_letters(self) -> bool {
+        self.is_dead_letters
+    }
+
+    /// The job for the record at an offset of this source.
+    pub(crate) fn job(self, offset: Offset) -> JobId {
+        JobId {
+            source: self,
+            offset,
+        }
+    }
+}
+
+/// Names a job within its group. Ids sort by source, and then by offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct JobId {
+    pub(crate) source: Source,
+    pub(crate) offset: Offset,
+}
+
+impl JobId {
+    /// Sorts before all jobs of the source with this number. It only serves as the start of a range.
+    pub(super) fn before_source(index: usize) -> Self {
+        Source::numbered(index, usize::MAX).job(Offset::NONE)
+    }
+}

@@ -1,0 +1,397 @@
+//! The jobs of a group whose members are workers, which finish records in any order.
+//!
+//! A *job* is a record that the group has read and not finished. It comes from one of the group's *sources*: a partition, or its
+//! dead-letter queue. Other parts can read the jobs, but change them only through [`WorkQueue`], which stores each change.
+//!
+//! | File | Decides |
+//! |---|---|
+//! | `state` | What an event does to a job in memory, which job is next, and when one is dead |
+//! | `stored`, `load` | When the jobs are written and how they are read |
+//! | `dispatch`, `window`, `expiry` | When records become jobs, how many may, and when an unfinished one ends |
+//! | `mover`, `letters` | How a dead job becomes a dead letter |
+//! | `operator`, `copy` | Requeue, retry, discard, skip and rename |
+//! | `alerts` | The warnings, and why a group is blocked |
+
+mod alerts;
+mod copy;
+mod dispatch;
+mod expiry;
+mod id;
+mod letters;
+mod load;
+mod mover;
+mod operator;
+mod prefetch;
+mod progress;
+mod rotation;
+mod stall;
+mod state;
+mod stored;
+mod waits;
+mod window;
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::error::Result;
+use crate::format::group_notes::MemberId;
+use crate::log::Log;
+use crate::manager::{Noted, WriteBatch};
+use crate::store::owner::commits::StoredGroup;
+use crate::store::owner::context::Context;
+use crate::store::owner::read::{Cursors, OnCorruption, count_records};
+use crate::store::owner::sessions::Session;
+use crate::store::owner::topics::Topic;
+use crate::store::protocol::Take;
+use crate::store::{Delivery, Message, Nack, Retries};
+use crate::types::Offset;
+
+use alerts::BlockageAlert;
+pub(crate) use alerts::PAUSED;
+use dispatch::Dispatcher;
+pub(crate) use dispatch::Worker;
+pub(crate) use id::{JobId, Source};
+pub(crate) use letters::{last_failure, restore_identity};
+pub(crate) use load::Purpose;
+use mover::LetterMover;
+pub(crate) use operator::Action;
+use operator::Operator;
+pub use progress::Requeued;
+pub(crate) use progress::finished_ahead;
+use stall::Stall;
+pub(crate) use stall::{STALLED, TRANSACTIONS_WAIT};
+pub(crate) use state::{Jobs, SourceState};
+use stored::StoredJobs;
+
+/// What the token of a delivery stands for now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TokenState {
+    /// Its member may answer it.
+    Held,
+    Finished,
+    /// The record is unfinished, and is or will be delivered again.
+    Lost,
+}
+
+/// The caller of each method holds the group's lock, and passes the `group` that the queue was loaded for.
+pub(crate) struct WorkQueue {
+    cursors: Arc<Cursors>,
+    stored: StoredJobs,
+    dispatcher: Dispatcher,
+    mover: LetterMover,
+    blockage: BlockageAlert,
+    /// Whether a full store has made a job run again. That is reported only once.
+    has_given_way: bool,
+}
+
+/// Loading and reading.
+impl WorkQueue {
+    /// `noted` has what the group has stored in each partition.
+    pub(crate) fn load(
+        context: &Arc<Context>,
+        cursors: &Arc<Cursors>,
+        group: StoredGroup<'_>,
+        noted: Vec<Noted>,
+        dead_letters: Arc<Topic>,
+        purpose: Purpose,
+    ) -> Result<Box<Self>> {
+        let stored = load::load(
+            context,
+            cursors,
+            group,
+            noted,
+            dead_letters.first_log(),
+            purpose,
+        )?;
+        Ok(Box::new(Self {
+            cursors: Arc::clone(cursors),
+            dispatcher: Dispatcher::new(cursors, stored.logs().len()),
+            stored,
+            mover: LetterMover::new(cursors, dead_letters),
+            blockage: BlockageAlert::default(),
+            has_given_way: false,
+        }))
+    }
+
+    pub(crate) fn jobs(&self) -> &Jobs {
+        self.stored.jobs()
+    }
+
+    /// By the number of each source.
+    pub(crate) fn logs(&self) -> &[Arc<Log>] {
+        self.stored.logs()
+    }
+
+    pub(crate) fn log(&self, source: Source) -> &Arc<Log> {
+        self.stored.log(source)
+    }
+
+    /// The offset up to which the group works on a source.
+    pub(crate) fn end_of(&self, source: Source) -> Offset {
+        self.stored.end_of(source)
+    }
+
+    /// The offsets of the dead letters that the group has neither read nor put back.
+    pub(crate) fn unread_letters(&self) -> Range<Offset> {
+        let source = self.jobs().dead_letter_source();
+        let log = self.log(source);
+        self.end_of(source).max(log.start_offset())..log.end_offset()
+    }
+
+    /// How many jobs are dead, with or without a letter.
+    pub(crate) fn dead_count(&self) -> u64 {
+        let jobs = self.jobs();
+        let log = self.log(jobs.dead_letter_source());
+        let unread = count_records(self.stored.context().manager(), log, self.unread_letters());
+        unread + (jobs.failed().len() + jobs.letters()) as u64
+    }
+
+    /// The letter of a dead job that has not been moved yet. Returns `None` if its record is gone.
+    pub(crate) fn letter_of(
+        &self,
+        group: StoredGroup<'_>,
+        id: JobId,
+        on_corruption: OnCorruption,
+    ) -> Result<Option<Message>> {
+        self.mover.letter_of(group, &self.stored, id, on_corruption)
+    }
+
+    /// Whether every record is finished or dead.
+    pub(crate) fn is_done(&self) -> bool {
+        let jobs = self.jobs();
+        let is_read = |source| jobs.state_of(source).next() >= self.end_of(source);
+        jobs.unfinished() == jobs.failed().len() + jobs.letters() && jobs.sources().all(is_read)
+    }
+
+    /// All reasons for which due jobs do not start.
+    pub(crate) fn blocker(&self, is_paused: bool) -> Option<String> {
+        alerts::blocker(&self.stored, &self.mover, is_paused)
+    }
+}
+
+/// What time and the end of a member do. The next owner would come to the same result, so it is stored only with the next change.
+impl WorkQueue {
+    /// Must precede other changes.
+    pub(crate) fn set_time(&mut self) {
+        self.stored.set_time();
+    }
+
+    /// Ends the delays and time limits that have passed. Must follow [`Self::note_death`], as a dead process passes its limits too.
+    pub(crate) fn run_deadlines(&mut self, policy: &Retries) {
+        self.stored.run_deadlines(policy);
+    }
+
+    pub(crate) fn note_death(&mut self, member: MemberId, policy: &Retries) {
+        self.stored.note_death(member, policy);
+    }
+
+    /// Takes back, at no cost, what a member has received with its requests after `confirmed`. With 0, that is all.
+    pub(crate) fn take_back(&mut self, member: MemberId, confirmed: u64) {
+        self.stored.take_back(member, confirmed, 0);
+    }
+
+    /// Stores those changes now, as before the group leaves the memory.
+    pub(crate) fn store(&mut self, group: StoredGroup<'_>) -> Result<()> {
+        self.stored.store(group)
+    }
+}
+
+/// The requests of workers.
+impl WorkQueue {
+    /// Starts attempts for a worker. They are stored before it gets the records.
+    pub(crate) fn take(
+        &mut self,
+        group: StoredGroup<'_>,
+        worker: Worker<'_>,
+        take: Take,
+    ) -> Result<Vec<Delivery>> {
+        let mut missed = 0;
+        let started = self.stored.change(group, |change| {
+            self.dispatcher.finish_gone(change)?;
+            self.mover.move_all(group, change, worker.on_corruption)?;
+            change.release_isolations();
+            let mut started = self.dispatcher.start_jobs(group, change, worker, take)?;
+            if let Some(first) = started.first_mut() {
+                missed = change.take_missed();
+                first.missed = missed;
+            }
+            Ok(started)
+        });
+        // The worker gets no records after an error, so the attempts must not count.
+        started.inspect_err(|_| self.stored.take_back(worker.member, take.confirmed, missed))
+    }
+
+    /// Has the workers woken when any job finishes, because one waits for all to end.
+    pub(crate) fn wake_at_next_finish(&mut self) {
+        self.stored.waits_mut().note_idle_worker();
+    }
+
+    /// Finishes a held job.
+    pub(crate) fn acknowledge(&mut self, group: StoredGroup<'_>, id: JobId) -> Result<()> {
+        self.stored.finish(group, id.source, &[id.offset]).map(drop)
+    }
+
+    /// Adds the acknowledgements of held jobs to an atomic write. Their `offsets` are sorted. [`Self::complete`] must follow it.
+    pub(crate) fn prepare(
+        &self,
+        group: StoredGroup<'_>,
+        source: Source,
+        offsets: &[Offset],
+        batch: &mut WriteBatch,
+    ) -> Result<()> {
+        self.stored.prepare(group, source, offsets, batch)
+    }
+
+    pub(crate) fn complete(&mut self, group: StoredGroup<'_>, source: Source, offsets: &[Offset]) {
+        self.stored.complete(group, source, offsets);
+    }
+
+    /// Ends the attempt of a held job without finishing it.
+    pub(crate) fn nack(
+        &mut self,
+        group: StoredGroup<'_>,
+        worker: Worker<'_>,
+        id: JobId,
+        nack: &Nack,
+    ) -> Result<()> {
+        let mut moved = Ok(());
+        let stored = self.stored.change(group, |change| {
+            change.jobs_mut().nack(id, nack, worker.policy);
+            alerts::report_failures(group, worker.session, change);
+            group.wake();
+            // The answer is stored even if the job cannot be moved.
+            moved = self.mover.move_all(group, change, worker.on_corruption);
+            Ok(())
+        });
+        moved.and(stored)
+    }
+
+    /// Takes back, at no cost, what a member holds apart from `kept`.
+    pub(crate) fn keep_only(
+        &mut self,
+        group: StoredGroup<'_>,
+        member: MemberId,
+        kept: &BTreeSet<JobId>,
+    ) -> Result<()> {
+        self.stored.change(group, |change| {
+            if change.jobs_mut().release_except(member, kept) {
+                group.wake();
+            }
+            Ok(())
+        })
+    }
+
+    /// Warns a worker of the attempts that have failed since the last call.
+    pub(crate) fn report_failures(&mut self, group: StoredGroup<'_>, session: &Session) {
+        alerts::report_failures(group, session, &mut self.stored);
+    }
+
+    /// Must follow each request for work. `blocked` is the [`Self::blocker`] if the request has found no job.
+    pub(crate) fn report_blockage(
+        &mut self,
+        group: StoredGroup<'_>,
+        session: &Session,
+        blocked: Option<String>,
+    ) {
+        self.blockage
+            .update(group, session, self.stored.context().monotonic(), blocked);
+    }
+}
+
+/// A full store.
+impl WorkQueue {
+    /// If all workers waited for space, none would take the record that holds it. So a worker whose transaction was refused gives
+    /// up its `own` jobs when that record is ready. Returns whether it has.
+    pub(crate) fn give_way(&mut self, group: StoredGroup<'_>, own: &[JobId]) -> Result<bool> {
+        self.mover
+            .move_all(group, &mut self.stored, OnCorruption::Fail)?;
+        let jobs = self.jobs();
+        let next = jobs.selection().next_ready();
+        let is_next_more_useful =
+            next.is_some_and(|next| next.is_suspect || jobs.is_first_of_source(next.id));
+        if !is_next_more_useful || own.iter().any(|id| jobs.is_first_of_source(*id)) {
+            return Ok(false);
+        }
+        if !std::mem::replace(&mut self.has_given_way, true) {
+            self.stored.context().warn(format_args!(
+                "the store is full, so transactions of group {} in topic {} fail in favour of earlier jobs, and their jobs run again",
+                group.name(),
+                group.topic().name()
+            ));
+        }
+        self.stored.change(group, |change| {
+            for id in own {
+                change
+                    .jobs_mut()
+                    .nack(*id, &Nack::Postpone(Duration::ZERO), &Retries::default());
+            }
+            Ok(true)
+        })
+    }
+
+    /// Keeps track of how long the group's handlers have waited for space.
+    pub(crate) fn stall(&mut self) -> &mut Stall {
+        self.stored.waits_mut().stall_mut()
+    }
+}
+
+/// The changes of an operator.
+impl WorkQueue {
+    fn operator<'a>(&'a mut self, group: StoredGroup<'a>) -> Operator<'a> {
+        Operator {
+            cursors: &self.cursors,
+            group,
+            stored: &mut self.stored,
+        }
+    }
+
+    /// Durably gives all dead jobs new attempts.
+    pub(crate) fn requeue(&mut self, group: StoredGroup<'_>) -> Result<()> {
+        self.mover.forget_refusal();
+        let end = self.unread_letters().end;
+        self.operator(group).requeue(end)
+    }
+
+    /// Finishes the dead jobs for whose letters there was no space.
+    pub(crate) fn discard_failed(&mut self, group: StoredGroup<'_>) -> Result<()> {
+        self.mover.forget_refusal();
+        self.operator(group).discard_failed()
+    }
+
+    /// Durably skips the dead letters below `end` that were not put back. Returns the first letter that the group still needs.
+    pub(crate) fn discard_letters(
+        &mut self,
+        group: StoredGroup<'_>,
+        end: Offset,
+    ) -> Result<Offset> {
+        self.operator(group).discard_letters(end)
+    }
+
+    /// Durably finishes the records of a source below `end`.
+    pub(crate) fn skip_below(
+        &mut self,
+        group: StoredGroup<'_>,
+        source: Source,
+        end: Offset,
+    ) -> Result<()> {
+        self.operator(group).skip_below(source, end)
+    }
+
+    /// Retries or discards records of a source. The `offsets` are sorted, and the group has read either all of them or none.
+    pub(crate) fn apply(
+        &mut self,
+        group: StoredGroup<'_>,
+        source: Source,
+        offsets: &[Offset],
+        action: Action,
+    ) -> Result<()> {
+        self.operator(group).apply(source, offsets, action)
+    }
+
+    /// Appends the dead letters that the group still needs to `target`. Returns its state there, which the caller must store.
+    pub(crate) fn copy_letters(&self, target: &Arc<Log>) -> Result<SourceState> {
+        copy::copy_letters(&self.cursors, &self.stored, target)
+    }
+}

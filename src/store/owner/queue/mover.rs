@@ -1,0 +1,144 @@
+//! Moves dead jobs to their group's dead-letter queue.
+//!
+//! One atomic write appends the letter and finishes the job, so a crash neither loses nor doubles it. A full store may refuse that
+//! write. The job then stays dead in its place, and the move is tried again.
+
+use std::sync::Arc;
+
+use super::JobId;
+use super::letters::dead_letter;
+use super::stored::StoredJobs;
+use crate::error::{Error, ErrorKind, Result};
+use crate::log::Log;
+use crate::manager::WriteBatch;
+use crate::store::Message;
+use crate::store::owner::commits::{RECHECK, StoredGroup};
+use crate::store::owner::read::{Cursors, OnCorruption};
+use crate::store::owner::topics::Topic;
+use crate::types::TimestampMs;
+
+pub(super) struct LetterMover {
+    cursors: Arc<Cursors>,
+    dead_letters: Arc<Topic>,
+    refusal: Option<Refusal>,
+}
+
+/// The last move that has found no space.
+struct Refusal {
+    error: Error,
+    /// On the monotonic clock.
+    at: TimestampMs,
+}
+
+impl LetterMover {
+    pub(super) fn new(cursors: &Arc<Cursors>, dead_letters: Arc<Topic>) -> Self {
+        Self {
+            cursors: Arc::clone(cursors),
+            dead_letters,
+            refusal: None,
+        }
+    }
+
+    /// Why a dead job is still in its place, if a move was tried.
+    pub(super) fn refusal(&self) -> Option<&Error> {
+        self.refusal.as_ref().map(|refusal| &refusal.error)
+    }
+
+    /// Must follow the end of all those jobs by other means.
+    pub(super) fn forget_refusal(&mut self) {
+        self.refusal = None;
+    }
+
+    /// Moves the dead jobs for which there is space.
+    pub(super) fn move_all(
+        &mut self,
+        group: StoredGroup<'_>,
+        stored: &mut StoredJobs,
+        on_corruption: OnCorruption,
+    ) -> Result<()> {
+        if stored.jobs().failed().is_empty() {
+            self.refusal = None;
+            return Ok(());
+        }
+        // A refusal can cost a compaction, so the requests that follow it closely do not try again.
+        let now = stored.context().monotonic();
+        self.refusal
+            .take_if(|refusal| u128::from(now.0.abs_diff(refusal.at.0)) >= RECHECK.as_millis());
+        if self.refusal.is_none() {
+            for id in stored.jobs().failed().keys().copied().collect::<Vec<_>>() {
+                // After a refusal only the first job of a log can succeed. It advances the commit, and so may use the reserve.
+                if self.refusal.is_some() && !stored.jobs().is_first_of_source(id) {
+                    continue;
+                }
+                match self.move_one(group, stored, id, on_corruption) {
+                    Err(error)
+                        if error.lacks_space() || error.kind() == ErrorKind::RecordListTooLarge =>
+                    {
+                        self.refusal = Some(Refusal { error, at: now });
+                    }
+                    outcome => outcome?,
+                }
+            }
+        }
+        // Only a worker's request moves jobs, so an idle one is woken for the next attempt.
+        if self.refusal.is_some() {
+            group.wake_within(RECHECK * 2);
+        }
+        Ok(())
+    }
+
+    /// The letter of a dead job that has not been moved. Returns `None` if its record is gone.
+    pub(super) fn letter_of(
+        &self,
+        group: StoredGroup<'_>,
+        stored: &StoredJobs,
+        id: JobId,
+        on_corruption: OnCorruption,
+    ) -> Result<Option<Message>> {
+        let jobs = stored.jobs();
+        let record = self
+            .cursors
+            .read_one(stored.log(id.source), id.offset, on_corruption)?;
+        let attempts = jobs.get(id).map_or(0, |job| job.attempts);
+        let origin = (!id.source.is_dead_letters()).then_some(group.topic().name());
+        Ok(record.map(|record| dead_letter(record, origin, attempts, &jobs.failed()[&id])))
+    }
+
+    fn move_one(
+        &self,
+        group: StoredGroup<'_>,
+        stored: &mut StoredJobs,
+        id: JobId,
+        on_corruption: OnCorruption,
+    ) -> Result<()> {
+        let finishing = [id.offset];
+        let Some(letter) = self.letter_of(group, stored, id, on_corruption)? else {
+            let finished = stored.change_source(group, id.source, &finishing, |change| {
+                change.count_gone(id);
+                Ok(())
+            });
+            return finished.map(drop);
+        };
+        let log = self.dead_letters.first_log();
+        let mut batch = WriteBatch::new();
+        batch.append(log).push(
+            letter_time(&letter, log),
+            letter.key.as_deref(),
+            letter.value.as_deref(),
+            letter.header_refs(),
+        )?;
+        stored.prepare(group, id.source, &finishing, &mut batch)?;
+        stored.context().manager().write(&mut batch)?;
+        stored.complete(group, id.source, &finishing);
+        self.dead_letters.signal().wake();
+        group.note_commit();
+        Ok(())
+    }
+}
+
+/// A letter keeps the timestamp of its job, unless that is in the future, which the dead-letter queue might refuse.
+pub(super) fn letter_time(letter: &Message, log: &Log) -> TimestampMs {
+    letter
+        .timestamp
+        .map_or(log.now(), |time| TimestampMs(time).min(log.now()))
+}

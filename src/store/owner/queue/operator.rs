@@ -1,0 +1,224 @@
+//! What an operator does to the jobs of a group: requeue, retry, discard and skip them.
+//!
+//! A group knows which records are finished only below the offset up to which it has read a log. To change a record after that, it
+//! reads on to it, and keeps the records that it passes as jobs. For example, to discard the third of three dead letters, it makes
+//! jobs of the first two, which stay dead, and reads past the third.
+
+use std::sync::Arc;
+
+use super::state::KeyHash;
+use super::stored::StoredJobs;
+use super::window::{self, UNFINISHED_MAX};
+use super::{Source, alerts};
+use crate::error::{Error, ErrorKind, Result};
+use crate::log::Log;
+use crate::store::owner::commits::StoredGroup;
+use crate::store::owner::read::{Cursors, OnCorruption, count_records};
+use crate::types::{Offset, to_usize};
+
+/// What happens to selected jobs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// They run as soon as possible, and a dead one gets new attempts.
+    Retry,
+    /// They are finished without running.
+    Discard,
+}
+
+/// One operator's change to a locked group.
+pub(super) struct Operator<'a> {
+    pub(super) cursors: &'a Cursors,
+    pub(super) group: StoredGroup<'a>,
+    pub(super) stored: &'a mut StoredJobs,
+}
+
+fn sync(offsets_log: Option<Arc<Log>>) -> Result<()> {
+    offsets_log.map_or(Ok(()), |log| log.flush())
+}
+
+impl Operator<'_> {
+    /// Durably puts back the dead letters below `end`, and the dead jobs for whose letters there was no space.
+    pub(super) fn requeue(self, end: Offset) -> Result<()> {
+        self.stored.change_durably(self.group, |jobs| {
+            jobs.retry_dead();
+            jobs.requeue_below(end);
+            self.group.wake();
+        })
+    }
+
+    /// Finishes the dead jobs for whose letters there was no space.
+    pub(super) fn discard_failed(self) -> Result<()> {
+        self.stored.change(self.group, |change| {
+            let jobs = change.jobs_mut();
+            for id in jobs.failed().keys().copied().collect::<Vec<_>>() {
+                jobs.finish(id);
+            }
+            Ok(())
+        })
+    }
+
+    /// Durably skips the dead letters below `end` that were not put back. Returns the first letter that the group still needs.
+    pub(super) fn discard_letters(self, end: Offset) -> Result<Offset> {
+        let Self {
+            cursors,
+            group,
+            stored,
+        } = self;
+        let source = stored.jobs().dead_letter_source();
+        let log = Arc::clone(stored.log(source));
+        let still_dead = stored.jobs().letter_offsets();
+        sync(stored.change_source(group, source, &still_dead, |change| {
+            let jobs = change.jobs_mut();
+            // The requeued letters come first in the log and must still run. So they become jobs before the group skips the rest.
+            loop {
+                let state = jobs.state_of(source);
+                let unread = state.next()..state.requeued().min(state.next() + 1024);
+                if unread.is_empty() {
+                    break;
+                }
+                if jobs.unfinished() >= UNFINISHED_MAX {
+                    let text = format!(
+                        "group {} has too many unfinished jobs; discard its dead letters once the requeued ones have run",
+                        group.name()
+                    );
+                    return Err(Error::new(ErrorKind::Busy, text));
+                }
+                let read = cursors.read_range(&log, unread.clone(), OnCorruption::Skip)?;
+                for letter in &read {
+                    jobs.admit(source.job(letter.offset), KeyHash::of(letter.key.as_deref()));
+                }
+                jobs.read_up_to(source, read.last().map_or(unread.end, |last| last.offset.next()));
+            }
+            jobs.read_up_to(source, end);
+            jobs.requeue_below(end);
+            Ok(())
+        })?)?;
+        Ok(stored.jobs().state_of(source).first_unfinished())
+    }
+
+    /// Durably finishes the records of a log below `end`, and leaves the later jobs as they are.
+    pub(super) fn skip_below(self, source: Source, end: Offset) -> Result<()> {
+        let state = self.stored.jobs().state_of(source);
+        let skipped: Vec<_> = state.offsets().take_while(|offset| *offset < end).collect();
+        // The stored state must not refer to records that a power cut can still undo.
+        self.stored
+            .log(source)
+            .flush_appended(state.next().max(end))?;
+        sync(
+            self.stored
+                .change_source(self.group, source, &skipped, |change| {
+                    change.jobs_mut().read_up_to(source, end);
+                    Ok(())
+                })?,
+        )
+    }
+
+    /// Retries or discards records of one log. The `offsets` are sorted, and the group has read either all of them or none.
+    pub(super) fn apply(
+        mut self,
+        source: Source,
+        offsets: &[Offset],
+        action: Action,
+    ) -> Result<()> {
+        self.stored.set_time();
+        if offsets[0] >= self.stored.jobs().state_of(source).next() {
+            self.check_window(source, offsets, action)?;
+            return self.read_through(source, offsets, action);
+        }
+        let stored = match action {
+            Action::Discard => self.stored.finish(self.group, source, offsets),
+            Action::Retry => self
+                .stored
+                .change_source(self.group, source, &[], |change| {
+                    for offset in offsets {
+                        change.jobs_mut().retry_now(source.job(*offset));
+                    }
+                    Ok(())
+                }),
+        };
+        stored.map(drop)
+    }
+
+    /// The offset from which the records of a log are dead letters that were not put back.
+    fn dead_from(&self, source: Source) -> Offset {
+        if source.is_dead_letters() {
+            self.stored.jobs().state_of(source).requeued()
+        } else {
+            Offset::MAX
+        }
+    }
+
+    /// Fails if reading up to the `selected` records would leave the group with more unfinished jobs than it may have.
+    fn check_window(&self, source: Source, selected: &[Offset], action: Action) -> Result<()> {
+        let manager = self.stored.context().manager();
+        let jobs = self.stored.jobs();
+        let log = self.stored.log(source);
+        let end = end_of(selected);
+        let read = count_records(
+            manager,
+            log,
+            jobs.state_of(source).next().max(log.start_offset())..end,
+        );
+        let passed = to_usize(read).saturating_sub(selected.len());
+        let added = match action {
+            Action::Retry => passed + selected.len(),
+            Action::Discard => passed,
+        };
+        let exceeds_window = |unfinished| window::left(manager, unfinished) == 0;
+        // Dead letters stay for long, so they leave half of the window to the jobs.
+        let has_too_many_letters = passed > 0
+            && end > self.dead_from(source)
+            && exceeds_window(2 * (jobs.letters() + passed));
+        if has_too_many_letters || added > 0 && exceeds_window(jobs.unfinished() + added) {
+            let text = format!(
+                "group {} cannot keep track of the {passed} records before the job at {}; first handle those, or raise the size limit",
+                self.group.name(),
+                alerts::describe(self.stored, source.job(selected[0]))
+            );
+            return Err(Error::new(ErrorKind::Busy, text));
+        }
+        Ok(())
+    }
+
+    /// Reads a log up to the last of the `selected` records. A selected dead letter becomes a waiting job, unless it is discarded.
+    fn read_through(&mut self, source: Source, selected: &[Offset], action: Action) -> Result<()> {
+        let log = Arc::clone(self.stored.log(source));
+        let end = end_of(selected);
+        let dead_from = self.dead_from(source);
+        // The stored state must not refer to records that a power cut can still undo.
+        log.flush_appended(end)?;
+        loop {
+            let first = self.stored.jobs().state_of(source).next();
+            if first >= end {
+                return Ok(());
+            }
+            let records = self
+                .cursors
+                .read_range(&log, first..end, OnCorruption::Fail)?;
+            // Each read is stored by itself, which bounds the size of a write.
+            self.stored
+                .change_source(self.group, source, &[], |change| {
+                    let jobs = change.jobs_mut();
+                    for record in &records {
+                        let id = source.job(record.offset);
+                        let key = KeyHash::of(record.key.as_deref());
+                        match selected.binary_search(&record.offset) {
+                            // A record that was read and is no job counts as finished.
+                            Ok(_) if action == Action::Discard => {}
+                            Err(_) if record.offset >= dead_from => jobs.admit_letter(id, key),
+                            _ => jobs.admit(id, key),
+                        }
+                    }
+                    jobs.read_up_to(
+                        source,
+                        records.last().map_or(end, |last| last.offset.next()),
+                    );
+                    Ok(())
+                })?;
+        }
+    }
+}
+
+fn end_of(selected: &[Offset]) -> Offset {
+    selected.last().map_or(Offset::ZERO, |last| last.next())
+}

@@ -1,0 +1,73 @@
+//! What a group of workers has stored about one log, for callers that have only a manager and do not load the group.
+
+use crate::error::Result;
+use crate::format::group_notes::{HEAD, Head, Phase, read_jobs};
+use crate::log::Log;
+use crate::manager::Manager;
+use crate::store::owner::queue::SourceState;
+use crate::store::owner::topics::dead_letter_origin;
+use crate::store::owner::views::identity;
+use crate::types::Offset;
+
+/// Which records of a dead-letter queue were put back or discarded. They stay in the log until their segment is deleted.
+#[derive(Debug, Default)]
+pub struct Requeued {
+    /// The letters from this offset on are still dead.
+    below: Offset,
+    /// The offsets below that whose jobs are still dead, in ascending order.
+    except: Vec<Offset>,
+}
+
+impl Requeued {
+    /// Any other log has none. The manager must have loaded the committed offsets.
+    pub fn of(manager: &Manager, log: &Log) -> Result<Self> {
+        let origin = dead_letter_origin(&log.partition().topic);
+        // Without a kind, the topic only has such a name.
+        let Some((_, group)) = origin.filter(|_| log.config().kind().is_some()) else {
+            return Ok(Self::default());
+        };
+        let noted = manager.noted(log, group)?;
+        let committed = noted.position.unwrap_or_default();
+        let mut except = Vec::new();
+        read_jobs(committed, &noted.notes, |_, job| {
+            except.extend((job.phase == Phase::Letter).then_some(job.offset));
+        });
+        except.sort_unstable();
+        // The head note has the end of the requeued letters, and how far the group has read.
+        let head = noted.notes.get(&HEAD).and_then(|head| Head::parse(head));
+        let below = head.map_or(committed, |head| {
+            head.requeued.max(head.next).max(committed)
+        });
+        Ok(Self { below, except })
+    }
+
+    /// The offset of the first record that may still be dead.
+    #[must_use]
+    pub fn first_dead(&self) -> Offset {
+        self.except.first().copied().unwrap_or(self.below)
+    }
+
+    /// Whether a record was put back or discarded, although an earlier one was not.
+    #[must_use]
+    pub fn is_amid_dead(&self, offset: Offset) -> bool {
+        (self.first_dead()..self.below).contains(&offset)
+            && self.except.binary_search(&offset).is_err()
+    }
+}
+
+/// How many of a log's records after its committed offset a group of workers has finished.
+pub(crate) fn finished_ahead(manager: &Manager, log: &Log, group: &str) -> Result<u64> {
+    let noted = manager.noted(log, group)?;
+    let Some(committed) = noted.position else {
+        return Ok(0);
+    };
+    let Some(state) =
+        SourceState::load(committed, &noted.notes, &*identity(log)?, log.end_offset())
+    else {
+        return Ok(0);
+    };
+    let start = committed.max(log.start_offset());
+    let read = manager.count_records(log, start..state.next().max(start))?;
+    let unfinished = state.offsets().filter(|offset| *offset >= start).count();
+    Ok(read.saturating_sub(unfinished as u64))
+}

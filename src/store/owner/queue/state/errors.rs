@@ -1,0 +1,117 @@
+//! The texts of the last errors of the jobs in one log.
+//!
+//! In an outage thousands of jobs fail with the same error, so a job stores only the id of its text. Each text is one *note*, a small
+//! value that is stored beside the group's committed offset. It is written when a job first uses it, and deleted after the last use.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::format::group_notes::{self as notes, ErrorId, FIRST_ERROR, Note};
+
+/// What a text takes in a note besides its own bytes, roughly.
+const TEXT_OVERHEAD: usize = 64;
+
+#[derive(Debug)]
+struct Known {
+    text: Arc<str>,
+    /// The number of jobs that have it.
+    uses: usize,
+    is_stored: bool,
+}
+
+/// A text keeps its id until its note is deleted, so a stored job never names another text.
+#[derive(Debug, Default)]
+pub(super) struct Errors {
+    texts: BTreeMap<ErrorId, Known>,
+    ids: BTreeMap<Arc<str>, ErrorId>,
+    /// What all texts take in their notes.
+    bytes: usize,
+    /// The texts whose notes may have to be written or deleted.
+    changed: BTreeSet<ErrorId>,
+}
+
+impl Errors {
+    /// Reads the texts. The next change deletes those that no job gets.
+    pub(super) fn load(stored: &BTreeMap<u32, Vec<u8>>) -> Self {
+        let mut errors = Self::default();
+        for (id, text) in notes::read_errors(stored) {
+            errors.insert(id, text.into(), true);
+        }
+        errors
+    }
+
+    fn insert(&mut self, id: ErrorId, text: Arc<str>, is_stored: bool) {
+        self.bytes += text.len() + TEXT_OVERHEAD;
+        self.ids.insert(Arc::clone(&text), id);
+        let known = Known {
+            text,
+            uses: 0,
+            is_stored,
+        };
+        self.texts.insert(id, known);
+        self.changed.insert(id);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.texts.is_empty()
+    }
+
+    pub(super) fn text(&self, id: ErrorId) -> Option<&Arc<str>> {
+        self.texts.get(&id).map(|known| &known.text)
+    }
+
+    /// Returns `None` if the text is new, and all texts would exceed `bytes_max`.
+    pub(super) fn id_of(&mut self, text: &Arc<str>, bytes_max: usize) -> Option<ErrorId> {
+        if let Some(id) = self.ids.get(text) {
+            return Some(*id);
+        }
+        if self.bytes + text.len() + TEXT_OVERHEAD > bytes_max {
+            return None;
+        }
+        // The ids in use are sorted, so the first mismatch is the lowest free one.
+        let mut all = (1..=u16::MAX).filter_map(ErrorId::new);
+        let mut used = self.texts.keys();
+        let id = all.find(|id| used.next() != Some(id))?;
+        self.insert(id, Arc::clone(text), false);
+        Some(id)
+    }
+
+    pub(super) fn add_use(&mut self, id: ErrorId) {
+        self.texts.entry(id).and_modify(|known| known.uses += 1);
+    }
+
+    pub(super) fn remove_use(&mut self, id: ErrorId) {
+        self.texts.entry(id).and_modify(|known| known.uses -= 1);
+        self.changed.insert(id);
+    }
+
+    /// The notes that store the texts as they will be once the jobs with the `ending` errors are removed.
+    pub(super) fn changes(&self, ending: impl Iterator<Item = ErrorId>) -> Vec<Note> {
+        let mut losses: BTreeMap<_, usize> = self.changed.iter().map(|id| (*id, 0)).collect();
+        for id in ending {
+            *losses.entry(id).or_default() += 1;
+        }
+        let change = |(id, lost): (ErrorId, usize)| {
+            let known = self.texts.get(&id)?;
+            let is_needed = known.uses > lost;
+            let value = is_needed.then(|| notes::write_error(&known.text));
+            (is_needed != known.is_stored).then_some((FIRST_ERROR + u32::from(id.get()), value))
+        };
+        losses.into_iter().filter_map(change).collect()
+    }
+
+    /// Must follow the write of [`Self::changes`].
+    pub(super) fn mark_stored(&mut self) {
+        while let Some(id) = self.changed.pop_first() {
+            match self.texts.get_mut(&id) {
+                Some(known) if known.uses > 0 => known.is_stored = true,
+                Some(unused) => {
+                    self.bytes -= unused.text.len() + TEXT_OVERHEAD;
+                    self.ids.remove(&unused.text);
+                    self.texts.remove(&id);
+                }
+                None => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,568 @@
+//! The jobs of a group, and what a delivery, an answer, a worker's death or the passing of time does to each.
+//!
+//! A job is a record that the group has read and not finished. Its *phase* is waiting, held by a worker, delayed, or dead. A dead
+//! job is `Failed` until it is moved to the dead-letter queue. One that is already there, and that the group has read only to reach
+//! a later letter, is a `Letter`.
+//!
+//! The *sources*, one for each log, have the jobs themselves, and remember what must be stored. All other fields are indexes over
+//! them. So a job changes only in [`Jobs::set`], which keeps the indexes right.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::deadlines::{Deadlines, Now};
+use super::key_order::{JobSlot, KeyHash, KeyOrder};
+use super::retry::{self, Cause, Verdict};
+use super::selection::{Candidate, Selection};
+use super::source::SourceState;
+use crate::format::group_notes::{Job, MemberId, Phase};
+use crate::store::owner::queue::{JobId, Source, TokenState};
+use crate::store::{Nack, Retries, Token};
+use crate::types::{Offset, to_usize};
+
+pub(crate) const TIME_LIMIT_PASSED: &str = "the time limit passed";
+const PROCESS_DIED: &str = "the worker's process died";
+const REASON_LOST: &str = "unknown: the store was restarted";
+const REASON_BYTES_MAX: usize = 512;
+/// The jobs that have died once share one note. If there are more, the others run alone only after their last attempt.
+const DIED_MAX: usize = 1024;
+/// The texts of a group's errors take at most this, and this part of the size limit.
+const ERROR_BYTES_MAX: u64 = 256 << 10;
+const LIMIT_PER_ERROR_BYTE: u64 = 256;
+
+/// An attempt that has failed.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    pub(crate) id: JobId,
+    pub(crate) attempt: u32,
+    pub(crate) reason: Arc<str>,
+    /// Whether no other attempt follows.
+    pub(crate) is_final: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Jobs {
+    /// By the number of each [`Source`].
+    sources: Vec<SourceState>,
+    /// The number of jobs in all sources.
+    unfinished: usize,
+    /// A dead job is not in it, so it does not block its key.
+    key_order: KeyOrder,
+    deadlines: Deadlines,
+    selection: Selection,
+    /// The jobs in [`Phase::Failed`], with their last errors.
+    failed: BTreeMap<JobId, Arc<str>>,
+    /// How many jobs are in [`Phase::Letter`].
+    letters: usize,
+    /// The jobs whose process has died once.
+    died: BTreeSet<JobId>,
+    unreported: Vec<Failure>,
+    /// Equal errors in a row share their text, even if a source cannot keep it.
+    last_reason: Arc<str>,
+    /// What each source may keep of the texts of errors.
+    error_bytes_max: usize,
+    now: Now,
+}
+
+fn is_dead(job: Job) -> bool {
+    matches!(job.phase, Phase::Failed | Phase::Letter)
+}
+
+impl Jobs {
+    /// Takes each source with the keys of its jobs, in the order of their offsets, and the jobs that have `died` once.
+    pub(crate) fn new(
+        sources: Vec<(SourceState, Vec<KeyHash>)>,
+        died: &[(usize, Offset)],
+        now: Now,
+    ) -> Self {
+        let mut jobs = Self {
+            last_reason: REASON_LOST.into(),
+            now,
+            ..Self::default()
+        };
+        for (index, (state, keys)) in sources.into_iter().enumerate() {
+            for (slot, key) in state.slots().zip(keys) {
+                jobs.key_order.set(JobSlot::new(index, slot), key);
+            }
+            jobs.unfinished += state.len();
+            jobs.sources.push(state);
+        }
+        // The order within a key is not stored, and offsets do not give it: a requeued job may have started before an earlier one.
+        // So a job that runs comes first, and then one that has run.
+        let mut slots = jobs.slots();
+        slots.sort_by_key(
+            |slot| match jobs.at(*slot).map(|job| (job.phase, job.attempts)) {
+                Some((Phase::Held { .. }, _)) => 0,
+                Some((Phase::Waiting, 0)) => 2,
+                _ => 1,
+            },
+        );
+        for slot in slots {
+            if jobs.at(slot).is_some_and(|job| !is_dead(job)) {
+                jobs.key_order.join(slot);
+            }
+            jobs.add_to_indexes(slot);
+        }
+        let died = died
+            .iter()
+            .map(|&(index, offset)| jobs.source(index).job(offset));
+        jobs.died = died.filter(|id| jobs.get(*id).is_some()).collect();
+        jobs.rebuild_delays();
+        jobs
+    }
+
+    fn partitions(&self) -> usize {
+        self.sources.len() - 1
+    }
+
+    /// The source with this number.
+    pub(crate) fn source(&self, index: usize) -> Source {
+        Source::numbered(index, self.partitions())
+    }
+
+    pub(crate) fn dead_letter_source(&self) -> Source {
+        Source::dead_letters(self.partitions())
+    }
+
+    /// The partitions, and then the dead-letter queue.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = Source> + use<> {
+        let partitions = self.partitions();
+        (0..self.sources.len()).map(move |index| Source::numbered(index, partitions))
+    }
+
+    pub(crate) fn state_of(&self, source: Source) -> &SourceState {
+        &self.sources[source.index()]
+    }
+
+    pub(crate) fn selection(&self) -> &Selection {
+        &self.selection
+    }
+
+    /// How many jobs there are, including the dead ones.
+    pub(crate) fn unfinished(&self) -> usize {
+        self.unfinished
+    }
+
+    pub(crate) fn get(&self, id: JobId) -> Option<Job> {
+        self.at(self.slot_of(id)?)
+    }
+
+    /// The job that a worker's token refers to.
+    pub(crate) fn id_of(&self, token: Token) -> JobId {
+        self.source(token.log_index as usize)
+            .job(Offset(token.offset))
+    }
+
+    pub(crate) fn token_state(&self, token: Token) -> TokenState {
+        let id = self.id_of(token);
+        let was_read = || {
+            self.sources
+                .get(id.source.index())
+                .is_some_and(|state| id.offset < state.next())
+        };
+        match self.get(id).map(|job| job.phase) {
+            // The serial tells this delivery from a later one to the same worker.
+            Some(Phase::Held { member, serial, .. })
+                if (member, serial) == (token.member, token.serial) =>
+            {
+                TokenState::Held
+            }
+            None if was_read() => TokenState::Finished,
+            _ => TokenState::Lost,
+        }
+    }
+
+    /// The dead jobs that are not in the dead-letter queue yet, with their last errors.
+    pub(crate) fn failed(&self) -> &BTreeMap<JobId, Arc<str>> {
+        &self.failed
+    }
+
+    /// How many jobs are in [`Phase::Letter`].
+    pub(crate) fn letters(&self) -> usize {
+        self.letters
+    }
+
+    /// The offsets of those jobs in the dead-letter queue.
+    pub(crate) fn letter_offsets(&self) -> Vec<Offset> {
+        let jobs = self.state_of(self.dead_letter_source()).jobs();
+        let letters = jobs.filter(|job| job.phase == Phase::Letter);
+        letters.take(self.letters).map(|job| job.offset).collect()
+    }
+
+    /// Why the last attempt of a job has failed, if that is known.
+    pub(crate) fn error_of(&self, id: JobId) -> Option<&Arc<str>> {
+        self.state_of(id.source).error_of(id.offset)
+    }
+
+    /// Whether finishing the job would advance the committed offset of its log.
+    pub(crate) fn is_first_of_source(&self, id: JobId) -> bool {
+        self.state_of(id.source).first_unfinished() == id.offset
+    }
+
+    /// How long it is until the next delay or time limit ends.
+    pub(crate) fn next_deadline_ms(&self, now: Now) -> Option<i64> {
+        self.deadlines.next_ms(now)
+    }
+
+    /// The number of the source and the offset of each job whose process has died once.
+    pub(crate) fn died(&self) -> impl Iterator<Item = (usize, Offset)> {
+        self.died.iter().map(|id| (id.source.index(), id.offset))
+    }
+
+    /// The failures since the last call.
+    pub(crate) fn take_failures(&mut self) -> Vec<Failure> {
+        std::mem::take(&mut self.unreported)
+    }
+
+    /// The notes use the store's headroom for commits, so its size limit bounds the errors that are kept.
+    pub(crate) fn set_size_limit(&mut self, limit: Option<u64>) {
+        let share = limit.map_or(u64::MAX, |limit| limit / LIMIT_PER_ERROR_BYTE);
+        self.error_bytes_max = to_usize(share.min(ERROR_BYTES_MAX)) / self.sources.len();
+    }
+
+    /// Adds a waiting job for a record that was read after all others of its source.
+    pub(crate) fn admit(&mut self, id: JobId, key: KeyHash) {
+        let index = id.source.index();
+        let slot = JobSlot::new(index, self.sources[index].push(id.offset));
+        self.unfinished += 1;
+        self.key_order.set(slot, key);
+        self.key_order.join(slot);
+        self.add_to_indexes(slot);
+    }
+
+    /// As [`Self::admit`], for a dead letter that stays dead.
+    pub(crate) fn admit_letter(&mut self, id: JobId, key: KeyHash) {
+        self.admit(id, key);
+        self.make_dead(id, Phase::Letter);
+    }
+
+    /// Notes that a source was read up to `next`. Its records below that are finished, unless they are jobs.
+    pub(crate) fn read_up_to(&mut self, source: Source, next: Offset) {
+        self.sources[source.index()].read_up_to(next);
+    }
+
+    /// Puts the unread dead letters below `end` back. They become jobs when the group reads them.
+    pub(crate) fn requeue_below(&mut self, end: Offset) {
+        let source = self.dead_letter_source();
+        self.sources[source.index()].requeue_below(end);
+    }
+
+    /// The job that starts next in a session.
+    pub(crate) fn choose(&mut self, session: u64) -> Option<Candidate> {
+        self.selection.choose(session)
+    }
+
+    /// Gives the next turn to the source with this number.
+    pub(crate) fn continue_at(&mut self, source: usize) {
+        self.selection.continue_at(source);
+    }
+
+    /// Starts an attempt for the member's request with this `serial`, and returns the number of the attempt.
+    pub(crate) fn start(
+        &mut self,
+        id: JobId,
+        member: MemberId,
+        serial: u64,
+        policy: &Retries,
+    ) -> u32 {
+        let limit = policy.time_limit.map(|limit| self.now.countdown(limit));
+        let mut attempt = 0;
+        self.selection.continue_at(id.source.index() + 1);
+        // The attempt is counted before it runs, so that a job which kills its process still runs out of attempts.
+        self.change(id, |job| {
+            attempt = job.attempts.saturating_add(1);
+            job.attempts = attempt;
+            job.phase = Phase::Held {
+                member,
+                serial,
+                limit,
+            };
+        });
+        attempt
+    }
+
+    /// Removes a job, and unblocks the next one of its key.
+    pub(crate) fn finish(&mut self, id: JobId) {
+        let Some(slot) = self.slot_of(id) else {
+            return;
+        };
+        self.remove_from_indexes(slot);
+        if !self.at(slot).is_some_and(is_dead) {
+            self.leave_key(slot);
+        }
+        self.sources[id.source.index()].remove(id.offset);
+        self.died.remove(&id);
+        self.unfinished -= 1;
+    }
+
+    /// Must follow the write of [`SourceState::changes`], which has stored the source without the `finished` jobs.
+    pub(crate) fn mark_stored(&mut self, source: Source, finished: &[Offset]) {
+        for offset in finished {
+            self.finish(source.job(*offset));
+        }
+        self.sources[source.index()].mark_stored();
+    }
+
+    /// Ends the attempt of a job without finishing it.
+    pub(crate) fn nack(&mut self, id: JobId, nack: &Nack, policy: &Retries) {
+        // Its process has survived it, so it need not run alone again.
+        self.change(id, |job| job.is_suspect = false);
+        match nack {
+            Nack::Retry(reason) => self.fail(id, Cause::Failed, reason, policy),
+            Nack::Reject(reason) => self.fail(id, Cause::Rejected, reason, policy),
+            Nack::Postpone(delay) => self.refund(id, Phase::Delayed(self.now.countdown(*delay))),
+        }
+    }
+
+    /// Ends a job's delay, takes it from its worker at no cost, or gives it new attempts if it is dead.
+    pub(crate) fn retry_now(&mut self, id: JobId) {
+        let Some((slot, job)) = self.slot_of(id).zip(self.get(id)) else {
+            return;
+        };
+        match job.phase {
+            Phase::Waiting => {}
+            Phase::Delayed(_) => self.change(id, |job| job.phase = Phase::Waiting),
+            Phase::Held { .. } => self.refund(id, Phase::Waiting),
+            Phase::Failed | Phase::Letter => {
+                self.key_order.join(slot);
+                self.change(id, |job| {
+                    job.attempts = 0;
+                    job.is_suspect = false;
+                    job.phase = Phase::Waiting;
+                });
+            }
+        }
+    }
+
+    /// Gives all dead jobs new attempts.
+    pub(crate) fn retry_dead(&mut self) {
+        let source = self.dead_letter_source();
+        let letters = self
+            .letter_offsets()
+            .into_iter()
+            .map(|offset| source.job(offset));
+        let dead: Vec<_> = letters.chain(self.failed.keys().copied()).collect();
+        for id in dead {
+            self.retry_now(id);
+        }
+    }
+
+    /// Takes back, at no cost, what a member has received with its requests after `confirmed`.
+    pub(crate) fn release(&mut self, member: MemberId, confirmed: u64) {
+        for id in self.selection.held_by(member) {
+            if matches!(self.get(id).map(|job| job.phase), Some(Phase::Held { serial, .. }) if serial > confirmed)
+            {
+                self.refund(id, Phase::Waiting);
+            }
+        }
+    }
+
+    /// Takes back, at no cost, what a member holds apart from `kept`. Returns whether there was anything.
+    pub(crate) fn release_except(&mut self, member: MemberId, kept: &BTreeSet<JobId>) -> bool {
+        let mut released = self.selection.held_by(member);
+        released.retain(|id| !kept.contains(id));
+        for id in &released {
+            self.refund(*id, Phase::Waiting);
+        }
+        !released.is_empty()
+    }
+
+    /// A member's process has died. Its jobs wait again at once, unless one ran alone: for that one the attempt has failed.
+    pub(crate) fn note_death(&mut self, member: MemberId, policy: &Retries) {
+        for id in self.selection.held_by(member) {
+            let Some(job) = self.get(id) else { continue };
+            if job.is_suspect {
+                self.fail(id, Cause::Failed, PROCESS_DIED, policy);
+                continue;
+            }
+            self.note_failure(id, PROCESS_DIED, Verdict::RetryAfter(Duration::ZERO));
+            let is_suspect = retry::becomes_suspect(&job, self.died.remove(&id), policy);
+            if !is_suspect && self.died.len() < DIED_MAX {
+                self.died.insert(id);
+            }
+            self.change(id, |job| {
+                job.is_suspect = is_suspect;
+                job.phase = Phase::Waiting;
+            });
+        }
+    }
+
+    /// Must precede other changes.
+    pub(crate) fn set_time(&mut self, now: Now) {
+        let is_set_back = std::mem::replace(&mut self.now, now).wall_ms > now.wall_ms;
+        // The delay of a finished job stays until it is due. Those are dropped once they outnumber the jobs.
+        if is_set_back || self.deadlines.delay_count() > 2 * self.unfinished + 1000 {
+            self.rebuild_delays();
+        }
+    }
+
+    /// Ends the time limits and delays that have passed. Must follow [`Self::note_death`], as a dead process passes its limits too.
+    pub(crate) fn run_deadlines(&mut self, policy: &Retries) {
+        while let Some(slot) = self.deadlines.passed_limit(self.now)
+            && let Some(job) = self.at(slot)
+        {
+            let id = self.source(slot.source()).job(job.offset);
+            self.nack(id, &Nack::Retry(TIME_LIMIT_PASSED.to_owned()), policy);
+        }
+        while let Some(slot) = self.deadlines.pop_delay(self.now) {
+            // A stored delay that has passed means the same as waiting, so nothing is stored.
+            if let Some(mut job) = self.at(slot)
+                && matches!(job.phase, Phase::Delayed(delay) if delay.due_ms <= self.now.wall_ms)
+            {
+                job.phase = Phase::Waiting;
+                self.set(slot, job);
+            }
+        }
+    }
+
+    /// Drops the delays of jobs that are gone, and shortens those that a step of the clock has lengthened.
+    fn rebuild_delays(&mut self) {
+        self.deadlines.clear_delays();
+        for slot in self.slots() {
+            if let Some(mut job) = self.at(slot)
+                && let Phase::Delayed(delay) = &mut job.phase
+            {
+                delay.due_ms = self.now.wall_ms.saturating_add(self.now.left_ms(*delay));
+                self.set(slot, job);
+            }
+        }
+    }
+
+    fn fail(&mut self, id: JobId, cause: Cause, reason: &str, policy: &Retries) {
+        let attempts = self.get(id).map_or(0, |job| job.attempts);
+        let verdict = retry::after_attempt(id, attempts, cause, policy);
+        self.note_failure(id, reason, verdict);
+        match verdict {
+            Verdict::Dead => self.make_dead(id, Phase::Failed),
+            Verdict::RetryAfter(delay) => {
+                // It keeps its key meanwhile, so the later jobs of that key stay behind it.
+                let delay = self.now.countdown(delay);
+                self.change(id, |job| job.phase = Phase::Delayed(delay));
+            }
+        }
+    }
+
+    fn make_dead(&mut self, id: JobId, phase: Phase) {
+        self.change(id, |job| job.phase = phase);
+        if let Some(slot) = self.slot_of(id) {
+            self.leave_key(slot);
+        }
+    }
+
+    /// Ends an attempt that does not count.
+    fn refund(&mut self, id: JobId, phase: Phase) {
+        self.change(id, |job| {
+            job.attempts = job.attempts.saturating_sub(1);
+            job.phase = phase;
+        });
+    }
+
+    fn note_failure(&mut self, id: JobId, reason: &str, verdict: Verdict) {
+        let reason = &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)];
+        if *self.last_reason != *reason {
+            self.last_reason = reason.into();
+        }
+        self.sources[id.source.index()].set_error(
+            id.offset,
+            &self.last_reason,
+            self.error_bytes_max,
+        );
+        self.unreported.push(Failure {
+            id,
+            attempt: self.get(id).map_or(0, |job| job.attempts),
+            reason: Arc::clone(&self.last_reason),
+            is_final: verdict == Verdict::Dead,
+        });
+    }
+
+    /// Changes a job, and has its source store that.
+    fn change(&mut self, id: JobId, change: impl FnOnce(&mut Job)) {
+        if let Some(slot) = self.slot_of(id)
+            && let Some(mut job) = self.at(slot)
+        {
+            change(&mut job);
+            self.set(slot, job);
+            self.sources[slot.source()].note_change(slot.slot());
+        }
+    }
+
+    /// Changes a job in memory only.
+    fn set(&mut self, slot: JobSlot, job: Job) {
+        self.remove_from_indexes(slot);
+        self.sources[slot.source()].set(slot.slot(), job);
+        self.add_to_indexes(slot);
+    }
+
+    /// Lets the next job of the same key run, if this one was the first.
+    fn leave_key(&mut self, slot: JobSlot) {
+        if let Some(next) = self.key_order.leave(slot)
+            && self.at(next).is_some_and(|job| job.phase == Phase::Waiting)
+        {
+            self.add_to_indexes(next);
+        }
+    }
+
+    fn add_to_indexes(&mut self, slot: JobSlot) {
+        let Some(job) = self.at(slot) else { return };
+        let candidate = self.candidate(slot, &job);
+        match job.phase {
+            Phase::Waiting if self.key_order.is_first(slot) => self.selection.add_ready(candidate),
+            Phase::Waiting => {}
+            Phase::Delayed(delay) => self.deadlines.add_delay(slot, delay.due_ms),
+            Phase::Held { member, limit, .. } => {
+                self.selection.add_held(member, candidate);
+                if let Some(limit) = limit {
+                    self.deadlines.add_limit(slot, limit, self.now);
+                }
+            }
+            Phase::Failed => {
+                let reason = self.error_of(candidate.id).unwrap_or(&self.last_reason);
+                self.failed.insert(candidate.id, Arc::clone(reason));
+            }
+            Phase::Letter => self.letters += 1,
+        }
+    }
+
+    fn remove_from_indexes(&mut self, slot: JobSlot) {
+        let Some(job) = self.at(slot) else { return };
+        let candidate = self.candidate(slot, &job);
+        match job.phase {
+            Phase::Waiting => self.selection.remove_ready(candidate),
+            // A heap cannot remove its entry, which is ignored when it is due.
+            Phase::Delayed(_) => {}
+            Phase::Held { member, .. } => {
+                self.selection.remove_held(member, candidate.id);
+                self.deadlines.remove_limit(slot);
+            }
+            Phase::Failed => _ = self.failed.remove(&candidate.id),
+            Phase::Letter => self.letters -= 1,
+        }
+    }
+
+    fn candidate(&self, slot: JobSlot, job: &Job) -> Candidate {
+        Candidate {
+            id: self.source(slot.source()).job(job.offset),
+            is_suspect: job.is_suspect,
+        }
+    }
+
+    fn slots(&self) -> Vec<JobSlot> {
+        let sources = self.sources.iter().enumerate();
+        sources
+            .flat_map(|(index, state)| state.slots().map(move |slot| JobSlot::new(index, slot)))
+            .collect()
+    }
+
+    fn slot_of(&self, id: JobId) -> Option<JobSlot> {
+        let index = id.source.index();
+        Some(JobSlot::new(
+            index,
+            self.sources.get(index)?.slot_of(id.offset)?,
+        ))
+    }
+
+    fn at(&self, slot: JobSlot) -> Option<Job> {
+        self.sources[slot.source()].at(slot.slot())
+    }
+}

@@ -1,0 +1,24 @@
+//! The jobs of a group in memory, as a state machine without I/O or locks.
+//!
+//! A *job* is a record that the group has read and not finished. [`Jobs`] ties the files together:
+//!
+//! - `source` has the jobs of one log, and turns their changes into the notes that store them. `errors` has their error texts.
+//! - `key_order` lets the jobs of one key run one after another.
+//! - `deadlines` ends delays and time limits.
+//! - `selection` chooses the job that starts next.
+//! - `retry` decides whether a failed job gets another attempt, or is dead.
+
+mod deadlines;
+mod errors;
+mod jobs;
+mod key_order;
+mod retry;
+mod selection;
+mod source;
+
+pub(super) use deadlines::Now;
+pub(crate) use jobs::Jobs;
+pub(super) use jobs::{Failure, TIME_LIMIT_PASSED};
+pub(super) use key_order::{KeyHash, SOURCES_MAX};
+pub(super) use selection::Candidate;
+pub(crate) use source::{SourceChanges, SourceState};

@@ -1,0 +1,154 @@
+//! Which job starts next, and which member holds the running ones.
+//!
+//! A job is *ready* if it waits and no earlier job of its key is unfinished. The logs that a group reads, its *sources*, take turns
+//! job by job, so that a long backlog in one partition does not starve the others.
+//!
+//! A *suspect* is a job that may have killed its worker's process. It comes first, and runs alone in its session (one store handle),
+//! so that another death proves its fault. Only one session at a time is held up for that, and the others continue.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::format::group_notes::MemberId;
+use crate::store::owner::queue::JobId;
+
+/// A job that is ready or held.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Candidate {
+    pub(crate) id: JobId,
+    pub(crate) is_suspect: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Selection {
+    ready_suspects: BTreeSet<JobId>,
+    /// The other ready jobs.
+    ready: BTreeSet<JobId>,
+    /// The number of the source whose turn is next.
+    next_source: usize,
+    /// The running jobs by member, each with whether it is a suspect.
+    held: BTreeMap<(MemberId, JobId), bool>,
+    /// The session that suspects hold up: it runs one, or finishes its other jobs to do so.
+    isolated_session: Option<u64>,
+}
+
+impl Selection {
+    fn set_of(&mut self, job: Candidate) -> &mut BTreeSet<JobId> {
+        if job.is_suspect {
+            &mut self.ready_suspects
+        } else {
+            &mut self.ready
+        }
+    }
+
+    pub(super) fn add_ready(&mut self, job: Candidate) {
+        self.set_of(job).insert(job.id);
+    }
+
+    pub(super) fn remove_ready(&mut self, job: Candidate) {
+        self.set_of(job).remove(&job.id);
+    }
+
+    pub(super) fn add_held(&mut self, member: MemberId, job: Candidate) {
+        self.held.insert((member, job.id), job.is_suspect);
+        if job.is_suspect {
+            self.isolated_session = Some(member.session);
+        }
+    }
+
+    pub(super) fn remove_held(&mut self, member: MemberId, id: JobId) {
+        self.held.remove(&(member, id));
+    }
+
+    /// Gives the next turn to the source with this number, or to the next one that has a ready job.
+    pub(super) fn continue_at(&mut self, source: usize) {
+        self.next_source = source;
+    }
+
+    /// The job that starts next in a session.
+    pub(super) fn choose(&mut self, session: u64) -> Option<Candidate> {
+        let first = self.next_ready()?;
+        let own = self.one_running_in(session);
+        if own.is_some_and(|job| job.is_suspect) {
+            return None;
+        }
+        // The session that is already held up keeps the suspects. An idle session only takes them over from one that is still
+        // finishing its other jobs, because it can start at once.
+        let other = self.isolated_session.filter(|other| *other != session);
+        let in_other = other.and_then(|other| self.one_running_in(other));
+        let is_left_to_other = in_other.is_some_and(|job| job.is_suspect || own.is_some());
+        if first.is_suspect && !is_left_to_other {
+            self.isolated_session = Some(session);
+            return own.is_none().then_some(first);
+        }
+        self.next_ordinary()
+    }
+
+    /// The first job that is ready, for any session.
+    pub(crate) fn next_ready(&self) -> Option<Candidate> {
+        let suspect = self.ready_suspects.first().map(|&id| Candidate {
+            id,
+            is_suspect: true,
+        });
+        suspect.or_else(|| self.next_ordinary())
+    }
+
+    fn next_ordinary(&self) -> Option<Candidate> {
+        let later = self
+            .ready
+            .range(JobId::before_source(self.next_source)..)
+            .next();
+        let id = *later.or(self.ready.first())?;
+        Some(Candidate {
+            id,
+            is_suspect: false,
+        })
+    }
+
+    /// Whether another job is ready within so many `offsets` after this one.
+    pub(crate) fn has_ready_after(&self, id: JobId, offsets: usize) -> bool {
+        let first = id.source.job(id.offset.next());
+        let last = id
+            .source
+            .job(id.offset + i64::try_from(offsets).unwrap_or(1));
+        self.ready.range(first..=last).next().is_some()
+    }
+
+    /// The member of each running job.
+    pub(crate) fn holders(&self) -> impl Iterator<Item = MemberId> {
+        self.held.keys().map(|(member, _)| *member)
+    }
+
+    pub(super) fn held_by(&self, member: MemberId) -> Vec<JobId> {
+        let own = self
+            .held_in(member.session)
+            .filter(|(holder, _)| *holder == member);
+        own.map(|(_, job)| job.id).collect()
+    }
+
+    fn held_in(&self, session: u64) -> impl Iterator<Item = (MemberId, Candidate)> {
+        let first = (MemberId { session, number: 0 }, JobId::before_source(0));
+        self.held
+            .range(first..)
+            .map(|(&(member, id), &is_suspect)| (member, Candidate { id, is_suspect }))
+            .take_while(move |(member, _)| member.session == session)
+    }
+
+    /// Any of the jobs that run in a session. A suspect would be the only one.
+    fn one_running_in(&self, session: u64) -> Option<Candidate> {
+        self.held_in(session).next().map(|(_, job)| job)
+    }
+
+    /// The suspect that keeps a session from starting other jobs, after [`Self::choose`].
+    pub(crate) fn suspect_holding_up(&self, session: u64) -> Option<JobId> {
+        match self.one_running_in(session) {
+            Some(running) if running.is_suspect => Some(running.id),
+            _ if self.isolated_session == Some(session) => self.ready_suspects.first().copied(),
+            _ => None,
+        }
+    }
+
+    /// The suspect that holds up a session, if any does.
+    pub(crate) fn suspect(&self) -> Option<JobId> {
+        self.suspect_holding_up(self.isolated_session?)
+    }
+}

@@ -1,0 +1,446 @@
+//! The jobs of a group in one log, its *source*, and the *notes* that store them beside its committed offset.
+//!
+//! Workers finish records out of order, which one offset cannot express. So the committed offset is that of the first unfinished
+//! record, the *head* note says how far the group has read, and *page* notes list the unfinished records in between. For example,
+//! with the offset 3, a head at 9 and pages that list 3 and 7, the records 4 to 6 and 8 are finished.
+//!
+//! Each job takes the lowest free *slot*, and a page holds consecutive slots. A change thus rewrites one small page, and the number
+//! of notes stays bounded however many records pass.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
+use std::sync::Arc;
+
+use super::errors::Errors;
+use crate::format::commit_identity::{CommitIdentity, LogIdentity};
+use crate::format::group_notes::{
+    self as notes, Countdown, ErrorId, FIRST_ERROR_PAGE, FIRST_PAGE, HEAD, Head, Job, Note,
+    PAGE_JOBS, Phase,
+};
+use crate::types::Offset;
+
+/// The index of a job in its source. It is below 2^20, because a note's number has 16 bits.
+pub(super) type Slot = u32;
+
+/// A job in few bytes, as a source may have a million.
+#[derive(Clone, Copy, Debug, Default)]
+#[repr(C, packed(2))]
+struct Entry {
+    offset: i64,
+    /// The countdown of a delayed job. The highest length stands for any longer one.
+    due_ms: i64,
+    length_ms: u32,
+    attempts: u32,
+    /// Why its last attempt has failed.
+    error: Option<ErrorId>,
+    state: State,
+    is_suspect: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum State {
+    #[default]
+    Free,
+    Waiting,
+    Delayed,
+    Held,
+    Failed,
+    Letter,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct SourceState {
+    next: Offset,
+    requeued: Offset,
+    /// A checksum of the jobs' offsets. The head stores it, and so reveals a lost page.
+    digest: u64,
+    /// By slot.
+    entries: Vec<Entry>,
+    /// The phases of the held jobs, which are too large for an entry.
+    held: BTreeMap<Slot, Phase>,
+    /// The slots in use, in the order of their offsets.
+    order: VecDeque<Slot>,
+    free: BinaryHeap<Reverse<Slot>>,
+    changed_pages: BTreeSet<usize>,
+    is_head_changed: bool,
+    errors: Errors,
+    changed_error_pages: BTreeSet<usize>,
+}
+
+/// What must be written to store a source.
+pub(crate) struct SourceChanges {
+    /// The offset to commit, if the head has changed.
+    pub(crate) commit: Option<Offset>,
+    pub(crate) notes: Vec<Note>,
+}
+
+fn page_of(slot: Slot) -> usize {
+    slot as usize / PAGE_JOBS
+}
+
+/// The `changed` pages and those of the `slots`, in order.
+fn with_pages_of(changed: &BTreeSet<usize>, slots: impl Iterator<Item = Slot>) -> Vec<usize> {
+    let mut pages: Vec<_> = changed.iter().copied().chain(slots.map(page_of)).collect();
+    pages.sort_unstable();
+    pages.dedup();
+    pages
+}
+
+fn slots_of(page: usize) -> impl Iterator<Item = Slot> {
+    (page * PAGE_JOBS..(page + 1) * PAGE_JOBS).map(slot_at)
+}
+
+fn slot_at(index: usize) -> Slot {
+    index.try_into().unwrap_or(Slot::MAX)
+}
+
+impl SourceState {
+    /// A source in which nothing from the `committed` offset on is finished. Its first change deletes the `stored` pages.
+    pub(crate) fn new(committed: Offset, stored: &BTreeMap<u32, Vec<u8>>) -> Self {
+        Self {
+            next: committed,
+            changed_pages: notes::pages(stored).map(|(page, _)| page).collect(),
+            errors: Errors::load(stored),
+            changed_error_pages: notes::error_pages(stored).map(|(page, _)| page).collect(),
+            is_head_changed: stored.contains_key(&HEAD),
+            ..Self::default()
+        }
+    }
+
+    /// Reads a source, and forgets the records that its log has lost or replaced. Returns `None` unless the notes are whole.
+    pub(crate) fn load(
+        committed: Offset,
+        stored: &BTreeMap<u32, Vec<u8>>,
+        log: &LogIdentity,
+        end: Offset,
+    ) -> Option<Self> {
+        let mut source = Self::default();
+        let mut order = Vec::new();
+        let head = notes::read_jobs(committed, stored, |index, job| {
+            source
+                .free
+                .extend((source.entries.len()..index).map(|unused| Reverse(slot_at(unused))));
+            source.entries.resize(index + 1, Entry::default());
+            source.set(slot_at(index), job);
+            order.push(slot_at(index));
+        })?;
+        order.sort_unstable_by_key(|slot| source.offset_at(*slot));
+        if !order.is_sorted_by(|a, b| source.offset_at(*a) < source.offset_at(*b)) {
+            return None;
+        }
+        source.order = order.into();
+        source.load_errors(stored);
+        source.digest = head.digest;
+        // A truncation may have given the later offsets to other records, which the group must read anew.
+        source.next = head.valid_below(committed, log, end);
+        source.requeued = head.requeued.min(end);
+        while let Some(last) = source.order.back().map(|slot| source.offset_at(*slot))
+            && last >= source.next
+        {
+            source.remove(last);
+        }
+        source.is_head_changed |= (source.next, source.requeued) != (head.next, head.requeued);
+        Some(source)
+    }
+
+    /// klog 0.4.0 leaves these notes unchanged, so they may name jobs that it has finished.
+    fn load_errors(&mut self, stored: &BTreeMap<u32, Vec<u8>>) {
+        self.errors = Errors::load(stored);
+        for (page, value) in notes::error_pages(stored) {
+            let listed = notes::parse_error_page(value);
+            let mut is_stale = listed.is_none();
+            for (offset, id) in listed.unwrap_or_default() {
+                match self.slot_of(offset) {
+                    Some(slot) if page_of(slot) == page && self.errors.text(id).is_some() => {
+                        self.replace_error(slot, Some(id));
+                    }
+                    _ => is_stale = true,
+                }
+            }
+            if is_stale {
+                self.changed_error_pages.insert(page);
+            } else {
+                self.changed_error_pages.remove(&page);
+            }
+        }
+    }
+
+    /// The offset from which no record was read.
+    pub(crate) fn next(&self) -> Offset {
+        self.next
+    }
+
+    /// In a dead-letter queue, the end of the letters that were put back. The later ones are still dead.
+    pub(crate) fn requeued(&self) -> Offset {
+        self.requeued.max(self.next)
+    }
+
+    pub(crate) fn first_unfinished(&self) -> Offset {
+        self.offsets().next().unwrap_or(self.next)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.order.len()
+    }
+
+    /// In the order of their offsets, like [`Self::offsets`] and [`Self::jobs`].
+    pub(super) fn slots(&self) -> impl Iterator<Item = Slot> {
+        self.order.iter().copied()
+    }
+
+    pub(crate) fn offsets(&self) -> impl Iterator<Item = Offset> {
+        self.slots().map(|slot| self.offset_at(slot))
+    }
+
+    pub(crate) fn jobs(&self) -> impl Iterator<Item = Job> {
+        self.slots().filter_map(|slot| self.at(slot))
+    }
+
+    pub(crate) fn jobs_from(&self, first: Offset) -> impl Iterator<Item = Job> {
+        let skipped = self
+            .order
+            .partition_point(|slot| self.offset_at(*slot) < first);
+        self.order
+            .range(skipped..)
+            .filter_map(|slot| self.at(*slot))
+    }
+
+    fn offset_at(&self, slot: Slot) -> Offset {
+        Offset(self.entries[slot as usize].offset)
+    }
+
+    /// The index of an offset in `order`.
+    fn find(&self, offset: Offset) -> Option<usize> {
+        let found = self
+            .order
+            .binary_search_by_key(&offset, |slot| self.offset_at(*slot));
+        found.ok()
+    }
+
+    pub(super) fn slot_of(&self, offset: Offset) -> Option<Slot> {
+        self.find(offset).map(|index| self.order[index])
+    }
+
+    #[inline]
+    pub(super) fn at(&self, slot: Slot) -> Option<Job> {
+        let entry = *self.entries.get(slot as usize)?;
+        let phase = match entry.state {
+            State::Free => return None,
+            State::Waiting => Phase::Waiting,
+            State::Delayed => Phase::Delayed(Countdown {
+                due_ms: entry.due_ms,
+                length_ms: match entry.length_ms {
+                    u32::MAX => i64::MAX,
+                    length_ms => length_ms.into(),
+                },
+            }),
+            State::Held => *self.held.get(&slot)?,
+            State::Failed => Phase::Failed,
+            State::Letter => Phase::Letter,
+        };
+        Some(Job {
+            offset: Offset(entry.offset),
+            attempts: entry.attempts,
+            is_suspect: entry.is_suspect,
+            phase,
+        })
+    }
+
+    /// Raises [`Self::next`].
+    pub(crate) fn read_up_to(&mut self, next: Offset) {
+        self.is_head_changed |= next > self.next;
+        self.next = next.max(self.next);
+    }
+
+    /// Raises [`Self::requeued`].
+    pub(crate) fn requeue_below(&mut self, end: Offset) {
+        self.is_head_changed |= end > self.requeued;
+        self.requeued = end.max(self.requeued);
+    }
+
+    /// Adds a job that has never run. Its offset must be above those of the others.
+    pub(super) fn push(&mut self, offset: Offset) -> Slot {
+        let slot = if let Some(Reverse(slot)) = self.free.pop() {
+            slot
+        } else {
+            self.entries.push(Entry::default());
+            slot_at(self.entries.len() - 1)
+        };
+        self.order.push_back(slot);
+        self.digest = self.digest.wrapping_add(notes::digest(offset));
+        self.read_up_to(offset.saturating_next());
+        let job = Job {
+            offset,
+            attempts: 0,
+            is_suspect: false,
+            phase: Phase::Waiting,
+        };
+        self.set(slot, job);
+        self.note_change(slot);
+        slot
+    }
+
+    /// As [`Self::push`], for a job in any phase. A failed one has had an attempt, which tells it from a letter.
+    pub(crate) fn push_in(&mut self, offset: Offset, phase: Phase) {
+        let slot = self.push(offset);
+        let job = Job {
+            offset,
+            attempts: (phase == Phase::Failed).into(),
+            is_suspect: false,
+            phase,
+        };
+        self.set(slot, job);
+    }
+
+    /// Adds at `offset` the job that `original` has at `from`, with its last error. Returns false if it has none there.
+    pub(crate) fn push_copy(&mut self, offset: Offset, original: &Self, from: Offset) -> bool {
+        let Some(job) = original.slot_of(from).and_then(|slot| original.at(slot)) else {
+            return false;
+        };
+        let slot = self.push(offset);
+        self.set(slot, Job { offset, ..job });
+        if let Some(error) = original.error_of(from) {
+            self.set_error(offset, error, usize::MAX);
+        }
+        true
+    }
+
+    /// Replaces a job in memory. [`Self::note_change`] has it stored.
+    pub(super) fn set(&mut self, slot: Slot, job: Job) {
+        let mut entry = Entry {
+            offset: job.offset.0,
+            attempts: job.attempts,
+            is_suspect: job.is_suspect,
+            error: self.error_at(slot),
+            ..Entry::default()
+        };
+        self.held.remove(&slot);
+        entry.state = match job.phase {
+            Phase::Waiting => State::Waiting,
+            Phase::Delayed(countdown) => {
+                entry.due_ms = countdown.due_ms;
+                entry.length_ms = countdown.length_ms.try_into().unwrap_or(u32::MAX);
+                State::Delayed
+            }
+            Phase::Held { .. } => {
+                self.held.insert(slot, job.phase);
+                State::Held
+            }
+            Phase::Failed => State::Failed,
+            Phase::Letter => State::Letter,
+        };
+        self.entries[slot as usize] = entry;
+    }
+
+    pub(super) fn note_change(&mut self, slot: Slot) {
+        self.changed_pages.insert(page_of(slot));
+    }
+
+    fn error_at(&self, slot: Slot) -> Option<ErrorId> {
+        self.entries.get(slot as usize)?.error
+    }
+
+    /// Why the last attempt of a job has failed, if that is known.
+    pub(crate) fn error_of(&self, offset: Offset) -> Option<&Arc<str>> {
+        self.errors.text(self.error_at(self.slot_of(offset)?)?)
+    }
+
+    /// The job is left without an error if a new text would take the source's texts beyond `bytes_max`.
+    pub(super) fn set_error(&mut self, offset: Offset, text: &Arc<str>, bytes_max: usize) {
+        if let Some(slot) = self.slot_of(offset) {
+            let id = self.errors.id_of(text, bytes_max);
+            self.replace_error(slot, id);
+        }
+    }
+
+    fn replace_error(&mut self, slot: Slot, new: Option<ErrorId>) {
+        let old = self.error_at(slot);
+        if old != new {
+            old.inspect(|id| self.errors.remove_use(*id));
+            new.inspect(|id| self.errors.add_use(*id));
+            self.entries[slot as usize].error = new;
+            self.changed_error_pages.insert(page_of(slot));
+        }
+    }
+
+    pub(super) fn remove(&mut self, offset: Offset) {
+        let Some(slot) = self.find(offset).and_then(|index| self.order.remove(index)) else {
+            return;
+        };
+        self.digest = self.digest.wrapping_sub(notes::digest(offset));
+        self.is_head_changed = true;
+        self.replace_error(slot, None);
+        self.entries[slot as usize] = Entry::default();
+        self.held.remove(&slot);
+        self.free.push(Reverse(slot));
+        self.note_change(slot);
+    }
+
+    pub(crate) fn is_changed(&self) -> bool {
+        self.is_head_changed || !self.changed_pages.is_empty()
+    }
+
+    /// What stores the source as it will be once the sorted offsets in `finishing` are removed. They are removed only after the
+    /// write, so that a failed one leaves them unfinished.
+    pub(crate) fn changes(&self, finishing: &[Offset], log: &LogIdentity) -> SourceChanges {
+        let stays = |offset: &Offset| finishing.binary_search(offset).is_err();
+        let mut commit = None;
+        let mut changed = Vec::new();
+        if self.is_head_changed || !finishing.is_empty() {
+            commit = self.offsets().find(stays).or(Some(self.next));
+            let digest = finishing.iter().fold(self.digest, |sum, offset| {
+                sum.wrapping_sub(notes::digest(*offset))
+            });
+            let head = Head {
+                next: self.next,
+                requeued: self.requeued,
+                digest,
+                identity: Some(CommitIdentity::new(log, self.next)),
+            };
+            changed.push((HEAD, Some(head.write())));
+        }
+        let finished = finishing.iter().filter_map(|offset| self.slot_of(*offset));
+        let mut finished: Vec<_> = finished.collect();
+        finished.sort_unstable();
+        for page in with_pages_of(&self.changed_pages, finished.iter().copied()) {
+            let staying = slots_of(page).filter(|slot| finished.binary_search(slot).is_err());
+            let value = notes::write_page(staying.filter_map(|slot| self.at(slot)));
+            changed.push((FIRST_PAGE + slot_at(page), value));
+        }
+        if !self.errors.is_empty() || !self.changed_error_pages.is_empty() {
+            self.add_error_changes(&finished, &mut changed);
+        }
+        SourceChanges {
+            commit,
+            notes: changed,
+        }
+    }
+
+    fn add_error_changes(&self, finished: &[Slot], changed: &mut Vec<Note>) {
+        let with_error = |slot: Slot| Some((slot, self.error_at(slot)?));
+        let ending = finished.iter().copied().filter_map(with_error);
+        for page in with_pages_of(
+            &self.changed_error_pages,
+            ending.clone().map(|(slot, _)| slot),
+        ) {
+            let staying = slots_of(page).filter(|slot| finished.binary_search(slot).is_err());
+            let errors = staying
+                .filter_map(with_error)
+                .map(|(slot, id)| (self.offset_at(slot), id));
+            changed.push((
+                FIRST_ERROR_PAGE + slot_at(page),
+                notes::write_error_page(errors),
+            ));
+        }
+        changed.extend(self.errors.changes(ending.map(|(_, id)| id)));
+    }
+
+    /// Must follow the write of [`Self::changes`].
+    pub(super) fn mark_stored(&mut self) {
+        // Unlike `clear`, this keeps the memory for the next change.
+        while self.changed_pages.pop_last().is_some() {}
+        while self.changed_error_pages.pop_last().is_some() {}
+        self.errors.mark_stored();
+        self.is_head_changed = false;
+    }
+}

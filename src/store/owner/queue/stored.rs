@@ -1,0 +1,279 @@
+//! Keeps a group's jobs in memory and their stored state in step. No other code can change a job.
+//!
+//! A change gets mutable jobs only inside [`StoredJobs::change`] or [`StoredJobs::change_source`], and is stored when that returns.
+//! What a failure leaves unstored is stored with the next change. A job is *finished* the other way round: the state without it is
+//! stored first, so that a failed write finishes nothing.
+//!
+//! The few methods that change jobs without storing them are at the end. The next owner would make those changes again by itself.
+
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::state::{Failure, Jobs, Now, SourceChanges};
+use super::waits::Waits;
+use super::{JobId, Source};
+use crate::error::Result;
+use crate::format::group_notes::{ACTIVE, Extras, MemberId};
+use crate::log::Log;
+use crate::manager::WriteBatch;
+use crate::store::Retries;
+use crate::store::owner::commits::StoredGroup;
+use crate::store::owner::context::Context;
+use crate::store::owner::views::identity;
+use crate::types::Offset;
+
+/// Delays follow the wall clock, which may be set. So the workers check them at least this often.
+const DEADLINE_CHECK_MS: i64 = 1000;
+
+pub(super) struct StoredJobs {
+    context: Arc<Context>,
+    jobs: Jobs,
+    /// By the number of each [`Source`].
+    logs: Vec<Arc<Log>>,
+    /// How many records were deleted before a worker got them. The next delivery reports that.
+    missed: u64,
+    /// That count and the jobs that have died once, as they were last stored.
+    stored_extras: Extras,
+    waits: Waits,
+}
+
+/// The right to change jobs, which are stored afterwards.
+pub(super) struct Change<'a>(&'a mut StoredJobs);
+
+impl Change<'_> {
+    pub(super) fn jobs_mut(&mut self) -> &mut Jobs {
+        &mut self.0.jobs
+    }
+
+    pub(super) fn add_missed(&mut self, count: u64) {
+        self.0.missed += count;
+    }
+
+    pub(super) fn take_missed(&mut self) -> u64 {
+        std::mem::take(&mut self.0.missed)
+    }
+
+    /// Counts a job whose record is gone or expired as missed, unless nothing was lost: compaction has only replaced the record, or
+    /// it was a dead letter, which is deleted only on request.
+    pub(super) fn count_gone(&mut self, id: JobId) {
+        let is_lost =
+            self.log(id.source).config().cleanup_policy.delete && !id.source.is_dead_letters();
+        self.add_missed(is_lost.into());
+    }
+}
+
+impl Deref for Change<'_> {
+    type Target = StoredJobs;
+
+    fn deref(&self) -> &StoredJobs {
+        self.0
+    }
+}
+
+impl DerefMut for Change<'_> {
+    fn deref_mut(&mut self) -> &mut StoredJobs {
+        self.0
+    }
+}
+
+impl StoredJobs {
+    pub(super) fn new(
+        context: &Arc<Context>,
+        jobs: Jobs,
+        logs: Vec<Arc<Log>>,
+        extras: Extras,
+    ) -> Self {
+        Self {
+            context: Arc::clone(context),
+            jobs,
+            logs,
+            missed: extras.missed,
+            stored_extras: extras,
+            waits: Waits::default(),
+        }
+    }
+
+    pub(super) fn context(&self) -> &Context {
+        &self.context
+    }
+
+    pub(super) fn jobs(&self) -> &Jobs {
+        &self.jobs
+    }
+
+    pub(super) fn log(&self, source: Source) -> &Arc<Log> {
+        &self.logs[source.index()]
+    }
+
+    pub(super) fn logs(&self) -> &[Arc<Log>] {
+        &self.logs
+    }
+
+    /// The offset up to which the group works on a source. Of its dead letters, it takes only those that were put back.
+    pub(super) fn end_of(&self, source: Source) -> Offset {
+        if source.is_dead_letters() {
+            self.jobs.state_of(source).requeued()
+        } else {
+            self.log(source).last_stable_offset()
+        }
+    }
+
+    pub(super) fn waits(&self) -> &Waits {
+        &self.waits
+    }
+
+    pub(super) fn waits_mut(&mut self) -> &mut Waits {
+        &mut self.waits
+    }
+
+    /// Runs `change`. If that succeeds, stores all changes, and has the workers woken when the next delay or time limit ends.
+    pub(super) fn change<T>(
+        &mut self,
+        group: StoredGroup<'_>,
+        change: impl FnOnce(&mut Change<'_>) -> Result<T>,
+    ) -> Result<T> {
+        let outcome = change(&mut Change(self))?;
+        self.store(group)?;
+        Ok(outcome)
+    }
+
+    /// Runs `change`, which affects one source, and stores that without the sorted offsets in `finishing`. Returns the offsets log
+    /// if anything was written, for a caller that must sync it.
+    pub(super) fn change_source(
+        &mut self,
+        group: StoredGroup<'_>,
+        source: Source,
+        finishing: &[Offset],
+        change: impl FnOnce(&mut Change<'_>) -> Result<()>,
+    ) -> Result<Option<Arc<Log>>> {
+        change(&mut Change(self))?;
+        self.finish(group, source, finishing)
+    }
+
+    /// Runs `change`, and durably stores all sources. The dead-letter queue comes last, so its state proves that all is stored.
+    pub(super) fn change_durably(
+        &mut self,
+        group: StoredGroup<'_>,
+        change: impl FnOnce(&mut Jobs),
+    ) -> Result<()> {
+        change(&mut self.jobs);
+        let offsets_log = self.store_sources(group)?;
+        offsets_log.map_or(Ok(()), |log| log.flush())
+    }
+
+    /// Stores what is not stored yet, and has the workers woken when the next delay or time limit ends.
+    pub(super) fn store(&mut self, group: StoredGroup<'_>) -> Result<()> {
+        if let Some(left_ms) = self.jobs.next_deadline_ms(self.now()) {
+            let left_ms = left_ms.clamp(1, DEADLINE_CHECK_MS);
+            group.wake_within(Duration::from_millis(left_ms.unsigned_abs()));
+        }
+        let stored = &self.stored_extras;
+        if self.missed != stored.missed || !self.jobs.died().eq(stored.died.iter().copied()) {
+            let extras = Extras {
+                missed: self.missed,
+                died: self.jobs.died().collect(),
+            };
+            // Workers have no active member, so the extras use that note.
+            group.store(&self.logs[0], None, &[(ACTIVE, extras.write())])?;
+            self.stored_extras = extras;
+        }
+        self.store_sources(group).map(drop)
+    }
+
+    fn store_sources(&mut self, group: StoredGroup<'_>) -> Result<Option<Arc<Log>>> {
+        let mut offsets_log = None;
+        for source in self.jobs.sources() {
+            offsets_log = self.finish(group, source, &[])?.or(offsets_log);
+        }
+        Ok(offsets_log)
+    }
+
+    /// Stores a source without the jobs at these sorted `offsets`, and then removes them. Returns the offsets log if it has written.
+    pub(super) fn finish(
+        &mut self,
+        group: StoredGroup<'_>,
+        source: Source,
+        offsets: &[Offset],
+    ) -> Result<Option<Arc<Log>>> {
+        let state = self.jobs.state_of(source);
+        if offsets.is_empty() && !state.is_changed() {
+            return Ok(None);
+        }
+        let log = self.log(source);
+        let SourceChanges { commit, notes } = state.changes(offsets, &*identity(log)?);
+        let offsets_log = group.store(log, commit, &notes)?;
+        self.complete(group, source, offsets);
+        Ok(Some(offsets_log))
+    }
+
+    /// The first half of [`Self::finish`], as part of an atomic write. No job may change until [`Self::complete`] has followed.
+    pub(super) fn prepare(
+        &self,
+        group: StoredGroup<'_>,
+        source: Source,
+        offsets: &[Offset],
+        batch: &mut WriteBatch,
+    ) -> Result<()> {
+        let state = self.jobs.state_of(source);
+        let log = self.log(source);
+        let SourceChanges { commit, notes } = state.changes(offsets, &*identity(log)?);
+        batch.commit_noted(
+            log,
+            group.name(),
+            commit.unwrap_or(state.first_unfinished()),
+            notes,
+        );
+        Ok(())
+    }
+
+    /// The second half, after that write has succeeded.
+    pub(super) fn complete(&mut self, group: StoredGroup<'_>, source: Source, offsets: &[Offset]) {
+        self.jobs.mark_stored(source, offsets);
+        self.release_isolations();
+        if offsets.is_empty() {
+            return;
+        }
+        // The end of a job may have made the next one of its key ready.
+        if self.waits.note_finished() || self.jobs.selection().next_ready().is_some() {
+            group.wake();
+        }
+    }
+
+    /// Lets the sessions whose suspects no longer run start others.
+    pub(super) fn release_isolations(&mut self) {
+        self.waits.release_isolations(&self.jobs);
+    }
+
+    fn now(&self) -> Now {
+        Now::of(&**self.context.manager().clock())
+    }
+}
+
+/// Changes that follow from the clock, from the sessions' locks or from a worker's next request. They are stored with the next change.
+impl StoredJobs {
+    /// Must precede other changes.
+    pub(super) fn set_time(&mut self) {
+        self.jobs.set_time(self.now());
+        self.jobs.set_size_limit(self.context.limit());
+    }
+
+    pub(super) fn run_deadlines(&mut self, policy: &Retries) {
+        self.jobs.run_deadlines(policy);
+    }
+
+    pub(super) fn note_death(&mut self, member: MemberId, policy: &Retries) {
+        self.jobs.note_death(member, policy);
+    }
+
+    /// Takes back what a member has received with its requests after `confirmed`, and the count of `missed` records sent with that.
+    pub(super) fn take_back(&mut self, member: MemberId, confirmed: u64, missed: u64) {
+        self.missed += missed;
+        self.jobs.release(member, confirmed);
+    }
+
+    /// The failed attempts since the last call.
+    pub(super) fn take_failures(&mut self) -> Vec<Failure> {
+        self.jobs.take_failures()
+    }
+}

@@ -1,0 +1,42 @@
+//! When a record has expired.
+//!
+//! Retention deletes only whole segments, and only from time to time. So every read applies the topic's `max_age` itself, and a
+//! record is invisible from the moment at which it is too old.
+
+use crate::log::Log;
+use crate::types::TimestampMs;
+
+/// A topic's `max_age` at one moment. With the default, nothing has expired.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct MaxAge {
+    /// The lowest timestamp that has not expired.
+    oldest_ms: i64,
+}
+
+impl MaxAge {
+    /// The setting of a log's topic. One that was not declared with a kind has Kafka's retention, which hides no record.
+    pub(crate) fn length_ms(log: &Log) -> Option<i64> {
+        let config = log.config();
+        config.kind().and(config.retention_ms)
+    }
+
+    /// That of a log's topic, now.
+    pub(crate) fn of(log: &Log) -> Self {
+        Self::length_ms(log).map_or_else(Self::default, |length_ms| Self::at(log.now(), length_ms))
+    }
+
+    pub(crate) fn at(now: TimestampMs, length_ms: i64) -> Self {
+        Self {
+            oldest_ms: now.0.saturating_sub(length_ms),
+        }
+    }
+
+    pub(crate) fn oldest(self) -> TimestampMs {
+        TimestampMs(self.oldest_ms)
+    }
+
+    /// Whether a record with this timestamp has expired. A negative one stands for none, and never expires.
+    pub(crate) fn has_passed(self, timestamp: Option<i64>) -> bool {
+        timestamp.is_some_and(|time| (0..self.oldest_ms).contains(&time))
+    }
+}

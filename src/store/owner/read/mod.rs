@@ -1,0 +1,52 @@
+//! Reading a log for a session: where it starts, how far it may see, and how many records a range has.
+
+mod cursors;
+mod max_age;
+
+use std::ops::Range;
+
+use crate::error::Result;
+use crate::log::{Isolation, Log, TimeTarget};
+use crate::manager::Manager;
+use crate::store::Start;
+use crate::store::owner::sessions::Session;
+use crate::types::Offset;
+
+pub(crate) use cursors::{Bounds, Cursors, OnCorruption};
+pub(crate) use max_age::MaxAge;
+
+/// The offset below which a session may see records.
+pub(crate) fn visible_end(log: &Log, session: &Session) -> Offset {
+    let end = log.readable_end(Isolation::TxnCommitted);
+    // A consumer must not act on a record that a power cut can still undo, unless its session has accepted that by deferring syncs.
+    // A read-only store cannot know what the owner has synced.
+    if session.defers_sync() || log.is_followed() {
+        end
+    } else {
+        end.min(log.published().durable_offset())
+    }
+}
+
+/// The offset at which a new subscription starts.
+pub(crate) fn start_of(log: &Log, start: Start) -> Result<Offset> {
+    let end = log.readable_end(Isolation::TxnCommitted);
+    Ok(match start {
+        Start::Earliest => log.start_offset(),
+        Start::Latest => end,
+        Start::Offset(offset) => offset.min(end),
+        Start::Time(time) => log
+            .offset_for_timestamp(TimeTarget::At(time))?
+            .map_or(end, |found| found.offset.min(end)),
+    })
+}
+
+/// The number of offsets from one to the other, or 0 if they are in the wrong order.
+pub(crate) fn distance(from: Offset, to: Offset) -> u64 {
+    u64::try_from(to.0.saturating_sub(from.0)).unwrap_or(0)
+}
+
+/// The number of records in a range, without the gaps that compaction has left. If a segment cannot be read, all offsets count.
+pub(crate) fn count_records(manager: &Manager, log: &Log, offsets: Range<Offset>) -> u64 {
+    let records = manager.count_records(log, offsets.clone());
+    records.unwrap_or_else(|_| distance(offsets.start, offsets.end))
+}

@@ -1,0 +1,88 @@
+//! The receipt of a write, which names the offsets that its records get.
+//!
+//! Those are known only under the append locks. So the write carries a *witness*, which the log calls with the offsets just before
+//! it writes the first byte, and again if the write then fails.
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::ReceiptWriter;
+use crate::error::Result;
+use crate::log::{Log, Witness};
+use crate::store::owner::topics::Topic;
+use crate::store::owner::views;
+use crate::store::protocol::receipt::{Appended, Intent, Sent};
+use crate::types::Offset;
+
+/// What a write sends to one topic, before it has its offsets.
+pub(crate) struct PlannedSend {
+    pub(crate) topic: Arc<Topic>,
+    /// The partition of the records without a key.
+    pub(crate) unkeyed: i32,
+    /// The log of each batch.
+    pub(crate) batches: Vec<Arc<Log>>,
+}
+
+/// The witness of a write whose first batches are those of `sends`, in their order.
+pub(crate) fn witness(writer: &Arc<ReceiptWriter>, sends: Vec<PlannedSend>) -> Arc<dyn Witness> {
+    Arc::new(WriteWitness {
+        writer: Arc::clone(writer),
+        sends,
+    })
+}
+
+struct WriteWitness {
+    writer: Arc<ReceiptWriter>,
+    sends: Vec<PlannedSend>,
+}
+
+impl Witness for WriteWitness {
+    fn announce(&self, batches: &[Range<Offset>]) -> Result<()> {
+        self.writer.record(|| {
+            let mut offsets = batches.iter();
+            let sends = self.sends.iter().map(|send| send.describe(&mut offsets));
+            sends.collect::<Result<_>>().map(Intent::Write)
+        })
+    }
+
+    fn retract(&self) {
+        self.writer.retract();
+    }
+}
+
+impl fmt::Debug for WriteWitness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.writer.fmt(f)
+    }
+}
+
+impl PlannedSend {
+    /// Takes the offsets of its batches from `offsets`.
+    fn describe<'r>(&self, offsets: impl Iterator<Item = &'r Range<Offset>>) -> Result<Sent> {
+        let mut appended = Vec::<Appended>::new();
+        for (log, range) in self.batches.iter().zip(offsets) {
+            let partition = log.partition().partition;
+            // The batches of one partition are consecutive, so one range covers them.
+            match appended.binary_search_by_key(&partition, |known| known.partition) {
+                Ok(at) => appended[at].end = range.end,
+                Err(at) => {
+                    let first_batch = Appended {
+                        partition,
+                        first: range.start,
+                        end: range.end,
+                        // A later owner reuses these offsets only under another writer, which is how it tells whose they are.
+                        writer: views::last_writer(log)?,
+                    };
+                    appended.insert(at, first_batch);
+                }
+            }
+        }
+        Ok(Sent {
+            instance: self.topic.instance(),
+            partitions: self.topic.logs().len().try_into().unwrap_or(u32::MAX),
+            unkeyed: self.unkeyed,
+            appended,
+        })
+    }
+}

@@ -1,0 +1,215 @@
+//! Finds out whether a call that got no reply has taken effect, when its client sends it again.
+//!
+//! Just before its change, the earlier owner has written its *intent* into the call's receipt. So the change may have been made, and
+//! this compares the intent with the store as it is now. For a write, that is a range of offsets and the id of the log's *writer*. Each
+//! owner appends under a new id, so the log's history tells whose records are there, even after those were deleted.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::partitioner::partition_for_key;
+use crate::format::timer;
+use crate::format::writer_history::WrittenBy;
+use crate::store::owner::context::Context;
+use crate::store::owner::groups::Groups;
+use crate::store::owner::queue::{Requeued, TokenState};
+use crate::store::owner::sessions::Session;
+use crate::store::owner::topics::{Catalog, dead_letters_of, log_id};
+use crate::store::owner::views;
+use crate::store::protocol::receipt::{Intent, Sent};
+use crate::store::protocol::{Admin, JobsRequest, Reply, Request, Write};
+use crate::store::{Message, Position};
+use crate::types::{Offset, TopicPartition};
+
+fn no_proof(why: &str) -> Error {
+    Error::new(
+        ErrorKind::OutcomeUnknown,
+        format!("the connection to the owner ended, and {why}"),
+    )
+}
+
+pub(crate) struct Repeats {
+    context: Arc<Context>,
+    catalog: Arc<Catalog>,
+    groups: Arc<Groups>,
+}
+
+impl Repeats {
+    pub(crate) fn new(
+        context: &Arc<Context>,
+        catalog: &Arc<Catalog>,
+        groups: &Arc<Groups>,
+    ) -> Self {
+        Self {
+            context: Arc::clone(context),
+            catalog: Arc::clone(catalog),
+            groups: Arc::clone(groups),
+        }
+    }
+
+    /// Returns the reply of the earlier attempt if that has taken effect durably, and `None` if the request must be executed. Fails
+    /// if neither is certain.
+    pub(crate) fn earlier_reply(
+        &self,
+        session: &Arc<Session>,
+        request: &Request,
+        intent: &Intent,
+    ) -> Result<Option<Reply>> {
+        Ok(match (request, intent) {
+            (Request::Write(write), Intent::Write(sends)) => {
+                let has_records = sends.iter().any(|sent| !sent.appended.is_empty());
+                let is_stored = if has_records {
+                    let topics = write.sends.iter().map(|(topic, _)| topic.as_str());
+                    self.are_stored(topics.chain([timer::TOPIC]).zip(sends))?
+                } else {
+                    // A write without records or acknowledgements has changed nothing.
+                    !write.acks.is_empty() && self.are_finished(session, write)?
+                };
+                let positions = || {
+                    let all = write.sends.iter().zip(sends);
+                    let lists = all.map(|((_, records), sent)| positions_of(records, sent));
+                    Ok(Reply::Stored(lists.collect::<Result<Vec<_>>>()?.concat()))
+                };
+                is_stored.then(positions).transpose()?
+            }
+            (
+                Request::Admin {
+                    topic,
+                    change: Admin::Append { .. },
+                },
+                Intent::Write(sends),
+            ) => {
+                let appended = sends.iter().flat_map(|sent| &sent.appended);
+                let positions = appended.map(|batch| Position {
+                    partition: batch.partition,
+                    offset: batch.first,
+                });
+                self.are_stored([topic.as_str()].into_iter().zip(sends))?
+                    .then(|| Reply::Stored(positions.collect()))
+            }
+            (Request::DeleteTopic { topic }, &Intent::DeleteTopic { log_id: id, below }) => {
+                let is_deleted = match self.catalog.logs_of(topic)?.first() {
+                    Some(log) if log_id(log)? == id => {
+                        let start = Requeued::of(self.context.manager(), log)?.first_dead();
+                        below.is_some_and(|below| start.max(log.start_offset()) >= below)
+                    }
+                    _ => true,
+                };
+                is_deleted.then_some(Reply::Done)
+            }
+            (
+                Request::DeleteGroup { topic, group }
+                | Request::Jobs {
+                    topic,
+                    request: JobsRequest::Rename { group, .. },
+                },
+                Intent::Change,
+            ) => (!self.catalog.groups().exists(topic, group)?).then_some(Reply::Done),
+            (Request::Requeue { topic, group }, &Intent::Requeue { below: end, count }) => {
+                let dead = self.catalog.topic(&dead_letters_of(topic, group))?;
+                let is_requeued =
+                    Requeued::of(self.context.manager(), dead.first_log())?.first_dead() >= end;
+                is_requeued.then_some(Reply::Count(count))
+            }
+            // It had no letter to put back. The dead jobs that it has requeued in place are no longer dead.
+            (Request::Requeue { .. }, Intent::Change) => None,
+            (
+                Request::Admin {
+                    topic,
+                    change: Admin::Reset { group, offsets },
+                },
+                Intent::Change,
+            ) => {
+                // A second reset would undo what the group has finished since the first.
+                for &(partition, offset) in offsets {
+                    let log = self
+                        .context
+                        .manager()
+                        .log(&TopicPartition::new(topic.as_str(), partition))?;
+                    if self.context.manager().committed_offset(&log, group)? != offset {
+                        return Err(no_proof("the group has other offsets now"));
+                    }
+                }
+                None
+            }
+            (
+                Request::Jobs {
+                    request: JobsRequest::Retry(_),
+                    ..
+                },
+                Intent::Change,
+            ) => {
+                return Err(no_proof("the extra send of a schedule leaves no trace"));
+            }
+            _ => return Err(no_proof("the receipt does not fit the call")),
+        })
+    }
+
+    /// A write is atomic, so one topic that still exists decides for all.
+    fn are_stored<'a>(&self, sends: impl Iterator<Item = (&'a str, &'a Sent)>) -> Result<bool> {
+        let mut verdict = None;
+        for (name, sent) in sends {
+            let topic = self.catalog.find(name)?;
+            let Some(topic) = topic.filter(|topic| topic.instance() == sent.instance) else {
+                continue;
+            };
+            for appended in &sent.appended {
+                let log = self
+                    .context
+                    .manager()
+                    .log(&TopicPartition::new(topic.name(), appended.partition))?;
+                let unchanged = views::unchanged_below(&log, appended.writer)?;
+                let Some(unchanged) = unchanged.filter(|_| appended.writer != WrittenBy::Unknown)
+                else {
+                    continue;
+                };
+                // Below that offset the log has what the receipt's writer has appended. A later owner's records start there.
+                let is_stored = appended.end <= unchanged;
+                let is_partial = !is_stored && appended.first < unchanged;
+                if is_partial || *verdict.get_or_insert(is_stored) != is_stored {
+                    return Err(no_proof("only a part of the write is stored now"));
+                }
+                // The earlier owner may have died before its sync.
+                if is_stored && log.published().durable_offset() < appended.end {
+                    log.flush_appended(appended.end)?;
+                }
+            }
+        }
+        verdict.ok_or_else(|| no_proof("its topics or their writer history were deleted since"))
+    }
+
+    /// The receipt shows that the caller held the records, and a write without records has no other effect than finishing them.
+    fn are_finished(&self, session: &Session, write: &Write) -> Result<bool> {
+        for (reader, token) in &write.acks {
+            let topic = self.catalog.topic_of(reader)?;
+            let handle = self.groups.of_member(session, &topic, reader)?;
+            if handle.lock().enter(reader)?.token_state(*token) != TokenState::Finished {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// The positions that the earlier attempt would have returned.
+fn positions_of(records: &[Message], sent: &Sent) -> Result<Vec<Position>> {
+    let firsts = sent.appended.iter();
+    let mut next: BTreeMap<i32, Offset> = firsts.map(|all| (all.partition, all.first)).collect();
+    let mut positions = Vec::with_capacity(records.len());
+    for record in records {
+        let partition = match &record.key {
+            Some(key) => partition_for_key(key, sent.partitions.cast_signed())?,
+            None => sent.unkeyed,
+        };
+        let offset = next
+            .get_mut(&partition)
+            .ok_or_else(|| no_proof("the receipt does not fit the call"))?;
+        positions.push(Position {
+            partition,
+            offset: *offset,
+        });
+        *offset = offset.saturating_next();
+    }
+    Ok(positions)
+}

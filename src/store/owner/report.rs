@@ -1,0 +1,217 @@
+//! Gathers the status and the metrics.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::error::Result;
+use crate::format::group_notes::Phase;
+use crate::format::timer;
+use crate::log::Log;
+use crate::manager::{GroupOffset, read_stored_limit};
+use crate::store::owner::context::Context;
+use crate::store::owner::groups::{Group, GroupHandle, Groups, Mode};
+use crate::store::owner::jobs::job_state;
+use crate::store::owner::queue::PAUSED;
+use crate::store::owner::read::{Cursors, OnCorruption, count_records};
+use crate::store::owner::timers::Timers;
+use crate::store::owner::topics::{Catalog, is_own_dead_letters};
+use crate::store::{GroupStatus, JobState, Status, TopicStatus};
+use crate::types::Offset;
+
+pub(crate) struct Reports {
+    context: Arc<Context>,
+    cursors: Arc<Cursors>,
+    catalog: Arc<Catalog>,
+    groups: Arc<Groups>,
+    timers: Arc<Timers>,
+}
+
+impl Reports {
+    pub(crate) fn new(
+        context: &Arc<Context>,
+        cursors: &Arc<Cursors>,
+        catalog: &Arc<Catalog>,
+        groups: &Arc<Groups>,
+        timers: &Arc<Timers>,
+    ) -> Self {
+        Self {
+            context: Arc::clone(context),
+            cursors: Arc::clone(cursors),
+            catalog: Arc::clone(catalog),
+            groups: Arc::clone(groups),
+            timers: Arc::clone(timers),
+        }
+    }
+
+    /// The status and the manager's metrics as OpenMetrics text.
+    pub(crate) fn metrics(&self) -> Result<String> {
+        let mut text = String::new();
+        // Writing to a string cannot fail.
+        let _ = self.status()?.write_metrics(&mut text);
+        self.timers.write_metrics(&mut text);
+        Ok(text + &crate::service::metrics::text(self.context.manager())?)
+    }
+
+    pub(crate) fn status(&self) -> Result<Status> {
+        self.catalog.refresh()?;
+        // A failure here, like any of one topic, is shown with the topics. The status is needed most when something is broken.
+        let offsets = self.context.manager().group_offsets(None);
+        let mut topics = Vec::new();
+        for name in self.catalog.names() {
+            let mut topic = TopicStatus {
+                name,
+                ..TopicStatus::default()
+            };
+            topic.error = self
+                .describe_topic(&offsets, &mut topic)
+                .err()
+                .map(|error| error.to_string());
+            if topic.partitions > 0 || topic.error.is_some() {
+                topics.push(topic);
+            }
+        }
+        // The timers' topic is listed only if it fails.
+        let timers = self.catalog.logs_of(timer::TOPIC).unwrap_or_else(|error| {
+            topics.push(TopicStatus {
+                name: timer::TOPIC.to_owned(),
+                error: Some(error.to_string()),
+                ..TopicStatus::default()
+            });
+            topics.sort_by(|a, b| a.name.cmp(&b.name));
+            Vec::new()
+        });
+        let timer_bytes: u64 = timers.iter().map(|log| log.size_bytes()).sum();
+        Ok(Status {
+            bytes: self.context.manager().used_bytes().unwrap_or_else(|| {
+                topics.iter().map(|topic| topic.bytes).sum::<u64>() + timer_bytes
+            }),
+            max_bytes: self
+                .context
+                .limit()
+                .or_else(|| read_stored_limit(self.context.fs(), self.context.dir()).ok()?),
+            owner: (!self.context.is_read_only()).then(std::process::id),
+            topics,
+        })
+    }
+
+    fn describe_topic(
+        &self,
+        offsets: &Result<Vec<GroupOffset>>,
+        status: &mut TopicStatus,
+    ) -> Result<()> {
+        let Some(topic) = self.catalog.find(&status.name)? else {
+            return Ok(());
+        };
+        let config = topic.config();
+        (status.kind, status.bytes) = (config.kind(), topic.bytes());
+        status.partitions = topic.logs().len().try_into().unwrap_or(u32::MAX);
+        status.records = topic
+            .logs()
+            .iter()
+            .map(|log| self.count(log, log.start_offset()..log.end_offset()))
+            .sum();
+        if status.kind.is_some() {
+            (status.max_bytes, status.max_age_ms) = (
+                config.retention_bytes,
+                config.retention_ms.map(i64::unsigned_abs),
+            );
+        }
+        topic.first_log().dir_health().check()?;
+        let committed = offsets
+            .as_ref()
+            .map_err(Clone::clone)?
+            .iter()
+            .filter(|at| *at.partition.topic == *topic.name());
+        let names: BTreeSet<_> = committed
+            .map(|at| &at.group)
+            .chain(&config.retention_groups)
+            .collect();
+        for group in names
+            .into_iter()
+            .filter(|group| !is_own_dead_letters(topic.name(), group))
+        {
+            let handle = self.groups.named(&topic, group);
+            let in_memory = handle
+                .lock()
+                .in_memory()
+                .map(|group| self.describe_group(&handle, group));
+            // A stored group is read without its lock, so that a large one does not hold up a worker that joins.
+            status.groups.push(match in_memory {
+                Some(described) => described,
+                None => self.describe_group(&handle, &handle.read_stored()?),
+            });
+        }
+        Ok(())
+    }
+
+    fn describe_group(&self, handle: &GroupHandle<'_>, group: &Group) -> GroupStatus {
+        let members = handle.live_members(group);
+        let mut status = GroupStatus {
+            name: handle.stored().name().to_owned(),
+            members: members.len() as u64,
+            ..GroupStatus::default()
+        };
+        match group.mode() {
+            Mode::Ordered(assignment) => {
+                for (log, committed) in handle
+                    .stored()
+                    .topic()
+                    .logs()
+                    .iter()
+                    .zip(assignment.committed())
+                {
+                    self.add_lag(&mut status, log, *committed..log.end_offset());
+                }
+                status.waiting = status.lag;
+                status.blocked = group.is_paused().then(|| PAUSED.to_owned());
+            }
+            Mode::Parallel(queue) => {
+                // The partitions, and the dead letters that were put back.
+                for source in queue.jobs().sources() {
+                    let state = queue.jobs().state_of(source);
+                    let log = queue.log(source);
+                    let end = queue.end_of(source);
+                    // A dead letter that the group has only passed over is not part of its lag.
+                    let mut unfinished = state.jobs().filter(|job| job.phase != Phase::Letter);
+                    let first = unfinished.next().map_or(state.next(), |job| job.offset);
+                    self.add_lag(&mut status, log, first..end);
+                    status.waiting += self.count(log, state.next().max(log.start_offset())..end);
+                    let now_ms = log.now().0;
+                    for job in state.jobs() {
+                        match job_state(&job, &members, now_ms) {
+                            JobState::Running => status.running += 1,
+                            JobState::Delayed => status.delayed += 1,
+                            JobState::Dead if job.phase == Phase::Letter && job.offset > first => {
+                                status.lag = status.lag.saturating_sub(1);
+                            }
+                            JobState::Dead => {}
+                            JobState::Waiting | JobState::Scheduled => status.waiting += 1,
+                        }
+                    }
+                }
+                status.dead = queue.dead_count();
+                status.blocked = queue.blocker(group.is_paused());
+            }
+        }
+        status
+    }
+
+    /// Counts the records from a group's first unfinished one on, and notes the age of that.
+    fn add_lag(&self, status: &mut GroupStatus, log: &Arc<Log>, offsets: Range<Offset>) {
+        let first = offsets.start.max(log.start_offset());
+        status.lag += self.count(log, first..offsets.end);
+        if first < offsets.end
+            && let Ok(Some(record)) = self.cursors.read_one(log, first, OnCorruption::Skip)
+        {
+            let age = record
+                .timestamp
+                .map(|time| log.now().0.saturating_sub(time).max(0).unsigned_abs());
+            status.oldest_age_ms = status.oldest_age_ms.max(age);
+        }
+    }
+
+    fn count(&self, log: &Log, offsets: Range<Offset>) -> u64 {
+        count_records(self.context.manager(), log, offsets)
+    }
+}

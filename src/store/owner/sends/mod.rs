@@ -1,0 +1,200 @@
+//! Puts records into logs, for a program's writes and for the store's own.
+//!
+//! The records for one topic are a `Target`, which consists of `Chunk`s: one for each batch. This part knows nothing of groups,
+//! conditions or timers. A transaction adds those to the same atomic write.
+
+mod batches;
+mod margin;
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::builder::BatchBuilder;
+use crate::log::{AppendOptions, Witness, WriteDurability};
+use crate::manager::WriteBatch;
+use crate::store::Message;
+use crate::store::owner::context::Context;
+use crate::store::owner::sessions::Session;
+use crate::store::owner::topics::{Share, Topic};
+use crate::store::owner::upkeep::Upkeep;
+use crate::store::protocol::outcome_unknown;
+use crate::types::Offset;
+
+pub(crate) use batches::{Chunk, Target, chunks_of};
+pub(crate) use margin::{is_temporary, leave_space_for_consumers};
+
+/// A thread keeps its builder for the next send, unless a large one has made it grow beyond this.
+const KEPT_BUILDER_BYTES: usize = 256 << 10;
+
+thread_local! {
+    static BUILDER: RefCell<BatchBuilder> = RefCell::default();
+}
+
+/// What one of the store's own writes adds to the live data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Growth {
+    /// It deletes as much as it sends, so it may use the reserve of a full store.
+    None,
+    Lasting,
+}
+
+pub(crate) struct Sends {
+    context: Arc<Context>,
+    upkeep: Arc<Upkeep>,
+}
+
+impl Sends {
+    pub(crate) fn new(context: &Arc<Context>, upkeep: &Arc<Upkeep>) -> Self {
+        Self {
+            context: Arc::clone(context),
+            upkeep: Arc::clone(upkeep),
+        }
+    }
+
+    /// Appends a write that is a single batch, and so is atomic without the journal. Returns its first offset.
+    pub(crate) fn append(
+        &self,
+        session: &Session,
+        topic: &Topic,
+        chunk: &Chunk<'_>,
+        witness: Option<&dyn Witness>,
+    ) -> Result<Offset> {
+        let log = &topic.logs()[chunk.log_index];
+        let mut builder = BUILDER.try_with(RefCell::take).unwrap_or_default();
+        let options = AppendOptions {
+            durability: durability_of(session),
+            ..AppendOptions::default()
+        };
+        builder.clear();
+        chunk.fill(&mut builder, log.now())?;
+        let done = log
+            .append_witnessed(&mut builder, &options, witness)
+            .map_err(unless_stored)?;
+        if builder.capacity_bytes() <= KEPT_BUILDER_BYTES {
+            let _ = BUILDER.try_with(|kept| kept.replace(builder));
+        }
+        let end = done.last_offset.next();
+        let synced = (!session.defers_sync()).then(|| log.flush_appended(end));
+        // After a failed sync the records are in the log too, and must become durable and visible like deferred ones.
+        if !matches!(synced, Some(Ok(()))) {
+            topic.note_deferred(chunk.log_index, end);
+            self.upkeep.sync_soon(log, Some(topic.signal()));
+        }
+        synced
+            .transpose()
+            .map(|_| done.first_offset)
+            .map_err(outcome_unknown)
+    }
+
+    /// A write that the store makes by itself, for its timers. Durably stores all records or none. It frees space, but does not
+    /// wait for any.
+    pub(crate) fn store_own(
+        &self,
+        sends: &[(Arc<Topic>, Vec<&Message>)],
+        growth: Growth,
+    ) -> Result<()> {
+        let manager = self.context.manager();
+        let mut targets = Vec::new();
+        for (topic, records) in sends.iter().filter(|(_, records)| !records.is_empty()) {
+            let records = records.iter().copied().enumerate();
+            targets.push(Target::new(
+                Arc::clone(topic),
+                records,
+                WriteDurability::Synced,
+            )?);
+        }
+        let mut claims = Vec::new();
+        for target in &targets {
+            let share = if target.only_deletes {
+                Share::Unlimited
+            } else {
+                Share::Plain
+            };
+            if growth == Growth::Lasting && !target.topic.is_for_timers() {
+                leave_space_for_consumers(target, share)?;
+            }
+            claims.push(target.topic.claim_space(manager, target.bytes(), share)?);
+        }
+        let mut batch = self.new_batch(&targets)?;
+        if growth == Growth::None {
+            batch.count_as_relief();
+        }
+        let stored = manager.write(&mut batch);
+        stored.map_err(|error| self.at_limit(unless_stored(error)))?;
+        self.note_stored(&targets);
+        Ok(())
+    }
+
+    /// An atomic write with an item for each batch of the `targets`.
+    pub(crate) fn new_batch(&self, targets: &[Target<'_>]) -> Result<WriteBatch> {
+        let mut batch = WriteBatch::new();
+        let now = self.context.now();
+        for (log, chunk) in chunks_of(targets) {
+            chunk.fill(batch.append(log), now)?;
+        }
+        Ok(batch)
+    }
+
+    /// Wakes the readers of a stored write, and whoever waits for the space that it frees.
+    pub(crate) fn note_stored(&self, targets: &[Target<'_>]) {
+        for target in targets {
+            target.topic.signal().wake();
+        }
+        if targets.iter().any(|target| target.only_deletes) {
+            self.upkeep.space_changed();
+        }
+        if self
+            .upkeep
+            .note_written(targets.iter().map(Target::bytes).sum())
+        {
+            self.context.manager().checkpoint_soon();
+        }
+    }
+
+    /// Corrects the kind of a refusal. NO_SPACE is for a full disk, but a manager also returns it for an index file at the limit.
+    pub(crate) fn at_limit(&self, error: Error) -> Error {
+        if error.is_no_space() && !error.is_io() {
+            Error::new(ErrorKind::LogFull, error.message()).in_file(self.context.dir())
+        } else {
+            error
+        }
+    }
+}
+
+/// How a session's plain sends are stored.
+pub(crate) fn durability_of(session: &Session) -> WriteDurability {
+    if session.defers_sync() {
+        WriteDurability::PageCache
+    } else {
+        WriteDurability::Synced
+    }
+}
+
+/// Fails unless a send of `record` to the topic can succeed, given space.
+pub(crate) fn check_sendable(topic: Arc<Topic>, record: &Message) -> Result<()> {
+    check_not_own(&topic)?;
+    let target = Target::new(topic, [(0, record)].into_iter(), WriteDurability::Synced)?;
+    target.topic.check_fits(target.bytes())
+}
+
+/// Fails if a program must not send to the topic.
+pub(crate) fn check_not_own(topic: &Topic) -> Result<()> {
+    if topic.is_for_timers() {
+        let text = format!(
+            "{} is internal to the store; send to one of your topics",
+            topic.name()
+        );
+        return Err(Error::new(ErrorKind::InvalidTopic, text));
+    }
+    Ok(())
+}
+
+/// Only after an I/O error may the records of a failed write remain.
+pub(crate) fn unless_stored(error: Error) -> Error {
+    if error.kind() == ErrorKind::KafkaStorage {
+        outcome_unknown(error)
+    } else {
+        error
+    }
+}

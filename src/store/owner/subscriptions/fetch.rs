@@ -1,0 +1,144 @@
+//! Fetches records for a subscription that reads in order, with or without a group.
+//!
+//! The owner keeps no position for it. Each request carries its *progress*, which has a *place* in each partition, and the reply returns
+//! that. It also carries a *view* of the records that it has seen, which reveals that a failure has replaced some of them since.
+use std::sync::Arc;
+
+use super::Subscriptions;
+use crate::error::{Error, ErrorKind, Result};
+use crate::store::owner::queue::Requeued;
+use crate::store::owner::read::{Bounds, MaxAge, OnCorruption, visible_end};
+use crate::store::owner::sessions::Session;
+use crate::store::owner::topics::Topic;
+use crate::store::owner::views;
+use crate::store::protocol::{Call, Progress, Reader, Reply, View};
+use crate::store::{Start, Token};
+
+/// A fetch ends with the partition that takes it beyond this size.
+const FETCH_BYTES: usize = 128 << 10;
+/// A partition's turn, which is short enough for a slow consumer to reach the others.
+const TURN_RECORDS: usize = 256;
+
+impl Subscriptions {
+    pub(crate) fn fetch(
+        &self,
+        session: &Arc<Session>,
+        reader: &Reader,
+        mut progress: Progress,
+        call: Call<'_>,
+    ) -> Result<Reply> {
+        let at_end = || Error::new(ErrorKind::End, "the subscription has reached its end");
+        if progress.places.is_empty() {
+            return Err(at_end());
+        }
+        let topic = self.catalog.topic_of(reader)?;
+        let version = topic.signal().version();
+        let mut has_moved = rewind_replaced(&topic, call.view(0), &mut progress)?;
+        if reader.group.is_some() {
+            let handle = self.groups.of_member(session, &topic, reader)?;
+            let mut locked = handle.lock();
+            let group = locked.enter(reader)?;
+            let mut is_active = false;
+            if let Some(assignment) = group.assignment() {
+                if has_moved {
+                    assignment.restart(handle.stored(), reader.id, progress.epoch)?;
+                }
+                is_active = assignment.claim(handle.stored(), reader.id, &mut progress)?;
+            }
+            if !is_active || group.is_paused() {
+                return self.wait(&topic, session, version);
+            }
+        }
+        let mut records = Vec::new();
+        let mut bytes = 0;
+        let mut visited = 0;
+        // An error is returned only if nothing was read before it. The next fetch meets it again.
+        let mut failure = None;
+        for place in progress.places.iter_mut().take(topic.logs().len()) {
+            let log = topic.logs().get(place.log_index as usize).ok_or_else(|| {
+                Error::invalid_argument(format!(
+                    "topic {} has no partition {}",
+                    topic.name(),
+                    place.log_index
+                ))
+            })?;
+            if place.offset >= log.last_stable_offset() {
+                topic.refresh(log)?;
+            }
+            let before = *place;
+            let count = records.len();
+            // An operator may have truncated the log between two owners.
+            place.offset = place.offset.min(log.end_offset());
+            let bounds = Bounds {
+                end: visible_end(log, session),
+                records: TURN_RECORDS,
+                on_corruption: OnCorruption::of(&reader.options),
+                max_age: MaxAge::of(log),
+            };
+            failure = self.cursors.read(log, place, bounds, &mut records).err();
+            if reader.group.is_none()
+                && reader.options.start == Start::Earliest
+                && records.len() > count
+            {
+                // In a dead-letter queue, such a reader lists only the letters that are still dead.
+                let requeued = Requeued::of(self.context.manager(), log)?;
+                records.retain(|record| !requeued.is_amid_dead(record.offset));
+            }
+            for record in &mut records[count..] {
+                bytes += record.bytes();
+                if reader.group.is_some() {
+                    record.token = Token {
+                        member: reader.id,
+                        log_index: place.log_index,
+                        offset: record.offset.0,
+                        serial: progress.epoch,
+                    };
+                }
+            }
+            has_moved |= *place != before;
+            visited += usize::from(failure.is_none());
+            if failure.is_some() || bytes >= FETCH_BYTES {
+                break;
+            }
+        }
+        // The next fetch starts with the partitions that this one has not reached.
+        progress.places.rotate_left(visited);
+        let is_at_end = progress.places.iter().all(|at| at.offset >= at.end);
+        if is_at_end
+            && !has_moved
+            && failure.is_none()
+            && reader.group.is_none()
+            && progress.epoch != 0
+        {
+            records = self.list_unmoved(reader, &mut progress)?;
+            has_moved = true;
+        }
+        // A reader that starts at the log end offset needs a view before its first record.
+        if call.wants_view && (has_moved || call.view(0).is_none()) {
+            let view = views::after_read(&self.context, &topic, 0..topic.logs().len())?;
+            return Ok(Reply::RecordsIn {
+                records,
+                progress,
+                view,
+                max_age_ms: MaxAge::length_ms(topic.first_log()),
+            });
+        }
+        match failure {
+            _ if has_moved => Ok(Reply::Records { records, progress }),
+            Some(error) => Err(error),
+            None if is_at_end => Err(at_end()),
+            None => self.wait(&topic, session, version),
+        }
+    }
+}
+
+/// Moves the places back that are beyond records which were replaced since they were read. Returns whether there were any.
+fn rewind_replaced(topic: &Topic, view: Option<&View>, progress: &mut Progress) -> Result<bool> {
+    let mut has_rewound = false;
+    for place in &mut progress.places {
+        let replaced = views::replaced_from(view, topic, place.log_index)?;
+        has_rewound |= place.offset > replaced;
+        place.offset = place.offset.min(replaced);
+    }
+    Ok(has_rewound)
+}

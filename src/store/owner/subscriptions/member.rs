@@ -1,0 +1,171 @@
+//! The requests that only a member of a group makes: take jobs, answer a record, and leave.
+//!
+//! A delivery carries a *token*, which names its record and the request or assignment under which the member got it. An answer counts
+//! only while that token is still held, so a worker whose time limit has passed cannot finish a job that another one runs.
+
+use std::sync::Arc;
+
+use super::Subscriptions;
+use crate::error::{Error, ErrorKind, Result};
+use crate::store::owner::groups::not_held;
+use crate::store::owner::queue::{TokenState, Worker};
+use crate::store::owner::read::OnCorruption;
+use crate::store::owner::sessions::Session;
+use crate::store::protocol::{Progress, Reader, Reply, Take, View};
+use crate::store::{Nack, Token};
+use crate::types::Offset;
+
+/// Returns `None` if the subscription reads in order.
+fn worker_of<'a>(session: &'a Session, reader: &'a Reader) -> Option<Worker<'a>> {
+    Some(Worker {
+        session,
+        member: reader.id,
+        policy: reader.options.work.as_ref()?,
+        on_corruption: OnCorruption::of(&reader.options),
+    })
+}
+
+impl Subscriptions {
+    /// A worker's request for jobs.
+    pub(crate) fn take(
+        &self,
+        session: &Arc<Session>,
+        reader: &Reader,
+        take: Take,
+    ) -> Result<Reply> {
+        let topic = self.catalog.topic_of(reader)?;
+        let version = topic.signal().version();
+        let handle = self.groups.of_member(session, &topic, reader)?;
+        let stored = handle.stored();
+        let mut locked = handle.lock();
+        let group = locked.enter(reader)?;
+        let latest = group.note_request(reader.id, take.serial);
+        let is_paused = group.is_paused();
+        // A request that the worker has given up may arrive after its next one, and must start nothing.
+        let is_outdated = latest > Some(take.serial);
+        let (Some(queue), Some(worker), false) =
+            (group.queue(), worker_of(session, reader), is_outdated)
+        else {
+            return Err(Error::invalid_argument(
+                "the request for work is outdated, or not a worker's",
+            ));
+        };
+        // The worker may not have seen the replies to its last requests, and then does not run their jobs.
+        if latest != Some(take.confirmed) {
+            queue.take_back(reader.id, take.confirmed);
+        }
+        // A paused group starts nothing, but its jobs still expire and become dead letters.
+        let max = if is_paused { 0 } else { take.max };
+        let mut taken = queue.take(stored, worker, Take { max, ..take });
+        if reader.options.stop_at_end && taken.as_ref().is_ok_and(Vec::is_empty) {
+            if queue.is_done() {
+                // The other workers that wait for the end have reached it too.
+                stored.wake();
+                taken = Err(Error::new(ErrorKind::End, "no record is unfinished"));
+            } else {
+                queue.wake_at_next_finish();
+            }
+        }
+        queue.report_failures(stored, session);
+        let is_idle = taken.as_ref().is_ok_and(Vec::is_empty);
+        let blocked = if is_idle {
+            queue.blocker(is_paused)
+        } else {
+            None
+        };
+        queue.report_blockage(stored, session, blocked);
+        match taken? {
+            records if records.is_empty() => self.wait(&topic, session, version),
+            records => Ok(Reply::Records {
+                records,
+                progress: Progress::default(),
+            }),
+        }
+    }
+
+    /// Acknowledges a record, or with a `nack` ends its attempt. The `view` says which records the member has seen in that log.
+    pub(crate) fn answer(
+        &self,
+        session: &Session,
+        reader: &Reader,
+        token: Token,
+        nack: Option<&Nack>,
+        view: Option<&View>,
+    ) -> Result<Reply> {
+        let topic = self.catalog.topic_of(reader)?;
+        let handle = self.groups.of_member(session, &topic, reader)?;
+        let stored = handle.stored();
+        let mut locked = handle.lock();
+        let group = locked.enter(reader)?;
+        if let Some(queue) = group.queue() {
+            queue.report_failures(stored, session);
+        }
+        let state = group.token_state_in(stored, token, view)?;
+        // A repeated acknowledgement finds its record finished, and succeeds.
+        if let Some((queue, worker)) = group.queue().zip(worker_of(session, reader)) {
+            let id = queue.jobs().id_of(token);
+            match (state, nack) {
+                (TokenState::Held, None) => queue.acknowledge(stored, id)?,
+                (TokenState::Held, Some(nack)) => queue.nack(stored, worker, id, nack)?,
+                (TokenState::Finished, None) => {}
+                _ => return Err(not_held(stored, token, state)),
+            }
+            return Ok(Reply::Done);
+        }
+        let (Some(assignment), None) = (group.assignment(), nack) else {
+            return Err(Error::invalid_argument(
+                "only a worker can retry, reject or postpone a record; a subscription in order repeats it after subscribing again",
+            ));
+        };
+        match state {
+            TokenState::Held => assignment.acknowledge(stored, token).map(|()| Reply::Done),
+            TokenState::Finished if assignment.is_current(token) => Ok(Reply::Done),
+            // The group was reset past the record, so the member must drop what it has read ahead.
+            TokenState::Finished => Ok(Reply::Reset),
+            TokenState::Lost => Err(not_held(stored, token, state)),
+        }
+    }
+
+    /// Takes back what a worker holds beyond `held`, the log indexes and offsets of its tokens. A disk failure has lost its answers
+    /// to those records.
+    pub(crate) fn keep_only(
+        &self,
+        session: &Session,
+        reader: &Reader,
+        held: &[(u32, Offset)],
+    ) -> Result<()> {
+        let topic = self.catalog.topic_of(reader)?;
+        let handle = self.groups.of_member(session, &topic, reader)?;
+        let mut locked = handle.lock();
+        let Some(queue) = locked.enter(reader)?.queue() else {
+            return Ok(());
+        };
+        let ids = held
+            .iter()
+            .map(|&(index, offset)| queue.jobs().source(index as usize).job(offset));
+        let kept = ids.collect();
+        queue.keep_only(handle.stored(), reader.id, &kept)
+    }
+
+    pub(crate) fn leave(&self, session: &Session, reader: &Reader) -> Result<()> {
+        self.sessions.remove_member(session, reader.id.number);
+        let topic = self.catalog.topic_of(reader)?;
+        let handle = self
+            .groups
+            .named(&topic, reader.group.as_deref().unwrap_or_default());
+        let mut locked = handle.lock();
+        // This finds that the member has gone, and takes back its records.
+        let group = locked.open(reader.options.work.as_ref())?;
+        let mut is_needed = group.has_members();
+        if let Some(queue) = group.queue() {
+            queue.report_failures(handle.stored(), session);
+            queue.store(handle.stored())?;
+            // Dead jobs that await their move stay in memory, because the stored state may have no space for their errors.
+            is_needed |= !queue.jobs().failed().is_empty();
+        }
+        if !is_needed {
+            locked.unload();
+        }
+        Ok(())
+    }
+}

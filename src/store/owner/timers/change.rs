@@ -1,0 +1,174 @@
+//! Turns the timers that a transaction sets or cancels into records of the timers' topic, which its atomic write then includes.
+//!
+//! A timer is a send for later. Its record has the target topic and the id as its key, so a later record replaces or deletes it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+
+use super::claims::Claim;
+use super::index::TimerReader;
+use super::pending::{PendingTimer, is_misdated, timer_record};
+use super::{TimerLog, Timers};
+use crate::config::{ConfigSet, TopicKind};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::timer::{self, TOPIC};
+use crate::store::owner::sends::check_sendable;
+use crate::store::owner::topics::{ANY_RECORD_BYTES, Topic, ensure_own_topic};
+use crate::store::protocol::{TimerAction, TimerChange, random_id};
+use crate::store::{Message, When};
+
+const ID_BYTES_MAX: usize = 512;
+/// Timers leave an eighth of the size limit free, and making a send needs its size twice, beside a new segment.
+const LIMIT_PER_RECORD_BYTE: u64 = 32;
+
+/// What a write adds to the timers' topic. Nobody else changes those timers until it is dropped.
+pub(crate) struct Prepared<'a> {
+    pub(crate) topic: Arc<Topic>,
+    pub(crate) records: Vec<Message>,
+    _claim: Claim<'a>,
+}
+
+impl Timers {
+    /// Returns `None` if there is nothing to store. Fails with KEY_MISMATCH if a timer is not as the caller has found it.
+    pub(crate) fn prepare(&self, changes: &[TimerChange]) -> Result<Option<Prepared<'_>>> {
+        if changes.is_empty() {
+            return Ok(None);
+        }
+        let now_ms = self.context.now().0;
+        let mut sets_any = false;
+        for change in changes {
+            change.id.as_deref().map_or(Ok(()), check_id)?;
+            if let TimerAction::Set(when, record) = &change.action {
+                check_send(self, change, when, record)?;
+                // An invalid time must fail before the topic is created.
+                self.calendar.first(when, now_ms)?;
+                sets_any = true;
+            }
+        }
+        let timer_log = match self.log()? {
+            Some(timer_log) => timer_log,
+            None if sets_any => create(self)?,
+            None => {
+                let mut all = changes.iter();
+                return all
+                    .try_for_each(|change| check_found(change, false))
+                    .map(|()| None);
+            }
+        };
+        let mut keys = Vec::with_capacity(changes.len());
+        for change in changes {
+            keys.push(match &change.id {
+                Some(id) => timer::write_key(&change.topic, id),
+                None => timer::write_key(&change.topic, &new_id()?),
+            });
+        }
+        let claim = self
+            .claims
+            .all(keys.iter().map(|key| self.hash(key)).collect());
+        let mut records = Vec::new();
+        for (change, key) in changes.iter().zip(keys) {
+            records.extend(record_for(&timer_log, change, key)?);
+        }
+        Ok(Some(Prepared {
+            topic: timer_log.topic,
+            records,
+            _claim: claim,
+        }))
+    }
+}
+
+/// The record that makes a change, or `None` if the timer is already as it should be.
+fn record_for(
+    timer_log: &TimerLog<'_>,
+    change: &TimerChange,
+    key: Vec<u8>,
+) -> Result<Option<Message>> {
+    // A send without an id does not wait for the index to load.
+    let earlier = match &change.id {
+        Some(id) => TimerReader::new(timer_log).find(&change.topic, id)?,
+        None => None,
+    };
+    check_found(change, earlier.is_some())?;
+    let (when, record) = match &change.action {
+        TimerAction::Keep => return Ok(None),
+        TimerAction::Cancel => return Ok(earlier.map(|_| Message::tombstone(key))),
+        TimerAction::Set(when, record) => (when, record),
+    };
+    // A program sets its schedules at each start. That must not move their next time, or frequent restarts would skip them all.
+    let has_same_rule = |earlier: &PendingTimer| when.is_schedule() && earlier.when == *when;
+    let due_ms = match earlier.filter(has_same_rule) {
+        Some(earlier) if earlier.record == *record => return Ok(None),
+        Some(earlier) if !is_misdated(when, earlier.set_ms, timer_log.now_ms()) => earlier.due_ms,
+        _ => timer_log.timers.calendar.first(when, timer_log.now_ms())?,
+    };
+    Ok(Some(timer_record(key, when, due_ms, record)))
+}
+
+/// Fails unless the timer is still as the transaction was told. That is the condition on which its call has returned a result.
+fn check_found(change: &TimerChange, is_pending: bool) -> Result<()> {
+    if change
+        .was_pending
+        .is_none_or(|was_pending| was_pending == is_pending)
+    {
+        return Ok(());
+    }
+    let text = format!(
+        "the send {} to topic {} was made, set or cancelled after the transaction looked at it",
+        change.id.as_deref().unwrap_or_default(),
+        change.topic
+    );
+    Err(Error::new(ErrorKind::KeyMismatch, text))
+}
+
+pub(super) fn check_id(id: &str) -> Result<()> {
+    if (1..=ID_BYTES_MAX).contains(&id.len()) && !id.contains(char::is_control) {
+        return Ok(());
+    }
+    Err(Error::invalid_argument(format!(
+        "invalid id {id:.80?}: use 1 to {ID_BYTES_MAX} bytes without control characters"
+    )))
+}
+
+fn check_send(timers: &Timers, change: &TimerChange, when: &When, record: &Message) -> Result<()> {
+    if when.is_schedule() && change.id.is_none() {
+        return Err(Error::invalid_argument(
+            "a schedule needs an id, so that the next start does not add it again",
+        ));
+    }
+    if record.timestamp.is_some() {
+        return Err(Error::invalid_argument(
+            "a send for later gets the time at which it is made as its timestamp; omit the timestamp",
+        ));
+    }
+    if let Some(limit) = timers
+        .context
+        .limit()
+        .filter(|limit| record.bytes() as u64 > limit / LIMIT_PER_RECORD_BYTE)
+    {
+        let text = format!(
+            "a send for later of {} bytes could not be made in a full store; under its limit of {limit}, send at most {}",
+            record.bytes(),
+            limit / LIMIT_PER_RECORD_BYTE
+        );
+        return Err(Error::new(ErrorKind::MessageTooLarge, text));
+    }
+    check_sendable(timers.catalog.topic(&change.topic)?, record)
+}
+
+/// 124 random bits.
+fn new_id() -> Result<String> {
+    Ok(format!("{:016x}{:016x}", random_id()?, random_id()?))
+}
+
+fn create(timers: &Timers) -> Result<TimerLog<'_>> {
+    let _no_change = timers.catalog.block_changes();
+    let mut set = ConfigSet::topic();
+    set.set("max.message.bytes", ANY_RECORD_BYTES)?;
+    // Only the index reads tombstones, and it copes without them.
+    set.set("delete.retention.ms", "0")?;
+    let topic = ensure_own_topic(&timers.catalog, TOPIC, TopicKind::Table, &set)?;
+    timers.is_in_use.store(true, SeqCst);
+    // The owner's thread then starts the one that fires timers.
+    timers.upkeep.ring();
+    Ok(TimerLog { timers, topic })
+}

@@ -1,0 +1,50 @@
+//! Erases the scheduled sends with one key from the files of a stopped store.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::cleaner::erase::Erased;
+use crate::error::Result;
+use crate::format::record::Record;
+use crate::format::timer::{self, Timer};
+use crate::log::{CursorOptions, Log};
+use crate::manager::{Manager, Pass};
+
+/// Removes every timer in `log` that sends `key` to one of the `topics`, pending or not.
+pub(crate) fn erase_timers(
+    manager: &Manager,
+    log: &Arc<Log>,
+    topics: &[&str],
+    key: &[u8],
+    pass: Pass,
+) -> Result<Erased> {
+    let has_key = |record: &Record<'_>| {
+        let target = record.key.and_then(timer::parse_key);
+        let timer = record.value.and_then(|value| Timer::parse(value).ok());
+        target.is_some_and(|(topic, _)| topics.contains(&topic))
+            && timer.is_some_and(|timer| timer.key == Some(key))
+    };
+    // For each id that has had the key, whether a send with another key has replaced that.
+    let mut is_reused = BTreeMap::new();
+    let mut cursor = log.cursor(log.start_offset(), CursorOptions::default());
+    loop {
+        let records = cursor.next_records(1024)?;
+        if records.is_empty() {
+            break;
+        }
+        for record in records.iter() {
+            let id = record.key.unwrap_or_default();
+            if has_key(&record) {
+                is_reused.insert(id.to_vec(), false);
+            } else if let Some(is_reused) = is_reused.get_mut(id) {
+                *is_reused = record.value.is_some();
+            }
+        }
+    }
+    // The others lose all their records, oldest first, so that no earlier send of the same id becomes pending again.
+    let ended = is_reused.iter().filter(|(_, is_reused)| !**is_reused);
+    let ended: BTreeSet<&[u8]> = ended.map(|(id, _)| id.as_slice()).collect();
+    let is_erased =
+        |record: &Record<'_>| has_key(record) || record.key.is_some_and(|id| ended.contains(id));
+    manager.erase_records(log, &is_erased, pass, None)
+}

@@ -1,0 +1,134 @@
+//! Sends for later. Each pending one is a *timer*: a record in an internal, compacted topic. One atomic write deletes that record and
+//! makes the send, so a crash neither loses nor repeats it. A *schedule* is a timer that stores its next time instead.
+//!
+//! The index in memory only follows the timers' log, so it is right after any failure. Whoever writes a timer's id first claims it.
+//! A claim comes before the locks of groups and the catalog, and is held across the sync. The lock of the index never is.
+
+mod calendar;
+mod change;
+mod claims;
+mod due;
+mod erase;
+mod fire;
+mod index;
+mod manage;
+mod pending;
+mod thread;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
+use parking_lot::{Mutex, MutexGuard};
+use siphasher::sip128::SipHasher13;
+
+use crate::error::Result;
+use crate::format::timer::TOPIC;
+use crate::format::uuid::Uuid;
+use crate::store::owner::context::Context;
+use crate::store::owner::sends::Sends;
+use crate::store::owner::topics::{Catalog, Topic};
+use crate::store::owner::upkeep::Upkeep;
+
+use calendar::Calendar;
+use claims::Claims;
+use due::TimerHash;
+pub(crate) use erase::erase_timers;
+use fire::Backoffs;
+use index::Index;
+pub(crate) use thread::TimerThread;
+
+/// What one write of timers may take. Under a size limit it is less, so that the write fits in the reserve of a full store.
+const WRITE_BYTES: u64 = 1 << 20;
+const LIMIT_PER_WRITE_BYTE: u64 = 512;
+
+pub(crate) struct Timers {
+    context: Arc<Context>,
+    upkeep: Arc<Upkeep>,
+    catalog: Arc<Catalog>,
+    sends: Arc<Sends>,
+    /// It has a random key, so that nobody can choose ids that collide.
+    hasher: SipHasher13,
+    calendar: Calendar,
+    claims: Claims,
+    index: Mutex<Index>,
+    /// Held for a round of firing.
+    backoffs: Mutex<Backoffs>,
+    /// Whether the store has the timers' topic. A store without it pays nothing for timers.
+    is_in_use: AtomicBool,
+    /// Whether the owner's thread is still reading them.
+    is_loading: AtomicBool,
+}
+
+impl Timers {
+    pub(crate) fn new(
+        context: &Arc<Context>,
+        upkeep: &Arc<Upkeep>,
+        catalog: &Arc<Catalog>,
+        sends: &Arc<Sends>,
+    ) -> Result<Self> {
+        // A topic that has failed to load counts too, so that its error is reported.
+        let is_in_use = !catalog.logs_of(TOPIC).is_ok_and(|logs| logs.is_empty());
+        Ok(Self {
+            context: Arc::clone(context),
+            upkeep: Arc::clone(upkeep),
+            catalog: Arc::clone(catalog),
+            sends: Arc::clone(sends),
+            hasher: SipHasher13::new_with_key(&Uuid::random()?.0),
+            calendar: Calendar::default(),
+            claims: Claims::default(),
+            index: Mutex::default(),
+            backoffs: Mutex::default(),
+            is_in_use: AtomicBool::new(is_in_use),
+            is_loading: AtomicBool::new(false),
+        })
+    }
+
+    fn is_in_use(&self) -> bool {
+        self.is_in_use.load(SeqCst)
+    }
+
+    fn hash(&self, key: &[u8]) -> TimerHash {
+        let bytes = self.hasher.hash(key).as_bytes();
+        bytes.first_chunk().copied().unwrap_or_default()
+    }
+
+    /// Returns `None` if the store has never had a timer.
+    fn log(&self) -> Result<Option<TimerLog<'_>>> {
+        // In a read-only store, the owner may have created the topic since.
+        if !self.is_in_use() && !self.context.is_read_only() {
+            return Ok(None);
+        }
+        let topic = self.catalog.find(TOPIC)?;
+        let topic = topic.filter(|topic| topic.kind().is_some());
+        Ok(topic.map(|topic| TimerLog {
+            timers: self,
+            topic,
+        }))
+    }
+}
+
+/// The timers of a store that has their topic.
+struct TimerLog<'a> {
+    timers: &'a Timers,
+    topic: Arc<Topic>,
+}
+
+impl<'a> TimerLog<'a> {
+    fn now_ms(&self) -> i64 {
+        self.timers.context.now().0
+    }
+
+    fn write_bytes(&self) -> u64 {
+        let usage = self.timers.context.manager().usage();
+        usage.map_or(WRITE_BYTES, |usage| {
+            WRITE_BYTES.min(usage.budget.limit / LIMIT_PER_WRITE_BYTE)
+        })
+    }
+
+    /// The index, as of every write that has ended.
+    fn index(&self) -> Result<MutexGuard<'a, Index>> {
+        let mut index = self.timers.index.lock();
+        while !index.follow(self)? {}
+        Ok(index)
+    }
+}

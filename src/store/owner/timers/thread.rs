@@ -1,0 +1,122 @@
+//! The owner's thread that loads and fires the timers. It may wait for a compaction, so it is not the one that runs the syncs.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::Timers;
+use super::fire::Round;
+use crate::error::Result;
+use crate::io::{Deadline, thread};
+use crate::store::backoff::Backoff;
+use crate::store::owner::gate::Gate;
+use crate::store::owner::recovery::Recovery;
+
+/// The wall clock may be set, which wakes nobody.
+const SLEEP_MAX: Duration = Duration::from_secs(1);
+
+pub(crate) struct TimerThread {
+    gate: Arc<Gate>,
+    recovery: Arc<Recovery>,
+    timers: Arc<Timers>,
+    thread: Mutex<Option<JoinHandle<()>>>,
+}
+
+impl TimerThread {
+    pub(crate) fn new(gate: &Arc<Gate>, recovery: &Arc<Recovery>, timers: &Arc<Timers>) -> Self {
+        Self {
+            gate: Arc::clone(gate),
+            recovery: Arc::clone(recovery),
+            timers: Arc::clone(timers),
+            thread: Mutex::default(),
+        }
+    }
+
+    /// Starts the thread once the store has timers. Without threads, it fires those that are due.
+    pub(crate) fn tend(self: &Arc<Self>) {
+        let timers = &self.timers;
+        if !timers.is_in_use() {
+            return;
+        }
+        let outcome = if timers.context.has_threads() {
+            self.start()
+        } else {
+            timers.fire_all_due(None)
+        };
+        if let Err(error) = outcome {
+            timers
+                .context
+                .warn(error.context("cannot make the scheduled sends"));
+        }
+    }
+
+    fn start(self: &Arc<Self>) -> Result<()> {
+        let mut running = self.thread.lock();
+        if running.is_none() {
+            let own = Arc::clone(self);
+            *running = Some(thread::spawn("klog-timers", move || own.run())?);
+        }
+        Ok(())
+    }
+
+    /// The engine must be retired.
+    pub(crate) fn join(&self) {
+        self.timers.claims.released().ring();
+        let running = self.thread.lock().take();
+        drop(running.map(JoinHandle::join));
+    }
+
+    fn run(&self) {
+        let timers = &self.timers;
+        let bell = timers.claims.released();
+        let mut backoff = Backoff::default();
+        loop {
+            let heard = bell.listen();
+            let running = self.gate.enter();
+            if self.gate.is_retired() {
+                // A failure in the background wakes nobody.
+                return self.gate.retire();
+            }
+            let next = match catch_unwind(AssertUnwindSafe(|| self.step())) {
+                Ok(Ok(Round::Progress)) => continue,
+                Ok(Ok(Round::Wait(None))) => Deadline::NEVER,
+                Ok(Ok(Round::Wait(Some(left)))) => Deadline::within(left.min(SLEEP_MAX)),
+                Ok(Err(_)) if self.gate.is_retired() => continue,
+                Ok(Err(error)) => {
+                    self.recovery.note_error(&error);
+                    timers.is_loading.store(false, SeqCst);
+                    let error = error.context("cannot make the scheduled sends");
+                    if backoff.fail(error.clone(), timers.context.monotonic()) {
+                        timers.context.warn(error);
+                    }
+                    Deadline::within(SLEEP_MAX)
+                }
+                Err(_) => {
+                    self.gate.note_panic();
+                    continue;
+                }
+            };
+            drop(running);
+            bell.sleep(heard, next);
+        }
+    }
+
+    /// Loads or fires some timers. A step is short, so that a close need not wait for a million to load.
+    fn step(&self) -> Result<Round> {
+        let timers = &self.timers;
+        let Some(timer_log) = timers.log()? else {
+            return Ok(Round::Wait(None));
+        };
+        let is_loaded = timers.index.lock().follow(&timer_log)?;
+        timers.is_loading.store(!is_loaded, SeqCst);
+        if is_loaded {
+            timer_log.fire_round(None, timer_log.now_ms())
+        } else {
+            Ok(Round::Progress)
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! Which groups a topic has.
+//!
+//! A group exists while it has a committed offset in any partition, or is *listed* in the topic's configuration. The list outlasts
+//! a loss of the committed offsets, and a queue keeps its records until all listed groups have finished them.
+
+use super::{Catalog, Topic};
+use crate::config::{ConfigSet, TopicKind};
+use crate::error::{Error, Result};
+use crate::log::Log;
+use crate::store::Start;
+use crate::store::owner::read::{distance, start_of};
+use crate::store::owner::sessions::Session;
+
+/// The key under which a queue lists its groups.
+pub(super) const GROUPS_KEY: &str = "klog.retention.groups";
+/// Bounds the configuration file of a topic other than a queue, where short-lived groups cost nothing else and may never be deleted.
+const LISTED_GROUPS_MAX: usize = 100;
+
+/// Reads and changes the topics' lists of groups.
+#[derive(Clone, Copy)]
+pub(crate) struct ListedGroups<'a>(&'a Catalog);
+
+impl Catalog {
+    pub(crate) fn groups(&self) -> ListedGroups<'_> {
+        ListedGroups(self)
+    }
+}
+
+impl ListedGroups<'_> {
+    /// The list of a log's topic.
+    pub(crate) fn of(self, log: &Log) -> Vec<String> {
+        let config = log.config();
+        match config.kind() {
+            Some(TopicKind::Queue) | None => config.retention_groups.clone(),
+            Some(_) => self
+                .0
+                .context
+                .manager()
+                .store_groups(&log.partition().topic),
+        }
+    }
+
+    fn is_listed(self, log: &Log, group: &str) -> bool {
+        self.of(log).iter().any(|listed| listed == group)
+    }
+
+    pub(crate) fn exists(self, topic: &str, group: &str) -> Result<bool> {
+        let manager = self.0.context.manager();
+        for log in self.0.logs_of(topic)? {
+            if self.is_listed(&log, group) || manager.committed_offset(&log, group)?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    pub(crate) fn check_exists(self, topic: &str, group: &str) -> Result<()> {
+        if self.exists(topic, group)? {
+            return Ok(());
+        }
+        Err(Error::invalid_argument(format!(
+            "topic {topic} has no group {group}; the status lists its groups"
+        )))
+    }
+
+    pub(crate) fn add(self, topic: &Topic, group: &str) -> Result<()> {
+        let _no_change = self.0.block_changes();
+        let mut groups = self.of(topic.first_log());
+        if groups.iter().any(|listed| listed == group) {
+            return Ok(());
+        }
+        groups.push(group.to_owned());
+        if topic.kind() == Some(TopicKind::Queue) {
+            return self.store(topic, &groups);
+        }
+        // No record of another kind depends on the list, so it is only kept as far as possible.
+        if groups.len() > LISTED_GROUPS_MAX {
+            return Ok(());
+        }
+        match self.store(topic, &groups) {
+            // A full disk must not keep consumers out. The next subscription tries again.
+            Err(e) if e.lacks_space() => Ok(()),
+            stored => stored,
+        }
+    }
+
+    pub(crate) fn remove(self, topic: &Topic, group: &str) -> Result<()> {
+        let _no_change = self.0.block_changes();
+        let mut groups = self.of(topic.first_log());
+        if groups.iter().all(|listed| listed != group) {
+            return Ok(());
+        }
+        groups.retain(|listed| listed != group);
+        self.store(topic, &groups)
+    }
+
+    fn store(self, topic: &Topic, groups: &[String]) -> Result<()> {
+        let manager = self.0.context.manager();
+        match topic.kind() {
+            // The configuration of a topic that was never declared is not the store's to change.
+            None => Ok(()),
+            Some(TopicKind::Queue) => {
+                let mut set = ConfigSet::topic();
+                set.set(GROUPS_KEY, &groups.join(","))?;
+                manager.alter_topic_config(topic.name(), &set.topic_overrides()?, &[])
+            }
+            Some(_) => manager.set_store_groups(topic.name(), groups),
+        }
+    }
+
+    /// Lists a group, and durably gives it a committed offset in each partition that lacks one.
+    ///
+    /// `start` applies only to a group that is not listed. A listed group without an offset has lost it, and restarts at the
+    /// earliest record, which repeats records but skips none.
+    pub(crate) fn ensure(
+        self,
+        session: &Session,
+        topic: &Topic,
+        group: &str,
+        start: Start,
+    ) -> Result<()> {
+        let context = &self.0.context;
+        let _no_change = self.0.block_changes();
+        topic
+            .logs()
+            .iter()
+            .try_for_each(|log| log.sync_inherited_dir())?;
+        let was_listed = self.is_listed(topic.first_log(), group);
+        // Listing comes first only for this start, so that retention cannot delete the first records meanwhile. With any other, a
+        // crash in between would leave a listed group without offsets, which would then start too early.
+        if start == Start::Earliest {
+            self.add(topic, group)?;
+        }
+        let from = if was_listed { Start::Earliest } else { start };
+        let mut offsets_log = None;
+        for log in topic.logs() {
+            if context.manager().committed_offset(log, group)?.is_none() {
+                let offset = start_of(log, from)?;
+                offsets_log = Some(context.manager().commit_noted(
+                    log,
+                    group,
+                    Some(offset),
+                    &[],
+                )?);
+            }
+        }
+        if let Some(offsets_log) = offsets_log {
+            offsets_log.flush()?;
+            if from != start {
+                context.warn(format_args!(
+                    "group {group} of topic {} exists but lacks a committed offset, so it restarts at the earliest record; \
+                     finished records may be repeated",
+                    topic.name()
+                ));
+            } else if start == Start::Earliest && topic.kind() == Some(TopicKind::Queue) {
+                self.warn_of_finished(session, topic, group)?;
+            }
+        }
+        self.add(topic, group)
+    }
+
+    /// A new group may be an old one under another name, whose jobs would silently run again.
+    fn warn_of_finished(self, session: &Session, topic: &Topic, group: &str) -> Result<()> {
+        let mut count = 0;
+        for log in topic.logs() {
+            let mut furthest = log.start_offset();
+            for other in self.of(log) {
+                let committed = self.0.context.manager().committed_offset(log, &other)?;
+                furthest = furthest.max(committed.unwrap_or(furthest));
+            }
+            count += distance(log.start_offset(), furthest);
+        }
+        if count > 0 {
+            let text = format_args!(
+                "the new group {group} of topic {} starts with {count} records that other groups have finished; \
+                 to skip those, delete the group and create it at a later start",
+                topic.name()
+            );
+            session.warn("new-group", text);
+        }
+        Ok(())
+    }
+}

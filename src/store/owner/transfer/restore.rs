@@ -1,0 +1,169 @@
+//! Turns the logs that `klog pull` has copied into a store.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::{Declaration, GroupProgress, Unfinished};
+use crate::config::{ConfigSet, Declared, TopicKind};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::group_notes::{MARKS, Marks, Phase};
+use crate::format::incomplete::{FILE, Incomplete, RESTORE};
+use crate::io::{FileSystem, remove_file_if_exists, replace_file};
+use crate::log::Log;
+use crate::manager::{Manager, ManagerOptions, read_incomplete};
+use crate::store::owner::commits::marks_in;
+use crate::store::owner::queue::SourceState;
+use crate::store::owner::views::identity;
+use crate::types::Offset;
+
+/// Declares copied logs and their groups, between [`Self::begin`] and [`Self::finish`].
+#[derive(Debug)]
+pub struct Restore<'a> {
+    manager: &'a Manager,
+}
+
+fn change_marker(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    change: impl FnOnce(&mut Incomplete),
+) -> Result<()> {
+    let mut marker = read_incomplete(fs, dir)?;
+    change(&mut marker);
+    let path = dir.join(FILE);
+    if marker.is_empty() {
+        remove_file_if_exists(fs, &path)?;
+    } else {
+        replace_file(fs, &path, &marker.write())?;
+    }
+    fs.sync_dir(dir)
+}
+
+/// Fails if a restore into `dir` has not finished. Its groups would start from the beginning.
+pub(crate) fn check_finished(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+    if !Restore::is_unfinished(fs, dir)? {
+        return Ok(());
+    }
+    let text = format!(
+        "`klog pull` has not finished restoring the store {}; run it again",
+        dir.display()
+    );
+    Err(Error::new(ErrorKind::CorruptState, text))
+}
+
+impl<'a> Restore<'a> {
+    /// Whether a restore into `dir` is running or was interrupted.
+    pub fn is_unfinished(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
+        Ok(read_incomplete(fs, dir)?
+            .names()
+            .any(|name| name == RESTORE))
+    }
+
+    /// Keeps applications from opening the store until [`Self::finish`], also after a crash. The caller owns `dir`.
+    pub fn begin(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+        change_marker(fs, dir, |marker| marker.add(RESTORE, 0))
+    }
+
+    /// Makes a manager ignore the limit of an earlier restore. A table exceeds it until it is compacted.
+    pub fn lift_limit(options: &mut ManagerOptions) {
+        Arc::make_mut(&mut options.config).broker.uses_stored_limit = false;
+    }
+
+    /// Removes the limit of a topic that an earlier restore has declared, until [`Self::declare`].
+    pub fn lift_topic_limit(&self, log: &Log) -> Result<()> {
+        if log.config().kind().is_none() || log.config().retention_bytes.is_none() {
+            return Ok(());
+        }
+        let mut set = ConfigSet::topic();
+        set.set("retention.bytes", "-1")?;
+        let topic = &log.partition().topic;
+        self.manager
+            .alter_topic_config(topic, &set.topic_overrides()?, &[])
+    }
+
+    /// For the logs of `manager`.
+    #[must_use]
+    pub fn new(manager: &'a Manager) -> Self {
+        Self { manager }
+    }
+
+    /// Declares the topic whose partitions are `logs`, and compacts it if it is a table.
+    pub fn declare(&self, logs: &[Arc<Log>], declaration: &Declaration) -> Result<()> {
+        let Some(topic) = logs.first().map(|log| &*log.partition().topic) else {
+            return Ok(());
+        };
+        let mut set = ConfigSet::topic();
+        for (key, value) in &declaration.config {
+            set.set(key, value)?;
+        }
+        let overrides = set.topic_overrides()?;
+        let Some(kind) = declaration.kind else {
+            return self.manager.alter_topic_config(topic, &overrides, &[]);
+        };
+        logs.iter().try_for_each(|log| log.flush())?;
+        let declared = Declared {
+            kind,
+            partitions: logs.len().try_into().unwrap_or(u32::MAX),
+        };
+        self.manager.declare_topic(topic, declared, &overrides)?;
+        self.manager.set_store_groups(topic, &declaration.groups)?;
+        for log in logs.iter().filter(|log| log.size_bytes() > 0) {
+            match kind {
+                // The cluster may still have far more old values than the limit allows.
+                TopicKind::Table => self.manager.compact_fully(log)?,
+                _ => self.manager.note_gaps(log)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether `wanted` needs no record that the stored progress of its group has finished.
+    pub fn is_continued_by(&self, log: &Log, wanted: &GroupProgress) -> Result<bool> {
+        if self.manager.committed_offset(log, &wanted.group)?.is_none() {
+            return Ok(false);
+        }
+        let offsets = log.start_offset()..log.end_offset();
+        let stored = GroupProgress::read(self.manager, log, &wanted.group, &offsets)?;
+        let is_kept = |(offset, _): &(Offset, Unfinished)| {
+            let listed = stored.unfinished.binary_search_by_key(offset, |job| job.0);
+            *offset >= stored.next || listed.is_ok()
+        };
+        Ok(wanted.next >= stored.next && wanted.unfinished.iter().all(is_kept))
+    }
+
+    /// Replaces the progress of a group. Its jobs have no attempts.
+    pub fn set_group(&self, log: &Log, progress: &GroupProgress) -> Result<()> {
+        let noted = self.manager.noted(log, &progress.group)?;
+        let mut state = SourceState::new(progress.first_unfinished(), &noted.notes);
+        for &(offset, why) in &progress.unfinished {
+            let phase = match why {
+                Unfinished::Due => Phase::Waiting,
+                Unfinished::Dead => Phase::Failed,
+                Unfinished::Letter => Phase::Letter,
+            };
+            state.push_in(offset, phase);
+        }
+        let requeued = Some(progress.requeued).filter(|end| *end > progress.next);
+        state.read_up_to(progress.next);
+        state.requeue_below(requeued.unwrap_or_default());
+        let mut notes = state.changes(&[], &*identity(log)?).notes;
+        if marks_in(&noted).is_paused != progress.is_paused {
+            let marks = Marks {
+                is_paused: progress.is_paused,
+                renaming: None,
+            };
+            notes.push((MARKS, marks.write()));
+        }
+        let position = Some(state.first_unfinished());
+        self.manager
+            .commit_noted(log, &progress.group, position, &notes)
+            .map(drop)
+    }
+
+    /// Stores the size limit, and lets applications in.
+    pub fn finish(self, fs: &dyn FileSystem, dir: &Path, max_bytes: Option<u64>) -> Result<()> {
+        self.manager.flush_all()?;
+        self.manager.checkpoint()?;
+        self.manager.store_limit(dir, max_bytes)?;
+        change_marker(fs, dir, |marker| marker.remove(RESTORE))
+    }
+}

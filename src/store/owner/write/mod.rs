@@ -1,0 +1,123 @@
+//! A program's sends and transactions: checks them, and stores all or nothing.
+//!
+//! A write may have records for several topics, changes of timers, conditions on keys, and acknowledgements. It never waits for
+//! space here: it replies `Full`, and its session repeats it when it is woken.
+
+mod full;
+mod plan;
+
+use std::sync::Arc;
+
+use crate::error::{ErrorKind, Result};
+use crate::log::WriteDurability;
+use crate::store::owner::context::Context;
+use crate::store::owner::groups::Groups;
+use crate::store::owner::lookup::Contention;
+use crate::store::owner::receipts::{self, Receipt};
+use crate::store::owner::sends::{Sends, Target, check_not_own, durability_of};
+use crate::store::owner::sessions::Session;
+use crate::store::owner::timers::Timers;
+use crate::store::owner::topics::Catalog;
+use crate::store::owner::upkeep::Upkeep;
+use crate::store::protocol::{Call, Reply, Write};
+
+use plan::Plan;
+
+pub(crate) struct Writes {
+    context: Arc<Context>,
+    upkeep: Arc<Upkeep>,
+    catalog: Arc<Catalog>,
+    groups: Arc<Groups>,
+    contention: Arc<Contention>,
+    sends: Arc<Sends>,
+    timers: Arc<Timers>,
+}
+
+impl Writes {
+    pub(crate) fn new(
+        context: &Arc<Context>,
+        upkeep: &Arc<Upkeep>,
+        catalog: &Arc<Catalog>,
+        groups: &Arc<Groups>,
+        contention: &Arc<Contention>,
+        sends: &Arc<Sends>,
+        timers: &Arc<Timers>,
+    ) -> Self {
+        Self {
+            context: Arc::clone(context),
+            upkeep: Arc::clone(upkeep),
+            catalog: Arc::clone(catalog),
+            groups: Arc::clone(groups),
+            contention: Arc::clone(contention),
+            sends: Arc::clone(sends),
+            timers: Arc::clone(timers),
+        }
+    }
+
+    pub(crate) fn write(
+        &self,
+        session: &Arc<Session>,
+        write: &Write,
+        call: Call<'_>,
+        receipt: Receipt<'_>,
+    ) -> Result<Reply> {
+        let reply = self.store(session, write, call, receipt);
+        // Whatever the outcome, the next transaction that wants the same keys may read them now.
+        if let Some(contender) = call.contender {
+            let has_conflict = reply
+                .as_ref()
+                .is_err_and(|e| e.kind() == ErrorKind::KeyMismatch);
+            self.contention
+                .release(session, contender.number, write, has_conflict);
+        }
+        reply
+    }
+
+    fn store(
+        &self,
+        session: &Arc<Session>,
+        write: &Write,
+        call: Call<'_>,
+        receipt: Receipt<'_>,
+    ) -> Result<Reply> {
+        // This claims the timers until the write has ended. Claims come before the locks of groups.
+        let timers = self.timers.prepare(&write.timers)?;
+        // A transaction is always synced, because only the journal makes it atomic.
+        let is_plain_send = write.sends.len() == 1
+            && write.conditions.is_empty()
+            && write.acks.is_empty()
+            && write.timers.is_empty();
+        let durability = if is_plain_send {
+            durability_of(session)
+        } else {
+            WriteDurability::Synced
+        };
+        let mut targets = Vec::new();
+        let mut count = 0;
+        for (name, records) in &write.sends {
+            let topic = self.catalog.topic(name)?;
+            check_not_own(&topic)?;
+            targets.push(Target::new(topic, (count..).zip(records), durability)?);
+            count += records.len();
+        }
+        if let Some(timers) = timers.as_ref().filter(|timers| !timers.records.is_empty()) {
+            let records = (count..).zip(&timers.records);
+            targets.push(Target::new(
+                Arc::clone(&timers.topic),
+                records,
+                WriteDurability::Synced,
+            )?);
+        }
+        let plan = Plan {
+            writes: self,
+            session,
+            write,
+            call,
+            witness: receipt.map(|writer| {
+                receipts::witness(writer, targets.iter().map(Target::plan).collect())
+            }),
+            targets,
+        };
+        plan.execute()
+    }
+}

@@ -1,0 +1,331 @@
+//! Stores one checked write, in the cheapest way that keeps it atomic.
+//!
+//! - A single batch is a plain append.
+//! - A worker's transaction joins those of the other workers of its group, and shares their sync.
+//! - Anything else is one atomic write of the manager, under the locks of the groups whose records it acknowledges.
+//!
+//! A *view* says which records the caller has seen in a log. It reveals that an offset belongs to another record by now.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::Writes;
+use super::full::should_wait;
+use crate::error::{Error, ErrorKind, Result};
+use crate::io::Stopwatch;
+use crate::log::Witness;
+use crate::manager::WriteBatch;
+use crate::store::owner::commits::StoredGroup;
+use crate::store::owner::groups::{self, Finishing, Group, GroupHandle, group_of, not_held};
+use crate::store::owner::lookup;
+use crate::store::owner::queue::TokenState;
+use crate::store::owner::sends::{
+    Chunk, Target, chunks_of, leave_space_for_consumers, unless_stored,
+};
+use crate::store::owner::sessions::Session;
+use crate::store::owner::topics::{Claim, Share, Topic};
+use crate::store::owner::views;
+use crate::store::protocol::{Call, Condition, Reader, Reply, View, Write, outcome_unknown};
+use crate::store::{Position, Token};
+use crate::types::Offset;
+
+/// The acknowledgements of a write in one group, which is locked.
+pub(super) struct Acks<'a> {
+    pub(super) stored: StoredGroup<'a>,
+    pub(super) group: &'a mut Group,
+    pub(super) finishing: Finishing,
+}
+
+/// The same before the group is locked.
+struct GroupTokens<'a> {
+    topic: Arc<Topic>,
+    reader: &'a Reader,
+    /// Each with the view in which its record was read.
+    tokens: Vec<(Token, Option<&'a View>)>,
+}
+
+/// A write whose records are checked and divided into batches.
+pub(super) struct Plan<'a> {
+    pub(super) writes: &'a Writes,
+    pub(super) session: &'a Arc<Session>,
+    pub(super) write: &'a Write,
+    /// It has a view for each condition, and then one for each acknowledgement.
+    pub(super) call: Call<'a>,
+    /// The batches for each topic.
+    pub(super) targets: Vec<Target<'a>>,
+    /// Writes the receipt of a client's call.
+    pub(super) witness: Option<Arc<dyn Witness>>,
+}
+
+impl Plan<'_> {
+    pub(super) fn execute(&self) -> Result<Reply> {
+        let positions = match self.store_together()? {
+            Some(positions) => positions,
+            None => match self.store_alone()? {
+                Reply::Stored(positions) => positions,
+                full => return Ok(full),
+            },
+        };
+        self.report_stored(positions)
+    }
+
+    /// Stores a worker's transaction with the others of its group. Returns `None` if it is none, or was refused.
+    fn store_together(&self) -> Result<Option<Vec<Position>>> {
+        let Some(worker) = groups::only_worker(self.write) else {
+            return Ok(None);
+        };
+        let prepared = self
+            .claim_space()
+            .and_then(|claims| Ok((claims, self.new_batch()?)));
+        // Alone, it meets the same error again, and knows whether to wait.
+        let Ok((_claims, batch)) = prepared else {
+            return Ok(None);
+        };
+        let witness = self.witness.clone();
+        let stored = groups::store_together(
+            &self.writes.groups,
+            self.session,
+            worker,
+            self.write,
+            batch,
+            witness,
+        )?;
+        Ok(stored.map(|batch| self.positions_in(&batch)))
+    }
+
+    /// The acknowledgements by group, in the order in which groups must be locked.
+    fn tokens_by_group(&self) -> Result<Vec<GroupTokens<'_>>> {
+        let mut by_group = BTreeMap::new();
+        for (index, (reader, token)) in (self.write.conditions.len()..).zip(&self.write.acks) {
+            let topic = self.writes.catalog.topic_of(reader)?;
+            let entry = by_group.entry((&reader.topic, group_of(self.session, reader)?));
+            let of_group = entry.or_insert(GroupTokens {
+                topic,
+                reader,
+                tokens: Vec::new(),
+            });
+            of_group.tokens.push((*token, self.call.view(index)));
+        }
+        Ok(by_group.into_values().collect())
+    }
+
+    /// Stores the write under the locks of its groups. Replies `Stored` or `Full`.
+    fn store_alone(&self) -> Result<Reply> {
+        let Self {
+            writes,
+            session,
+            call,
+            ..
+        } = *self;
+        let by_group = self.tokens_by_group()?;
+        let handles = by_group
+            .iter()
+            .map(|one| writes.groups.of_member(session, &one.topic, one.reader));
+        let handles = handles.collect::<Result<Vec<_>>>()?;
+        let mut locks: Vec<_> = handles.iter().map(GroupHandle::lock).collect();
+        let mut acks = Vec::new();
+        for ((GroupTokens { reader, tokens, .. }, handle), locked) in
+            by_group.iter().zip(&handles).zip(&mut locks)
+        {
+            // The subscription may have closed while this waited for the locks.
+            group_of(session, reader)?;
+            let stored = handle.stored();
+            let group = locked.enter(reader)?;
+            let mut finishing = Finishing::default();
+            for &(token, view) in tokens {
+                match group.token_state_in(stored, token, view)? {
+                    TokenState::Held => finishing.add(token),
+                    state => return Err(not_held(stored, token, state)),
+                }
+            }
+            acks.push(Acks {
+                stored,
+                group,
+                finishing,
+            });
+        }
+        let version = writes.upkeep.space_version();
+        let stopwatch = Stopwatch::start();
+        match self.store(&acks).map_err(|e| writes.sends.at_limit(e)) {
+            Ok(positions) => {
+                for acks in &mut acks {
+                    acks.group.complete(acks.stored, &acks.finishing);
+                }
+                Ok(Reply::Stored(positions))
+            }
+            Err(e) if e.lacks_space() => {
+                if !should_wait(
+                    writes,
+                    session,
+                    &e,
+                    &self.targets,
+                    &mut acks,
+                    call.is_in_handler,
+                )? {
+                    return Err(e);
+                }
+                writes
+                    .upkeep
+                    .await_space(session, version, stopwatch.elapsed_ns());
+                Ok(Reply::Full(e))
+            }
+            Err(e) => Err(e),
+        }
+    }
+
+    /// Wakes whoever waits for the write, and returns its reply.
+    fn report_stored(&self, positions: Vec<Position>) -> Result<Reply> {
+        let writes = self.writes;
+        writes.sends.note_stored(&self.targets);
+        if !self.write.acks.is_empty() {
+            writes.upkeep.space_changed();
+        }
+        let is_deferred = self.session.defers_sync() && self.call.wants_view;
+        let Some((topic, chunk)) = self.only_batch().filter(|_| is_deferred) else {
+            return Ok(Reply::Stored(positions));
+        };
+        // The handle keeps this, to ask a later owner whether a failure has lost the send.
+        match views::after_append(topic, chunk.log_index) {
+            Ok(stretch) => Ok(Reply::Deferred { positions, stretch }),
+            Err(_) if topic.logs()[chunk.log_index].is_deleted() => Ok(Reply::Stored(positions)),
+            Err(e) => Err(outcome_unknown(e)),
+        }
+    }
+
+    /// The batch of a write that consists of nothing else. Only such a write needs no journal, and can defer its sync.
+    fn only_batch(&self) -> Option<(&Topic, &Chunk<'_>)> {
+        match (
+            &self.targets[..],
+            &self.write.acks[..],
+            &self.write.conditions[..],
+        ) {
+            ([Target { topic, chunks, .. }], [], [])
+                if chunks.len() == 1 && self.write.timers.is_empty() =>
+            {
+                Some((topic, &chunks[0]))
+            }
+            _ => None,
+        }
+    }
+
+    fn store(&self, acks: &[Acks<'_>]) -> Result<Vec<Position>> {
+        let _claims = self.claim_space()?;
+        if let Some((topic, chunk)) = self.only_batch() {
+            let first =
+                self.writes
+                    .sends
+                    .append(self.session, topic, chunk, self.witness.as_deref())?;
+            return Ok(self.positions(|_| first));
+        }
+        let mut batch = self.new_batch()?;
+        for acks in acks {
+            acks.group
+                .prepare(acks.stored, &acks.finishing, &mut batch)?;
+        }
+        if let Some(witness) = &self.witness {
+            batch.set_witness(Arc::clone(witness));
+        }
+        let Err(error) = self.writes.context.manager().write(&mut batch) else {
+            return Ok(self.positions_in(&batch));
+        };
+        // The conditions follow the batches among the items.
+        let appends = chunks_of(&self.targets).count();
+        let failed = batch
+            .failed_item()
+            .and_then(|item| item.checked_sub(appends));
+        if let Some(condition) = failed.and_then(|index| self.write.conditions.get(index))
+            && error.kind() == ErrorKind::KeyMismatch
+        {
+            self.writes.contention.note_conflict(self.write, condition);
+        }
+        Err(unless_stored(error))
+    }
+
+    fn claim_space(&self) -> Result<Vec<Claim<'_>>> {
+        let mut claims = Vec::new();
+        for target in &self.targets {
+            let share = match self.write.acks[..] {
+                _ if target.only_deletes => Share::Unlimited,
+                [] if self.call.is_in_handler => Share::Handler,
+                [] => Share::Plain,
+                _ => Share::Consumer,
+            };
+            if matches!(share, Share::Plain | Share::Handler) {
+                leave_space_for_consumers(target, share)?;
+            }
+            claims.push(target.topic.claim_space(
+                self.writes.context.manager(),
+                target.bytes(),
+                share,
+            )?);
+        }
+        Ok(claims)
+    }
+
+    /// An atomic write whose items are the batches, and then the conditions.
+    fn new_batch(&self) -> Result<WriteBatch> {
+        let mut batch = self.writes.sends.new_batch(&self.targets)?;
+        for (index, condition) in self.write.conditions.iter().enumerate() {
+            let topic = self.writes.catalog.topic(&condition.topic)?;
+            check_not_replaced(&topic, condition, self.call.view(index))?;
+            let log = &topic.logs()[topic.log_index_of(&condition.key)];
+            batch.expect(log, lookup::condition(&topic, condition)?);
+        }
+        Ok(batch)
+    }
+
+    fn positions_in(&self, stored: &WriteBatch) -> Vec<Position> {
+        self.positions(|item| {
+            stored
+                .result(item)
+                .map_or(Offset::NONE, |done| done.first_offset)
+        })
+    }
+
+    /// The positions of the records, given the first offset of each batch.
+    fn positions(&self, first_offset: impl Fn(usize) -> Offset) -> Vec<Position> {
+        let count = self
+            .write
+            .sends
+            .iter()
+            .map(|(_, records)| records.len())
+            .sum();
+        let unknown = Position {
+            partition: 0,
+            offset: Offset::NONE,
+        };
+        let mut positions = vec![unknown; count];
+        for (item, (log, chunk)) in chunks_of(&self.targets).enumerate() {
+            let first = first_offset(item);
+            // The records of timers come last, and have no positions.
+            for (delta, (index, _)) in (0..)
+                .zip(&chunk.records)
+                .filter(|(_, (index, _))| *index < count)
+            {
+                positions[*index] = Position {
+                    partition: log.partition().partition,
+                    offset: first + delta,
+                };
+            }
+        }
+        positions
+    }
+}
+
+/// Fails if the offset of a condition may belong to another record than the one that the caller got.
+fn check_not_replaced(topic: &Topic, condition: &Condition, view: Option<&View>) -> Result<()> {
+    let log_index = topic
+        .log_index_of(&condition.key)
+        .try_into()
+        .unwrap_or(u32::MAX);
+    let replaced = views::replaced_from(view, topic, log_index)?;
+    let is_recreated = view.is_some_and(|view| view.instance != topic.instance());
+    if is_recreated || condition.offset >= Some(replaced) {
+        let text = format!(
+            "the records of topic {} were replaced after the transaction got a key",
+            topic.name()
+        );
+        return Err(Error::new(ErrorKind::KeyMismatch, text));
+    }
+    Ok(())
+}
