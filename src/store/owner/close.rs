@@ -1,4 +1,8 @@
-//! Closes the engine. A short program ends before the background has done its work, so a clean close does that work.
+//! Closes the *engine*, which executes a store's requests in the process that owns it.
+//!
+//! Retention, compaction and indexing normally run in the background. A short program ends before they start, so if it ran again and
+//! again, its store would only grow. A clean close therefore does that work, unless the caller is the `klog` command, which changes
+//! only what it was asked to.
 
 use std::time::Duration;
 

@@ -1,7 +1,10 @@
-//! Whether the engine still takes work.
+//! Whether the engine still takes work. The *engine* executes the requests of all processes on the log manager of the store's directory.
 //!
-//! An engine *retires* when it closes, when the size limit changes, after a panic, and after a failure that may have lost data. It
-//! never works again: memory and files may disagree by then, so the next engine recovers from the files alone.
+//! It *retires* for good in these cases, and the next engine opens the files again:
+//!
+//! - The store is closed.
+//! - A panic or an I/O error may have left memory and files in disagreement. Only recovery from the files is safe then.
+//! - The size limit has changed, which a manager fixes when it opens.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -48,14 +51,15 @@ impl Gate {
         self.is_retired.load(SeqCst) || self.has_panicked() || self.failure().is_some()
     }
 
-    /// Also wakes the owner's thread, which replaces the engine. A failure or a panic in the background does not do that, so
-    /// whoever notices one calls this.
+    /// Also wakes the thread that replaces a retired engine. A failure or a panic in the background makes [`Self::is_retired`] true
+    /// but wakes nobody, so whoever notices one calls this.
     pub(crate) fn retire(&self) {
         self.is_retired.store(true, SeqCst);
         self.upkeep.ring();
     }
 
-    /// Why the files must be recovered. The command only reports failures, so its engine never has one.
+    /// The I/O error after which the files must be recovered. The `klog` command reports such an error and exits instead of
+    /// recovering, so its engine does not retire for one.
     pub(crate) fn failure(&self) -> Option<&Error> {
         let failure = self.context.manager().health().lasting_failure();
         failure.filter(|_| !self.context.is_for_command())

@@ -1,4 +1,6 @@
-//! Gathers the status and the metrics.
+//! Gathers a store's status: each topic with its size, and each of its groups with its lag and the number of jobs in each state.
+//!
+//! A group either reads in order and has only committed offsets, or has workers and a state for each unfinished record, a *job*.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

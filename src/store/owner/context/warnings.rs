@@ -1,4 +1,4 @@
-//! Passes the warnings of a store, and those among its manager's events, to the program.
+//! Forwards the store's own warnings, and the warning events of its log manager, to the application's callback.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,13 +20,17 @@ impl fmt::Debug for Warnings {
     }
 }
 
-/// Two of the manager's warnings are left out. A recovery after a kill is routine for a store, which warns only if that has removed
-/// something. An offline directory is reported by the handle that recovers it.
+/// Two of the manager's warnings are left out:
+///
+/// - `Recovered`: a log was recovered after a kill. That is routine for a store, which warns at its start only if the recovery has
+///   truncated a log.
+/// - `DirOffline`: an I/O error has stopped the manager. The store then opens its files again, and warns of the error as it does.
 fn is_reported(kind: EventKind) -> bool {
     kind.is_warning() && !matches!(kind, EventKind::Recovered | EventKind::DirOffline)
 }
 
 impl EventListener for Warnings {
+    /// The kinds of events, with one bit for each.
     fn wanted(&self) -> u64 {
         EventKind::ALL
             .iter()
@@ -37,11 +41,11 @@ impl EventListener for Warnings {
 
     fn receive(&self, event: &Arc<Event>) {
         match &event.partition {
-            _ if !is_reported(event.kind) => {}
             Some(partition) => self.warn(format_args!("{partition}: {}", event.text)),
             None => self.warn(&event.text),
         }
     }
 
+    /// The manager has closed. Nothing is buffered here.
     fn end(&self) {}
 }

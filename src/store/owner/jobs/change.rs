@@ -36,15 +36,18 @@ impl JobRequests {
         let is_all_dead =
             filter.state == Some(JobState::Dead) && filter.key.is_none() && filter.id.is_none();
         let changed = match group.queue() {
+            // Only a group that has had a worker has a queue. Any other counts as reading in order.
             None if action == Action::Retry => return Ok(0),
             None => {
                 let first = self.find_first_records(stored, &scan, group)?;
                 if first.count > 0 {
+                    // This syncs the new offsets and wakes the members by itself.
                     locked.skip_below(&first.below)?;
                 }
                 return Ok(first.count);
             }
-            // This needs no state for each letter, so it works for any number of them.
+            // A requeue only moves a mark in the dead-letter queue, so it works for any number of dead jobs. One by one, each
+            // would count towards the group's limit of unfinished jobs. Discarded ones do not, and need no shortcut.
             Some(queue) if is_all_dead && action == Action::Retry => {
                 let count = queue.dead_count();
                 queue.requeue(stored).map(|()| count)
@@ -52,7 +55,7 @@ impl JobRequests {
             Some(_) => change_each(stored, filter, &scan, group, action),
         };
         drop(locked);
-        // Even after an error, some jobs may have changed.
+        // Even after an error, some jobs may have changed. So wake the workers, and the writers that wait for space.
         stored.wake();
         stored.note_commit();
         let count = changed?;
@@ -100,6 +103,7 @@ impl JobRequests {
     }
 }
 
+/// Scans the logs from which the workers take jobs, their *sources*, and changes the matching jobs of each step.
 fn change_each(
     stored: StoredGroup<'_>,
     filter: &JobFilter,
@@ -107,11 +111,12 @@ fn change_each(
     group: &mut Group,
     action: Action,
 ) -> Result<u64> {
+    // The scan finds what a listing would show. Not all of that can be changed: a waiting job, for example, has nothing to retry.
     let is_affected = |job: &JobInfo| match action {
         Action::Retry => filter.retries(job),
         Action::Discard => filter.discards(job),
     };
-    // Records that are sent from now on are left alone, so that the loop ends. The dead-letter queue cannot grow while this runs.
+    // Records that are sent from now on are left alone, so that the loop ends.
     let ends: Vec<_> = stored
         .topic()
         .logs()
@@ -122,6 +127,7 @@ fn change_each(
     let mut count = 0;
     while let Some(first) = from {
         let source = first.source;
+        // The dead-letter queue needs no bound, because the group moves no job there while it is locked.
         let end = ends.get(source.index()).copied().unwrap_or(Offset::MAX);
         let Step { mut found, next } = scan.step(group, first)?;
         from = match next {

@@ -1,4 +1,8 @@
-//! The owner's thread that keeps the key indexes up to date, so that neither writes nor lookups wait for that.
+//! The thread that keeps the key indexes up to date, so that neither writes nor lookups wait for that.
+//!
+//! A table or a history has an index, in files beside its segments. A send does not update it, and a lookup reads the records that the
+//! files lack. This thread writes files for those, which keeps that read short. A `Scope` says how much it does: all that is due, only
+//! the new records, or what a close should leave behind.
 
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -41,6 +45,7 @@ impl Indexer {
             .collect()
     }
 
+    /// Whether an index is far behind its log, or has small files to merge.
     fn needs_indexing(&self) -> bool {
         self.key_indexes().iter().any(|index| index.needs_upkeep())
     }
@@ -62,7 +67,7 @@ impl Indexer {
         self.bell.ring();
     }
 
-    /// The engine must be retired.
+    /// Waits for the thread to end. It does once the engine is *retired*, which means that it takes no more work.
     pub(crate) fn join(&self) {
         self.bell.ring();
         let running = self.thread.lock().take();
@@ -89,6 +94,7 @@ impl Indexer {
 
     /// Writes the index files for the new records, and merges small ones. Ends when the engine retires, unless it runs for the close.
     pub(crate) fn index_keys(&self, scope: Scope) {
+        // The index calls `between` after each step, and `meanwhile` during a long one.
         let between = || -> Result<()> {
             if scope != Scope::Closing && self.gate.is_retired() {
                 return Err(Error::new(ErrorKind::Cancelled, "the store is closing"));

@@ -1,16 +1,30 @@
 //! The jobs of a group whose members are workers, which finish records in any order.
 //!
-//! A *job* is a record that the group has read and not finished. It comes from one of the group's *sources*: a partition, or its
-//! dead-letter queue. Other parts can read the jobs, but change them only through [`WorkQueue`], which stores each change.
+//! A *job* is a record that the group has read and not finished:
+//!
+//! ```text
+//! record -> waiting -> held by a worker -> acknowledged, and so finished
+//!              ^           |
+//!              +- delayed -+- out of attempts, or rejected -> dead
+//! ```
+//!
+//! A worker answers a held job with the *token* of its delivery. A dead job is called *failed* while it is still in its place. As soon as
+//! there is space, it is moved to the group's dead-letter queue, as a *letter*. An operator can *requeue* letters, and the group then
+//! reads them there as new jobs. So the group's *sources* of jobs are the partitions and that queue.
+//!
+//! Other modules can read the jobs, but change them only through [`WorkQueue`], which stores each change.
 //!
 //! | File | Decides |
 //! |---|---|
+//! | `id` | How jobs and sources are named |
 //! | `state` | What an event does to a job in memory, which job is next, and when one is dead |
-//! | `stored`, `load` | When the jobs are written and how they are read |
-//! | `dispatch`, `window`, `expiry` | When records become jobs, how many may, and when an unfinished one ends |
-//! | `mover`, `letters` | How a dead job becomes a dead letter |
+//! | `stored`, `load`, `progress` | When the jobs are written, and how they are read with and without loading the group |
+//! | `dispatch`, `window`, `prefetch` | When records become jobs, how many may, and the cache of their records |
+//! | `expiry` | When a job ends because its record was deleted or is too old |
+//! | `mover`, `letters` | How a dead job becomes a letter |
 //! | `operator`, `copy` | Requeue, retry, discard, skip and rename |
-//! | `alerts` | The warnings, and why a group is blocked |
+//! | `alerts`, `waits` | The warnings and why a group is blocked. What waits for a job to end |
+//! | `rotation`, `stall` | The order of the partitions in a nearly full store, and when its handlers have waited too long |
 
 mod alerts;
 mod copy;
@@ -88,7 +102,7 @@ pub(crate) struct WorkQueue {
 
 /// Loading and reading.
 impl WorkQueue {
-    /// `noted` has what the group has stored in each partition.
+    /// `noted` has the group's committed offset and stored jobs for each partition.
     pub(crate) fn load(
         context: &Arc<Context>,
         cursors: &Arc<Cursors>,
@@ -133,14 +147,14 @@ impl WorkQueue {
         self.stored.end_of(source)
     }
 
-    /// The offsets of the dead letters that the group has neither read nor put back.
+    /// The offsets of the dead letters that the group has not read, and that were not requeued.
     pub(crate) fn unread_letters(&self) -> Range<Offset> {
         let source = self.jobs().dead_letter_source();
         let log = self.log(source);
         self.end_of(source).max(log.start_offset())..log.end_offset()
     }
 
-    /// How many jobs are dead, with or without a letter.
+    /// How many jobs are dead, whether they were moved to the dead-letter queue or not.
     pub(crate) fn dead_count(&self) -> u64 {
         let jobs = self.jobs();
         let log = self.log(jobs.dead_letter_source());
@@ -173,21 +187,24 @@ impl WorkQueue {
 
 /// What time and the end of a member do. The next owner would come to the same result, so it is stored only with the next change.
 impl WorkQueue {
-    /// Must precede other changes.
+    /// Reads the clock. Must precede other changes, whose delays and time limits start at that time.
     pub(crate) fn set_time(&mut self) {
         self.stored.set_time();
     }
 
-    /// Ends the delays and time limits that have passed. Must follow [`Self::note_death`], as a dead process passes its limits too.
+    /// Ends the delays and time limits that have passed. Must follow [`Self::note_death`], or the jobs of a dead
+    /// process would fail for their time limits.
     pub(crate) fn run_deadlines(&mut self, policy: &Retries) {
         self.stored.run_deadlines(policy);
     }
 
+    /// A member's process has died, and its jobs wait again.
     pub(crate) fn note_death(&mut self, member: MemberId, policy: &Retries) {
         self.stored.note_death(member, policy);
     }
 
-    /// Takes back, at no cost, what a member has received with its requests after `confirmed`. With 0, that is all.
+    /// Takes back, without counting their attempts, the jobs that a member has not received. It numbers its requests from 1, and
+    /// `confirmed` is the last whose reply it has seen. So 0 takes back all.
     pub(crate) fn take_back(&mut self, member: MemberId, confirmed: u64) {
         self.stored.take_back(member, confirmed, 0);
     }
@@ -207,10 +224,12 @@ impl WorkQueue {
         worker: Worker<'_>,
         take: Take,
     ) -> Result<Vec<Delivery>> {
+        // How many records were deleted before any worker got them. The first delivery reports that.
         let mut missed = 0;
         let started = self.stored.change(group, |change| {
             self.dispatcher.finish_gone(change)?;
             self.mover.move_all(group, change, worker.on_corruption)?;
+            // A job that had to run alone may have ended by its time limit, which frees its process for the next.
             change.release_isolations();
             let mut started = self.dispatcher.start_jobs(group, change, worker, take)?;
             if let Some(first) = started.first_mut() {
@@ -268,7 +287,7 @@ impl WorkQueue {
         moved.and(stored)
     }
 
-    /// Takes back, at no cost, what a member holds apart from `kept`.
+    /// Takes back, without counting their attempts, the jobs that a member holds apart from `kept`.
     pub(crate) fn keep_only(
         &mut self,
         group: StoredGroup<'_>,
@@ -302,13 +321,17 @@ impl WorkQueue {
 
 /// A full store.
 impl WorkQueue {
-    /// If all workers waited for space, none would take the record that holds it. So a worker whose transaction was refused gives
-    /// up its `own` jobs when that record is ready. Returns whether it has.
+    /// Postpones the `own` jobs of a worker whose transaction has found no space, if another job should run first. Returns whether
+    /// it has.
+    ///
+    /// The oldest unfinished job of a partition keeps its segment from being deleted. If all workers waited for space, none would
+    /// take that job, and no space would ever come.
     pub(crate) fn give_way(&mut self, group: StoredGroup<'_>, own: &[JobId]) -> Result<bool> {
         self.mover
             .move_all(group, &mut self.stored, OnCorruption::Fail)?;
         let jobs = self.jobs();
         let next = jobs.selection().next_ready();
+        // A job that must run alone cannot start while this one is held, and no other starts before it.
         let is_next_more_useful =
             next.is_some_and(|next| next.is_suspect || jobs.is_first_of_source(next.id));
         if !is_next_more_useful || own.iter().any(|id| jobs.is_first_of_source(*id)) {
@@ -354,13 +377,13 @@ impl WorkQueue {
         self.operator(group).requeue(end)
     }
 
-    /// Finishes the dead jobs for whose letters there was no space.
+    /// Finishes the dead jobs that have not been moved to the dead-letter queue.
     pub(crate) fn discard_failed(&mut self, group: StoredGroup<'_>) -> Result<()> {
         self.mover.forget_refusal();
         self.operator(group).discard_failed()
     }
 
-    /// Durably skips the dead letters below `end` that were not put back. Returns the first letter that the group still needs.
+    /// Durably skips the dead letters below `end` that were not requeued. Returns the first letter that the group still needs.
     pub(crate) fn discard_letters(
         &mut self,
         group: StoredGroup<'_>,
@@ -379,7 +402,8 @@ impl WorkQueue {
         self.operator(group).skip_below(source, end)
     }
 
-    /// Retries or discards records of a source. The `offsets` are sorted, and the group has read either all of them or none.
+    /// Retries or discards records of a source. The `offsets` are sorted. The group has read either all of them, and they
+    /// are jobs, or none, and it reads on to them.
     pub(crate) fn apply(
         &mut self,
         group: StoredGroup<'_>,

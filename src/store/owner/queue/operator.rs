@@ -76,6 +76,7 @@ impl Operator<'_> {
                 if unread.is_empty() {
                     break;
                 }
+                // Only the absolute bound applies, because a store at its size limit must be able to discard its dead letters.
                 if jobs.unfinished() >= UNFINISHED_MAX {
                     let text = format!(
                         "group {} has too many unfinished jobs; discard its dead letters once the requeued ones have run",
@@ -164,12 +165,12 @@ impl Operator<'_> {
             Action::Retry => passed + selected.len(),
             Action::Discard => passed,
         };
-        let exceeds_window = |unfinished| window::left(manager, unfinished) == 0;
-        // Dead letters stay for long, so they leave half of the window to the jobs.
-        let has_too_many_letters = passed > 0
-            && end > self.dead_from(source)
-            && exceeds_window(2 * (jobs.letters() + passed));
-        if has_too_many_letters || added > 0 && exceeds_window(jobs.unfinished() + added) {
+        let passes_letters = passed > 0 && end > self.dead_from(source);
+        let has_too_many_letters =
+            passes_letters && !window::fits_letters(manager, jobs.letters() + passed);
+        if has_too_many_letters
+            || added > 0 && window::left(manager, jobs.unfinished() + added) == 0
+        {
             let text = format!(
                 "group {} cannot keep track of the {passed} records before the job at {}; first handle those, or raise the size limit",
                 self.group.name(),

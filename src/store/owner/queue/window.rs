@@ -14,6 +14,11 @@ const LIMIT_PER_JOB: u64 = 1000;
 /// This many may be unfinished even when that headroom is in use, so that the workers can always free space.
 const UNFINISHED_MIN: usize = 256;
 
+/// Whether a group may keep so many dead letters as jobs. They stay for long, so they leave half of the window to the others.
+pub(super) fn fits_letters(manager: &Manager, letters: usize) -> bool {
+    left(manager, 2 * letters) > 0
+}
+
 /// How many more records may become unfinished in a group that has so many.
 pub(super) fn left(manager: &Manager, unfinished: usize) -> usize {
     let usage = if unfinished >= UNFINISHED_MIN {

@@ -1,4 +1,7 @@
-//! Checks the records of a write, and divides them into batches.
+//! Checks the records that a write sends to one topic, assigns them to partitions, and divides them into batches.
+//!
+//! A batch is limited by the topic's `max.message.bytes`. In a *table*, which keeps the latest value of each key, batches are far
+//! smaller, because a get must read and verify the whole batch of its record.
 
 use std::sync::Arc;
 

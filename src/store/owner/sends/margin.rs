@@ -1,4 +1,7 @@
-//! The space that a send to a queue leaves free under the store's size limit, so that the queue can still be emptied.
+//! The *margin*: space under the store's size limit that a send to a queue must leave free, so that the queue can still be emptied.
+//!
+//! For example, a queue of 10 MB in a store with a limit of 16 MB refuses sends once less than 2 MB are free. Its workers can then still
+//! store their results. A `Share::Handler` is a send that the handler of a running job makes.
 
 use super::Target;
 use crate::config::TopicKind;

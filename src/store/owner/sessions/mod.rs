@@ -1,4 +1,4 @@
-//! The store handles that are connected to this owner, and whether a member of a group is still alive.
+//! The store handles that are connected to this owner, and whether a subscription with a group, a *member*, is still alive.
 //!
 //! Each handle is a *session*, and locks a file of its own in the store's directory. A lost connection proves nothing, because
 //! every client loses it when the owner changes. Only an unlocked file proves that a process has died.

@@ -1,4 +1,6 @@
-//! Computes when a timer is due.
+//! Computes when a send for later is due: after a delay, at a time, or repeatedly by an interval or a cron expression.
+//!
+//! All times are milliseconds since 1970.
 
 use croner::parser::{CronParser, FixedTimeRule, Year};
 use jiff::Timestamp;

@@ -18,7 +18,8 @@ use crate::store::protocol::{TimerAction, TimerChange, random_id};
 use crate::store::{Message, When};
 
 const ID_BYTES_MAX: usize = 512;
-/// Timers leave an eighth of the size limit free, and making a send needs its size twice, beside a new segment.
+/// A send for later may take at most 1/32 of the size limit, so that even a full store can make it. The timers leave an eighth of the
+/// limit free, and making a send needs its size twice, beside a new segment.
 const LIMIT_PER_RECORD_BYTE: u64 = 32;
 
 /// What a write adds to the timers' topic. Nobody else changes those timers until it is dropped.

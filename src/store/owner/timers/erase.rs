@@ -1,4 +1,7 @@
-//! Erases the scheduled sends with one key from the files of a stopped store.
+//! Erases the sends for later that have one key, from the files of a stopped store. This is part of `klog erase`.
+//!
+//! Each is a *timer*: a record whose own key is the target topic and an id, and whose value holds the key and value to send. A later
+//! record of the same id replaces it, or deletes it if it has no value. Until compaction, the earlier ones are still in the files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,8 +1,21 @@
 //! Sends for later. Each pending one is a *timer*: a record in an internal, compacted topic. One atomic write deletes that record and
 //! makes the send, so a crash neither loses nor repeats it. A *schedule* is a timer that stores its next time instead.
 //!
-//! The index in memory only follows the timers' log, so it is right after any failure. Whoever writes a timer's id first claims it.
-//! A claim comes before the locks of groups and the catalog, and is held across the sync. The lock of the index never is.
+//! An index in memory finds the timers by id and by due time. No writer updates it. It reads the new records of the log before each
+//! use, so it is right even after a write whose outcome is unknown.
+//!
+//! A write first *claims* the ids of its timers. A claim is a lock on one id, which keeps a timer from firing while it is cancelled.
+//! It is held until the write is synced, and is taken before the locks of groups and topics, which rules out a deadlock. The lock of
+//! the index is never held across a sync, so that writes of different ids can share one.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `pending`, `calendar` | A timer's record, and when it is due |
+//! | `index`, `due` | The index, and how it follows the log |
+//! | `claims` | The locks on ids |
+//! | `change` | Setting and cancelling, in a transaction |
+//! | `fire`, `thread` | Making the sends that are due |
+//! | `manage`, `erase` | Listing, sending early and discarding, for an operator |
 
 mod calendar;
 mod change;
@@ -37,8 +50,10 @@ use fire::Backoffs;
 use index::Index;
 pub(crate) use thread::TimerThread;
 
-/// What one write of timers may take. Under a size limit it is less, so that the write fits in the reserve of a full store.
+/// The most that one write fires or discards.
 const WRITE_BYTES: u64 = 1 << 20;
+/// Under a size limit, such a write takes at most 1/512 of it. A full store keeps only a small part of its limit for the writes that
+/// free space, and this one must fit there.
 const LIMIT_PER_WRITE_BYTE: u64 = 512;
 
 pub(crate) struct Timers {
@@ -51,11 +66,11 @@ pub(crate) struct Timers {
     calendar: Calendar,
     claims: Claims,
     index: Mutex<Index>,
-    /// Held for a round of firing.
+    /// The topics that have refused their sends, and are left alone for a while. Locked for a whole round of firing.
     backoffs: Mutex<Backoffs>,
     /// Whether the store has the timers' topic. A store without it pays nothing for timers.
     is_in_use: AtomicBool,
-    /// Whether the owner's thread is still reading them.
+    /// Whether the thread is still building the index after the start. The metrics do not wait for that.
     is_loading: AtomicBool,
 }
 
@@ -99,6 +114,7 @@ impl Timers {
             return Ok(None);
         }
         let topic = self.catalog.find(TOPIC)?;
+        // A topic gets its kind last, so one without a kind remains of an interrupted creation, and is empty.
         let topic = topic.filter(|topic| topic.kind().is_some());
         Ok(topic.map(|topic| TimerLog {
             timers: self,
@@ -128,6 +144,7 @@ impl<'a> TimerLog<'a> {
     /// The index, as of every write that has ended.
     fn index(&self) -> Result<MutexGuard<'a, Index>> {
         let mut index = self.timers.index.lock();
+        // Each call reads some new records, and returns whether it has reached the end of the log.
         while !index.follow(self)? {}
         Ok(index)
     }

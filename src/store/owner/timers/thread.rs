@@ -1,4 +1,7 @@
-//! The owner's thread that loads and fires the timers. It may wait for a compaction, so it is not the one that runs the syncs.
+//! The thread that loads and fires the *timers*, a store's sends for later.
+//!
+//! Firing may wait for a compaction to free space. So it has its own thread, and does not delay the deferred syncs. The thread starts
+//! only once a store has had a timer.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -63,7 +66,7 @@ impl TimerThread {
         Ok(())
     }
 
-    /// The engine must be retired.
+    /// Waits for the thread to end. It does once the engine is *retired*, which means that it takes no more work.
     pub(crate) fn join(&self) {
         self.timers.claims.released().ring();
         let running = self.thread.lock().take();
@@ -72,6 +75,7 @@ impl TimerThread {
 
     fn run(&self) {
         let timers = &self.timers;
+        // It rings after every change of a timer, which may then be the next one due.
         let bell = timers.claims.released();
         let mut backoff = Backoff::default();
         loop {

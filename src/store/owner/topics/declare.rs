@@ -1,5 +1,7 @@
 //! Declares a topic: creates it with its kind and options, or checks them against the topic that exists.
 //!
+//! The *kind* (queue, ring, history or table) decides which records a topic keeps.
+//!
 //! A program declares its topics at each start, so a declaration can be repeated. The kind and the number of partitions never
 //! change. A topic without a kind, such as one that was copied from a cluster, gets one by its first declaration.
 

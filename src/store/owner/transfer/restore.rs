@@ -1,4 +1,6 @@
-//! Turns the logs that `klog pull` has copied into a store.
+//! Turns the logs that `klog pull` has copied from a cluster into a store: it declares their topics, and sets their groups' progress.
+//!
+//! A marker in `klog.incomplete` keeps applications out meanwhile. They would find groups without offsets, and repeat all jobs.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -142,6 +144,7 @@ impl<'a> Restore<'a> {
             };
             state.push_in(offset, phase);
         }
+        // In a dead-letter queue, the letters between `next` and `requeued` were put back and have not been read yet.
         let requeued = Some(progress.requeued).filter(|end| *end > progress.next);
         state.read_up_to(progress.next);
         state.requeue_below(requeued.unwrap_or_default());

@@ -1,4 +1,4 @@
-//! Wakes the sessions that wait for the records of one topic, or for space.
+//! Wakes the sessions that wait for the records of one topic, or for disk space. A session is one open store handle.
 //!
 //! No request blocks in the owner. One that finds nothing enlists its session and replies at once; the woken session repeats it.
 
@@ -34,7 +34,7 @@ impl Signal {
         self.version.load(SeqCst)
     }
 
-    /// Has the session woken once, by the first change after `version`.
+    /// Wakes the session once, at the first change after `version`.
     pub(crate) fn enlist(&self, session: &Arc<Session>, version: u64) {
         let mut waiting = self.waiting.lock();
         waiting.retain(|other| other.strong_count() > 0 && other.as_ptr() != Arc::as_ptr(session));
@@ -57,7 +57,7 @@ impl Signal {
         }
     }
 
-    /// Counts a change without waking anybody yet.
+    /// Counts a change without waking anybody. The caller calls [`Self::wake`] later, to make refused writers pause.
     pub(super) fn note_change(&self) {
         self.version.fetch_add(1, SeqCst);
     }

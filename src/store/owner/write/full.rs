@@ -1,7 +1,12 @@
-//! Whether a write that was refused for lack of space waits, or fails.
+//! Whether a write that was refused for lack of space waits, or fails. The *refusal* is its error, and its *targets* are its topics.
 //!
-//! It waits only if consumers or expiry can still free enough. The hard case is a worker, whose own unfinished job may be what holds
-//! the space. Its `acks` are the jobs that the refused transaction would have finished.
+//! It waits only if consumers or expiry can still free enough. The hard case is a worker, whose own unfinished job may be what holds the
+//! space. The `acks` of its transaction are the jobs that it would have finished. In order:
+//!
+//! 1. Compact the worker's queue, and repeat the write if that has freed space.
+//! 2. Fail if waiting cannot help, or if an older job should run first.
+//! 3. Fail a plain send from a job's *handler* after a few seconds, if only that handler's queue could free space.
+//! 4. Otherwise wait.
 
 use super::Writes;
 use super::plan::Acks;

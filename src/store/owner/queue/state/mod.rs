@@ -1,10 +1,10 @@
 //! The jobs of a group in memory, as a state machine without I/O or locks.
 //!
-//! A *job* is a record that the group has read and not finished. [`Jobs`] ties the files together:
+//! A *job* is a record that the group has read and not finished. `jobs` applies each event, and ties the others together:
 //!
-//! - `source` has the jobs of one log, and turns their changes into the notes that store them. `errors` has their error texts.
+//! - `source` has the jobs of one log, and turns their changes into the values that store them. `errors` has their error texts.
 //! - `key_order` lets the jobs of one key run one after another.
-//! - `deadlines` ends delays and time limits.
+//! - `deadlines` ends the delays before retries, and the time limits of attempts.
 //! - `selection` chooses the job that starts next.
 //! - `retry` decides whether a failed job gets another attempt, or is dead.
 

@@ -1,7 +1,8 @@
 //! Which job starts next, and which member holds the running ones.
 //!
 //! A job is *ready* if it waits and no earlier job of its key is unfinished. The logs that a group reads, its *sources*, take turns
-//! job by job, so that a long backlog in one partition does not starve the others.
+//! job by job, so that a long backlog in one partition does not starve the others. In a nearly full store the caller
+//! makes those turns longer, with [`Selection::continue_at`].
 //!
 //! A *suspect* is a job that may have killed its worker's process. It comes first, and runs alone in its session (one store handle),
 //! so that another death proves its fault. Only one session at a time is held up for that, and the others continue.
