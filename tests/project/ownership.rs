@@ -139,7 +139,11 @@ const OWNERS: [Owner; 3] = [
                 "Lookups Contention Indexer",
                 "context sessions gate read topics views",
             ),
-            ("sends", "Sends", "context sessions upkeep topics receipts"),
+            (
+                "sends",
+                "Sends",
+                "context sessions upkeep read topics receipts",
+            ),
             (
                 "timers",
                 "Timers TimerThread",

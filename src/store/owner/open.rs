@@ -1,4 +1,4 @@
-//! Opens the manager of a store, and builds the engine's parts on it.
+//! Opens a store in the process that owns it: first its log manager, and then the parts of the *engine*, which executes requests.
 
 use std::path::Path;
 use std::sync::Arc;

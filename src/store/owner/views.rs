@@ -29,7 +29,8 @@ pub(crate) fn last_writer(log: &Log) -> Result<WrittenBy> {
     Ok(identity(log)?.history.last_writer())
 }
 
-/// The offset below which the log has the records that it had while `writer` was its last. `None` if its history lacks that writer.
+/// The offset below which the log has the records that it had while `writer` was its last. `None` if its history lacks that writer,
+/// because it keeps only the last 1,000 or was corrupt.
 pub(crate) fn unchanged_below(log: &Log, writer: WrittenBy) -> Result<Option<Offset>> {
     // In this order: a new writer is in the history before the log end offset passes its start.
     let end = log.end_offset();
@@ -54,6 +55,7 @@ pub(crate) fn after_read(
         }
     }
     Ok(View {
+        // This tells the topic from a later one of the same name.
         instance: topic.instance(),
         writers,
     })
@@ -69,7 +71,8 @@ pub(crate) fn replaced_from(view: Option<&View>, topic: &Topic, log_index: u32) 
     Ok(unchanged_below(log, writer)?.unwrap_or(Offset::MAX))
 }
 
-/// The same for a send that has just been appended without a sync. Its handle later asks [`count_lost`] about it.
+/// As [`after_read`], for a send that has just been appended without a sync: its topic, log and writer. The sender later asks
+/// [`count_lost`] about it.
 pub(crate) fn after_append(topic: &Topic, log_index: usize) -> Result<Stretch> {
     Ok(Stretch {
         instance: topic.instance(),

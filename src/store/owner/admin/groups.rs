@@ -1,4 +1,7 @@
-//! Pauses, resets and deletes a group.
+//! Pauses, resets and deletes a consumer group.
+//!
+//! A group consists of its committed offsets, the state of its jobs beside them, its entry in the topic's list of groups, and, once it
+//! has had workers, a dead-letter queue. A *receipt* records a change for a client that may send its call again.
 
 use super::Administration;
 use crate::error::Result;

@@ -1,6 +1,7 @@
 //! A group that reads in order: which one of its members is *active* and receives all partitions, and what it has committed.
 //!
-//! Each assignment has a random *epoch*. A member's position and its tokens carry that, so those of an earlier assignment are void.
+//! Each assignment has a random *epoch*. A member's position carries that, and so does the *token* with which it acknowledges a
+//! record, as its `serial`. Those of an earlier assignment are thus void.
 
 use crate::error::Result;
 use crate::format::group_notes::{ACTIVE, Active, MemberId};
@@ -55,6 +56,7 @@ impl Assignment {
         let epoch = random_id()?;
         let active = member.map(|member| Active { member, epoch });
         for log in group.topic().logs() {
+            // This stores a note beside the committed offset, and leaves that unchanged.
             group.store(log, None, &[(ACTIVE, active.map(Active::write))])?;
         }
         self.active = active;
@@ -78,6 +80,7 @@ impl Assignment {
         if std::mem::replace(&mut progress.epoch, active.epoch) != active.epoch {
             for place in &mut progress.places {
                 let committed = self.committed.get(place.log_index as usize);
+                // A partition that the topic lacks is put at its end. What the member has missed before no longer counts.
                 place.offset = committed.copied().unwrap_or(place.end);
                 place.missed = 0;
             }

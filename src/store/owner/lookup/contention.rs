@@ -1,6 +1,8 @@
-//! Lets transactions take turns with a key that has caused a conflict. Otherwise all would read it, and all but one run again.
+//! Lets transactions take turns with a key that has caused a conflict.
 //!
-//! Only a transaction that writes the key starts a line, and one that merely reads it ends the line.
+//! A transaction reads a key, and commits on *condition* that the key is unchanged; otherwise it runs again. If many want the same
+//! key, all would read it, and all but one fail. So after a conflict they form a *line*, and only the first reads the key. Only a
+//! transaction that writes the key starts a line, and one that merely reads it ends the line.
 //!
 //! A turn is only advice. It passes on when its transaction commits or after [`TURN`], and the conditions alone decide a commit.
 

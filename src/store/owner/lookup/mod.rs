@@ -169,6 +169,7 @@ impl Lookups {
 pub(crate) fn condition(topic: &Topic, condition: &Condition) -> Result<KeyCondition> {
     let index = topic.keys()?;
     let log = topic.first_log();
+    // The transaction has found either no record at all, the record at an offset, or no value, as after a tombstone.
     let expected = match condition.offset {
         Some(Offset::NONE) => Expected::NoRecord,
         Some(offset) => Expected::At(offset),

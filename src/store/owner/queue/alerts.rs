@@ -1,6 +1,7 @@
 //! What goes wrong in a group of workers, as text for the status and as warnings.
 //!
-//! A warning goes to the worker whose request has found the cause, because the owner may be another program with another log.
+//! A warning goes to the worker whose request has found the cause, because the process that owns the store may be another
+//! program, which writes its warnings elsewhere.
 
 use std::time::Duration;
 
@@ -55,7 +56,7 @@ impl BlockageAlert {
 /// Warns of the attempts that have failed since the last call.
 pub(super) fn report_failures(group: StoredGroup<'_>, session: &Session, stored: &mut StoredJobs) {
     for failure in stored.take_failures() {
-        // The handle bounds the rate of each kind, so many failed attempts cannot hide a dead letter.
+        // The worker's store handle bounds the rate of each kind, so many failed attempts cannot hide a dead letter.
         let (kind, result) = match &*failure.reason {
             _ if failure.is_final => ("dead-letter", ", so it is a dead letter"),
             TIME_LIMIT_PASSED => ("time-limit", ""),
@@ -80,6 +81,7 @@ pub(super) fn blocker(stored: &StoredJobs, mover: &LetterMover, is_paused: bool)
         unmoved_letter(stored, mover),
         suspect(stored),
         full_window(stored),
+        // Its handlers have waited for space that only their own jobs can free.
         stored.waits().stall().reason(stored.context().monotonic()),
     ];
     let reasons: Vec<_> = reasons.into_iter().flatten().collect();
@@ -107,7 +109,7 @@ fn unmoved_letter(stored: &StoredJobs, mover: &LetterMover) -> Option<String> {
     ))
 }
 
-/// A job that must run alone blocks the group only if other jobs wait meanwhile.
+/// A job runs alone to show whether it has killed its worker. That blocks the group only if other jobs wait meanwhile.
 fn suspect(stored: &StoredJobs) -> Option<String> {
     let jobs = stored.jobs();
     let id = jobs.selection().suspect()?;

@@ -2,6 +2,8 @@
 //!
 //! A record becomes a job only when no job is ready. The group then *reads ahead* in its logs, its *sources*, which take turns. So a
 //! long backlog costs no memory, and only the records that had to be passed over stay as jobs.
+//!
+//! A *suspect* is a job that may have killed its worker's process. It runs alone in its *session*, the worker's store handle.
 
 use std::sync::Arc;
 

@@ -3,6 +3,8 @@
 //! A group knows which records are finished only below the offset up to which it has read a log. To change a record after that, it
 //! reads on to it, and keeps the records that it passes as jobs. For example, to discard the third of three dead letters, it makes
 //! jobs of the first two, which stay dead, and reads past the third.
+//!
+//! A `Source` is one of the group's logs: a partition, or its dead-letter queue. A dead job is *failed* until it is moved there.
 
 use std::sync::Arc;
 

@@ -1,5 +1,8 @@
 //! Keeps a group's jobs in memory and their stored state in step. No other code can change a job.
 //!
+//! A *job* is a record that the group has read and not finished. The jobs of each log, their *source*, are stored as *notes*: small
+//! values beside the group's committed offset for that log.
+//!
 //! A change gets mutable jobs only inside [`StoredJobs::change`] or [`StoredJobs::change_source`], and is stored when that returns.
 //! What a failure leaves unstored is stored with the next change. A job is *finished* the other way round: the state without it is
 //! stored first, so that a failed write finishes nothing.

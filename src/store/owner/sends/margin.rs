@@ -8,11 +8,14 @@ use crate::config::TopicKind;
 use crate::error::{ErrorKind, Result};
 use crate::io::Request;
 use crate::log::Log;
+use crate::store::owner::read::MaxAge;
 use crate::store::owner::topics::{Share, dead_letter_origin};
 
-/// The consumers of a queue must store their results before they free anything. So a queue leaves as much space as it takes, up to
-/// an eighth of the limit. A full queue thus cannot lock out other topics, nor an empty queue that it feeds. A handler's send
-/// leaves half as much, because its job frees space too. Timers leave as much as a queue, for the sends that they make.
+/// Frees space for a send and its margin, and fails with LOG_FULL if the send should wait instead.
+///
+/// The consumers of a queue must store their results before they free anything. So the margin is as large as the queue, up to an
+/// eighth of the limit. An empty queue has none, so the workers of a full queue can still send to an empty one. A handler's send
+/// leaves half as much, because its job frees space too. The topic of the sends for later leaves as much as a queue, for those sends.
 pub(crate) fn leave_space_for_consumers(
     target @ Target { topic, .. }: &Target<'_>,
     share: Share,
@@ -35,11 +38,12 @@ pub(crate) fn leave_space_for_consumers(
     {
         return Ok(());
     }
-    // The margin shrinks with the queue, which freeing space may compact.
     loop {
         margin = margin.min(topic.bytes() / divisor);
         match log.free_dir_space(bytes + margin) {
+            // The attempt has compacted the queue, so a smaller margin is enough.
             Err(_) if topic.bytes() / divisor < margin => {}
+            // The margin is for consumers, so a send waits for it only if they have records left to finish.
             Err(e)
                 if e.kind() == ErrorKind::LogFull
                     && (topic.is_for_timers()
@@ -47,21 +51,24 @@ pub(crate) fn leave_space_for_consumers(
             {
                 return Err(e);
             }
+            // The append itself finds out whether it fits, and reports any other error.
             _ => return Ok(()),
         }
     }
 }
 
-/// Whether consumers or expiry will remove records of a log that must stay now.
+/// Whether a log has records that cannot be removed yet, but that consumers or expiry will remove later.
 pub(crate) fn is_temporary(log: &Log) -> bool {
     let config = log.config();
+    // Nothing consumes a dead-letter queue unless an operator says so.
     let is_queue = config.kind() == Some(TopicKind::Queue)
         && dead_letter_origin(&log.partition().topic).is_none();
-    let first = if is_queue {
+    // A queue needs its records from the position of its slowest group on.
+    let first_needed = if is_queue {
         log.holding_group().map(|(position, _)| position)
     } else {
         None
     };
-    (is_queue || config.kind().is_some() && config.retention_ms.is_some())
-        && first.unwrap_or(log.start_offset()) < log.end_offset()
+    let expires = MaxAge::length_ms(log).is_some();
+    (is_queue || expires) && first_needed.unwrap_or(log.start_offset()) < log.end_offset()
 }

@@ -38,6 +38,7 @@ impl Subscriptions {
             let handle = self.groups.of_member(session, &topic, reader)?;
             let mut locked = handle.lock();
             let group = locked.enter(reader)?;
+            // One member of a group at a time receives its records. The others wait until that one has gone.
             let mut is_active = false;
             if let Some(assignment) = group.assignment() {
                 if has_moved {
@@ -103,6 +104,7 @@ impl Subscriptions {
         }
         // The next fetch starts with the partitions that this one has not reached.
         progress.places.rotate_left(visited);
+        // Without a group, an epoch other than 0 means that the reader lists dead letters, and that some dead jobs have none yet.
         let is_at_end = progress.places.iter().all(|at| at.offset >= at.end);
         if is_at_end
             && !has_moved

@@ -1,4 +1,4 @@
-//! Erases the sends for later that have one key, from the files of a stopped store. This is part of `klog erase`.
+//! Erases the delayed sends with a given message key, from the files of a stopped store. This is part of `klog erase`.
 //!
 //! Each is a *timer*: a record whose own key is the target topic and an id, and whose value holds the key and value to send. A later
 //! record of the same id replaces it, or deletes it if it has no value. Until compaction, the earlier ones are still in the files.
@@ -13,7 +13,7 @@ use crate::format::timer::{self, Timer};
 use crate::log::{CursorOptions, Log};
 use crate::manager::{Manager, Pass};
 
-/// Removes every timer in `log` that sends `key` to one of the `topics`, pending or not.
+/// Removes every timer in `log` that sends `key` to one of the `topics`, pending or not. With `Pass::DryRun`, it only counts them.
 pub(crate) fn erase_timers(
     manager: &Manager,
     log: &Arc<Log>,
@@ -27,7 +27,7 @@ pub(crate) fn erase_timers(
         target.is_some_and(|(topic, _)| topics.contains(&topic))
             && timer.is_some_and(|timer| timer.key == Some(key))
     };
-    // For each id that has had the key, whether a send with another key has replaced that.
+    // For each id that has had the key, whether its latest record is a send with another key.
     let mut is_reused = BTreeMap::new();
     let mut cursor = log.cursor(log.start_offset(), CursorOptions::default());
     loop {
@@ -44,7 +44,8 @@ pub(crate) fn erase_timers(
             }
         }
     }
-    // The others lose all their records, oldest first, so that no earlier send of the same id becomes pending again.
+    // Such an id loses only its records with the key. Any other loses all, because erasing only its latest would make an earlier
+    // send of that id pending again. For the same reason, the manager erases the oldest segments first.
     let ended = is_reused.iter().filter(|(_, is_reused)| !**is_reused);
     let ended: BTreeSet<&[u8]> = ended.map(|(id, _)| id.as_slice()).collect();
     let is_erased =

@@ -1,7 +1,10 @@
-//! Fires the timers that are due: makes their sends, and deletes them or stores their next time.
+//! Fires the *timers*, a store's sends for later, when they are due: makes each send, and deletes the timer in the same atomic write.
+//! A *schedule* is stored again with its next time instead. So is, without a send, a *misdated* timer, whose due time was computed
+//! before the clock was corrected.
 //!
-//! The sends to all topics share one atomic write, and so one sync. If that is refused, it is divided until the refusal is down to one
-//! topic or one timer. Only that one waits: a topic *backs off*, and a timer is *postponed* in memory while the others pass it.
+//! A *round* reads the due timers, and *claims* them: it locks their ids against changes. The sends to all topics then share one write,
+//! and so one sync. If that is refused, it is divided until the refusal is down to one topic or one timer. Only that one waits: a topic
+//! *backs off*, and a timer is *postponed* in memory while the others pass it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,12 @@
 //! Keeps the index of the pending timers up to date with their log, and reads the timers that it names.
 //!
-//! No write changes the index directly. Each use first reads the new records, so it is right even after a write whose outcome is unknown.
+//! A *timer* is a send for later. Its record has the target topic and an id as its key; the latest record of a key counts, and a
+//! tombstone deletes it. The index maps a hash of that key to the due time and the record's offset. No write changes the index directly.
+//! Each use first reads the new records, so it is right even after a write whose outcome is unknown.
+//!
+//! A delay or a schedule gets its due time from the clock. If the clock was a year ahead and is corrected, such a timer would fire a
+//! year late. So one that was set more than `CORRECTION_MS` after the present time is *misdated*, and its due time is computed again. A
+//! timer for a given date, `When::At`, does not depend on the clock.
 
 use std::collections::BTreeMap;
 
@@ -20,11 +26,11 @@ const STEP_RECORDS: usize = 16_384;
 #[derive(Default)]
 pub(super) struct Index {
     pub(super) due: DueIndex,
-    /// The topic and the due time of each timer that the index has later, because it has failed.
+    /// The timers whose send has failed, and which `due` has at the time of their retry. Each has its topic and its real due time.
     pub(super) postponed: BTreeMap<TimerHash, (String, i64)>,
     /// The index reflects the records below this offset.
     position: Offset,
-    /// The latest time of the clock from which a due time in the index was computed.
+    /// The latest time at which a delay or a schedule in the index was set. If the clock shows far less, it was corrected.
     latest_set_ms: i64,
     has_warned: bool,
 }
@@ -33,6 +39,7 @@ impl Index {
     /// Reads the next records. Returns whether it has reached the end.
     pub(super) fn follow(&mut self, timer_log: &TimerLog<'_>) -> Result<bool> {
         let log = timer_log.topic.first_log();
+        // A read-only store must first see what the owner has appended.
         timer_log.topic.refresh(log)?;
         let now_ms = timer_log.now_ms();
         let end = log.last_stable_offset();
@@ -72,7 +79,7 @@ impl Index {
         let set_ms = record.timestamp.0;
         let at_ms = match record.value.map(Timer::parse) {
             None => None,
-            // It is looked at now, which stores it with a new due time.
+            // It is made due now. Firing then stores it with a corrected time, instead of sending it.
             Some(Ok(timer)) if is_misdated(&timer.when, set_ms, now_ms) => Some(now_ms),
             Some(Ok(timer)) => {
                 if !matches!(timer.when, When::At(_)) {
@@ -114,7 +121,7 @@ impl<'b> TimerReader<'b> {
         }
     }
 
-    /// The pending timer with this id.
+    /// The pending timer with this id. The hash has 96 bits and a secret key, so a collision is not checked for.
     pub(super) fn find(&mut self, topic: &str, id: &str) -> Result<Option<PendingTimer>> {
         let hash = self.timer_log.timers.hash(&timer::write_key(topic, id));
         let entry = self.timer_log.index()?.due.get(hash);
@@ -159,7 +166,7 @@ impl<'b> TimerReader<'b> {
 }
 
 impl TimerLog<'_> {
-    /// Keeps the timers that are still pending as they were read. The caller has claimed them.
+    /// Keeps the timers that are still pending as they were read. The caller has locked their ids, so they stay so.
     pub(super) fn retain_unchanged(&self, timers: &mut Vec<PendingTimer>) -> Result<()> {
         let index = self.index()?;
         timers.retain(|timer| {

@@ -1,6 +1,7 @@
-//! What an operator does with the timers of a topic, its sends for later: list them, make them early, and discard them.
+//! What an operator does with the *timers* of a topic, its sends for later: list them, make them early, and discard them.
 //!
-//! A change works on a few at a time. It *claims* their ids first, which keeps them from firing or being set meanwhile.
+//! Each is a record in the timers' log, which a tombstone deletes. A *schedule* is a timer that repeats. A change works on a few at a
+//! time, and *claims* their ids first, which keeps them from firing or being set meanwhile.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -79,6 +80,7 @@ impl TimerLog<'_> {
     ) -> Result<u64> {
         // Timers that are set from now on are left alone, so that the loop ends.
         let end = self.topic.first_log().end_offset();
+        // The index sorts a topic's timers by due time, and each step continues at an entry of it.
         let mut next = Some(DueEntry::default());
         let mut count = 0;
         while let Some(first) = next {

@@ -32,11 +32,11 @@ struct State {
 pub(crate) enum Share {
     /// In a queue it leaves a sixteenth to the consumers, whose transactions may send to it.
     Plain,
-    /// A send from the handler of a job leaves half as much.
+    /// A send from the handler of a job leaves half as much, because finishing that job frees space.
     Handler,
     /// A transaction that acknowledges a record may use all.
     Consumer,
-    /// Deletes from a table always succeed.
+    /// Deletes from a table always succeed, because they are how its user frees space.
     Unlimited,
 }
 
@@ -96,6 +96,7 @@ impl Quota {
                 let used = logs.iter().map(|log| log.size_bytes()).sum::<u64>() + state.running;
                 state.estimate = Some(used);
                 let gap = (used + bytes).saturating_sub(ceiling);
+                // If the running writes alone fill the topic, freeing cannot help.
                 if gap > 0
                     && (state.running + bytes > ceiling
                         || !free(manager, logs, kind, gap, &mut state)?)
@@ -104,6 +105,7 @@ impl Quota {
                         .iter()
                         .max_by_key(|log| log.size_bytes())
                         .unwrap_or(&logs[0]);
+                    // This says what keeps the records from being removed, such as a slow group.
                     let keeper = keeper_of(largest, &manager.config().broker)?;
                     let text = format!(
                         "topic {name} has reached its limit of {limit} bytes: in {} {keeper}",
@@ -157,6 +159,7 @@ fn free(
                 log.is_consumed_below(first_end)
                     && run(log, &|| manager.remove_segments_below(log, first_end))?
             }
+            // A ring loses unread records, so it splits a large segment rather than dropping far more than it needs.
             TopicKind::Ring => run(log, &|| {
                 Ok(manager.split_large_first(log, gap)?
                     || manager.remove_segments_below(log, first_end)?)

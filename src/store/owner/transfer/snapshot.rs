@@ -1,5 +1,7 @@
 //! What a store holds at one instant, as a reader in another process sees it. `klog push` sends this, and [`super::Restore`]
 //! builds a store from it.
+//!
+//! The owner keeps writing meanwhile, so the logs are read in an order that cannot show an acknowledgement without the sends before it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
