@@ -1,7 +1,8 @@
-//! A group that reads in order: which one of its members is *active* and receives all partitions, and what it has committed.
+//! A consumer group that reads in order: which one of its *members* (subscriptions) is *active* and receives all partitions, and what the
+//! group has committed. The active member is stored as a *note*, a small value beside each partition's committed offset.
 //!
-//! Each assignment has a random *epoch*. A member's position carries that, and so does the *token* with which it acknowledges a
-//! record, as its `serial`. Those of an earlier assignment are thus void.
+//! Each assignment of an active member has a random *epoch*. The member's read position carries the epoch, and so does the *token* with
+//! which it acknowledges a record, in the field `serial`. The positions and tokens of an earlier assignment are thus void.
 
 use crate::error::Result;
 use crate::format::group_notes::{ACTIVE, Active, MemberId};
@@ -15,7 +16,7 @@ use crate::types::Offset;
 #[derive(Debug)]
 pub(crate) struct Assignment {
     active: Option<Active>,
-    /// For each of the topic's logs.
+    /// The committed offset in each partition, or its log start offset if there is no commit.
     committed: Vec<Offset>,
 }
 
@@ -47,7 +48,8 @@ impl Assignment {
         &self.committed
     }
 
-    /// Makes a member active in a new epoch, or none. It is stored, so that the next owner leaves the group to that member.
+    /// Makes `member` active in a new epoch, or with `None` leaves the group without an active member. This is stored, so that the member
+    /// stays active when another process takes over the store.
     pub(super) fn assign(
         &mut self,
         group: StoredGroup<'_>,
@@ -63,7 +65,8 @@ impl Assignment {
         Ok(())
     }
 
-    /// Returns whether the member is the active one, which it becomes if there is none.
+    /// Returns whether the member is the active one, which it becomes if there is none. `progress` has the member's read position in each
+    /// partition, and is reset to the committed offsets if it belongs to another epoch.
     pub(crate) fn claim(
         &mut self,
         group: StoredGroup<'_>,
@@ -76,11 +79,11 @@ impl Assignment {
         let Some(active) = self.active.filter(|active| active.member == member) else {
             return Ok(false);
         };
-        // In a new epoch it continues from the committed offsets, wherever it was before.
         if std::mem::replace(&mut progress.epoch, active.epoch) != active.epoch {
             for place in &mut progress.places {
                 let committed = self.committed.get(place.log_index as usize);
-                // A partition that the topic lacks is put at its end. What the member has missed before no longer counts.
+                // A position in a partition that the topic lacks is moved to its end, so that nothing is read there. `missed` counts the
+                // records that were deleted before the old position reached them, and no longer applies.
                 place.offset = committed.copied().unwrap_or(place.end);
                 place.missed = 0;
             }
@@ -88,8 +91,9 @@ impl Assignment {
         Ok(true)
     }
 
-    /// Ends this epoch, in which the member has read records that were replaced since. Its acknowledgements would skip the new ones,
-    /// so it starts again from the committed offsets.
+    /// Starts a new epoch, if `member` is still active in `epoch`. The caller has found that records which the member has read were lost,
+    /// and that their offsets may be reused. Its acknowledgements would skip the new records, so it must restart from the committed
+    /// offsets.
     pub(crate) fn restart(
         &mut self,
         group: StoredGroup<'_>,

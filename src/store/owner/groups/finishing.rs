@@ -1,4 +1,6 @@
-//! The records that one atomic write acknowledges in one group.
+//! The records that one atomic write acknowledges in one consumer group.
+//!
+//! A consumer acknowledges a record with the `Token` of its delivery, which has the record's offset and the index of its log.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +25,8 @@ impl Finishing {
         offsets.is_some_and(|offsets| offsets.binary_search(&Offset(token.offset)).is_ok())
     }
 
-    /// The records of the `tokens`, together with those that this one has in the same logs.
+    /// Returns the records of the `tokens`, together with those that `self` has in the same logs. `self` is unchanged, so the caller can
+    /// drop the result if it refuses these acknowledgements, or else pass it to [`Self::merge`].
     pub(super) fn extended_by(&self, tokens: impl Iterator<Item = Token>) -> Self {
         let mut extended = Self::default();
         for token in tokens {
@@ -34,7 +37,7 @@ impl Finishing {
         extended
     }
 
-    /// Takes over a result of [`Self::extended_by`].
+    /// Adds a result of [`Self::extended_by`]. Its lists replace those of the same logs, whose offsets they include.
     pub(super) fn merge(&mut self, extended: Self) {
         self.0.extend(extended.0);
     }

@@ -1,7 +1,11 @@
-//! One group in memory: its members, and whether they read in order or are workers.
+//! One consumer group in memory: its members, and whether they read in order or are workers.
 //!
-//! A *member* is one subscription. The owner gets no message when its process dies, so each request of any member first checks the
-//! others, and takes back what the missing ones were holding.
+//! A *member* is one subscription of a *session*, an open store handle in any process. This code runs in the *owner*, the process that has
+//! the store's logs open; when it exits, another takes over. The owner gets no message when a member's process dies. So each request of any
+//! member first checks the others, and takes back the records that the missing ones were holding.
+//!
+//! Each delivered record has a *token*, with which the member answers it. The token names the member, the record and a `serial`: the number
+//! of the worker's request, or the epoch in which a member reads in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,21 +25,23 @@ use crate::types::Offset;
 pub(crate) enum Mode {
     /// One member at a time reads all partitions in order.
     Ordered(Assignment),
-    /// All members are workers, and take single jobs.
+    /// All members are workers. They take single records, called *jobs*, and finish them in any order.
     Parallel(Box<WorkQueue>),
 }
 
 pub(crate) struct Group {
     mode: Mode,
     is_paused: bool,
-    /// Each has the number of its last request for work, if this owner has seen one.
+    /// The members, each with the number of its last request for work if this owner has seen one.
     members: BTreeMap<MemberId, Option<u64>>,
-    /// The version of the sessions as of which all members were connected.
+    /// The value of `Sessions::version` when all members were last found connected. That counter rises whenever a connected member may have
+    /// left, so no check is needed while it is unchanged.
     checked_version: Option<u64>,
 }
 
 impl Group {
-    /// Its members are those that hold something. They may have been connected only to an earlier owner.
+    /// Creates a group from its loaded state. Its first members are those that the state names as reading in order or holding jobs. They
+    /// may have been connected only to an earlier owner.
     pub(super) fn new(mode: Mode, is_paused: bool) -> Self {
         let members = match &mode {
             Mode::Ordered(assignment) => assignment
@@ -92,7 +98,7 @@ impl Group {
 
     pub(super) fn add_member(&mut self, member: MemberId) {
         self.members.entry(member).or_insert_with(|| {
-            // It may have left again since the last check.
+            // The new member may already have left, before the version that was last checked. So the next request must check again.
             self.checked_version = None;
             None
         });
@@ -109,14 +115,14 @@ impl Group {
         self.members.keys().copied().filter(lives).collect()
     }
 
-    /// Records a member's request for work, and returns its latest one before that.
+    /// Records that a member has sent the request for work numbered `serial`. Returns the highest number that it had sent before.
     pub(crate) fn note_request(&mut self, member: MemberId, serial: u64) -> Option<u64> {
         let latest = self.members.entry(member).or_default();
         std::mem::replace(latest, Some(serial).max(*latest))
     }
 
-    /// Takes back what the members that have gone were holding, and ends the delays and time limits that have passed. The `policy`
-    /// is that of the worker whose request is running, because a group stores none.
+    /// Takes back the records of members that have left or died, and ends the retry delays and time limits that have passed. A group stores
+    /// no retry `policy`, so the caller passes that of the worker whose request is running, or `None` for a member that reads in order.
     pub(super) fn update(
         &mut self,
         sessions: &Sessions,
@@ -147,7 +153,8 @@ impl Group {
             let liveness = sessions.liveness(member);
             match (liveness, &mut self.mode, policy) {
                 (Liveness::Attached, ..) => continue,
-                // It keeps its records. Its death would not change the sessions' version, so it is polled.
+                // The member's process is alive but not connected, as after a change of owner, so it keeps its records. Its death would not
+                // change the sessions' version, so it is polled.
                 (Liveness::Detached, ..) => {
                     checked = None;
                     stored.wake_within(RECHECK);
@@ -180,7 +187,9 @@ impl Group {
         }
     }
 
-    /// As [`Self::token_state`]. A member in order first loses its records if the log has replaced this one since its `view`.
+    /// As [`Self::token_state`], but first checks that the token's offset still has the record that was delivered. An I/O error can lose
+    /// unsynced records, whose offsets are then reused. The `view` identifies the records that the member has read. If this one was
+    /// replaced, a member that reads in order restarts from the committed offsets, and its tokens become void.
     pub(crate) fn token_state_in(
         &mut self,
         stored: StoredGroup<'_>,
@@ -195,7 +204,8 @@ impl Group {
         Ok(self.token_state(token))
     }
 
-    /// Adds the commits for held records to an atomic write. The group must stay locked until [`Self::complete`].
+    /// Adds the commits that acknowledge the held records in `finishing` to an atomic write. The group must stay locked until
+    /// [`Self::complete`].
     pub(crate) fn prepare(
         &self,
         stored: StoredGroup<'_>,
@@ -220,7 +230,7 @@ impl Group {
         Ok(())
     }
 
-    /// Must follow that write, if it has succeeded.
+    /// Finishes the records in memory. Must follow the write that [`Self::prepare`] has added to, if it has succeeded.
     pub(crate) fn complete(&mut self, stored: StoredGroup<'_>, finishing: &Finishing) {
         for (index, offsets) in finishing.by_log() {
             match (&mut self.mode, offsets.last()) {

@@ -1,7 +1,11 @@
-//! What the holder of a group's lock can do: bring the group into memory, change its mode, and drop it again.
+//! What the holder of a consumer group's lock can do: load the group into memory, change its mode, and drop it again.
 //!
-//! A group's mode is not stored as such. One that is loaded has workers if it has a dead-letter queue, which its first worker has
-//! created, and no member that reads in order. Otherwise it reads in order.
+//! A *member* is one subscription to the group. In one mode a single member reads all records in order. In the other the members are
+//! *workers*, which take single records as *jobs*. Beside its committed offsets, a group stores *notes* with its jobs or its reading
+//! member, and *marks*, which say that it is paused or being renamed.
+//!
+//! The mode itself is not stored. A group's first worker creates its dead-letter queue. So a group is loaded with workers if that queue
+//! exists and the notes name no member that reads in order. Otherwise it reads in order.
 
 use std::sync::Arc;
 
@@ -54,12 +58,13 @@ impl<'a> LockedGroup<'a> {
         *self.group = None;
     }
 
-    /// Loads the group, and brings it up to date. It has workers afterwards if there is a `policy`, and otherwise reads in order.
+    /// Loads the group, removes the members that have left or died, and ends the deadlines that have passed. With a worker's retry `policy`
+    /// the group has workers afterwards, and without one it reads in order. Fails if it still has members in the other mode.
     pub(crate) fn open(&mut self, policy: Option<&Retries>) -> Result<&mut Group> {
         let (groups, stored) = (self.groups, self.stored);
         let group = self.load()?;
         if policy.is_some() != group.queue().is_some() {
-            // Members that have died must not prevent the change. Their own policy is unknown.
+            // Members that have died must not prevent the change of mode. Their retry policy is unknown, so the default is used.
             group.update(&groups.sessions, stored, Some(&Retries::default()))?;
             if group.has_members() {
                 let how = if policy.is_some() {
@@ -87,14 +92,16 @@ impl<'a> LockedGroup<'a> {
         Ok(group)
     }
 
-    /// As [`Self::open`], and counts the subscription as a member. Each of its requests does this, so any owner can serve them.
+    /// As [`Self::open`], and adds the subscription `reader` as a member. Each of its requests does this, so a process that takes over the
+    /// store needs no list of members.
     pub(crate) fn enter(&mut self, reader: &Reader) -> Result<&mut Group> {
         let group = self.open(reader.options.work.as_ref())?;
         group.add_member(reader.id);
         Ok(group)
     }
 
-    /// A copy of the group's jobs from their stored state, whatever its mode is now. It must not hand out jobs.
+    /// Reads a copy of the group's jobs from their stored state, whatever its mode is now. The copy lacks the keys by which jobs are
+    /// ordered, so it must not hand out jobs.
     pub(crate) fn read_stored_queue(&self, dead_letters: Arc<Topic>) -> Result<Box<WorkQueue>> {
         load_queue(
             self.groups,
@@ -105,7 +112,7 @@ impl<'a> LockedGroup<'a> {
         )
     }
 
-    /// Returns the offsets log, which the caller must sync.
+    /// Pauses or resumes the group. Returns the partition of `__consumer_offsets` that stores this, which the caller must sync.
     pub(crate) fn set_paused(&mut self, is_paused: bool) -> Result<Arc<Log>> {
         let marks = Marks {
             is_paused,
@@ -118,7 +125,8 @@ impl<'a> LockedGroup<'a> {
         Ok(offsets_log)
     }
 
-    /// Durably finishes what the group has below these positions, and nothing else. It lowers no offset, so it can be repeated.
+    /// Durably marks the records before the positions in `below` as finished, and leaves later ones unchanged. It lowers no committed
+    /// offset, so it can safely be repeated.
     pub(crate) fn skip_below(&mut self, below: &[Position]) -> Result<()> {
         let (stored, manager) = (self.stored, self.groups.context.manager());
         let logs = stored.topic().logs();
@@ -169,6 +177,7 @@ fn load(groups: &Groups, stored: StoredGroup<'_>, purpose: Purpose) -> Result<Gr
             );
             return Err(Error::new(ErrorKind::Closed, text));
         }
+        // Once a rename has copied the group's progress to the new name, the old name must not be used.
         if let Some(renaming) = marks.renaming.filter(|renaming| renaming.is_copied) {
             return Err(stored.renamed_error(&renaming));
         }

@@ -1,7 +1,10 @@
-//! Finds and locks the groups of a topic.
+//! Finds and locks the consumer groups of a topic.
 //!
-//! A group is in memory while it has members, and is otherwise read from its commits when it is needed. So its lock belongs to a
-//! *slot*, which exists in either case. Two groups are locked in the order of their topics and names.
+//! A *session* is one open store handle. Each of its subscriptions with a group, which a `Reader` describes, is a *member* of that group.
+//! Either one member reads all records in order, or the members are *workers*, which take single records as *jobs* from a `WorkQueue`.
+//!
+//! A group is in memory while it has members, and is otherwise read from `__consumer_offsets` when it is needed. So its lock belongs to a
+//! *slot*, which exists in either case. A caller that locks several groups must do so in the order of their topics and then their names.
 
 mod assignment;
 mod finishing;
@@ -47,6 +50,7 @@ struct Slots(Mutex<BTreeMap<String, Arc<GroupSlot>>>);
 pub(crate) struct GroupSlot {
     /// `None` while the group is not in memory.
     group: Mutex<Option<Group>>,
+    /// The workers' transactions that wait to be stored together. They queue here without the group's lock.
     transactions: TransactionQueue,
 }
 
@@ -117,7 +121,7 @@ pub(crate) fn slots_of(topic: &Topic) -> Vec<Arc<GroupSlot>> {
     topic.groups::<Slots>().0.lock().values().cloned().collect()
 }
 
-/// The name of a subscription's group. Fails unless it has one, and is still open in its session.
+/// The name of a subscription's group. Fails if the subscription has no group, or is no longer open in its session.
 pub(crate) fn group_of<'r>(session: &Session, reader: &'r Reader) -> Result<&'r str> {
     match &reader.group {
         Some(group) if session.has_member(reader.id) => Ok(group),
@@ -133,6 +137,7 @@ pub(crate) struct GroupHandle<'a> {
 }
 
 impl<'a> GroupHandle<'a> {
+    /// Access to the group's committed offsets and other stored state. A caller that writes must hold the group's lock.
     pub(crate) fn stored(&self) -> StoredGroup<'a> {
         self.stored
     }
@@ -150,7 +155,7 @@ impl<'a> GroupHandle<'a> {
         }
     }
 
-    /// A copy of the group from its stored state, which must not hand out jobs.
+    /// Reads a copy of the group from its stored state. The copy lacks the keys by which jobs are ordered, so it must not hand out jobs.
     pub(crate) fn read_stored(&self) -> Result<Group> {
         locked::read_stored(self.groups, self.stored)
     }

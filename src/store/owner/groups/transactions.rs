@@ -1,8 +1,11 @@
 //! Group commit for the transactions of one group's workers, so that they share a sync.
 //!
-//! An acknowledgement is stored as the group's whole state for that log, its *notes*. Those depend on all earlier acknowledgements, so
-//! they are computed and stored under the group's lock. A transaction therefore waits here without that lock, and one of the waiting
-//! threads, the *leader*, takes it once for all. A transaction that is refused continues alone, which also finds its error.
+//! A transaction atomically appends records (its *sends*), checks the latest offsets of keys (its *conditions*), and acknowledges *jobs*,
+//! the records that its workers hold. An acknowledgement is stored as a commit with *notes*, which list the group's unfinished jobs.
+//!
+//! The notes depend on all earlier acknowledgements, so they are computed and stored under the group's lock. A transaction therefore waits
+//! here without that lock, and one of the waiting threads, the *leader*, takes it once for all. If the leader refuses a transaction, the
+//! caller executes it again by itself, and so learns its error.
 
 use std::sync::Arc;
 
@@ -25,9 +28,12 @@ pub(super) struct Waiting {
     /// How many items of the batch are its sends and conditions. The commits follow them.
     own_items: usize,
     acks: Vec<Ack>,
+    /// A hook that runs just before the append. It records the write's offsets, so that a client whose connection is lost can later learn
+    /// whether its transaction was stored.
     witness: Option<Arc<dyn Witness>>,
 }
 
+/// One acknowledgement: the worker's store handle, its subscription, and the token that names the delivery of the job.
 struct Ack {
     session: Arc<Session>,
     reader: Arc<Reader>,
@@ -36,13 +42,14 @@ struct Ack {
 
 pub(super) enum Verdict {
     Stored,
-    /// Nothing of it is stored.
+    /// Nothing of the transaction is stored.
     Refused,
-    /// The disk has failed.
+    /// The disk has failed, and the transaction may or may not be stored.
     Unknown(crate::error::Error),
 }
 
-/// The worker whose group all acknowledgements of a write belong to.
+/// Returns the subscription of a write's first acknowledgement, if all its acknowledgements are by workers of one group. Only such a write
+/// can take part in a group commit. The `instance` distinguishes a topic from a re-created one of the same name.
 pub(crate) fn only_worker(write: &Write) -> Option<&Reader> {
     let (first, _) = write.acks.first()?;
     let is_alike = |other: &Reader| {
@@ -96,7 +103,8 @@ pub(crate) fn store_together(
 fn lead(handle: &GroupHandle<'_>, mut all: Vec<Queued<Waiting, Verdict>>) {
     let stored = handle.stored();
     let mut locked = handle.lock();
-    // Entering ends the time limits that have passed, which must not change a job whose notes are already computed.
+    // Entering the group ends the time limits that have passed, which changes jobs. So all transactions enter before any notes are
+    // computed.
     refuse_unless(&mut all, |waiting| enter(&mut locked, waiting).is_ok());
     let Some(group) = locked.in_memory() else {
         return refuse_unless(&mut all, |_| false);
@@ -120,11 +128,12 @@ fn lead(handle: &GroupHandle<'_>, mut all: Vec<Queued<Waiting, Verdict>>) {
                 .into_iter()
                 .for_each(|queued| queued.end(Verdict::Stored));
         };
-        // After a failure of the disk the write may count, so none of it may be repeated alone.
+        // After a disk failure the write may still have been stored, so no transaction may be refused and then repeated by its caller.
         if refusal.error.kind() == ErrorKind::KafkaStorage && manager.health().check().is_err() {
             let unknown = || Verdict::Unknown(refusal.error.clone());
             return all.into_iter().for_each(|queued| queued.end(unknown()));
         }
+        // `at` names the batch that has caused the error. Without it, all transactions are refused.
         match refusal.at {
             Some((index, _)) => all.remove(index).end(Verdict::Refused),
             None => return refuse_unless(&mut all, |_| false),
@@ -141,6 +150,7 @@ fn refuse_unless(
     }
 }
 
+/// Loads and updates the group, and adds the transaction's workers as its members.
 fn enter(locked: &mut LockedGroup<'_>, waiting: &Waiting) -> Result<()> {
     waiting.acks.iter().try_for_each(|ack| {
         // The subscription may have closed while the transaction waited.
@@ -149,8 +159,9 @@ fn enter(locked: &mut LockedGroup<'_>, waiting: &Waiting) -> Result<()> {
     })
 }
 
-/// Adds the jobs of a transaction to those that the earlier ones are `finishing`, and gives its batch the commits for all of them.
-/// Returns false, and leaves `finishing` unchanged, if it must be refused.
+/// Adds a transaction's jobs to `finishing`, which has those of the earlier transactions, and appends commits to its batch that finish
+/// both. Returns false, and leaves `finishing` unchanged, if the transaction must be refused: for example, if its worker no longer holds a
+/// job, or an earlier transaction acknowledges it too.
 fn add_commits(
     stored: StoredGroup<'_>,
     group: &Group,

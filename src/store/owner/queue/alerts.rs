@@ -1,7 +1,10 @@
-//! What goes wrong in a group of workers, as text for the status and as warnings.
+//! Describes failed attempts and blocked groups of workers, for the store's status and as warnings.
 //!
-//! A warning goes to the worker whose request has found the cause, because the process that owns the store may be another
-//! program, which writes its warnings elsewhere.
+//! A *job* is a record that the group has read and not finished, and a *source* is a log from which it reads jobs. A job that fails for
+//! good is *dead*, and is moved to the group's dead-letter queue.
+//!
+//! A warning is sent to the `Session` (the open store handle) of the worker whose request has found the cause. This code runs in the
+//! process that owns the store, which may be another program that writes its warnings elsewhere.
 
 use std::time::Duration;
 
@@ -13,7 +16,7 @@ use crate::store::owner::commits::StoredGroup;
 use crate::store::owner::sessions::Session;
 use crate::types::TimestampMs;
 
-/// A group that is blocked for this long is reported, and again after each interval.
+/// A group is first reported after it has been blocked for `BLOCKED_MS`, and then every `BLOCKED_INTERVAL_MS`.
 const BLOCKED_MS: i64 = 10_000;
 const BLOCKED_INTERVAL_MS: i64 = 60_000;
 
@@ -56,7 +59,7 @@ impl BlockageAlert {
 /// Warns of the attempts that have failed since the last call.
 pub(super) fn report_failures(group: StoredGroup<'_>, session: &Session, stored: &mut StoredJobs) {
     for failure in stored.take_failures() {
-        // The worker's store handle bounds the rate of each kind, so many failed attempts cannot hide a dead letter.
+        // The worker's store handle rate-limits each `kind` of warning separately, so many failed attempts cannot hide a dead letter.
         let (kind, result) = match &*failure.reason {
             _ if failure.is_final => ("dead-letter", ", so it is a dead letter"),
             TIME_LIMIT_PASSED => ("time-limit", ""),
@@ -74,14 +77,14 @@ pub(super) fn report_failures(group: StoredGroup<'_>, session: &Session, stored:
     }
 }
 
-/// All reasons for which due jobs do not start.
+/// Describes all reasons why jobs that are due cannot start. Returns `None` if the group is not blocked.
 pub(super) fn blocker(stored: &StoredJobs, mover: &LetterMover, is_paused: bool) -> Option<String> {
     let reasons = [
         is_paused.then(|| PAUSED.to_owned()),
         unmoved_letter(stored, mover),
         suspect(stored),
         full_window(stored),
-        // Its handlers have waited for space that only their own jobs can free.
+        // The workers' writes have waited for space that only finishing their own jobs can free.
         stored.waits().stall().reason(stored.context().monotonic()),
     ];
     let reasons: Vec<_> = reasons.into_iter().flatten().collect();
@@ -109,7 +112,8 @@ fn unmoved_letter(stored: &StoredJobs, mover: &LetterMover) -> Option<String> {
     ))
 }
 
-/// A job runs alone to show whether it has killed its worker. That blocks the group only if other jobs wait meanwhile.
+/// A *suspect* is a job that may have killed its worker's process, and so must run alone in it. That counts as blocking the group only if
+/// other jobs wait meanwhile.
 fn suspect(stored: &StoredJobs) -> Option<String> {
     let jobs = stored.jobs();
     let id = jobs.selection().suspect()?;
@@ -124,7 +128,7 @@ fn suspect(stored: &StoredJobs) -> Option<String> {
     })
 }
 
-/// The group has as many unfinished jobs as it may, and none is ready.
+/// The group is blocked if no job is ready and it has reached its *window*, the limit on its unfinished jobs.
 fn full_window(stored: &StoredJobs) -> Option<String> {
     let jobs = stored.jobs();
     // The log in which the group has read furthest beyond its first job is the likely cause.

@@ -1,7 +1,11 @@
 //! Copies a group's dead letters to another dead-letter queue, when the group is renamed.
 //!
-//! The copies get other offsets. So the group's state for that log is built anew, letter by letter: a requeued letter stays
-//! requeued, a dead one stays dead, and one that is already a job keeps its attempts.
+//! A *letter* is a record in that queue. It is *dead* until an operator *requeues* it to run again. Once the group has read a letter, it
+//! tracks it as a *job* until it is finished. A `SourceState` has the jobs of one log, the offset up to which the group has read (`next`),
+//! and the end of the requeued letters (`requeued`).
+//!
+//! The copies get other offsets. So that state is rebuilt letter by letter: a requeued letter stays requeued, a dead one stays dead, and
+//! one that is already a job keeps its attempts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +19,7 @@ use crate::manager::WriteBatch;
 use crate::store::owner::read::{Cursors, OnCorruption};
 use crate::types::Offset;
 
-/// Appends the letters that the group still needs to `target`. Returns its state there, which the caller must store.
+/// Appends the unfinished letters to `target`. Returns the group's state for `target`, which the caller must store.
 pub(super) fn copy_letters(
     cursors: &Cursors,
     stored: &StoredJobs,

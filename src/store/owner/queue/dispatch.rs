@@ -1,9 +1,11 @@
 //! Hands jobs to a worker: chooses the next ready one, finds its record, and starts an attempt.
 //!
-//! A record becomes a job only when no job is ready. The group then *reads ahead* in its logs, its *sources*, which take turns. So a
-//! long backlog costs no memory, and only the records that had to be passed over stay as jobs.
+//! A *job* is a record that the group has read and not finished. It is *ready* if it waits for a worker and no earlier job of its key is
+//! unfinished. Only when no job is ready does the group *read ahead* in its *sources*: the partitions and its dead-letter queue, which take
+//! turns. So a long backlog costs no memory. The *window* limits how many jobs the group may have.
 //!
-//! A *suspect* is a job that may have killed its worker's process. It runs alone in its *session*, the worker's store handle.
+//! A *session* is the store handle through which a worker has subscribed. A *suspect* is a job that may have killed its worker's process.
+//! It runs alone in its session, so that another crash proves its fault.
 
 use std::sync::Arc;
 
@@ -22,9 +24,9 @@ use crate::store::owner::sessions::Session;
 use crate::store::protocol::{Place, Take};
 use crate::store::{Delivery, Retries, Token};
 
-/// Each read that finds no job for an idle worker is twice as long as the one before, up to this.
+/// Each read ahead that yields no ready job is followed by one of twice as many records, up to this number.
 const READ_RECORDS_MAX: usize = 1024;
-/// How far a read of one job's record looks for those of other jobs.
+/// A read of one job's record covers up to this many offsets, and caches the records of the other jobs among them.
 const PREFETCH_RECORDS: usize = 256;
 /// A reply ends with the record that takes it beyond this size.
 const REPLY_BYTES: usize = 1 << 20;
@@ -33,6 +35,7 @@ const REPLY_BYTES: usize = 1 << 20;
 #[derive(Clone, Copy)]
 pub(crate) struct Worker<'a> {
     pub(crate) session: &'a Session,
+    /// The worker's subscription, of which a session may have several.
     pub(crate) member: MemberId,
     pub(crate) policy: &'a Retries,
     pub(crate) on_corruption: OnCorruption,
@@ -84,6 +87,7 @@ impl Dispatcher {
                 .jobs_mut()
                 .start(id, worker.member, take.serial, worker.policy);
             let manager = change.context().manager();
+            // In a nearly full store, the workers stay with one partition for many jobs, so that whole segments can be deleted.
             if let Some(next) =
                 self.rotation
                     .note_start(manager, group.topic(), id.source.index(), record.bytes())
@@ -91,12 +95,14 @@ impl Dispatcher {
                 self.next_source = next;
                 change.jobs_mut().continue_at(next);
             }
+            // The worker answers with this token. The number of its request distinguishes this delivery from a later one of the job.
             record.token = Token {
                 member: worker.member,
                 log_index: id.source.log_index(),
                 offset: id.offset.0,
                 serial: take.serial,
             };
+            // A requeued dead letter is delivered with the partition and offset of the original record.
             if id.source.is_dead_letters() {
                 restore_identity(&mut record);
             }
@@ -114,7 +120,7 @@ impl Dispatcher {
         worker: Worker<'_>,
     ) -> Result<Option<(JobId, Delivery)>> {
         let session = worker.session;
-        // The first read fills one page of the stored state, which is usually enough.
+        // Jobs are stored in pages of `PAGE_JOBS`. The first read fills one page, which is usually enough.
         let mut records = PAGE_JOBS;
         loop {
             let Some(Candidate { id, is_suspect }) = change.jobs_mut().choose(session.id()) else {
@@ -134,7 +140,8 @@ impl Dispatcher {
                 records = READ_RECORDS_MAX.min(2 * records);
                 continue;
             };
-            // A session that defers syncs may have read the record ahead, before this one may see it.
+            // A session sees unsynced records only if it defers its own syncs. Such a session may have read this record ahead, while the
+            // present one must wait for the sync.
             if id.offset >= visible_end(change.log(id.source), session) {
                 return Ok(None);
             }
@@ -144,12 +151,13 @@ impl Dispatcher {
             let Some(record) = record.filter(|record| !has_expired(record)) else {
                 change.count_gone(id);
                 change.jobs_mut().finish(id);
-                // Its neighbours have probably gone too, and this finishes them without a read for each.
+                // The neighbouring records are probably deleted or expired too, and this finishes their jobs without a read for each.
                 self.finish_gone(change)?;
                 continue;
             };
             if is_suspect {
-                // A suspect of another group may be running in the session, and its end does not wake this one.
+                // A session runs one suspect at a time across all groups. The end of another group's suspect wakes no worker here, so this
+                // worker polls.
                 let Some(isolation) = session.isolate(change.context().monotonic()) else {
                     group.wake_within(RECHECK);
                     return Ok(None);
@@ -175,7 +183,8 @@ impl Dispatcher {
         {
             return Ok(Some(record));
         }
-        // A retry is alone, unless many jobs have failed together. Reading its neighbours would then be wasted.
+        // A job that is retried usually has no ready jobs near it, and reading further records would be wasted. That differs if many jobs
+        // have failed together.
         let has_neighbours = jobs.selection().has_ready_after(id, PREFETCH_RECORDS)
             || jobs.get(id).is_some_and(|job| job.attempts == 0);
         let count = if has_neighbours { PREFETCH_RECORDS } else { 1 };
@@ -195,7 +204,7 @@ impl Dispatcher {
         Ok(self.prefetch.take(id))
     }
 
-    /// Makes jobs of up to so many `records` of the next source that has any. Returns whether one had.
+    /// Reads up to `records` records from the next source that has any, and adds them as jobs. Returns whether it has added any.
     fn read_ahead(
         &mut self,
         group: StoredGroup<'_>,
@@ -208,7 +217,7 @@ impl Dispatcher {
             change.jobs().unfinished(),
         ));
         if records == 0 {
-            // The window opens when a job ends, or when the store has more space, which wakes no worker.
+            // The window opens when a job ends, or when the store gains space. The latter wakes no worker, so the worker also polls.
             change.waits_mut().note_idle_worker();
             group.wake_within(RECHECK * 10);
             return Ok(false);
@@ -237,7 +246,8 @@ impl Dispatcher {
             let missed = read
                 .first_mut()
                 .map_or(place.missed, |first| std::mem::take(&mut first.missed));
-            // Dead letters are deleted only on request, so nobody misses them.
+            // `missed` counts the records that were lost before the group read them, which the next delivery reports. Dead letters are
+            // deleted only on request, so they do not count.
             if !source.is_dead_letters() {
                 change.add_missed(missed);
             }

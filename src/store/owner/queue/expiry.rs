@@ -1,7 +1,8 @@
 //! Ends the jobs whose records were deleted, or have exceeded the topic's `max_age`.
 //!
-//! A delivery notices that for its own job. But a job that is delayed, dead or behind another of its key has no delivery soon, and
-//! would hold the committed offset back meanwhile. So each request for work also checks the start of each log.
+//! A *job* is a record that a group of workers has read from one of its logs (a `Source`) and not finished. Each delivery checks its own
+//! record. But a job that awaits a retry, has failed for good or waits for an earlier job of its key is not delivered soon, and would hold
+//! the committed offset back meanwhile. So each request for work also checks the first jobs of each log.
 
 use super::Source;
 use super::stored::{Change, StoredJobs};
@@ -12,7 +13,7 @@ use crate::store::owner::read::{Cursors, MaxAge, OnCorruption, start_of};
 use crate::types::Offset;
 
 pub(super) struct Expiry {
-    /// For each log, the job that was checked last. That spares most requests a read.
+    /// For each log, the offset and timestamp of the record that was checked last. This cache spares most requests a read.
     checked: Vec<Checked>,
 }
 
@@ -37,7 +38,8 @@ impl Expiry {
         }
     }
 
-    /// Finishes such jobs at the start of each log. A running job is left to its worker.
+    /// Finishes the jobs at the start of each log whose records are deleted or expired, and counts those that the workers have missed. A
+    /// running job is left to its worker.
     pub(super) fn finish_gone(&mut self, cursors: &Cursors, change: &mut Change<'_>) -> Result<()> {
         for source in change.jobs().sources() {
             let state = change.jobs().state_of(source);
@@ -59,7 +61,8 @@ impl Expiry {
         Ok(())
     }
 
-    /// The offset below which the records of a log have expired. It is negative unless the first job that does not run has.
+    /// The offset below which the records of a log have expired. Only the first job that is not running is checked. Returns `Offset::NONE`,
+    /// which is below all offsets, unless that job is found to have expired.
     fn expired_below(
         &mut self,
         cursors: &Cursors,

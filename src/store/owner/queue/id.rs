@@ -1,8 +1,8 @@
-//! Where a job is.
+//! Identifies a *job*, a record that a group of workers has read and not finished, by its log and its offset.
 //!
-//! A group of workers takes jobs from several logs, its *sources*: each partition of the topic, and the group's dead-letter queue,
-//! whose letters become jobs again when they are requeued. Tokens, notes and listings number them, with the dead-letter queue last.
-//! For example, with three partitions the sources 0 to 2 are the partitions, and source 3 is the dead-letter queue.
+//! A group takes jobs from several logs, its *sources*: each partition of the topic, and the group's dead-letter queue, whose records
+//! become jobs again when an operator requeues them. The sources are numbered, with the dead-letter queue last. For example, with three
+//! partitions the sources 0 to 2 are the partitions, and source 3 is the dead-letter queue.
 
 use crate::types::Offset;
 
@@ -14,7 +14,7 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// The source with this number, in a topic of so many `partitions`. A number that is too high names no log.
+    /// The source with the number `index`, in a topic with this number of `partitions`. An `index` above `partitions` names no log.
     pub(crate) fn numbered(index: usize, partitions: usize) -> Self {
         Self {
             index: index.try_into().unwrap_or(u32::MAX),
@@ -22,17 +22,17 @@ impl Source {
         }
     }
 
-    /// The dead-letter queue, in a topic of so many `partitions`.
+    /// The dead-letter queue, for a topic with this number of `partitions`.
     pub(super) fn dead_letters(partitions: usize) -> Self {
         Self::numbered(partitions, partitions)
     }
 
-    /// Its number, as an index.
+    /// The source's number.
     pub(crate) fn index(self) -> usize {
         self.index as usize
     }
 
-    /// Its number, as a token has it.
+    /// The source's number, as it is sent to a worker to identify a delivery.
     pub(super) fn log_index(self) -> u32 {
         self.index
     }

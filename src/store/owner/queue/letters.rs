@@ -1,4 +1,7 @@
-//! The headers of a dead letter. It is a copy of its job's record, with headers that give the job's origin and its last failure.
+//! Writes and reads the headers of dead letters.
+//!
+//! A *job* is a record that a group of workers processes. If it fails for good, a copy, its *letter*, is appended to the group's
+//! dead-letter queue, with headers that give the job's origin and its last failure. An operator can *requeue* a letter to run it again.
 
 use std::str::FromStr;
 
@@ -11,13 +14,14 @@ const OFFSET: &str = "klog.offset";
 const ATTEMPTS: &str = "klog.attempts";
 const ERROR: &str = "klog.error";
 
-/// How a job has ended.
+/// The number of attempts and the last error of a dead letter's job.
 pub(crate) struct LastFailure {
     pub(crate) attempts: u32,
     pub(crate) error: Option<String>,
 }
 
-/// Makes the letter for a record of the topic `origin`. A requeued letter that fails again has no `origin`, and keeps its first one.
+/// Creates the letter for a record of the topic `origin`. For a requeued letter that has failed again, `origin` is `None`, so the headers
+/// keep naming the original record.
 pub(super) fn dead_letter(
     record: Delivery,
     origin: Option<&str>,
@@ -34,7 +38,7 @@ pub(super) fn dead_letter(
     }
     added.extend([(ATTEMPTS, attempts.to_string()), (ERROR, reason.to_owned())]);
     let mut letter = record.message;
-    // Older values are replaced, so that a letter does not grow with each round.
+    // Older values are replaced, so that a letter does not grow each time it is requeued and fails.
     letter
         .headers
         .retain(|(key, _)| added.iter().all(|(name, _)| name.as_bytes() != key));
@@ -46,7 +50,8 @@ pub(super) fn dead_letter(
     letter
 }
 
-/// Gives a requeued letter the partition and offset of its job, so that a handler cannot mistake it for another.
+/// Replaces a requeued letter's position in the dead-letter queue by the partition and offset of the original record. A worker could
+/// otherwise mistake it for another record of the topic.
 pub(crate) fn restore_identity(letter: &mut Delivery) {
     if let Some((partition, offset)) = number(letter, PARTITION).zip(number(letter, OFFSET)) {
         letter.partition = partition;

@@ -1,7 +1,8 @@
-//! Reads the jobs of a group from its *notes*, the values that klog stores beside each committed offset.
+//! Reads the jobs of a group of workers from its *notes*, the values that klog stores beside each committed offset.
 //!
-//! The notes list the unfinished offsets of each log, with their attempts and phases. They have no keys, which the group needs to
-//! keep the jobs of one key in order. So those are read from the records.
+//! A *job* is a record that the group has read and not finished. The group's logs, its *sources*, are the partitions and its dead-letter
+//! queue. For each, the *head* note says how far the group has read, and other notes list the jobs' offsets, attempts and phases. The notes
+//! have no keys, which the group needs to run the jobs of one key in order. So the keys are read from the records.
 
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ use crate::types::Offset;
 pub(crate) enum Purpose {
     /// To hand out its jobs.
     Run,
-    /// For its status, or for one change. It lacks the keys of its jobs, so it must not hand out any.
+    /// To report its status, or to apply one change. The keys are not read, so the group must not hand out jobs.
     Inspect,
 }
 
@@ -50,6 +51,8 @@ pub(super) fn load(
         );
         return Err(Error::new(ErrorKind::InvalidPartitions, text));
     }
+    // A group of workers uses the note `ACTIVE` of its first partition for two extras: how many records were deleted before their delivery,
+    // and the jobs whose worker's process has died once.
     let extras = noted[0]
         .notes
         .get(&ACTIVE)
@@ -80,8 +83,8 @@ pub(super) fn load(
     Ok(StoredJobs::new(context, jobs, logs, extras))
 }
 
-/// The keys of the records at ascending `offsets`, in one forward scan. A missing or corrupt record has none, and its delivery
-/// deals with it.
+/// Reads the keys of the records at ascending `offsets`, in one forward scan. A missing or corrupt record is treated as having no key, and
+/// is dealt with when its job is delivered.
 fn read_keys(log: &Arc<Log>, offsets: impl Iterator<Item = Offset>) -> Result<Vec<KeyHash>> {
     let mut offsets = offsets.peekable();
     let mut keys = Vec::new();
@@ -103,6 +106,7 @@ fn read_keys(log: &Arc<Log>, offsets: impl Iterator<Item = Offset>) -> Result<Ve
                 }
                 continue;
             }
+            // Skip a corrupt batch or a deleted range. If that would not advance the cursor, the error is returned.
             Err(e) => match e.resume_offset().map(Offset).max(Some(log.start_offset())) {
                 Some(resume) if resume > position => {
                     cursor.seek(resume);
@@ -121,8 +125,8 @@ fn read_keys(log: &Arc<Log>, offsets: impl Iterator<Item = Offset>) -> Result<Ve
     Ok(keys)
 }
 
-/// Finishes the dead letters that `klog erase` has removed. Any other job without a record ends at its delivery, but a dead one has
-/// no delivery. Only a stopped store is erased, so loading is early enough.
+/// Finishes the jobs of dead letters whose records the command `klog erase` has removed. Any other job without a record ends at its
+/// delivery, but these are not delivered. That command runs only on a stopped store, so a check during loading is enough.
 fn drop_erased_letters(cursors: &Cursors, jobs: &mut Jobs, log: &Arc<Log>) -> Result<()> {
     for offset in jobs.letter_offsets() {
         match cursors.read_one(log, offset, OnCorruption::Fail) {

@@ -8,9 +8,13 @@
 //!              +- delayed -+- out of attempts, or rejected -> dead
 //! ```
 //!
-//! A worker answers a held job with the *token* of its delivery. A dead job is called *failed* while it is still in its place. As soon as
-//! there is space, it is moved to the group's dead-letter queue, as a *letter*. An operator can *requeue* letters, and the group then
-//! reads them there as new jobs. So the group's *sources* of jobs are the partitions and that queue.
+//! A worker answers a held job with the *token* of its delivery, which names the record, the worker and its request. A dead job is *failed*
+//! until there is space to move it to the group's dead-letter queue, where it is a *letter*. An operator can *requeue* letters, and the
+//! group then reads them as new jobs. So the group's *sources* of jobs are the partitions and that queue.
+//!
+//! The *owner* is the process that has the store's logs open and executes all requests. When it exits, another process takes over. A
+//! *session* is one open store handle, and a *member* is one of its subscriptions to the group, here a worker. A *suspect* is a job that
+//! may have killed its worker's process. It runs alone in its session, so that another crash proves its fault.
 //!
 //! Other modules can read the jobs, but change them only through [`WorkQueue`], which stores each change.
 //!
@@ -79,24 +83,25 @@ pub(crate) use stall::{STALLED, TRANSACTIONS_WAIT};
 pub(crate) use state::{Jobs, SourceState};
 use stored::StoredJobs;
 
-/// What the token of a delivery stands for now.
+/// The current state of the delivery that a token names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TokenState {
-    /// Its member may answer it.
+    /// The member that received the record still holds it, and may answer.
     Held,
     Finished,
     /// The record is unfinished, and is or will be delivered again.
     Lost,
 }
 
-/// The caller of each method holds the group's lock, and passes the `group` that the queue was loaded for.
+/// The caller of each method holds the group's lock. The parameter `group` reads and writes the stored state of the group that this queue
+/// was loaded for. A `policy` is the retry configuration of the worker whose request is running.
 pub(crate) struct WorkQueue {
     cursors: Arc<Cursors>,
     stored: StoredJobs,
     dispatcher: Dispatcher,
     mover: LetterMover,
     blockage: BlockageAlert,
-    /// Whether a full store has made a job run again. That is reported only once.
+    /// Whether [`Self::give_way`] has postponed a job. It warns only the first time.
     has_given_way: bool,
 }
 
@@ -133,7 +138,7 @@ impl WorkQueue {
         self.stored.jobs()
     }
 
-    /// By the number of each source.
+    /// The logs of the sources: the partitions, and then the dead-letter queue.
     pub(crate) fn logs(&self) -> &[Arc<Log>] {
         self.stored.logs()
     }
@@ -179,13 +184,14 @@ impl WorkQueue {
         jobs.unfinished() == jobs.failed().len() + jobs.letters() && jobs.sources().all(is_read)
     }
 
-    /// All reasons for which due jobs do not start.
+    /// Describes all reasons why jobs that are due cannot start. Returns `None` if the group is not blocked.
     pub(crate) fn blocker(&self, is_paused: bool) -> Option<String> {
         alerts::blocker(&self.stored, &self.mover, is_paused)
     }
 }
 
-/// What time and the end of a member do. The next owner would come to the same result, so it is stored only with the next change.
+/// Changes caused by the clock, or by a member that has left or died. The next owner would repeat them by itself, so they are stored only
+/// with the next other change.
 impl WorkQueue {
     /// Reads the clock. Must precede other changes, whose delays and time limits start at that time.
     pub(crate) fn set_time(&mut self) {
@@ -198,18 +204,18 @@ impl WorkQueue {
         self.stored.run_deadlines(policy);
     }
 
-    /// A member's process has died, and its jobs wait again.
+    /// Makes the jobs of a member whose process has died available again. A suspect fails its attempt instead.
     pub(crate) fn note_death(&mut self, member: MemberId, policy: &Retries) {
         self.stored.note_death(member, policy);
     }
 
-    /// Takes back, without counting their attempts, the jobs that a member has not received. It numbers its requests from 1, and
-    /// `confirmed` is the last whose reply it has seen. So 0 takes back all.
+    /// Takes back, without counting their attempts, the jobs whose delivery has not reached a member. The member numbers its requests from
+    /// 1, and `confirmed` is the last one whose reply it has seen. So 0 takes back all its jobs.
     pub(crate) fn take_back(&mut self, member: MemberId, confirmed: u64) {
         self.stored.take_back(member, confirmed, 0);
     }
 
-    /// Stores those changes now, as before the group leaves the memory.
+    /// Stores the pending changes now, for example before the group is dropped from memory.
     pub(crate) fn store(&mut self, group: StoredGroup<'_>) -> Result<()> {
         self.stored.store(group)
     }
@@ -217,7 +223,7 @@ impl WorkQueue {
 
 /// The requests of workers.
 impl WorkQueue {
-    /// Starts attempts for a worker. They are stored before it gets the records.
+    /// Starts up to `take.max` attempts for a worker. The attempts are stored before the worker gets the records.
     pub(crate) fn take(
         &mut self,
         group: StoredGroup<'_>,
@@ -229,7 +235,7 @@ impl WorkQueue {
         let started = self.stored.change(group, |change| {
             self.dispatcher.finish_gone(change)?;
             self.mover.move_all(group, change, worker.on_corruption)?;
-            // A job that had to run alone may have ended by its time limit, which frees its process for the next.
+            // A suspect may have passed its time limit, which frees its session to run the next suspect.
             change.release_isolations();
             let mut started = self.dispatcher.start_jobs(group, change, worker, take)?;
             if let Some(first) = started.first_mut() {
@@ -242,7 +248,7 @@ impl WorkQueue {
         started.inspect_err(|_| self.stored.take_back(worker.member, take.confirmed, missed))
     }
 
-    /// Has the workers woken when any job finishes, because one waits for all to end.
+    /// Wakes the workers when the next job finishes. A worker that stops at the end of the queue needs this to notice the end.
     pub(crate) fn wake_at_next_finish(&mut self) {
         self.stored.waits_mut().note_idle_worker();
     }
@@ -252,7 +258,8 @@ impl WorkQueue {
         self.stored.finish(group, id.source, &[id.offset]).map(drop)
     }
 
-    /// Adds the acknowledgements of held jobs to an atomic write. Their `offsets` are sorted. [`Self::complete`] must follow it.
+    /// Adds the acknowledgements of the held jobs at the sorted `offsets` to an atomic write. If that write succeeds, the caller must call
+    /// [`Self::complete`] before any job changes.
     pub(crate) fn prepare(
         &self,
         group: StoredGroup<'_>,
@@ -263,6 +270,7 @@ impl WorkQueue {
         self.stored.prepare(group, source, offsets, batch)
     }
 
+    /// Removes the jobs that [`Self::prepare`] has acknowledged from memory, after the write has succeeded.
     pub(crate) fn complete(&mut self, group: StoredGroup<'_>, source: Source, offsets: &[Offset]) {
         self.stored.complete(group, source, offsets);
     }
@@ -307,7 +315,8 @@ impl WorkQueue {
         alerts::report_failures(group, session, &mut self.stored);
     }
 
-    /// Must follow each request for work. `blocked` is the [`Self::blocker`] if the request has found no job.
+    /// Warns the worker if the group stays blocked. Must follow each request for work. `blocked` is the result of [`Self::blocker`] if the
+    /// request has found no job, and `None` otherwise.
     pub(crate) fn report_blockage(
         &mut self,
         group: StoredGroup<'_>,
@@ -331,7 +340,7 @@ impl WorkQueue {
             .move_all(group, &mut self.stored, OnCorruption::Fail)?;
         let jobs = self.jobs();
         let next = jobs.selection().next_ready();
-        // A job that must run alone cannot start while this one is held, and no other starts before it.
+        // A suspect cannot start while this worker holds a job, and ready suspects come before all other jobs.
         let is_next_more_useful =
             next.is_some_and(|next| next.is_suspect || jobs.is_first_of_source(next.id));
         if !is_next_more_useful || own.iter().any(|id| jobs.is_first_of_source(*id)) {
@@ -402,8 +411,8 @@ impl WorkQueue {
         self.operator(group).skip_below(source, end)
     }
 
-    /// Retries or discards records of a source. The `offsets` are sorted. The group has read either all of them, and they
-    /// are jobs, or none, and it reads on to them.
+    /// Retries or discards the records of a source at the sorted `offsets`. Either all of them must be jobs, or all must be unread. In the
+    /// second case the group first reads up to them.
     pub(crate) fn apply(
         &mut self,
         group: StoredGroup<'_>,
@@ -414,7 +423,8 @@ impl WorkQueue {
         self.operator(group).apply(source, offsets, action)
     }
 
-    /// Appends the dead letters that the group still needs to `target`. Returns its state there, which the caller must store.
+    /// Appends the dead letters that the group still needs to `target`, the dead-letter queue for its new name. Returns the group's state
+    /// for that log, which the caller must store.
     pub(crate) fn copy_letters(&self, target: &Arc<Log>) -> Result<SourceState> {
         copy::copy_letters(&self.cursors, &self.stored, target)
     }

@@ -1,7 +1,11 @@
 //! Moves dead jobs to their group's dead-letter queue.
 //!
-//! One atomic write appends the letter and finishes the job, so a crash neither loses nor doubles it. A full store may refuse that
-//! write. The job then stays dead in its place, and the move is tried again.
+//! A *job* is a record that a group of workers has read from one of its logs (a *source*) and not finished. It is *dead* once it was
+//! rejected or has no attempts left, and `failed()` lists the dead jobs that await their move. A *letter* is the copy of a dead job's
+//! record in the dead-letter queue.
+//!
+//! One atomic write appends the letter and finishes the job, so a crash neither loses nor duplicates it. A full store may refuse that
+//! write. The job then stays dead in its source, and the move is tried again.
 
 use std::sync::Arc;
 
@@ -23,7 +27,7 @@ pub(super) struct LetterMover {
     refusal: Option<Refusal>,
 }
 
-/// The last move that has found no space.
+/// The last move that was refused, because the store was full or the letter was too large.
 struct Refusal {
     error: Error,
     /// On the monotonic clock.
@@ -39,12 +43,12 @@ impl LetterMover {
         }
     }
 
-    /// Why a dead job is still in its place, if a move was tried.
+    /// The error of the last refused move, if there is one.
     pub(super) fn refusal(&self) -> Option<&Error> {
         self.refusal.as_ref().map(|refusal| &refusal.error)
     }
 
-    /// Must follow the end of all those jobs by other means.
+    /// The caller must call this when it requeues or discards all dead jobs, because the refusal then no longer applies.
     pub(super) fn forget_refusal(&mut self) {
         self.refusal = None;
     }
@@ -60,13 +64,14 @@ impl LetterMover {
             self.refusal = None;
             return Ok(());
         }
-        // A refusal can cost a compaction, so the requests that follow it closely do not try again.
+        // A write to a full store can trigger a compaction, so after a refusal no move is tried until `RECHECK` has passed.
         let now = stored.context().monotonic();
         self.refusal
             .take_if(|refusal| u128::from(now.0.abs_diff(refusal.at.0)) >= RECHECK.as_millis());
         if self.refusal.is_none() {
             for id in stored.jobs().failed().keys().copied().collect::<Vec<_>>() {
-                // After a refusal only the first job of a log can succeed. It advances the commit, and so may use the reserve.
+                // After a refusal only the first unfinished job of a source can succeed. Its move advances the committed offset, and so may
+                // use the space that a full store reserves for such writes.
                 if self.refusal.is_some() && !stored.jobs().is_first_of_source(id) {
                     continue;
                 }
@@ -113,6 +118,7 @@ impl LetterMover {
     ) -> Result<()> {
         let finishing = [id.offset];
         let Some(letter) = self.letter_of(group, stored, id, on_corruption)? else {
+            // The record was deleted, so the job is finished without a letter.
             let finished = stored.change_source(group, id.source, &finishing, |change| {
                 change.count_gone(id);
                 Ok(())

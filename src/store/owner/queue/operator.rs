@@ -1,10 +1,12 @@
-//! What an operator does to the jobs of a group: requeue, retry, discard and skip them.
+//! What an operator does to the jobs of a group of workers: requeue, retry, discard and skip them.
 //!
-//! A group knows which records are finished only below the offset up to which it has read a log. To change a record after that, it
-//! reads on to it, and keeps the records that it passes as jobs. For example, to discard the third of three dead letters, it makes
-//! jobs of the first two, which stay dead, and reads past the third.
+//! A *job* is a record that the group has read and not finished. A `Source` is one of the group's logs: a partition, or its dead-letter
+//! queue. A job that has failed for good is *dead*. It is called *failed* until it is moved to that queue, where it is a *letter*. To
+//! *requeue* letters, or put them back, is to let the group read them as new jobs.
 //!
-//! A `Source` is one of the group's logs: a partition, or its dead-letter queue. A dead job is *failed* until it is moved there.
+//! A group knows which records are finished only below the offset up to which it has read a log. To change a later record, it reads up to
+//! that record, and keeps those that it passes as jobs. For example, to discard the third of three letters, it creates jobs for the first
+//! two, which stay dead, and reads past the third. The *window* limits how many jobs a group may have.
 
 use std::sync::Arc;
 
@@ -34,6 +36,7 @@ pub(super) struct Operator<'a> {
     pub(super) stored: &'a mut StoredJobs,
 }
 
+/// Syncs the partition of `__consumer_offsets` in which a change was stored. `None` means that nothing was written.
 fn sync(offsets_log: Option<Arc<Log>>) -> Result<()> {
     offsets_log.map_or(Ok(()), |log| log.flush())
 }
@@ -78,7 +81,8 @@ impl Operator<'_> {
                 if unread.is_empty() {
                     break;
                 }
-                // Only the absolute bound applies, because a store at its size limit must be able to discard its dead letters.
+                // The window shrinks in a full store, but such a store must be able to discard its dead letters. So only the window's fixed
+                // maximum applies here.
                 if jobs.unfinished() >= UNFINISHED_MAX {
                     let text = format!(
                         "group {} has too many unfinished jobs; discard its dead letters once the requeued ones have run",
@@ -206,7 +210,7 @@ impl Operator<'_> {
                         let id = source.job(record.offset);
                         let key = KeyHash::of(record.key.as_deref());
                         match selected.binary_search(&record.offset) {
-                            // A record that was read and is no job counts as finished.
+                            // A record that was read and has no job counts as finished.
                             Ok(_) if action == Action::Discard => {}
                             Err(_) if record.offset >= dead_from => jobs.admit_letter(id, key),
                             _ => jobs.admit(id, key),

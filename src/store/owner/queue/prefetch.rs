@@ -1,10 +1,14 @@
-//! A cache of the records of a group's next jobs. A job itself keeps only its offset, and without this each would read its batch.
+//! A cache of the records of the jobs that a group of workers will start next.
+//!
+//! A *job* is a record that the group has read and not finished, and a `Source` is the log that it comes from. A job keeps only its
+//! record's offset, so without this cache each delivery would read a whole batch again.
 
 use std::collections::BTreeMap;
 
 use super::{JobId, Source};
 use crate::store::Delivery;
 
+/// A cache beyond this size is emptied before the next records are added.
 const BYTES_MAX: usize = 2 << 20;
 
 #[derive(Default)]
@@ -20,7 +24,8 @@ fn bytes_of(record: &Delivery) -> usize {
 impl Prefetch {
     /// Keeps the records of one read from a log.
     pub(super) fn add(&mut self, source: Source, records: impl IntoIterator<Item = Delivery>) {
-        // The records that have stayed so far belong to blocked jobs, which may wait for long. So they all make way.
+        // A record is removed when it is delivered. The remaining ones thus belong to blocked jobs, which may wait for long, so all of them
+        // are evicted.
         if self.bytes > BYTES_MAX {
             *self = Self::default();
         }

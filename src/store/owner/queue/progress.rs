@@ -1,4 +1,10 @@
-//! What a group of workers has stored about one log, for callers that have only a manager and do not load the group.
+//! Reads the progress of a group of workers in one log, for callers that have only a manager and do not load the group.
+//!
+//! Workers finish records in any order. So the committed offset is that of the first unfinished record, and klog stores *notes* beside it:
+//! the *head* note says how far the group has read, and the others list its *jobs*, the records that it has read and not finished.
+//!
+//! A record that has failed for good is copied to the group's dead-letter queue, as a *letter*. It is *dead* until an operator discards it,
+//! or puts it back to run again.
 
 use crate::error::Result;
 use crate::format::group_notes::{HEAD, Head, Phase, read_jobs};
@@ -14,15 +20,15 @@ use crate::types::Offset;
 pub struct Requeued {
     /// The letters from this offset on are still dead.
     below: Offset,
-    /// The offsets below that whose jobs are still dead, in ascending order.
+    /// The offsets before `below` whose letters are still dead, in ascending order.
     except: Vec<Offset>,
 }
 
 impl Requeued {
-    /// Any other log has none. The manager must have loaded the committed offsets.
+    /// Reads the state of a dead-letter queue. For any other log the result is empty. The manager must have loaded the committed offsets.
     pub fn of(manager: &Manager, log: &Log) -> Result<Self> {
         let origin = dead_letter_origin(&log.partition().topic);
-        // Without a kind, the topic only has such a name.
+        // The store gives each dead-letter queue a topic kind (queue, history and so on). A topic without one merely has a matching name.
         let Some((_, group)) = origin.filter(|_| log.config().kind().is_some()) else {
             return Ok(Self::default());
         };
@@ -47,7 +53,7 @@ impl Requeued {
         self.except.first().copied().unwrap_or(self.below)
     }
 
-    /// Whether a record was put back or discarded, although an earlier one was not.
+    /// Whether the record at `offset` was put back or discarded, although an earlier record is still dead.
     #[must_use]
     pub fn is_amid_dead(&self, offset: Offset) -> bool {
         (self.first_dead()..self.below).contains(&offset)

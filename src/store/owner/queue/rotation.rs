@@ -1,7 +1,8 @@
 //! How long the workers of a group stay with one partition.
 //!
-//! The partitions usually take turns job by job. In a nearly full store that would finish a few jobs in every segment and free
-//! none, until the results have used the consumers' reserve. There a turn lasts until it has started an eighth of the limit.
+//! The partitions usually take turns after each *job*, a record that is handed to a worker. In a nearly full store that would finish a few
+//! jobs in every segment and free none, while the workers' own writes use up the space that is reserved for consumers. So in such a store a
+//! turn lasts until the records that it has handed out add up to an eighth of the size limit.
 
 use crate::io::Request;
 use crate::manager::Manager;
@@ -16,7 +17,8 @@ pub(super) struct Rotation {
 }
 
 impl Rotation {
-    /// Counts a job that starts. Returns the index of the log that comes next, if the store is nearly full.
+    /// Counts a job that starts in the log `log_index`, and whose record has this number of `bytes`. Returns the index of the log from
+    /// which to take the next job, or `None` if the usual turns apply.
     pub(super) fn note_start(
         &mut self,
         manager: &Manager,
@@ -37,7 +39,8 @@ impl Rotation {
     }
 }
 
-/// The limit of the store or of the topic, if less than a quarter of it is free.
+/// The size limit of the store or of the topic, if less than a quarter of it is free. Returns `None` for a topic with one partition, which
+/// has no turns.
 fn nearly_reached_limit(manager: &Manager, topic: &Topic) -> Option<u64> {
     if topic.logs().len() == 1 {
         return None;

@@ -1,11 +1,15 @@
-//! Tells when the handlers of a group have waited too long for space that only its jobs can free.
+//! Detects when the handlers of a group have waited too long for space that only its jobs can free.
 //!
-//! A handler that waits for space cannot finish its job, and only finished jobs free a queue's space. If no job of the group
-//! finishes for five seconds while its writes are being refused, the group has *stalled*, and the write's caller is told.
+//! A *handler* is the application code that a worker runs for a *job*, one record of a queue. A full store refuses the handler's writes,
+//! which then wait and are repeated. But a waiting handler cannot finish its job, and only finished jobs free a queue's space.
+//!
+//! If no job of the group finishes for five seconds while its writes are being refused, the group has *stalled*. One waiting send then
+//! fails, or a waiting transaction causes a warning, and the next five seconds begin.
 
 use crate::types::TimestampMs;
 
-/// A refused send is repeated several times a second, so it no longer waits after this long without a refusal.
+/// How long refusals must continue before the group has stalled. A waiting write is repeated several times a second, so this long without a
+/// refusal also means that no write waits any more.
 const STALL_MS: i64 = 5000;
 
 pub(crate) const STALLED: &str = "handlers wait to send, but only their own jobs can free space, so a send fails every 5 seconds and its job is postponed; raise the limit, or send in the job's transaction";
@@ -15,21 +19,22 @@ pub(crate) const TRANSACTIONS_WAIT: &str = "transactions wait for space, but onl
 /// The refusals since a job of the group last finished. Times are on the monotonic clock.
 #[derive(Default)]
 pub(crate) struct Stall {
-    /// The first refusal, or the end of the last wait.
+    /// When the current wait began: at the first refusal, or when the last stall was reported.
     since_ms: i64,
     /// The latest refusal.
     last_ms: Option<i64>,
-    /// What the last wait was for, once one has ended.
+    /// The text of the last stall that was reported: [`STALLED`] or [`TRANSACTIONS_WAIT`].
     reason: Option<&'static str>,
 }
 
 impl Stall {
+    /// Whether writes are still being refused.
     fn lasts(&self, now: TimestampMs) -> bool {
         self.last_ms
             .is_some_and(|last_ms| now.0 - last_ms < STALL_MS)
     }
 
-    /// Returns whether the wait has lasted long enough to be ended.
+    /// Records a refused write. Returns whether the group has stalled, in which case the caller calls [`Self::end`].
     pub(crate) fn note_refusal(&mut self, now: TimestampMs) -> bool {
         if !self.lasts(now) {
             self.since_ms = now.0;
@@ -39,7 +44,8 @@ impl Stall {
         now.0 - self.since_ms >= STALL_MS
     }
 
-    /// Starts the next wait. Returns false if another write has done that, or a job has finished.
+    /// Records a stall with its `reason`, and starts the next wait. Returns whether the caller should report the stall. That is false if
+    /// another write has already reported it, or a job has finished meanwhile.
     pub(crate) fn end(&mut self, now: TimestampMs, reason: &'static str) -> bool {
         let is_due = self.lasts(now) && now.0 - self.since_ms >= STALL_MS;
         if is_due {
@@ -49,7 +55,7 @@ impl Stall {
         is_due
     }
 
-    /// For the status.
+    /// The reason of the last stall, for as long as writes are still being refused.
     pub(super) fn reason(&self, now: TimestampMs) -> Option<String> {
         self.reason.filter(|_| self.lasts(now)).map(str::to_owned)
     }

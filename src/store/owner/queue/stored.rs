@@ -4,10 +4,14 @@
 //! values beside the group's committed offset for that log.
 //!
 //! A change gets mutable jobs only inside [`StoredJobs::change`] or [`StoredJobs::change_source`], and is stored when that returns.
-//! What a failure leaves unstored is stored with the next change. A job is *finished* the other way round: the state without it is
+//! If that write fails, the change is stored with the next one. A job is *finished* in the opposite order: the state without it is
 //! stored first, so that a failed write finishes nothing.
 //!
-//! The few methods that change jobs without storing them are at the end. The next owner would make those changes again by itself.
+//! The few methods that change jobs without storing them are at the end. If this process exits first, the next process to own the store
+//! repeats those changes by itself.
+//!
+//! A *session* is one open store handle, and a *member* is one of its workers. A *suspect* is a job that may have killed its worker's
+//! process, and so must run alone in its session. The *offsets log* is the partition of `__consumer_offsets` that has the group's notes.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -26,7 +30,7 @@ use crate::store::owner::context::Context;
 use crate::store::owner::views::identity;
 use crate::types::Offset;
 
-/// Delays follow the wall clock, which may be set. So the workers check them at least this often.
+/// The delays before retries follow the wall clock, which may jump. So while a deadline is pending, the workers wake at least this often.
 const DEADLINE_CHECK_MS: i64 = 1000;
 
 pub(super) struct StoredJobs {
@@ -36,7 +40,7 @@ pub(super) struct StoredJobs {
     logs: Vec<Arc<Log>>,
     /// How many records were deleted before a worker got them. The next delivery reports that.
     missed: u64,
-    /// That count and the jobs that have died once, as they were last stored.
+    /// The values that were last stored for `missed` and for the list of jobs whose worker's process has died once.
     stored_extras: Extras,
     waits: Waits,
 }
@@ -57,8 +61,8 @@ impl Change<'_> {
         std::mem::take(&mut self.0.missed)
     }
 
-    /// Counts a job whose record is gone or expired as missed, unless nothing was lost: compaction has only replaced the record, or
-    /// it was a dead letter, which is deleted only on request.
+    /// Counts a job whose record is deleted or expired as missed. Two cases are not a loss: in a topic that is only compacted, a newer
+    /// record has replaced it, and a dead letter is deleted only on request.
     pub(super) fn count_gone(&mut self, id: JobId) {
         let is_lost =
             self.log(id.source).config().cleanup_policy.delete && !id.source.is_dead_letters();
@@ -113,7 +117,7 @@ impl StoredJobs {
         &self.logs
     }
 
-    /// The offset up to which the group works on a source. Of its dead letters, it takes only those that were put back.
+    /// The offset up to which the group works on a source. In the dead-letter queue, that is the end of the records that were requeued.
     pub(super) fn end_of(&self, source: Source) -> Offset {
         if source.is_dead_letters() {
             self.jobs.state_of(source).requeued()
@@ -154,7 +158,8 @@ impl StoredJobs {
         self.finish(group, source, finishing)
     }
 
-    /// Runs `change`, and durably stores all sources. The dead-letter queue comes last, so its state proves that all is stored.
+    /// Runs `change`, and durably stores all sources. The dead-letter queue is stored last, so if its new state is found after a crash, the
+    /// other sources were stored too.
     pub(super) fn change_durably(
         &mut self,
         group: StoredGroup<'_>,
@@ -177,7 +182,7 @@ impl StoredJobs {
                 missed: self.missed,
                 died: self.jobs.died().collect(),
             };
-            // Workers have no active member, so the extras use that note.
+            // The note `ACTIVE` names the reading member of a group that reads in order. A group of workers has none, and reuses it.
             group.store(&self.logs[0], None, &[(ACTIVE, extras.write())])?;
             self.stored_extras = extras;
         }
@@ -230,20 +235,20 @@ impl StoredJobs {
         Ok(())
     }
 
-    /// The second half, after that write has succeeded.
+    /// The second half of [`Self::finish`]: removes the jobs from memory after the write has succeeded.
     pub(super) fn complete(&mut self, group: StoredGroup<'_>, source: Source, offsets: &[Offset]) {
         self.jobs.mark_stored(source, offsets);
         self.release_isolations();
         if offsets.is_empty() {
             return;
         }
-        // The end of a job may have made the next one of its key ready.
+        // The jobs of one key run in order, so the end of a job may have made the next one ready.
         if self.waits.note_finished() || self.jobs.selection().next_ready().is_some() {
             group.wake();
         }
     }
 
-    /// Lets the sessions whose suspects no longer run start others.
+    /// A session runs one suspect at a time. This lets each session whose suspect has stopped running start the next.
     pub(super) fn release_isolations(&mut self) {
         self.waits.release_isolations(&self.jobs);
     }
@@ -253,9 +258,10 @@ impl StoredJobs {
     }
 }
 
-/// Changes that follow from the clock, from the sessions' locks or from a worker's next request. They are stored with the next change.
+/// Changes that are stored only with the next change. They follow from the clock, from the death of a worker's process, or from a worker's
+/// next request.
 impl StoredJobs {
-    /// Must precede other changes.
+    /// Reads the clock and the store's size limit. Must precede other changes, whose delays and time limits start at that time.
     pub(super) fn set_time(&mut self) {
         self.jobs.set_time(self.now());
         self.jobs.set_size_limit(self.context.limit());
@@ -269,7 +275,8 @@ impl StoredJobs {
         self.jobs.note_death(member, policy);
     }
 
-    /// Takes back what a member has received with its requests after `confirmed`, and the count of `missed` records sent with that.
+    /// Takes back the jobs that were handed to a member for its requests numbered above `confirmed`, whose replies it has not seen.
+    /// `missed` is the count that those replies would have reported, and the next delivery reports it instead.
     pub(super) fn take_back(&mut self, member: MemberId, confirmed: u64, missed: u64) {
         self.missed += missed;
         self.jobs.release(member, confirmed);

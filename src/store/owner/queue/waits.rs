@@ -1,4 +1,6 @@
-//! What waits for a job of the group to end. None of it is stored.
+//! Tracks what waits for a job of a group of workers to end. A *job* is a record that the group has read and not finished.
+//!
+//! This state is kept only in memory.
 
 use super::JobId;
 use super::stall::Stall;
@@ -8,9 +10,10 @@ use crate::store::owner::sessions::Isolation;
 
 #[derive(Default)]
 pub(super) struct Waits {
-    /// The jobs that run alone because they may have killed a worker. Until one ends, its session starts no other such job.
+    /// The jobs that run alone because they may have killed a worker's process. Each has its `Isolation`, a guard that keeps the worker's
+    /// store handle from starting another such job until it is dropped.
     isolated: Vec<(JobId, Isolation)>,
-    /// The writes of handlers that wait for space.
+    /// How long the workers' writes have waited for space in a full store.
     stall: Stall,
     /// Whether a worker has found no job, for a reason that the end of any job may change.
     has_idle_worker: bool,
@@ -21,7 +24,7 @@ impl Waits {
         self.isolated.push((id, isolation));
     }
 
-    /// Drops the rights of the isolated jobs that no longer run.
+    /// Drops the guards of the isolated jobs that no worker holds any more.
     pub(super) fn release_isolations(&mut self, jobs: &Jobs) {
         let is_running = |id| {
             jobs.get(id)

@@ -7,19 +7,21 @@ use crate::io::{Rank, Request};
 use crate::manager::Manager;
 use crate::types::to_usize;
 
-/// A million jobs may wait while others run. The stored state of one log can hold a little more than this.
+/// The largest window. It lets a million jobs wait while others run. The stored state of one log can list slightly more jobs than this.
 pub(super) const UNFINISHED_MAX: usize = 1_040_000;
-/// The stored state uses the headroom that a size limit keeps for commits. A job counts for this many bytes of the limit.
+/// A store with a size limit reserves part of it for commits, and the stored state of the jobs must fit there. So the window has one job
+/// for this many bytes of the limit.
 const LIMIT_PER_JOB: u64 = 1000;
-/// This many may be unfinished even when that headroom is in use, so that the workers can always free space.
+/// The size limit does not apply to a group with fewer jobs than this, so that the workers can free space even in a full store.
 const UNFINISHED_MIN: usize = 256;
 
-/// Whether a group may keep so many dead letters as jobs. They stay for long, so they leave half of the window to the others.
+/// Whether a group may track this number of dead letters as jobs, which it must when an operator retries or discards a later one. Such jobs
+/// can stay for long, so they may take only half of the window.
 pub(super) fn fits_letters(manager: &Manager, letters: usize) -> bool {
     left(manager, 2 * letters) > 0
 }
 
-/// How many more records may become unfinished in a group that has so many.
+/// How many more records a group may read, if it has `unfinished` jobs now.
 pub(super) fn left(manager: &Manager, unfinished: usize) -> usize {
     let usage = if unfinished >= UNFINISHED_MIN {
         manager.usage()
@@ -29,7 +31,7 @@ pub(super) fn left(manager: &Manager, unfinished: usize) -> usize {
     let Some(usage) = usage else {
         return UNFINISHED_MAX.saturating_sub(unfinished);
     };
-    // The store is so full that even the writes which free space are refused.
+    // `Relief` is the priority of the writes that free space. If even those lack over half a segment, the group reads nothing more.
     let relief = Request {
         rank: Rank::Relief { loan: 0 },
         ..Request::default()

@@ -1,7 +1,8 @@
-//! When the delays and time limits of a group's jobs end.
+//! When the delays and time limits of a group's jobs end. A *job* is a record that a group of workers has read and not finished, and a
+//! `JobSlot` is its place in memory, which a later job may reuse.
 //!
-//! A *delay* lasts until the next attempt of a failed or postponed job. It may be days long and outlast the owner, so it follows
-//! the wall clock. A *time limit* bounds a running attempt. It follows the monotonic clock, so that setting the clock fails no job.
+//! A *delay* lasts until the next attempt of a failed or postponed job. It may be days long and outlast this process, so it follows the
+//! wall clock. A *time limit* bounds a running attempt. It follows the monotonic clock, so that setting the clock fails no job.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -35,7 +36,7 @@ impl Now {
         }
     }
 
-    /// A clock that was set back must not lengthen a countdown.
+    /// The time until a countdown ends. It is capped at the countdown's length, in case the wall clock was set back.
     pub(super) fn left_ms(self, countdown: Countdown) -> i64 {
         countdown
             .due_ms
@@ -44,7 +45,7 @@ impl Now {
     }
 }
 
-/// Twelve bytes, as a million jobs may be delayed.
+/// An entry of the heap. It is packed into twelve bytes, because a million jobs may be delayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(C, packed(4))]
 struct Delay {
@@ -74,7 +75,8 @@ impl Deadlines {
         self.delays = BinaryHeap::new();
     }
 
-    /// The countdown has a wall time, because only that means anything to the next owner.
+    /// Adds a time limit, and converts its end to the monotonic clock. The `countdown` is in wall time because it is stored, and the next
+    /// process that owns the store must be able to continue it.
     pub(super) fn add_limit(&mut self, slot: JobSlot, countdown: Countdown, now: Now) {
         let due_ms = now.monotonic_ms.saturating_add(now.left_ms(countdown));
         self.limits.insert((due_ms, slot));
@@ -100,7 +102,7 @@ impl Deadlines {
         Some(first.slot)
     }
 
-    /// How long it is until the next one ends.
+    /// The time until the next delay or time limit ends. It is negative if one is overdue.
     pub(super) fn next_ms(&self, now: Now) -> Option<i64> {
         let delay = self
             .delays

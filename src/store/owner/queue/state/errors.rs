@@ -1,4 +1,4 @@
-//! The texts of the last errors of the jobs in one log.
+//! The texts of the last errors of the jobs in one log. A *job* is a record that a group of workers has read and not finished.
 //!
 //! In an outage thousands of jobs fail with the same error, so a job stores only the id of its text. Each text is one *note*, a small
 //! value that is stored beside the group's committed offset. It is written when a job first uses it, and deleted after the last use.
@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use crate::format::group_notes::{self as notes, ErrorId, FIRST_ERROR, Note};
 
-/// What a text takes in a note besides its own bytes, roughly.
+/// The approximate size of a note without its text, in bytes.
 const TEXT_OVERHEAD: usize = 64;
 
 #[derive(Debug)]
 struct Known {
     text: Arc<str>,
-    /// The number of jobs that have it.
+    /// The number of jobs whose last error is this text.
     uses: usize,
     is_stored: bool,
 }
@@ -24,14 +24,15 @@ struct Known {
 pub(super) struct Errors {
     texts: BTreeMap<ErrorId, Known>,
     ids: BTreeMap<Arc<str>, ErrorId>,
-    /// What all texts take in their notes.
+    /// The size of all texts' notes, including their overhead.
     bytes: usize,
     /// The texts whose notes may have to be written or deleted.
     changed: BTreeSet<ErrorId>,
 }
 
 impl Errors {
-    /// Reads the texts. The next change deletes those that no job gets.
+    /// Reads the texts from a log's notes. The caller then counts their uses with [`Self::add_use`], and the next write deletes the unused
+    /// ones.
     pub(super) fn load(stored: &BTreeMap<u32, Vec<u8>>) -> Self {
         let mut errors = Self::default();
         for (id, text) in notes::read_errors(stored) {
@@ -60,7 +61,7 @@ impl Errors {
         self.texts.get(&id).map(|known| &known.text)
     }
 
-    /// Returns `None` if the text is new, and all texts would exceed `bytes_max`.
+    /// Returns the id of a text, and adds the text if it is new. Returns `None` if that would exceed `bytes_max`, or no id is free.
     pub(super) fn id_of(&mut self, text: &Arc<str>, bytes_max: usize) -> Option<ErrorId> {
         if let Some(id) = self.ids.get(text) {
             return Some(*id);
@@ -85,7 +86,8 @@ impl Errors {
         self.changed.insert(id);
     }
 
-    /// The notes that store the texts as they will be once the jobs with the `ending` errors are removed.
+    /// Returns the notes to write, or with `None` to delete. `ending` has the error id of each job that the same write finishes, and those
+    /// uses no longer count.
     pub(super) fn changes(&self, ending: impl Iterator<Item = ErrorId>) -> Vec<Note> {
         let mut losses: BTreeMap<_, usize> = self.changed.iter().map(|id| (*id, 0)).collect();
         for id in ending {

@@ -1,11 +1,16 @@
-//! The jobs of a group, and what a delivery, an answer, a worker's death or the passing of time does to each.
+//! The jobs of a group of workers, and what a delivery, an answer, a worker's death or the passing of time does to each.
 //!
-//! A job is a record that the group has read and not finished. Its *phase* is waiting, held by a worker, delayed, or dead. A dead
-//! job is `Failed` until it is moved to the dead-letter queue. One that is already there, and that the group has read only to reach
-//! a later letter, is a `Letter`.
+//! A *job* is a record that the group has read and not finished. Its *phase* is waiting, held by a worker, delayed, or dead. The jobs of
+//! one key run in order, so a waiting job is *ready* only if it is the first of its key. A job is dead once it is rejected or its last
+//! attempt fails. It is `Failed` until it is moved to the dead-letter queue. A record that is already there, and that the group has read
+//! only to reach a later one, is a `Letter`.
 //!
-//! The *sources*, one for each log, have the jobs themselves, and remember what must be stored. All other fields are indexes over
-//! them. So a job changes only in [`Jobs::set`], which keeps the indexes right.
+//! A *session* is one open store handle, and a *member* is one of its workers. A job becomes a *suspect* when the process that holds it
+//! dies for the second time, or in its last attempt. It then runs alone in its session, so that another death proves its fault.
+//!
+//! The *sources* are the partitions and the dead-letter queue. Each has a `SourceState`, which keeps its jobs in numbered *slots*, and
+//! tracks what must be written to the *notes*, the values stored beside the committed offset. The key order, the deadlines, the selection
+//! and the dead jobs are indexes over the sources. So a job changes only in [`Jobs::set`], which updates the indexes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,9 +30,9 @@ pub(crate) const TIME_LIMIT_PASSED: &str = "the time limit passed";
 const PROCESS_DIED: &str = "the worker's process died";
 const REASON_LOST: &str = "unknown: the store was restarted";
 const REASON_BYTES_MAX: usize = 512;
-/// The jobs that have died once share one note. If there are more, the others run alone only after their last attempt.
+/// The most jobs in `died`, which is stored as a single note. A job that does not fit becomes a suspect only in its last attempt.
 const DIED_MAX: usize = 1024;
-/// The texts of a group's errors take at most this, and this part of the size limit.
+/// A group's error texts take at most `ERROR_BYTES_MAX`, and at most one byte per `LIMIT_PER_ERROR_BYTE` bytes of the store's size limit.
 const ERROR_BYTES_MAX: u64 = 256 << 10;
 const LIMIT_PER_ERROR_BYTE: u64 = 256;
 
@@ -47,7 +52,7 @@ pub(crate) struct Jobs {
     sources: Vec<SourceState>,
     /// The number of jobs in all sources.
     unfinished: usize,
-    /// A dead job is not in it, so it does not block its key.
+    /// The order of the jobs within each key. Dead jobs are left out, so that they do not block their keys.
     key_order: KeyOrder,
     deadlines: Deadlines,
     selection: Selection,
@@ -57,10 +62,11 @@ pub(crate) struct Jobs {
     letters: usize,
     /// The jobs whose process has died once.
     died: BTreeSet<JobId>,
+    /// The failures that [`Self::take_failures`] has not returned yet.
     unreported: Vec<Failure>,
-    /// Equal errors in a row share their text, even if a source cannot keep it.
+    /// The text of the latest error. Consecutive equal errors share it, even if their source has no space to keep it.
     last_reason: Arc<str>,
-    /// What each source may keep of the texts of errors.
+    /// How many bytes of error texts each source may keep.
     error_bytes_max: usize,
     now: Now,
 }
@@ -70,7 +76,8 @@ fn is_dead(job: Job) -> bool {
 }
 
 impl Jobs {
-    /// Takes each source with the keys of its jobs, in the order of their offsets, and the jobs that have `died` once.
+    /// Builds the indexes. Each source comes with the keys of its jobs, in the order of their offsets. `died` has the source number and the
+    /// offset of each job whose process has died once.
     pub(crate) fn new(
         sources: Vec<(SourceState, Vec<KeyHash>)>,
         died: &[(usize, Offset)],
@@ -88,8 +95,8 @@ impl Jobs {
             jobs.unfinished += state.len();
             jobs.sources.push(state);
         }
-        // The order within a key is not stored, and offsets do not give it: a requeued job may have started before an earlier one.
-        // So a job that runs comes first, and then one that has run.
+        // The order within a key is not stored, and offsets do not determine it: a requeued job may have started before an earlier one. So
+        // a running job comes first, then the jobs that have had an attempt, and then the others.
         let mut slots = jobs.slots();
         slots.sort_by_key(
             |slot| match jobs.at(*slot).map(|job| (job.phase, job.attempts)) {
@@ -148,7 +155,7 @@ impl Jobs {
         self.at(self.slot_of(id)?)
     }
 
-    /// The job that a worker's token refers to.
+    /// The job that a token refers to. A worker receives a token with each record, and answers with it.
     pub(crate) fn id_of(&self, token: Token) -> JobId {
         self.source(token.log_index as usize)
             .job(Offset(token.offset))
@@ -162,7 +169,7 @@ impl Jobs {
                 .is_some_and(|state| id.offset < state.next())
         };
         match self.get(id).map(|job| job.phase) {
-            // The serial tells this delivery from a later one to the same worker.
+            // The serial, the number of the worker's request, distinguishes this delivery from a later one to the same worker.
             Some(Phase::Held { member, serial, .. })
                 if (member, serial) == (token.member, token.serial) =>
             {
@@ -183,7 +190,7 @@ impl Jobs {
         self.letters
     }
 
-    /// The offsets of those jobs in the dead-letter queue.
+    /// The offsets of the jobs in [`Phase::Letter`], all of which are in the dead-letter queue.
     pub(crate) fn letter_offsets(&self) -> Vec<Offset> {
         let jobs = self.state_of(self.dead_letter_source()).jobs();
         let letters = jobs.filter(|job| job.phase == Phase::Letter);
@@ -215,7 +222,8 @@ impl Jobs {
         std::mem::take(&mut self.unreported)
     }
 
-    /// The notes use the store's headroom for commits, so its size limit bounds the errors that are kept.
+    /// Derives the space for error texts from the store's size `limit`. They are stored as notes, which must fit in the part of that limit
+    /// that is reserved for commits.
     pub(crate) fn set_size_limit(&mut self, limit: Option<u64>) {
         let share = limit.map_or(u64::MAX, |limit| limit / LIMIT_PER_ERROR_BYTE);
         self.error_bytes_max = to_usize(share.min(ERROR_BYTES_MAX)) / self.sources.len();
@@ -237,7 +245,7 @@ impl Jobs {
         self.make_dead(id, Phase::Letter);
     }
 
-    /// Notes that a source was read up to `next`. Its records below that are finished, unless they are jobs.
+    /// Records that a source was read up to `next`. Its records below that are finished, unless they are jobs.
     pub(crate) fn read_up_to(&mut self, source: Source, next: Offset) {
         self.sources[source.index()].read_up_to(next);
     }
@@ -253,7 +261,7 @@ impl Jobs {
         self.selection.choose(session)
     }
 
-    /// Gives the next turn to the source with this number.
+    /// The sources take turns in supplying jobs. This gives the next turn to the source with this number.
     pub(crate) fn continue_at(&mut self, source: usize) {
         self.selection.continue_at(source);
     }
@@ -315,7 +323,7 @@ impl Jobs {
         }
     }
 
-    /// Ends a job's delay, takes it from its worker at no cost, or gives it new attempts if it is dead.
+    /// Makes a job wait for a worker now. A delay ends, a running attempt is taken back and not counted, and a dead job gets new attempts.
     pub(crate) fn retry_now(&mut self, id: JobId) {
         let Some((slot, job)) = self.slot_of(id).zip(self.get(id)) else {
             return;
@@ -348,7 +356,8 @@ impl Jobs {
         }
     }
 
-    /// Takes back, at no cost, what a member has received with its requests after `confirmed`.
+    /// Takes back the jobs that were handed to a member for its requests numbered above `confirmed`, whose replies it has not seen. The
+    /// attempts do not count.
     pub(crate) fn release(&mut self, member: MemberId, confirmed: u64) {
         for id in self.selection.held_by(member) {
             if matches!(self.get(id).map(|job| job.phase), Some(Phase::Held { serial, .. }) if serial > confirmed)
@@ -358,7 +367,7 @@ impl Jobs {
         }
     }
 
-    /// Takes back, at no cost, what a member holds apart from `kept`. Returns whether there was anything.
+    /// Takes back the jobs that a member holds apart from `kept`, without counting their attempts. Returns whether there were any.
     pub(crate) fn release_except(&mut self, member: MemberId, kept: &BTreeSet<JobId>) -> bool {
         let mut released = self.selection.held_by(member);
         released.retain(|id| !kept.contains(id));
@@ -368,7 +377,8 @@ impl Jobs {
         !released.is_empty()
     }
 
-    /// A member's process has died. Its jobs wait again at once, unless one ran alone: for that one the attempt has failed.
+    /// Handles the death of a member's process. A suspect ran alone, so its attempt fails. Any other job waits again at once, because
+    /// something else may have caused the death.
     pub(crate) fn note_death(&mut self, member: MemberId, policy: &Retries) {
         for id in self.selection.held_by(member) {
             let Some(job) = self.get(id) else { continue };
@@ -388,16 +398,18 @@ impl Jobs {
         }
     }
 
-    /// Must precede other changes.
+    /// Sets the time at which new delays and time limits start. Must precede other changes.
     pub(crate) fn set_time(&mut self, now: Now) {
         let is_set_back = std::mem::replace(&mut self.now, now).wall_ms > now.wall_ms;
-        // The delay of a finished job stays until it is due. Those are dropped once they outnumber the jobs.
+        // The heap keeps the delay of a finished job until it is due, so it is rebuilt once such entries clearly outnumber the jobs. It is
+        // also rebuilt if the clock was set back, which would lengthen the delays.
         if is_set_back || self.deadlines.delay_count() > 2 * self.unfinished + 1000 {
             self.rebuild_delays();
         }
     }
 
-    /// Ends the time limits and delays that have passed. Must follow [`Self::note_death`], as a dead process passes its limits too.
+    /// Ends the time limits and delays that have passed. Must follow [`Self::note_death`], or the jobs of a dead process would fail for
+    /// their time limits.
     pub(crate) fn run_deadlines(&mut self, policy: &Retries) {
         while let Some(slot) = self.deadlines.passed_limit(self.now)
             && let Some(job) = self.at(slot)
@@ -436,7 +448,7 @@ impl Jobs {
         match verdict {
             Verdict::Dead => self.make_dead(id, Phase::Failed),
             Verdict::RetryAfter(delay) => {
-                // It keeps its key meanwhile, so the later jobs of that key stay behind it.
+                // The job keeps its place in the key order, so the later jobs of its key wait for its retry.
                 let delay = self.now.countdown(delay);
                 self.change(id, |job| job.phase = Phase::Delayed(delay));
             }

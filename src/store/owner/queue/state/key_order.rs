@@ -1,4 +1,5 @@
-//! Keeps the jobs of one key in order: only the first may run, and the others wait for it to finish or die.
+//! Keeps the jobs of one key in order: only the first may run, and the others wait until it finishes or fails for good. A *job* is a record
+//! that a group of workers has read and not finished.
 //!
 //! A group may have a million jobs, so there is no list for each key. The jobs of a key are linked in a ring, and a hash table finds
 //! the last. That gives both ends, because the first follows the last.
@@ -32,7 +33,8 @@ impl JobSlot {
     }
 }
 
-/// Records whose keys collide merely wait for each other. The default stands for no key. Bytes need no padding beside a slot.
+/// The hash of a record's key. A collision is harmless: the records merely wait for each other. The default, zero, stands for no key. It is
+/// a byte array because a `u64` would add padding to each `Link`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KeyHash([u8; 8]);
 
@@ -54,6 +56,7 @@ impl KeyHash {
 #[derive(Clone, Copy, Debug, Default)]
 struct Link {
     key: KeyHash,
+    /// The next job of the same key. The last job points to the first.
     next: JobSlot,
 }
 
@@ -92,7 +95,7 @@ impl KeyOrder {
         self.links[job.source()][job.slot() as usize].next = next;
     }
 
-    /// Must precede the other calls for a new job.
+    /// Records the key of a new job. Must precede the other calls for that job.
     pub(super) fn set(&mut self, job: JobSlot, key: KeyHash) {
         let slot = job.slot() as usize;
         self.links
@@ -123,7 +126,7 @@ impl KeyOrder {
         last.is_none_or(|last| self.link(last).next == job)
     }
 
-    /// Undoes [`Self::join`]. Returns the job that becomes the first of its key by that.
+    /// Removes a job from the ring of its key. If it was the first, returns the job that is now the first.
     pub(super) fn leave(&mut self, job: JobSlot) -> Option<JobSlot> {
         let Link { key, next } = self.link(job);
         let last = self.last_of(key)?;

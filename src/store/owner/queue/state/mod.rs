@@ -1,6 +1,6 @@
 //! The jobs of a group in memory, as a state machine without I/O or locks.
 //!
-//! A *job* is a record that the group has read and not finished. `jobs` applies each event, and ties the others together:
+//! A *job* is a record that a group of workers has read and not finished. The module `jobs` applies each event, and uses the others:
 //!
 //! - `source` has the jobs of one log, and turns their changes into the values that store them. `errors` has their error texts.
 //! - `key_order` lets the jobs of one key run one after another.

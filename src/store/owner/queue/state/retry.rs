@@ -1,7 +1,7 @@
-//! When a job is dead, and how long it waits for its next attempt otherwise.
+//! When a *job*, a record that a group of workers processes, is dead, and how long it waits for its next attempt otherwise.
 //!
 //! A job dies in two ways: its worker rejects it, or its last attempt fails. An attempt fails if the worker asks for a retry, if its
-//! time limit passes, or if the process dies while the job runs alone in it. A dead job becomes a dead letter.
+//! time limit passes, or if the process dies while the job runs alone in it. A dead job is moved to the group's dead-letter queue.
 //!
 //! An attempt does not count if the job is postponed, or is taken back from a worker that has closed or never received it.
 
@@ -19,7 +19,7 @@ pub(super) enum Cause {
     Failed,
 }
 
-/// What follows that attempt.
+/// What happens to a job after a failed or rejected attempt.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     Dead,
@@ -43,9 +43,10 @@ pub(super) fn after_attempt(id: JobId, attempts: u32, cause: Cause, policy: &Ret
 }
 
 /// Whether a job must run alone from now on, after its process has died while it ran beside others. Such a job is a *suspect*.
+/// `has_died_before` says whether an earlier process has also died while it held this job.
 ///
-/// One death is usually a deployment, and says nothing about the job. So it cannot kill a job, which first has to die alone. A
-/// second death, or one in the last attempt, is reason enough to slow the group down for that test.
+/// A single death is usually a deployment, and says nothing about the job. So a job is never declared dead for a death unless it ran alone.
+/// Running it alone slows the group down, and is done only after a second death, or one in the last attempt.
 pub(super) fn becomes_suspect(job: &Job, has_died_before: bool, policy: &Retries) -> bool {
     has_died_before || job.attempts >= policy.attempts
 }

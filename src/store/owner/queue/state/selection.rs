@@ -1,11 +1,14 @@
-//! Which job starts next, and which member holds the running ones.
+//! Which job starts next, and which worker holds each running one.
 //!
-//! A job is *ready* if it waits and no earlier job of its key is unfinished. The logs that a group reads, its *sources*, take turns
-//! job by job, so that a long backlog in one partition does not starve the others. In a nearly full store the caller
-//! makes those turns longer, with [`Selection::continue_at`].
+//! A *job* is a record that the group has read and not finished. A *session* is one open store handle, and a *member* is one of its
+//! workers.
 //!
-//! A *suspect* is a job that may have killed its worker's process. It comes first, and runs alone in its session (one store handle),
-//! so that another death proves its fault. Only one session at a time is held up for that, and the others continue.
+//! A job is *ready* if it waits and no earlier job of its key is unfinished. The logs that a group reads, its *sources*, take turns job by
+//! job, so that a long backlog in one partition does not starve the others. In a nearly full store the caller makes those turns longer,
+//! with [`Selection::continue_at`].
+//!
+//! A *suspect* is a job that may have killed its worker's process. It comes first, and runs alone in its session, so that another death
+//! proves its fault. Only one session at a time is held up for that, and the others continue.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,13 +25,13 @@ pub(crate) struct Candidate {
 #[derive(Debug, Default)]
 pub(crate) struct Selection {
     ready_suspects: BTreeSet<JobId>,
-    /// The other ready jobs.
+    /// The ready jobs that are not suspects.
     ready: BTreeSet<JobId>,
     /// The number of the source whose turn is next.
     next_source: usize,
     /// The running jobs by member, each with whether it is a suspect.
     held: BTreeMap<(MemberId, JobId), bool>,
-    /// The session that suspects hold up: it runs one, or finishes its other jobs to do so.
+    /// The session that was last chosen for suspects. It runs one, or starts nothing until its other jobs have ended and it can run one.
     isolated_session: Option<u64>,
 }
 
@@ -65,15 +68,15 @@ impl Selection {
         self.next_source = source;
     }
 
-    /// The job that starts next in a session.
+    /// The job that starts next in a session. Returns `None` if no job is ready for it, or if it runs or waits to run a suspect.
     pub(super) fn choose(&mut self, session: u64) -> Option<Candidate> {
         let first = self.next_ready()?;
         let own = self.one_running_in(session);
         if own.is_some_and(|job| job.is_suspect) {
             return None;
         }
-        // The session that is already held up keeps the suspects. An idle session only takes them over from one that is still
-        // finishing its other jobs, because it can start at once.
+        // Suspects are left to another session that runs one, or that is finishing its other jobs to do so. In the second case this session
+        // takes them over if it is idle, because it can start at once.
         let other = self.isolated_session.filter(|other| *other != session);
         let in_other = other.and_then(|other| self.one_running_in(other));
         let is_left_to_other = in_other.is_some_and(|job| job.is_suspect || own.is_some());
@@ -105,7 +108,7 @@ impl Selection {
         })
     }
 
-    /// Whether another job is ready within so many `offsets` after this one.
+    /// Whether a job of the same source is ready at most `offsets` offsets after `id`. Suspects do not count.
     pub(crate) fn has_ready_after(&self, id: JobId, offsets: usize) -> bool {
         let first = id.source.job(id.offset.next());
         let last = id

@@ -1,4 +1,9 @@
-//! The jobs of a group in one log, its *source*, and the *notes* that store them beside its committed offset.
+//! The jobs of a group of workers in one log, its *source*, and the *notes*: small numbered values that store the jobs beside the committed
+//! offset.
+//!
+//! A *job* is a record that the group has read and not finished. It waits, is held by a worker, is delayed until a retry, or is dead. A
+//! dead job is `Failed` until it is moved to the dead-letter queue. A `Letter` is a dead record in that queue, which the group has read
+//! only to reach a later one.
 //!
 //! Workers finish records out of order, which one offset cannot express. So the committed offset is that of the first unfinished
 //! record, the *head* note says how far the group has read, and *page* notes list the unfinished records in between. For example,
@@ -19,7 +24,7 @@ use crate::format::group_notes::{
 };
 use crate::types::Offset;
 
-/// The index of a job in its source. It is below 2^20, because a note's number has 16 bits.
+/// The index of a job in its source. It is below 2^20, because a page's note has a 16-bit number and holds 16 jobs.
 pub(super) type Slot = u32;
 
 /// A job in few bytes, as a source may have a million.
@@ -27,13 +32,14 @@ pub(super) type Slot = u32;
 #[repr(C, packed(2))]
 struct Entry {
     offset: i64,
-    /// The countdown of a delayed job. The highest length stands for any longer one.
+    /// The end and the length of a delayed job's delay. A `length_ms` of `u32::MAX` stands for any longer delay.
     due_ms: i64,
     length_ms: u32,
     attempts: u32,
     /// Why its last attempt has failed.
     error: Option<ErrorId>,
     state: State,
+    /// Whether the job must run alone, because it may have killed its worker's process.
     is_suspect: bool,
 }
 
@@ -64,6 +70,7 @@ pub(crate) struct SourceState {
     changed_pages: BTreeSet<usize>,
     is_head_changed: bool,
     errors: Errors,
+    /// Each page has a second note, its *error page*, with the ids of its jobs' last errors. These are the ones to be rewritten.
     changed_error_pages: BTreeSet<usize>,
 }
 
@@ -95,7 +102,8 @@ fn slot_at(index: usize) -> Slot {
 }
 
 impl SourceState {
-    /// A source in which nothing from the `committed` offset on is finished. Its first change deletes the `stored` pages.
+    /// Creates a source in which nothing from the `committed` offset on is finished. `stored` has the notes that exist for the log, and the
+    /// next write deletes the pages among them.
     pub(crate) fn new(committed: Offset, stored: &BTreeMap<u32, Vec<u8>>) -> Self {
         Self {
             next: committed,
@@ -107,7 +115,9 @@ impl SourceState {
         }
     }
 
-    /// Reads a source, and forgets the records that its log has lost or replaced. Returns `None` unless the notes are whole.
+    /// Reads a source from its `stored` notes, and forgets the records that its log has lost or replaced since. `log` has the log's ids and
+    /// its history of writers, which reveal that, and `end` is the log end offset. Returns `None` if the notes are missing, incomplete or
+    /// inconsistent.
     pub(crate) fn load(
         committed: Offset,
         stored: &BTreeMap<u32, Vec<u8>>,
@@ -143,7 +153,8 @@ impl SourceState {
         Some(source)
     }
 
-    /// klog 0.4.0 leaves these notes unchanged, so they may name jobs that it has finished.
+    /// Gives the jobs their stored errors. An error page that names a job which no longer exists is marked to be rewritten. That happens
+    /// because klog 0.4.0 finishes jobs without updating the error pages.
     fn load_errors(&mut self, stored: &BTreeMap<u32, Vec<u8>>) {
         self.errors = Errors::load(stored);
         for (page, value) in notes::error_pages(stored) {
@@ -165,12 +176,12 @@ impl SourceState {
         }
     }
 
-    /// The offset from which no record was read.
+    /// The next offset that the group will read.
     pub(crate) fn next(&self) -> Offset {
         self.next
     }
 
-    /// In a dead-letter queue, the end of the letters that were put back. The later ones are still dead.
+    /// In a dead-letter queue, the end of the records that an operator has requeued to run again. The later ones are still dead.
     pub(crate) fn requeued(&self) -> Offset {
         self.requeued.max(self.next)
     }
@@ -280,7 +291,8 @@ impl SourceState {
         slot
     }
 
-    /// As [`Self::push`], for a job in any phase. A failed one has had an attempt, which tells it from a letter.
+    /// As [`Self::push`], for a job in any phase. A `Failed` job gets one attempt, because in the notes only the attempts distinguish it
+    /// from a `Letter`.
     pub(crate) fn push_in(&mut self, offset: Offset, phase: Phase) {
         let slot = self.push(offset);
         let job = Job {
@@ -305,7 +317,7 @@ impl SourceState {
         true
     }
 
-    /// Replaces a job in memory. [`Self::note_change`] has it stored.
+    /// Replaces a job in memory. The change is stored only if the caller also calls [`Self::note_change`].
     pub(super) fn set(&mut self, slot: Slot, job: Job) {
         let mut entry = Entry {
             offset: job.offset.0,
@@ -345,7 +357,7 @@ impl SourceState {
         self.errors.text(self.error_at(self.slot_of(offset)?)?)
     }
 
-    /// The job is left without an error if a new text would take the source's texts beyond `bytes_max`.
+    /// Sets a job's last error. The job is left without one if a new text would take the source's texts beyond `bytes_max`.
     pub(super) fn set_error(&mut self, offset: Offset, text: &Arc<str>, bytes_max: usize) {
         if let Some(slot) = self.slot_of(offset) {
             let id = self.errors.id_of(text, bytes_max);
@@ -380,8 +392,8 @@ impl SourceState {
         self.is_head_changed || !self.changed_pages.is_empty()
     }
 
-    /// What stores the source as it will be once the sorted offsets in `finishing` are removed. They are removed only after the
-    /// write, so that a failed one leaves them unfinished.
+    /// Returns the commit and the notes that store the source without the jobs at the sorted offsets in `finishing`. The caller removes
+    /// those jobs only after the write, so that a failed write leaves them unfinished.
     pub(crate) fn changes(&self, finishing: &[Offset], log: &LogIdentity) -> SourceChanges {
         let stays = |offset: &Offset| finishing.binary_search(offset).is_err();
         let mut commit = None;
