@@ -13,15 +13,15 @@ use crate::keys::Scope;
 use crate::log::Log;
 use crate::manager::Pass;
 
-/// A table with fewer uncompacted bytes is left as it is. Its partitions share the first figure.
+/// A table with fewer uncompacted bytes is left as it is. Each partition needs its share of this, and at least the next constant.
 const DIRTY_BYTES_MIN: u64 = 4 << 20;
 const PARTITION_DIRTY_BYTES_MIN: u64 = 256 << 10;
-/// After a longer run, a larger partition is left to the background cleaner of the next owner.
+/// If the engine has been open for longer, a partition above `QUICK_BYTES_MAX` is left to the background cleaner of the next process.
 const SHORT_RUN: Duration = Duration::from_mins(1);
 const QUICK_BYTES_MAX: u64 = 64 << 20;
 
 impl Engine {
-    /// Compacts the tables that this owner has written to, and that have at least doubled since their last compaction. Requests
+    /// Compacts the tables that this engine has written to, and that have at least doubled since their last compaction. Requests
     /// continue meanwhile.
     pub(in crate::store) fn compact_tables(&self) {
         let _running = self.gate.enter();
@@ -65,7 +65,8 @@ impl Engine {
         bytes.saturating_sub(clean_bytes) >= clean_bytes.max(dirty_bytes_min)
     }
 
-    /// Waits for the running requests. Unless `is_clean`, or after a failure, it leaves the files as a crash would.
+    /// *Retires* the engine, so that it takes no more requests, waits for the running ones, and closes the logs. If `is_clean` is
+    /// false or the engine has failed, it leaves the files as a crash would.
     pub(in crate::store) fn close(&self, is_clean: bool) -> Result<()> {
         self.retire();
         self.gate.await_running();

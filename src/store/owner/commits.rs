@@ -16,7 +16,7 @@ use crate::store::owner::topics::{Catalog, Topic, dead_letters_of};
 use crate::store::owner::upkeep::Upkeep;
 use crate::types::Offset;
 
-/// How often waiting members check what wakes nobody, such as the lock of a process without a connection.
+/// How often a group's waiting subscriptions poll for changes that cause no wake-up, such as the death of a disconnected process.
 pub(crate) const RECHECK: Duration = Duration::from_millis(50);
 
 pub(crate) struct Commits {
@@ -116,7 +116,8 @@ impl<'a> StoredGroup<'a> {
         self.store(self.topic.first_log(), None, &[(MARKS, marks.write())])
     }
 
-    /// The group's dead-letter queue. It has one once it has had a worker.
+    /// The group's dead-letter queue. It has one once it has had a worker. A topic of that name without a *kind* was not declared by
+    /// the store, and is ignored.
     pub(crate) fn dead_letters(self) -> Result<Option<Arc<Topic>>> {
         match self
             .commits

@@ -12,7 +12,7 @@ pub(crate) struct Continuation {
 }
 
 impl Continuation {
-    /// The letter of the `listing` keeps one kind from continuing the other.
+    /// `listing` is the prefix: `g` for a group's jobs, and `s` for scheduled sends. It keeps one listing from continuing the other.
     pub(crate) fn write(self, listing: char) -> String {
         format!("{listing}{}.{}", self.number, self.offset)
     }

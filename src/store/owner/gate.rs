@@ -4,7 +4,7 @@
 //!
 //! - The store is closed.
 //! - A panic or an I/O error may have left memory and files in disagreement. Only recovery from the files is safe then.
-//! - The size limit has changed, which a manager fixes when it opens.
+//! - The size limit has changed. A manager keeps the limit with which it was opened.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -18,6 +18,7 @@ use crate::store::owner::upkeep::Upkeep;
 
 pub(crate) struct Gate {
     context: Arc<Context>,
+    /// Used only to wake the thread of the periodic work, which also replaces a retired engine.
     upkeep: Arc<Upkeep>,
     /// Each request and each step of a thread holds it shared, so that a close can wait for them.
     running: RwLock<()>,

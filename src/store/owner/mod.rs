@@ -3,6 +3,9 @@
 //! The engine consists of *parts*, one for each module. A part keeps its state private, and calls only the parts above it in the
 //! table of docs/design.md. Only this file, `open`, `close` and `requests` see them all.
 //!
+//! A *session* is one open store handle, and a *client* is a handle that reaches the owner through its socket. The *gate* keeps the
+//! engine from closing while a request runs. A *claim* locks the id of a *timer*, a send for later. The *catalog* has the topics.
+//!
 //! **Lock order**, outermost first: the gate, the claims on timers, the groups by topic and name, the catalog, a topic's quota or key
 //! index, the manager's locks.
 
@@ -62,7 +65,7 @@ pub(super) use topics::{dead_letter_origin, dead_letters_of};
 pub use transfer::{Declaration, GroupProgress, LogSnapshot, Restore, Snapshot, Unfinished};
 use upkeep::Upkeep;
 
-/// Once it is *retired*, by a close, a failure or a new size limit, it executes nothing more, and another engine takes over.
+/// Executes a store's requests until it is *retired* by a close, a failure or a new size limit. Another engine then takes over.
 pub(super) struct Engine {
     context: Arc<Context>,
     sessions: Arc<Sessions>,
@@ -78,14 +81,14 @@ pub(super) struct Engine {
 }
 
 impl Engine {
-    /// Returns `None` while the session has an earlier connection. The calls that it gave up there must end before its later ones.
+    /// Registers a connected session. Returns `None` while it has an earlier connection, whose abandoned calls must end first.
     pub(super) fn attach(&self, hello: &Hello, peer: Arc<dyn Peer>) -> Option<Arc<Session>> {
         self.sessions.attach(hello, peer)
     }
 
     /// A session's connection has ended, and none of its requests is running. Its process may be dead.
     pub(super) fn detach(&self, session: &Arc<Session>) {
-        // The other members of its groups check that when they repeat their requests, and take over its records.
+        // If it had subscriptions in groups, the other members are woken. They take over its records if its process is dead.
         if self.sessions.detach(session) {
             self.catalog.wake_all();
         }
@@ -120,21 +123,23 @@ impl Engine {
         let request = call.request;
         let _running = self.gate.enter();
         if self.is_retired() {
-            // A failure in the background wakes nobody.
+            // A failure in the background retires the engine silently. This call wakes the thread that replaces the engine.
             self.retire();
             return None;
         }
+        // A client gives up its calls by ending its connection, so they must change nothing afterwards.
         if !request.only_reads() && session.peer().is_gone() {
             return None;
         }
         match catch_unwind(AssertUnwindSafe(|| self.requests.execute(session, call))) {
-            // Only the engine cancels a request, and only before its change.
+            // The engine cancels a request only before it has changed anything, so the request counts as not executed.
             Ok(Err(e))
                 if e.kind() == ErrorKind::Cancelled
                     && (self.wants_salvage() || session.peer().is_gone()) =>
             {
                 None
             }
+            // An I/O error has retired the engine, and the next one can safely execute this request.
             Ok(Err(e)) if self.recovery.passes_on(request, &e) => None,
             Ok(Err(e)) => {
                 self.recovery.note_error(&e);

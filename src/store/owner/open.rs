@@ -55,7 +55,8 @@ fn config(options: &StoreOptions, limit: Setting) -> Result<Resolved> {
     for (key, value) in CONFIG {
         set.set(key, value)?;
     }
-    // A read-only log salvages nothing, but continues after a corrupt range, which its reads report.
+    // *Salvage* drops corrupt records while a log loads. A read-only log drops nothing, but with this setting it continues after a
+    // corrupt range, which its reads report.
     set.set(
         "klog.on.corruption",
         if options.salvage || options.read_only {
@@ -73,7 +74,7 @@ fn config(options: &StoreOptions, limit: Setting) -> Result<Resolved> {
 }
 
 impl Engine {
-    /// Opens the directory, and stores `limit` if that is a number.
+    /// Opens the directory. `limit` is the size limit of the whole store, and replaces the stored one if it is a number.
     pub(in crate::store) fn open(
         host: &Host,
         options: &StoreOptions,
@@ -106,7 +107,7 @@ impl Engine {
         Ok(Arc::new(engine))
     }
 
-    /// Gives each part those that it calls.
+    /// Creates the parts of the engine, and gives each the earlier parts that it calls.
     fn assemble(host: &Host, options: &StoreOptions, context: Context) -> Result<Self> {
         let context = Arc::new(context);
         let sessions = Arc::new(Sessions::new(host));
@@ -162,7 +163,7 @@ impl Engine {
         })
     }
 
-    /// What only an engine that may write does: it clears up after the previous owner, and starts the background work.
+    /// Clears up after the process that owned the store before, and starts the background work. A read-only engine skips this.
     fn start(&self, limit: Setting, warnings: &Arc<Warnings>) -> Result<()> {
         let context = &self.context;
         let (manager, dir) = (context.manager(), context.dir());

@@ -1,6 +1,7 @@
-//! What the owner does about failures of the disk and about corrupt logs.
+//! What the *engine*, which executes a store's requests, does about failures of the disk and about corrupt logs.
 //!
-//! - A failure that may have lost data retires the engine. The next one recovers the files, and executes the interrupted calls.
+//! - A failure that may have lost data *retires* the engine: it takes no more requests. The next engine, in this process or another,
+//!   recovers the files and executes the interrupted calls.
 //! - A log that an I/O error has kept from loading is tried again, and calls that need it wait.
 //! - A corrupt log stays as it is, until a program asks for *salvage*, which drops the corrupt records.
 
@@ -26,7 +27,7 @@ pub(crate) struct Recovery {
     catalog: Arc<Catalog>,
     /// Whether this engine was opened with salvage.
     has_salvaged: bool,
-    /// Whether a client has asked for that since.
+    /// Whether a handle has asked for salvage since, and a log needs it.
     wants_salvage: AtomicBool,
     /// Whether a read has failed because of corrupt data.
     has_met_corruption: AtomicBool,
@@ -54,13 +55,13 @@ impl Recovery {
         }
     }
 
-    /// Takes the error of a request. Returns whether the engine has failed, and the next owner may execute the request.
+    /// Takes the error of a request. Returns whether the engine has failed, and the next engine may safely execute the request.
     pub(crate) fn passes_on(&self, request: &Request, error: &Error) -> bool {
         if self.gate.failure().is_none() {
             return false;
         }
         self.gate.retire();
-        // A write is atomic, so with any other error it has stored nothing.
+        // A write is atomic, so it has stored nothing unless its error says that the outcome is unknown.
         request.is_repeatable()
             || matches!(request, Request::Write(_)) && error.kind() != ErrorKind::OutcomeUnknown
     }
@@ -71,7 +72,8 @@ impl Recovery {
             .fetch_or(error.is_corrupt_data(), SeqCst);
     }
 
-    /// The errors of the logs that a failing disk has kept from loading, if this engine will try those again.
+    /// The errors of the logs that a failing disk has kept from loading, if this engine will try those again. A read-only store and
+    /// the `klog` command do not.
     fn loading_errors(&self) -> impl Iterator<Item = Error> {
         let failed = self.context.manager().failed_logs().into_iter();
         let tries_again = !self.context.is_for_command() && !self.context.is_read_only();

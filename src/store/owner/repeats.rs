@@ -1,8 +1,10 @@
 //! Finds out whether a call that got no reply has taken effect, when its client sends it again.
 //!
-//! Just before its change, the earlier owner has written its *intent* into the call's receipt. So the change may have been made, and
-//! this compares the intent with the store as it is now. For a write, that is a range of offsets and the id of the log's *writer*. Each
-//! owner appends under a new id, so the log's history tells whose records are there, even after those were deleted.
+//! The *owner* is the process that executes the calls. Just before a change, it writes its *intent* into a *receipt* in the client's
+//! own file. If a repeated call has a receipt, the change may have been made, and this module compares the intent with the store.
+//!
+//! The intent of a write is a range of offsets and the id of the log's *writer*. Each owner appends under a new id, so the log's
+//! history tells whose records are there, even after those were deleted. A topic's `instance` tells it from a later one of its name.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -56,6 +58,7 @@ impl Repeats {
         request: &Request,
         intent: &Intent,
     ) -> Result<Option<Reply>> {
+        // `Intent::Change` has no details. It only shows that the earlier attempt has reached its change.
         Ok(match (request, intent) {
             (Request::Write(write), Intent::Write(sends)) => {
                 let has_records = sends.iter().any(|sent| !sent.appended.is_empty());
@@ -89,6 +92,7 @@ impl Repeats {
                     .then(|| Reply::Stored(positions.collect()))
             }
             (Request::DeleteTopic { topic }, &Intent::DeleteTopic { log_id: id, below }) => {
+                // Deleting the dead-letter queue of an existing group keeps the log, and only discards its records `below` an offset.
                 let is_deleted = match self.catalog.logs_of(topic)?.first() {
                     Some(log) if log_id(log)? == id => {
                         let start = Requeued::of(self.context.manager(), log)?.first_dead();
@@ -112,7 +116,8 @@ impl Repeats {
                     Requeued::of(self.context.manager(), dead.first_log())?.first_dead() >= end;
                 is_requeued.then_some(Reply::Count(count))
             }
-            // It had no letter to put back. The dead jobs that it has requeued in place are no longer dead.
+            // The earlier attempt had nothing to requeue in the dead-letter queue. A dead job that it has requeued before its move
+            // there is no longer dead, so executing the request again is safe.
             (Request::Requeue { .. }, Intent::Change) => None,
             (
                 Request::Admin {
@@ -179,7 +184,8 @@ impl Repeats {
         verdict.ok_or_else(|| no_proof("its topics or their writer history were deleted since"))
     }
 
-    /// The receipt shows that the caller held the records, and a write without records has no other effect than finishing them.
+    /// Whether all records that a write acknowledges are finished. Each is named by the *token* of its delivery. The receipt shows
+    /// that the caller held them, and a write without records has no other effect than finishing them.
     fn are_finished(&self, session: &Session, write: &Write) -> Result<bool> {
         for (reader, token) in &write.acks {
             let topic = self.catalog.topic_of(reader)?;

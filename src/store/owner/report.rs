@@ -1,6 +1,8 @@
 //! Gathers a store's status: each topic with its size, and each of its groups with its lag and the number of jobs in each state.
 //!
 //! A group either reads in order and has only committed offsets, or has workers and a state for each unfinished record, a *job*.
+//! Workers read from *sources*: the topic's partitions, and the group's dead-letter queue, whose records are *letters*. A letter that
+//! they have passed over to reach a requeued one has the phase `Letter`, and stays dead.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -73,7 +75,7 @@ impl Reports {
                 topics.push(topic);
             }
         }
-        // The timers' topic is listed only if it fails.
+        // The internal topic of the sends for later is listed only if it fails.
         let timers = self.catalog.logs_of(timer::TOPIC).unwrap_or_else(|error| {
             topics.push(TopicStatus {
                 name: timer::TOPIC.to_owned(),
@@ -113,6 +115,7 @@ impl Reports {
             .iter()
             .map(|log| self.count(log, log.start_offset()..log.end_offset()))
             .sum();
+        // Only a topic with a *kind*, such as queue or table, has the store's limits. Any other has Kafka's retention.
         if status.kind.is_some() {
             (status.max_bytes, status.max_age_ms) = (
                 config.retention_bytes,
@@ -199,7 +202,7 @@ impl Reports {
         status
     }
 
-    /// Counts the records from a group's first unfinished one on, and notes the age of that.
+    /// Adds the records in `offsets`, which start at a group's first unfinished record, to its lag. Notes the age of the first.
     fn add_lag(&self, status: &mut GroupStatus, log: &Arc<Log>, offsets: Range<Offset>) {
         let first = offsets.start.max(log.start_offset());
         status.lag += self.count(log, first..offsets.end);

@@ -1,7 +1,8 @@
 //! Executes a call once, by passing its request to the part that owns it.
 //!
-//! A client that gets no reply sends its call again, with a *ticket* for the same *receipt*. If the earlier attempt has taken effect,
-//! its reply is returned instead.
+//! The caller is a *session*: one open store handle. A remote one, a *client*, sends its call again if it gets no reply. So a change
+//! that must not be made twice is first recorded in a *receipt*, in the client's own file, at the place that the call's *ticket* names.
+//! If the receipt and the logs show that an earlier attempt has taken effect, the reply of that attempt is returned instead.
 
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ use crate::store::owner::views;
 use crate::store::owner::write::Writes;
 use crate::store::protocol::{Call, JobsRequest, REVISION, Reply, Request, outcome_unknown};
 
-/// The parts that execute requests. It has no state of its own.
+/// The parts of the *engine*, which executes a store's requests. This struct has no state of its own.
 pub(super) struct Requests {
     pub(super) context: Arc<Context>,
     pub(super) upkeep: Arc<Upkeep>,
@@ -53,6 +54,7 @@ impl Requests {
         {
             return Ok(reply);
         }
+        // A local call needs no receipt, because its caller dies together with this process.
         if call.request.is_repeatable() || !session.peer().is_remote() {
             return self.dispatch(session, call, None);
         }
@@ -193,7 +195,7 @@ impl Requests {
         // The same limit is stored again only to replace a corrupt file.
         if limit != context.limit() || read_stored_limit(context.fs(), context.dir()).is_err() {
             store_limit(context, limit)?;
-            // A manager's limit is fixed, so the next engine applies it.
+            // A log manager keeps the limit with which it was opened. So this engine stops taking work, and the next one applies it.
             self.gate.retire();
         }
         Ok(())

@@ -38,7 +38,8 @@ pub(crate) fn unchanged_below(log: &Log, writer: WrittenBy) -> Result<Option<Off
     Ok(below.map(|below| below.min(end)))
 }
 
-/// The view of a caller that has just read the logs with these indexes. Taken before the read, it could name too early a writer.
+/// The view of a caller that has just read the logs with these indexes in `topic.logs()`. It must be taken after the read, or it could
+/// miss the writer of the last records.
 pub(crate) fn after_read(
     context: &Context,
     topic: &Topic,
@@ -81,7 +82,7 @@ pub(crate) fn after_append(topic: &Topic, log_index: usize) -> Result<Stretch> {
     })
 }
 
-/// Counts the `sends` whose last record is gone or replaced. Those of a deleted topic do not count.
+/// Counts the `sends`, which have returned without a sync, whose last record is gone or replaced. Those of a deleted topic do not count.
 pub(crate) fn count_lost(catalog: &Catalog, sends: &[DeferredSends]) -> Result<u64> {
     let mut count = 0;
     for sent in sends {

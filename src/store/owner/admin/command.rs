@@ -1,5 +1,5 @@
 //! The changes that the `klog` command makes to one topic of a store. It asks the process that owns the store, so that an application
-//! can keep running. A *receipt* records a change that must not be made twice if the command has to send it again.
+//! can keep running. A *receipt* records a change that must not be made twice if the command has to send it again after a lost reply.
 use std::sync::Arc;
 
 use super::Administration;
@@ -41,6 +41,7 @@ impl Administration {
                 ref batch,
                 only_deletes,
             } => {
+                // Deletes from a table may exceed the topic's size limit, because they are how space is freed.
                 let share = match topic.kind() {
                     Some(TopicKind::Table) if only_deletes => Share::Unlimited,
                     _ => Share::Plain,

@@ -54,7 +54,8 @@ impl Administration {
         // Its members load it again with their next request, and continue from the new offsets.
         locked.unload();
         stored.wake();
-        // A reset may create the group, and a queue must then keep its records for it.
+        // A reset may create the group, and a queue must then keep its records for it. A topic without a *kind*, such as queue or
+        // table, was never declared, and the store keeps no list for it.
         if offsets.iter().any(|(_, offset)| offset.is_some()) && topic.kind().is_some() {
             check_group(topic.name(), group)?;
             self.catalog.groups().add(topic, group)?;
@@ -73,7 +74,8 @@ impl Administration {
             .logs()
             .iter()
             .all(|log| matches!(manager.committed_offset(log, group), Ok(None)));
-        // The marks, such as "paused", are deleted with the offset of the first partition, but they belong to the whole group.
+        // The *marks* say whether the group is paused or being renamed. They are deleted with the offset of the first partition, but
+        // belong to the whole group, so they are stored again.
         let marks = if is_deleted { Marks::default() } else { marks };
         if stored.marks()? != marks {
             stored.store_marks(&marks)?.flush()?;
@@ -93,7 +95,7 @@ impl Administration {
     }
 }
 
-/// Whether a dead-letter queue has a letter that is not finished.
+/// Whether a dead-letter queue has a record that is not finished.
 pub(super) fn has_letters(dead_letters: &Topic) -> bool {
     let log = dead_letters.first_log();
     log.first_unconsumed() < log.end_offset()

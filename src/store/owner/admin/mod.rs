@@ -1,6 +1,7 @@
 //! Changes to whole topics and groups, and to the store's size limit.
 //!
-//! Most cannot be repeated safely. So a client's call first records its intent in a *receipt*, which tells the next owner of it.
+//! Most cannot be repeated safely, but a remote caller sends its call again if the process that owns the store dies before its reply.
+//! So a call first records its intent in a *receipt*, from which the next owning process finds out whether the change was made.
 mod command;
 mod groups;
 mod rename;
@@ -55,7 +56,7 @@ impl Administration {
     }
 }
 
-/// Stores the size limit of the store. A manager's limit is fixed, so it applies from the next engine on.
+/// Stores the size limit of the store. It applies once the log manager is opened again, because an open one cannot change its limit.
 pub(crate) fn store_limit(context: &Context, limit: Option<u64>) -> Result<()> {
     // A ring deletes its oldest records only at a limit, so without any it would fill the disk.
     let needs_limit = |log: &&Arc<Log>| {

@@ -1,10 +1,13 @@
 //! Gives a stopped group another name, with its offsets, its jobs and its dead letters.
 //!
-//! It takes several writes, and a crash between any two leaves one of the names with all progress:
+//! Beside its committed offsets a group stores *notes*, which only klog reads. They hold the state of its jobs, its active member, and
+//! its *marks*, which say that it is paused or being renamed.
+//!
+//! A rename takes several writes, and a crash between any two leaves one of the names with all progress:
 //!
 //! 1. A mark on the old group names the new one, so that a repeated call knows the leftovers of an interrupted one.
 //! 2. The dead letters are copied to the queue of the new name.
-//! 3. One atomic write gives the new group all offsets and notes, and marks the old one as copied. That can no longer run.
+//! 3. One atomic write gives the new group all offsets and notes, and marks the old one as copied. The old group can no longer run.
 //! 4. The old group is deleted, its mark last.
 
 use super::Administration;
@@ -22,6 +25,7 @@ use crate::store::owner::views::identity;
 use crate::store::protocol::receipt::Intent;
 
 impl Administration {
+    /// Renames `group` to `name`. The `receipt` records the attempt, for a client that repeats its call after a lost reply.
     pub(crate) fn rename(
         &self,
         topic: &Topic,
@@ -66,7 +70,7 @@ impl Administration {
             });
             old.store_marks(&Marks { renaming, ..marks })?.flush()?;
             self.copy(&locked, old, new, &marks).inspect_err(|e| {
-                // After an I/O error the copy may count. What any failure leaves here, the next attempt removes.
+                // After an I/O error step 3 may be stored, so nothing is undone. The next attempt removes any leftovers.
                 if e.kind() != ErrorKind::KafkaStorage {
                     let _ = self
                         .remove_leftovers(new)

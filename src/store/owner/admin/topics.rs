@@ -1,6 +1,8 @@
 //! Deletes a topic, together with its sends for later and the dead-letter queues of its groups.
 //!
-//! The dead-letter queue of a group that still exists is only emptied, because its workers need it.
+//! The dead-letter queue of a group that still exists is only emptied, because its workers need it. Its records are *letters*.
+//!
+//! A send for later is a *timer*. A *receipt* records a deletion before it is made, for a client that repeats its call after a lost reply.
 
 use std::sync::Arc;
 
@@ -45,7 +47,8 @@ impl Administration {
                 below: None,
             },
         )?;
-        // These come first too. One without a kind only has such a name, and belongs to somebody else.
+        // The dead-letter queues are deleted before the topic too. A topic with such a name but no *kind* was not declared by the store,
+        // and is kept.
         for other in catalog.names() {
             if dead_letter_origin(&other).is_some_and(|(origin, _)| origin == name)
                 && catalog
@@ -85,7 +88,7 @@ impl Administration {
             end
         } else {
             let mut queue = locked.read_stored_queue(dead)?;
-            // A group in memory reads in order now, and only it may commit in the topic's partitions.
+            // If the group is in memory here, it reads in order now, and only it may commit in the topic's partitions.
             if locked.in_memory().is_none() && !queue.jobs().failed().is_empty() {
                 queue.discard_failed(stored)?;
             }
@@ -93,7 +96,7 @@ impl Administration {
         };
         let manager = self.context.manager();
         manager.delete_records(&log, first_needed)?;
-        // Otherwise retention frees the space.
+        // If this fails, retention frees the space later.
         let _ = manager.remove_segments_below(&log, first_needed);
         self.release_space();
         Ok(())
@@ -102,7 +105,7 @@ impl Administration {
     /// Returns the space of deleted files now, and wakes the sends that wait for it.
     fn release_space(&self) {
         self.cursors.clear();
-        // Otherwise the background work or the next start removes the files.
+        // If this fails, the background work or the next start removes the files.
         let _ = self.context.manager().remove_deleted();
         self.upkeep.space_changed();
     }

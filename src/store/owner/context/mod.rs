@@ -1,4 +1,5 @@
-//! What every part of the owner needs: the directory, its manager and clock, and the way to warn the program.
+//! What every part of the *engine* needs: the directory, its log manager and clock, and the way to warn the program. The engine executes
+//! a store's requests in the *owner*, the one process that has the directory open for writing.
 //!
 //! None of it changes while the engine is open. A new size limit therefore needs a new engine.
 
@@ -22,7 +23,7 @@ pub(crate) struct Host {
     pub(crate) dir: PathBuf,
     pub(crate) fs: Arc<dyn FileSystem>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// False in a simulation, which runs the background work itself.
+    /// False in a simulation, which runs the background work itself, and in the `klog` command.
     pub(crate) has_threads: bool,
     /// Wakes the thread that runs the owner's periodic work.
     pub(crate) bell: Arc<Bell>,
@@ -87,7 +88,8 @@ impl Context {
         self.has_threads
     }
 
-    /// Whether the command has opened a stopped store. It does only what it was asked to: no retention, indexing or recovery.
+    /// Whether the `klog` command has opened the store by itself. It does only what it was asked to: no retention, no indexing, and no
+    /// reopening after a failure.
     pub(crate) fn is_for_command(&self) -> bool {
         self.is_for_command
     }
@@ -101,7 +103,7 @@ impl Context {
         self.manager.config().broker.dir_max_bytes
     }
 
-    /// Whether a refusal for lack of space comes from the store's limit. Only those name the directory; a topic's do not.
+    /// Whether an error for lack of space comes from the store's limit and not a topic's. Only the store's errors name the directory.
     pub(crate) fn is_store_refusal(&self, refusal: &Error) -> bool {
         refusal.path() == Some(&self.dir)
     }

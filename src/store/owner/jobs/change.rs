@@ -46,8 +46,8 @@ impl JobRequests {
                 }
                 return Ok(first.count);
             }
-            // A requeue only moves a mark in the dead-letter queue, so it works for any number of dead jobs. One by one, each
-            // would count towards the group's limit of unfinished jobs. Discarded ones do not, and need no shortcut.
+            // A requeue only moves an offset in the dead-letter queue, so it works for any number of dead jobs. Retried one by one, each
+            // would count towards the group's limit of unfinished jobs. Discarded jobs do not count, and need no shortcut.
             Some(queue) if is_all_dead && action == Action::Retry => {
                 let count = queue.dead_count();
                 queue.requeue(stored).map(|()| count)
@@ -62,7 +62,7 @@ impl JobRequests {
         stored.sync_all().map(|()| count)
     }
 
-    /// Fails if the filter selects a record after one that it does not.
+    /// Finds the records that a group which reads in order would discard. Fails if the filter selects a record after one that it does not.
     fn find_first_records(
         &self,
         stored: StoredGroup<'_>,

@@ -2,6 +2,9 @@
 //!
 //! To a program, a topic's jobs are the unfinished records of one of its groups, or its sends for later, which belong to no group yet.
 //! The filter decides which of the two a request is about.
+//!
+//! A send for later is a *timer*. A group's *sources* are its logs: the partitions, and then its dead-letter queue, whose records are
+//! *letters*. A *receipt* records a change before it is made, for a client that repeats its call after a lost reply.
 mod change;
 mod scan;
 
@@ -103,7 +106,7 @@ impl JobRequests {
         if handle.stored().dead_letters()?.is_none() {
             return Ok(0);
         }
-        // Only workers know their policy, so a group that has them is not brought up to date with the default one.
+        // Opening a group applies a retry policy, and only its workers know theirs. So the default is used only if it has no queue.
         if locked.load()?.queue().is_none() {
             locked.open(Some(&Retries::default()))?;
         }
@@ -156,7 +159,7 @@ impl JobRequests {
             }
             Ok(())
         })?;
-        // Finding a process takes long, so the group is not locked for it.
+        // Finding the process of a *session*, the store handle that holds a job, takes long. So the group is not locked for it.
         let mut processes = BTreeMap::new();
         for job in &mut found {
             job.info.holder = job.session.and_then(|session| {

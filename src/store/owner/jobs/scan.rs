@@ -1,8 +1,8 @@
 //! Finds the jobs of a group that match a filter, a few at a time.
 //!
 //! It passes through the group's logs, its *sources*: the partitions, and for workers then the dead-letter queue. A record that the
-//! workers have read has a state of its own, or is finished. One that they have not read yet is waiting, or is dead if it is a letter
-//! that nobody has put back.
+//! workers have read has a state of its own, or is finished. One that they have not read yet is waiting. The exception is a *letter*, a
+//! record of the dead-letter queue, which is dead until it is requeued.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -24,7 +24,7 @@ const STEP_RECORDS: u16 = 1024;
 pub(super) struct Found {
     pub(super) id: JobId,
     pub(super) info: JobInfo,
-    /// The session that holds it.
+    /// The id of the store handle whose worker runs the job.
     pub(super) session: Option<u64>,
 }
 
@@ -41,7 +41,7 @@ impl Found {
 }
 
 pub(super) struct Step {
-    /// They are in one log, and in order.
+    /// The matching jobs. They are in one log, and in order.
     pub(super) found: Vec<Found>,
     /// Where the next step starts, unless the scan has ended.
     pub(super) next: Option<JobId>,
@@ -86,7 +86,7 @@ impl<'a> Scan<'a> {
         Source::numbered(index, self.handle.stored().topic().logs().len()).job(Offset::ZERO)
     }
 
-    /// Looks at some records from `first` on. All of them have a state of their own in the group, or none.
+    /// Looks at some records from `first` on. A step covers either records that the group has read or unread ones, never both.
     pub(super) fn step(&self, group: &Group, first: JobId) -> Result<Step> {
         let source = first.source;
         let logs = match group.mode() {
@@ -109,6 +109,7 @@ impl<'a> Scan<'a> {
             }
             Mode::Parallel(queue) => {
                 let state = queue.jobs().state_of(source);
+                // The workers have read the records below `next()`. The letters below `requeued()` were requeued.
                 if rest.start < state.next() {
                     self.known(group, queue, source, rest.start..rest.end.min(state.next()))?
                 } else if !source.is_dead_letters() {
@@ -128,7 +129,7 @@ impl<'a> Scan<'a> {
         Ok(Step { found, next })
     }
 
-    /// A dead letter has its id in its headers, so any may be the wanted one.
+    /// The offsets that can match the filter's id. A letter has its job's id in its headers, so any letter can match.
     fn wanted_offsets(&self, source: Source, log: &Log) -> Range<Offset> {
         let all = log.start_offset()..log.last_stable_offset();
         match self.position.filter(|_| !source.is_dead_letters()) {

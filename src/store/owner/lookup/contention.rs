@@ -4,7 +4,10 @@
 //! key, all would read it, and all but one fail. So after a conflict they form a *line*, and only the first reads the key. Only a
 //! transaction that writes the key starts a line, and one that merely reads it ends the line.
 //!
-//! A turn is only advice. It passes on when its transaction commits or after [`TURN`], and the conditions alone decide a commit.
+//! A turn is only advice: the conditions alone decide a commit. It passes on when its transaction commits, or after [`TURN`] (50 ms),
+//! because a transaction that gives up or hangs sends no request that would end its turn.
+//!
+//! A transaction is identified by its *session*, the store handle that runs it, and a `number` that is unique within that session.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -16,31 +19,31 @@ use crate::io::Deadline;
 use crate::store::owner::sessions::Session;
 use crate::store::protocol::{Condition, Contender, TURN, Write, turn_channel};
 
-/// Further transactions do not wait for a key, because each that waits holds a thread.
+/// The length of a full line. Further transactions read the key at once, because each one that waits blocks a thread of its caller.
 const WAITING_MAX: usize = 256;
-/// Further keys are not remembered.
+/// The most keys that have a line. A conflict on another key starts none.
 const KEYS_MAX: usize = 1024;
 
 #[derive(Default)]
 pub(crate) struct Contention {
     /// By topic and key.
     lines: Mutex<BTreeMap<(String, Vec<u8>), Line>>,
-    /// Spares the usual transaction the lock.
+    /// Lets transactions skip the lock while no key is contended.
     has_lines: AtomicBool,
 }
 
 /// The transactions that want one key.
 struct Line {
-    /// The first has the turn.
+    /// The first has the turn. A new line is empty until the next read of the key.
     transactions: VecDeque<Waiter>,
-    /// When the turn passes on. A line without transactions is forgotten then.
+    /// When the turn times out. From then on the line may also be dropped to make space for another key.
     until: Deadline,
 }
 
 struct Waiter {
     session: Weak<Session>,
     number: u64,
-    /// It asks again after each [`TURN`]. If it has not by this time, its process is stopped, and it loses its place.
+    /// A waiting transaction asks again after each [`TURN`]. If it has not by this time, it is taken for stopped and loses its place.
     silent_at: Deadline,
 }
 
@@ -83,7 +86,7 @@ fn changes(write: &Write, condition: &Condition) -> bool {
 }
 
 impl Contention {
-    /// The commit of `write` has failed because of this condition.
+    /// Starts an empty line for the key of a `condition` that has failed the commit of `write`, if `write` changes that key.
     pub(crate) fn note_conflict(&self, write: &Write, condition: &Condition) {
         if !changes(write, condition) {
             return;
@@ -103,6 +106,8 @@ impl Contention {
     }
 
     /// Returns whether a transaction should read a key now. If not, it is woken when it gets the turn.
+    ///
+    /// `contender.may_wait` is false if the caller must not block, or its timeout has passed. It then reads out of turn.
     pub(crate) fn admit(
         &self,
         session: &Arc<Session>,
@@ -119,7 +124,7 @@ impl Contention {
             return true;
         };
         let is_own = |waiter: &Waiter| waiter.is(session, contender.number);
-        // The transaction that has the turn may have given up, which tells the owner nothing.
+        // The turn has timed out. Its transaction may have given up, which no request reports.
         if line.until.has_passed() && !line.transactions.front().is_some_and(is_own) {
             line.pass_on();
         }
@@ -129,7 +134,7 @@ impl Contention {
         if is_first {
             line.until = Deadline::within(TURN);
         }
-        // Two transactions that each have a turn must not wait for each other.
+        // A transaction that has the turn with another key does not wait, or two could wait for each other.
         let has_turn = |line: &Line| line.transactions.front().is_some_and(is_own);
         let waits = !is_first && has_place && contender.may_wait && !lines.values().any(has_turn);
         let Some(Line { transactions, .. }) = lines.get_mut(&id) else {
@@ -149,7 +154,10 @@ impl Contention {
         !waits
     }
 
-    /// Ends a transaction's turns with the keys of a commit. Unless that `has_conflict`, a key that nobody waits for is forgotten.
+    /// Ends a transaction's turns with the keys of its commit. `has_conflict` says that a condition of the commit has failed.
+    ///
+    /// A line that becomes empty is dropped, unless the failed commit would have changed its key. The transaction then runs again,
+    /// so the key is still contended.
     pub(crate) fn release(
         &self,
         session: &Arc<Session>,

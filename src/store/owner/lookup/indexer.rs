@@ -1,8 +1,10 @@
 //! The thread that keeps the key indexes up to date, so that neither writes nor lookups wait for that.
 //!
 //! A table or a history has an index, in files beside its segments. A send does not update it, and a lookup reads the records that the
-//! files lack. This thread writes files for those, which keeps that read short. A `Scope` says how much it does: all that is due, only
-//! the new records, or what a close should leave behind.
+//! files lack. This thread writes files for those, which keeps that read short. A `Scope` says how much it does: all that is due
+//! (`All`), only the new records (`Backlog`), or what a close should leave behind (`Closing`).
+//!
+//! The thread belongs to the *engine*, which executes the store's requests. While it has entered the `Gate`, the engine cannot close.
 
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -50,7 +52,7 @@ impl Indexer {
         self.key_indexes().iter().any(|index| index.needs_upkeep())
     }
 
-    /// Wakes the thread if an index needs it. Without threads, it does the work.
+    /// Wakes the thread if an index needs it. A simulation has no threads, so the caller does the work. The `klog` command skips it.
     pub(crate) fn tend(self: &Arc<Self>) {
         if self.context.is_for_command() || !self.needs_indexing() {
             return;
@@ -61,7 +63,7 @@ impl Indexer {
         let mut running = self.thread.lock();
         if running.is_none() {
             let indexer = Arc::clone(self);
-            // Until it starts, the lookups do its work.
+            // If the thread cannot start, lookups still read the unindexed records, and the next call tries again.
             *running = thread::spawn("klog-keys", move || indexer.run()).ok();
         }
         self.bell.ring();
@@ -80,7 +82,7 @@ impl Indexer {
             let heard = bell.listen();
             let running = self.gate.enter();
             if self.gate.is_retired() {
-                // A failure in the background wakes nobody.
+                // A failure in the background retires the engine silently. This call wakes the thread that replaces the engine.
                 return self.gate.retire();
             }
             if catch_unwind(AssertUnwindSafe(|| self.index_keys(Scope::All))).is_err() {
@@ -102,6 +104,7 @@ impl Indexer {
             Ok(())
         };
         // A long merge must not let the unindexed ends of the logs grow, which the next owner would have to read after a kill.
+        // So it is interrupted for the new records whenever `tend` has rung the bell again.
         let heard = Cell::new(self.bell.listen());
         let meanwhile = || {
             let now = self.bell.listen();

@@ -1,7 +1,14 @@
-//! Gets, scans and reads of one key, and the conditions that transactions make of them.
+//! Lookups by key, and the *conditions* by which a transaction's commit checks that the keys that it has read are unchanged.
 //!
-//! The topic's key index does the search. A transaction also gets a *view* with its result, by which its commit notices that the
-//! offset that it has read belongs to another record by now.
+//! A *get* returns the latest value of one key. A *read* returns the records of one key in order, which a history keeps and a table
+//! does not. A scan and a count cover a range of keys. The topic's key index does the search.
+//!
+//! A result must survive a power cut, so a lookup syncs the records that have decided it. `Visibility` skips that sync in a read-only
+//! store, and if the *session*, the caller's store handle, has chosen to defer its own syncs.
+//!
+//! An offset can come to belong to another record: an I/O error can lose the unsynced end of a log, and a topic can be re-created.
+//! So a transaction also gets a *view*, which holds the topic's id and the id of the log's latest period of appends. Its commit
+//! compares those with the log, and fails if the record was replaced.
 
 mod contention;
 mod indexer;
@@ -27,7 +34,7 @@ pub(crate) use contention::Contention;
 pub(crate) use indexer::Indexer;
 use visibility::{Caller, Visibility};
 
-/// The most that one reply holds, beside its last record.
+/// The size limit of a page of records. Its last record may exceed it.
 const PAGE_BYTES_MAX: usize = 1 << 20;
 
 impl Found for Delivery {
@@ -48,7 +55,7 @@ pub(crate) struct Lookups {
     contention: Arc<Contention>,
 }
 
-/// Only a transaction asks for the view in which it has read.
+/// Only a transaction asks for a view. It also sees sends that still await their sync, because its condition would fail on them.
 fn caller_of(call: Call<'_>) -> Caller {
     if call.wants_view {
         Caller::Transaction
@@ -70,12 +77,14 @@ impl Lookups {
         }
     }
 
-    /// Whether a transaction must first wait for its turn with a key that others want too.
+    /// Whether a transaction must first wait for its turn with a key that others want too. The reply is then `Reply::Empty`, which
+    /// means "not your turn" and not "no such key". The transaction repeats the request when it is woken.
     fn must_wait(&self, session: &Arc<Session>, call: Call<'_>, name: &str, key: &[u8]) -> bool {
         call.contender
             .is_some_and(|contender| !self.contention.admit(session, contender, name, key))
     }
 
+    /// Gets the latest value of `key` in the topic `name`.
     pub(crate) fn get(
         &self,
         session: &Arc<Session>,
@@ -90,7 +99,7 @@ impl Lookups {
         let index = topic.keys()?;
         let visibility = Visibility::new(&topic, session, caller_of(call))?;
         let (found, latest) = visibility.look(|visible| index.get(key, visible))?;
-        // A tombstone has decided the result too, so it must be as durable as a value.
+        // `latest` may be a tombstone, which must be as durable as a value. Its `lane()` is its index in `topic.logs()`.
         if let Some(latest) = latest {
             visibility.sync_below(latest.lane(), latest.offset.next())?;
         }
@@ -101,6 +110,7 @@ impl Lookups {
         Ok(Reply::FoundIn { found, view })
     }
 
+    /// Executes a scan, a count or a read in the topic `name`.
     pub(crate) fn execute(
         &self,
         session: &Arc<Session>,
@@ -169,13 +179,15 @@ impl Lookups {
 pub(crate) fn condition(topic: &Topic, condition: &Condition) -> Result<KeyCondition> {
     let index = topic.keys()?;
     let log = topic.first_log();
-    // The transaction has found either no record at all, the record at an offset, or no value, as after a tombstone.
     let expected = match condition.offset {
+        // A read has found no record of the key, not even a tombstone.
         Some(Offset::NONE) => Expected::NoRecord,
+        // A get or a read has found the key's latest record at this offset.
         Some(offset) => Expected::At(offset),
+        // A get has found no value, and the topic has no `max_age`. The key must still have no record, or end with a tombstone.
         None if MaxAge::length_ms(log).is_none() => Expected::Absent,
         None => {
-            // A get does not return an expired record either.
+            // A get does not return an expired record either. So expect the latest record if it has expired, and otherwise no value.
             let latest = index.latest(&condition.key)?;
             let expired = latest.filter(|hit| MaxAge::of(log).has_passed(Some(hit.timestamp().0)));
             expired.map(|hit| hit.offset).into()

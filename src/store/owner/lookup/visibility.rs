@@ -1,7 +1,9 @@
 //! Which records of a topic one lookup by key sees.
 //!
+//! A *session* is one open store handle. It may *defer* its syncs, so that its sends return before they are durable.
+//!
 //! A result must survive a power cut, unless the session defers its own syncs. So a lookup ignores a send that is still waiting for its
-//! sync, which has not returned to its caller either. It does see another session's deferred send, which has, and syncs that first.
+//! sync, and has not returned to its caller. Another session's deferred send has returned, so a lookup sees it, and syncs it first.
 //!
 //! A transaction sees even the sends that have not returned, and syncs them, because its condition would fail on them otherwise.
 use crate::error::Result;
@@ -11,7 +13,7 @@ use crate::store::owner::sessions::Session;
 use crate::store::owner::topics::Topic;
 use crate::types::{Offset, TimestampMs};
 
-/// Who looks.
+/// Whether a lookup is part of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Caller {
     Plain,
@@ -21,6 +23,7 @@ pub(super) enum Caller {
 
 pub(super) struct Visibility<'a> {
     topic: &'a Topic,
+    /// False if the session defers its syncs, or if the log is *followed*: opened read-only, so that it cannot be synced.
     needs_durable: bool,
     caller: Caller,
     max_age: MaxAge,

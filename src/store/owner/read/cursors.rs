@@ -1,7 +1,10 @@
 //! Reads records from a log, and counts those that the reader has *missed*: deleted unread, expired, or lost to corruption.
 //!
-//! The owner keeps nothing for a reader, so that any owner can serve its next request. Instead all readers share a few cursors.
-//! A reader that continues where it has stopped usually finds its cursor again, with what that has read ahead.
+//! The process that owns the store keeps nothing for a reader, so that its successor can serve the next request. The reader brings a
+//! `Place` instead: its next `offset` in one log, the `end` at which it stops for good, and a count of `missed` records to report.
+//!
+//! All readers share a few cursors. A reader that continues where it has stopped usually finds its cursor again, with what that has
+//! read ahead.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -43,6 +46,7 @@ impl OnCorruption {
 /// What a read may return.
 #[derive(Clone, Copy)]
 pub(crate) struct Bounds {
+    /// The end of what the reader may see at present, such as the synced records. The read stops here or at the end of its `Place`.
     pub(crate) end: Offset,
     pub(crate) records: usize,
     pub(crate) on_corruption: OnCorruption,
@@ -50,7 +54,7 @@ pub(crate) struct Bounds {
 }
 
 impl Cursors {
-    /// Adds the next records at `place` to `out`, and advances it. Adds none only at the end.
+    /// Adds the next records at `place` to `out`, and advances `place`. Adds none only at the end, or after a truncation of the log.
     ///
     /// The first of them reports how many were missed before it. If there is none, that count stays in `place`.
     pub(crate) fn read(
@@ -88,6 +92,7 @@ impl Cursors {
                         cursor.position().min(end)
                     };
                     self.put(cursor);
+                    // If every offset has its record, none was lost, which saves the search in `pass_gaps`.
                     if distance(place.offset, next) == (out.len() - before) as u64 {
                         place.offset = next;
                     } else {
@@ -98,6 +103,7 @@ impl Cursors {
                     pass_expired(bounds.max_age, place, out, before);
                 }
                 Err(e) => match e.resume_offset().map(Offset) {
+                    // The log was truncated under the cursor. The next read starts no later than the point of truncation.
                     Some(resume) if e.is_log_truncation() => {
                         place.offset = resume.min(place.offset);
                         break;
@@ -185,8 +191,10 @@ impl Cursors {
     }
 }
 
-/// Advances `place` over records that were read up to `next` and have gaps. Most gaps come from compaction and lose nothing. It
-/// stops at offsets that a repair has dropped, so that those count as missed before the following record.
+/// Advances `place` over records that were read up to `next` and have gaps. Most gaps come from compaction and lose nothing.
+///
+/// *Salvage*, the repair of a corrupt log, does lose records, and `first_salvaged` returns the first range of offsets that it has
+/// dropped. The read ends before that range, so that it counts as missed before the following record.
 fn pass_gaps(log: &Log, place: &mut Place, next: Offset, read: &mut Vec<Delivery>) -> Result<()> {
     let Some(lost) = log.first_salvaged(&(place.offset..next))? else {
         place.offset = next;

@@ -14,13 +14,13 @@ pub(crate) struct MaxAge {
 }
 
 impl MaxAge {
-    /// The setting of a log's topic. One that was not declared with a kind has Kafka's retention, which hides no record.
+    /// The `max_age` of a log's topic. A topic without a *kind*, such as queue or table, has Kafka's retention, which hides no record.
     pub(crate) fn length_ms(log: &Log) -> Option<i64> {
         let config = log.config();
         config.kind().and(config.retention_ms)
     }
 
-    /// That of a log's topic, now.
+    /// Applies the `max_age` of a log's topic to the present time.
     pub(crate) fn of(log: &Log) -> Self {
         Self::length_ms(log).map_or_else(Self::default, |length_ms| Self::at(log.now(), length_ms))
     }

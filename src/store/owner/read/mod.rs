@@ -1,4 +1,4 @@
-//! Reading a log for a session: where it starts, how far it may see, and how many records a range has.
+//! Reading a log for a *session*, one open store handle: where it starts, how far it may see, and how many records a range has.
 
 mod cursors;
 mod max_age;
@@ -19,7 +19,7 @@ pub(crate) use max_age::MaxAge;
 pub(crate) fn visible_end(log: &Log, session: &Session) -> Offset {
     let end = log.readable_end(Isolation::TxnCommitted);
     // A consumer must not act on a record that a power cut can still undo, unless its session has accepted that by deferring syncs.
-    // A read-only store cannot know what the owner has synced.
+    // A *followed* log is open read-only, and cannot know what the writing process has synced.
     if session.defers_sync() || log.is_followed() {
         end
     } else {

@@ -1,8 +1,11 @@
 //! Receipts, which keep a client's call from taking effect twice.
 //!
+//! One process, the *owner*, executes the calls of all other store handles, its *clients*. Each client has a *session file* of its own
+//! in the store's directory.
+//!
 //! If the owner dies before it replies, the client sends its call to the next owner. So just before a change that must not be
-//! repeated, the owner writes what it is about to do into the client's session file. The call's *ticket* says where. No receipt
-//! proves that nothing was changed. With one, the next owner can look in the logs whether the change was made.
+//! repeated, the owner writes a *receipt* into the session file: what it is about to do. The call's *ticket* says where. If the receipt
+//! is missing, nothing was changed. If it is there, the next owner can look in the logs whether the change was made.
 
 mod witness;
 
@@ -20,7 +23,7 @@ use crate::types::to_usize;
 
 pub(crate) use witness::{PlannedSend, witness};
 
-/// A client uses far less of its session file.
+/// A ticket that reaches beyond this position is invalid. A client uses far less of its session file.
 const FILE_BYTES_MAX: u64 = 1 << 32;
 
 /// The part of a session file that a ticket names.
@@ -122,7 +125,7 @@ impl ReceiptWriter {
         place.write(&intent()?).map_err(|error| {
             self.has_failed.store(true, SeqCst);
             self.retract();
-            // Another kind could make the write wait for space, or count as a failure of its log.
+            // The original error kind could make the write wait for space, or count as a failure of its log.
             Error::new(ErrorKind::Cancelled, error.message())
         })
     }
@@ -130,7 +133,7 @@ impl ReceiptWriter {
     /// Erases the receipt of a change that was not made.
     fn retract(&self) {
         if let Some(Err(error)) = self.place.as_ref().map(ReceiptPlace::erase) {
-            // The receipt would claim the records of the next write, so this owner must not make one.
+            // The next write would get the offsets in the receipt, and be mistaken for this one. So all further writes must fail.
             drop(self.health.fail(error));
         }
     }

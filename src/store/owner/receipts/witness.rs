@@ -1,7 +1,10 @@
 //! The receipt of a write, which names the offsets that its records get.
 //!
-//! Those are known only under the append locks. So the write carries a *witness*, which the log calls with the offsets just before
-//! it writes the first byte, and again if the write then fails.
+//! A *receipt* is stored just before a change. If the process that owns the store dies before its reply, the next owner uses the
+//! receipt to find out whether the repeated call has already taken effect.
+//!
+//! The offsets are known only under the append locks. So the write carries a *witness*, which the log calls with the offsets just
+//! before it writes the first byte, and again if the write then fails.
 
 use std::fmt;
 use std::ops::Range;
@@ -71,7 +74,7 @@ impl PlannedSend {
                         partition,
                         first: range.start,
                         end: range.end,
-                        // A later owner reuses these offsets only under another writer, which is how it tells whose they are.
+                        // Each owner appends under a new *writer* id, so this tells whether a later owner has reused the offsets.
                         writer: views::last_writer(log)?,
                     };
                     appended.insert(at, first_batch);

@@ -52,7 +52,9 @@ impl Chunk<'_> {
 }
 
 impl<'w> Target<'w> {
-    /// A send that is not synced is atomic only as one batch, so a table makes an exception for it.
+    /// Divides the `records`, each of which comes with its index in the write.
+    ///
+    /// A send that is not synced is atomic only as one batch. So a table lets it exceed the usual batch size, if one batch results.
     pub(crate) fn new(
         topic: Arc<Topic>,
         records: impl Iterator<Item = (usize, &'w Message)> + Clone,
@@ -141,7 +143,7 @@ impl<'w> Target<'w> {
         })
     }
 
-    /// What the write's receipt needs to know.
+    /// Describes the batches for the write's *receipt*, the record by which a repeated call finds out whether it was stored already.
     pub(crate) fn plan(&self) -> PlannedSend {
         let logs = self.topic.logs();
         PlannedSend {

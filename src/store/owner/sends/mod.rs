@@ -1,7 +1,9 @@
 //! Puts records into logs, for a program's writes and for the store's own.
 //!
 //! The records for one topic are a `Target`, which consists of `Chunk`s: one for each batch. This part knows nothing of groups,
-//! conditions or timers. A transaction adds those to the same atomic write.
+//! conditions or *timers*, the sends for later. A transaction adds those to the same atomic write.
+//!
+//! A *session* is the caller's store handle. It may *defer* its syncs, so that its sends return before they are durable.
 
 mod batches;
 mod margin;
@@ -34,8 +36,9 @@ thread_local! {
 /// What one of the store's own writes adds to the live data.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Growth {
-    /// It deletes as much as it sends, so it may use the reserve of a full store.
+    /// It deletes as much as it sends, so it may use the space that a full store reserves for writes that free space.
     None,
+    /// It adds data, so it is limited like a program's send.
     Lasting,
 }
 
@@ -52,7 +55,9 @@ impl Sends {
         }
     }
 
-    /// Appends a write that is a single batch, and so is atomic without the journal. Returns its first offset.
+    /// Appends a write that is a single batch, and so is atomic without the write-ahead journal. Returns its first offset.
+    ///
+    /// The `witness` records the offsets just before the append, so that a call that is repeated after a lost reply is not stored twice.
     pub(crate) fn append(
         &self,
         session: &Session,
@@ -104,6 +109,7 @@ impl Sends {
                 WriteDurability::Synced,
             )?);
         }
+        // Each claim sets space aside under its topic's size limit until the write has ended.
         let mut claims = Vec::new();
         for target in &targets {
             let share = if target.only_deletes {
@@ -190,7 +196,7 @@ pub(crate) fn check_not_own(topic: &Topic) -> Result<()> {
     Ok(())
 }
 
-/// Only after an I/O error may the records of a failed write remain.
+/// Turns the I/O error of a write into "outcome unknown". Only after such an error may the records of a failed write remain.
 pub(crate) fn unless_stored(error: Error) -> Error {
     if error.kind() == ErrorKind::KafkaStorage {
         outcome_unknown(error)

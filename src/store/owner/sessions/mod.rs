@@ -1,7 +1,8 @@
 //! The store handles that are connected to this owner, and whether a subscription with a group, a *member*, is still alive.
 //!
-//! Each handle is a *session*, and locks a file of its own in the store's directory. A lost connection proves nothing, because
-//! every client loses it when the owner changes. Only an unlocked file proves that a process has died.
+//! The *owner* is the process that executes the requests of all handles, and another takes over when it ends. Each handle is a
+//! *session*, and locks a file of its own in the store's directory. A lost connection proves nothing, because every client loses it
+//! when the owner changes. Only an unlocked file proves that a process has died.
 
 mod session;
 
@@ -109,7 +110,7 @@ impl Sessions {
         }
     }
 
-    /// The id of a session's process, if this one may inspect that.
+    /// The id of a session's process, if the owner is allowed to inspect that process.
     pub(crate) fn process_of(&self, session: u64) -> Option<u32> {
         Holder::of(&self.dir.join(session_lock(session))).map(|holder| holder.pid)
     }

@@ -1,4 +1,4 @@
-//! A *session*: one open store handle, in this process or another, as the owner sees it.
+//! A *session*: one open store handle, in this process or another. The *owner*, the process that executes all requests, keeps this.
 //!
 //! Each of the handle's subscriptions with a group is a *member* of that group, and has a number within the session.
 
@@ -17,7 +17,7 @@ use crate::store::protocol::{Hello, WARNING};
 use crate::types::TimestampMs;
 
 const MEMBERS_MAX: usize = 4096;
-/// How long one isolated job keeps the others from starting. It is bounded because its handler may be waiting for one of them.
+/// How long one [`Isolation`] keeps the next from starting. It is bounded because its job's handler may be waiting for that next job.
 const ISOLATION_MS: i64 = 10_000;
 
 /// The other end of a session.
@@ -25,7 +25,7 @@ pub(crate) trait Peer: Send + Sync {
     /// Tells it to repeat the requests that wait on `channel`, which names a topic or stands for space. Never blocks.
     fn wake(&self, channel: &str);
 
-    /// Whether it is another handle than the owner's, and so may outlive the engine.
+    /// Whether it is connected through the socket, and so may outlive the owner.
     fn is_remote(&self) -> bool {
         false
     }
@@ -43,7 +43,7 @@ pub(crate) struct Session {
     /// The numbers of its open subscriptions with a group.
     members: Mutex<BTreeSet<u32>>,
     isolation: Mutex<LastIsolation>,
-    /// Opened by the first call that needs a receipt.
+    /// Opened by the first call that needs a *receipt*: a record of a change, by which a repeated call avoids making it twice.
     file: Mutex<Option<SessionFile>>,
 }
 
@@ -55,6 +55,7 @@ pub(crate) struct Isolation {
 
 #[derive(Default)]
 struct LastIsolation {
+    /// Alive while that [`Isolation`] exists.
     token: Weak<()>,
     /// On the monotonic clock.
     since_ms: i64,
@@ -119,7 +120,7 @@ impl Session {
         !self.members.lock().is_empty()
     }
 
-    /// Returns `None` while another job has the right, unless that has run for [`ISOLATION_MS`].
+    /// Takes the right to run a suspected job. Returns `None` while another job has it, unless that has run for [`ISOLATION_MS`].
     pub(crate) fn isolate(&self, now: TimestampMs) -> Option<Isolation> {
         let mut last = self.isolation.lock();
         if last.token.strong_count() > 0 && now.0 - last.since_ms <= ISOLATION_MS {

@@ -1,8 +1,10 @@
 //! Lists the dead jobs that a full store has not moved to their dead-letter queue yet.
 //!
-//! A program lists dead letters by reading that queue from its start to its end, without a group. It must see those jobs too, so it
-//! gets them after the last stored letter. Its *cursor* over them is kept in the epoch of its progress, which only a group uses
-//! otherwise, and is 0 if nothing is left to list.
+//! A program lists the *letters*, the records of that queue, by reading it from its start to its end without a group. It must see the
+//! unmoved jobs too, so it gets them after the last stored letter.
+//!
+//! Its *cursor* over those jobs travels with each request in `Progress::epoch`, a field that only a reader with a group needs otherwise.
+//! The cursor is 0 if nothing is left to list, and otherwise 1 more than the encoded id of the next job.
 
 use super::Subscriptions;
 use crate::error::Result;
@@ -15,7 +17,7 @@ use crate::store::protocol::{Progress, Reader};
 use crate::store::{Delivery, Start};
 use crate::types::{Offset, to_usize};
 
-/// A cursor has the number of a job's log above its offset. No queue gets near this many records in one partition.
+/// A cursor has a job's offset in this many low bits, and the index of its log, its `source`, above. No partition gets near that offset.
 const CURSOR_OFFSET_BITS: u32 = 51;
 /// A reply ends with the letter that takes it beyond this size.
 const LISTING_BYTES: usize = 1 << 20;
@@ -28,7 +30,7 @@ impl Subscriptions {
         Ok((has_unmoved == Some(true)).into())
     }
 
-    /// The next letters of those jobs, for a reader at its end.
+    /// Returns the next unmoved jobs as letters, for a reader that has reached the end of the stored ones.
     pub(super) fn list_unmoved(
         &self,
         reader: &Reader,

@@ -1,7 +1,11 @@
 //! Fetches records for a subscription that reads in order, with or without a group.
 //!
-//! The owner keeps no position for it. Each request carries its *progress*, which has a *place* in each partition, and the reply returns
-//! that. It also carries a *view* of the records that it has seen, which reveals that a failure has replaced some of them since.
+//! The *owner*, the process that executes the requests, keeps no position for it. Each request carries the subscription's *progress*,
+//! which has a *place* in each partition, and the reply returns that. In a group, the progress also has an *epoch*, which names the
+//! member's assignment. Each record gets a *token* with that epoch, by which the member acknowledges it.
+//!
+//! An I/O error can lose the unsynced end of a log, and other records then reuse those offsets. So a request also carries a *view*,
+//! which identifies the records that it has seen. The *session* is the caller's store handle.
 use std::sync::Arc;
 
 use super::Subscriptions;
@@ -42,6 +46,7 @@ impl Subscriptions {
             let mut is_active = false;
             if let Some(assignment) = group.assignment() {
                 if has_moved {
+                    // Acknowledging a replaced record would skip the new one, so the member restarts at the committed offsets.
                     assignment.restart(handle.stored(), reader.id, progress.epoch)?;
                 }
                 is_active = assignment.claim(handle.stored(), reader.id, &mut progress)?;

@@ -2,6 +2,8 @@
 //!
 //! A delivery carries a *token*, which names its record and the request or assignment under which the member got it. An answer counts
 //! only while that token is still held, so a worker whose time limit has passed cannot finish a job that another one runs.
+//!
+//! A *member* is a subscription with a group, and its *session* is its store handle. A member either reads in order or is a *worker*.
 
 use std::sync::Arc;
 
@@ -26,7 +28,7 @@ fn worker_of<'a>(session: &'a Session, reader: &'a Reader) -> Option<Worker<'a>>
 }
 
 impl Subscriptions {
-    /// A worker's request for jobs.
+    /// Gives a worker up to `take.max` jobs. `take.serial` numbers its requests, and `take.confirmed` is the last whose reply it has seen.
     pub(crate) fn take(
         &self,
         session: &Arc<Session>,
@@ -83,7 +85,8 @@ impl Subscriptions {
         }
     }
 
-    /// Acknowledges a record, or with a `nack` ends its attempt. The `view` says which records the member has seen in that log.
+    /// Acknowledges a record, or with a `nack` ends its attempt. The `view` identifies the records that the member has seen in that log,
+    /// because an I/O error can lose unsynced records, whose offsets are then reused.
     pub(crate) fn answer(
         &self,
         session: &Session,

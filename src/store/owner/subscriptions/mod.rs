@@ -1,6 +1,7 @@
 //! The requests of a subscription: it joins, then fetches records in order or takes jobs, answers them, and leaves.
 //!
-//! Each request carries a `Reader`, which describes the whole subscription. So a new owner can serve it without a handover.
+//! The *owner* is the process that executes the requests, and a *session* is the caller's store handle. Each request carries a `Reader`,
+//! which describes the whole subscription. So a new owner can serve it without a handover.
 mod dead_letters;
 mod fetch;
 mod member;
@@ -22,7 +23,7 @@ use crate::store::owner::upkeep::Upkeep;
 use crate::store::protocol::{Place, Progress, Reader, Reply};
 use crate::types::{Offset, TimestampMs};
 
-/// Each request carries the delays of its worker.
+/// The most retry delays that a worker may have. They are bounded because each of its requests carries them.
 const DELAYS_MAX: usize = 64;
 
 pub(crate) struct Subscriptions {
@@ -79,6 +80,7 @@ impl Subscriptions {
             let _ = self.timers.fire_all_due(Some(topic.name()));
         }
         let mut progress = Progress {
+            // This is 0, unless the reader lists a dead-letter queue and some dead jobs have not been moved there yet.
             epoch: self.first_cursor(reader)?,
             ..Progress::default()
         };
@@ -96,7 +98,7 @@ impl Subscriptions {
             });
         }
         if origin.is_some() && options.start == Start::Earliest {
-            // The letters before that were put back or discarded.
+            // A reader of a dead-letter queue starts at the first record that is still dead. Earlier ones were requeued or discarded.
             progress.places[0].offset = Requeued::of(self.context.manager(), topic.first_log())?
                 .first_dead()
                 .max(topic.first_log().start_offset());
@@ -124,7 +126,7 @@ impl Subscriptions {
         topic.first_log().dir_health().check()?;
         topic.signal().enlist(session, version);
         if self.context.is_read_only() {
-            // No write passes through this engine, so its thread must start to watch the files.
+            // Another process makes the writes, so the background thread is woken to watch the files for them.
             self.upkeep.ring();
         }
         Ok(Reply::Empty)

@@ -13,7 +13,7 @@ use crate::store::When;
 
 const EXPRESSION_BYTES_MAX: usize = 512;
 
-/// It has its own time zone database, because the locks of the global one can stay locked in a forked child.
+/// Holds a time zone database of its own, because the locks of the global one can stay locked in a forked child.
 #[derive(Default)]
 pub(super) struct Calendar(OnceCell<TimeZoneDatabase>);
 
@@ -21,7 +21,7 @@ impl Calendar {
     /// The due time of a timer that is set at `now_ms`.
     pub(super) fn first(&self, when: &When, now_ms: i64) -> Result<i64> {
         match when {
-            // The clock has rounded `now_ms` down.
+            // The clock has rounded `now_ms` down. The extra millisecond keeps the send from being early.
             When::After(delay) if !delay.is_zero() => {
                 Ok((now_ms + 1).saturating_add(whole_ms(*delay)))
             }

@@ -1,6 +1,7 @@
 //! Turns the timers that a transaction sets or cancels into records of the timers' topic, which its atomic write then includes.
 //!
 //! A timer is a send for later. Its record has the target topic and the id as its key, so a later record replaces or deletes it.
+//! A *schedule* is a timer that repeats. A *claim* locks the ids of timers, so that they neither fire nor change during the write.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -99,13 +100,14 @@ fn record_for(
     let has_same_rule = |earlier: &PendingTimer| when.is_schedule() && earlier.when == *when;
     let due_ms = match earlier.filter(has_same_rule) {
         Some(earlier) if earlier.record == *record => return Ok(None),
+        // A *misdated* timer got its due time from a clock that was far ahead, so that time is not kept.
         Some(earlier) if !is_misdated(when, earlier.set_ms, timer_log.now_ms()) => earlier.due_ms,
         _ => timer_log.timers.calendar.first(when, timer_log.now_ms())?,
     };
     Ok(Some(timer_record(key, when, due_ms, record)))
 }
 
-/// Fails unless the timer is still as the transaction was told. That is the condition on which its call has returned a result.
+/// Fails if the transaction was told whether this id is pending, and that answer is no longer true.
 fn check_found(change: &TimerChange, is_pending: bool) -> Result<()> {
     if change
         .was_pending
@@ -169,7 +171,7 @@ fn create(timers: &Timers) -> Result<TimerLog<'_>> {
     set.set("delete.retention.ms", "0")?;
     let topic = ensure_own_topic(&timers.catalog, TOPIC, TopicKind::Table, &set)?;
     timers.is_in_use.store(true, SeqCst);
-    // The owner's thread then starts the one that fires timers.
+    // This wakes the thread of the periodic work, which starts the thread that fires timers.
     timers.upkeep.ring();
     Ok(TimerLog { timers, topic })
 }

@@ -1,4 +1,5 @@
-//! Locks on the ids of timers. A write that sets, cancels or fires a timer first *claims* its id, and keeps that until it is stored.
+//! Locks on the ids of *timers*, a store's sends for later. A write that sets, cancels or fires a timer first *claims* its id, and keeps
+//! the claim until it is stored.
 //!
 //! So a timer cannot fire and be cancelled at once. One lock for all would do that too, but writes of different ids could not share a sync.
 
@@ -23,12 +24,12 @@ pub(super) struct Claim<'a> {
 }
 
 impl Claims {
-    /// The thread that fires the timers sleeps on it.
+    /// The signal for the end of a claim. The thread that fires the timers sleeps on it.
     pub(super) fn released(&self) -> &Bell {
         &self.released
     }
 
-    /// Waits until all are free. It holds none meanwhile, so two writes cannot wait for each other.
+    /// Claims all these ids once they are free. The caller holds none while it waits, so two writes cannot wait for each other.
     pub(super) fn all(&self, hashes: BTreeSet<TimerHash>) -> Claim<'_> {
         loop {
             let heard = self.released.listen();
@@ -45,7 +46,7 @@ impl Claims {
         }
     }
 
-    /// Takes those that are free. Firing uses this, so that a slow transaction delays only its own timers.
+    /// Claims the ids that are free now. Firing uses this, so that a slow transaction delays only its own timers.
     pub(super) fn any(&self, hashes: impl Iterator<Item = TimerHash>) -> Claim<'_> {
         let mut taken = self.taken.lock();
         Claim {

@@ -14,7 +14,7 @@ pub(super) type TimerHash = [u8; 12];
 pub(super) struct DueEntry {
     /// When the store next looks at the timer. That is its due time, unless it has failed or the clock was corrected.
     pub(super) at_ms: i64,
-    /// That of its record in the timers' log.
+    /// The offset of the timer's record in the timers' log.
     pub(super) offset: Offset,
 }
 
@@ -46,7 +46,7 @@ impl DueIndex {
         }
     }
 
-    /// For a timer whose record is gone, so that its hash is unknown.
+    /// Removes a timer from the order of firing only. That needs no hash, which is unknown once the timer's record is gone.
     pub(super) fn remove_entry(&mut self, topic: &str, entry: DueEntry) {
         if let Some(all) = self.by_topic.get_mut(topic)
             && all.remove(&entry)

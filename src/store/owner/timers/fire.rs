@@ -1,6 +1,6 @@
 //! Fires the *timers*, a store's sends for later, when they are due: makes each send, and deletes the timer in the same atomic write.
-//! A *schedule* is stored again with its next time instead. So is, without a send, a *misdated* timer, whose due time was computed
-//! before the clock was corrected.
+//! A *schedule* is stored again with its next time instead. A *misdated* timer got its due time before the clock was corrected. It is
+//! stored again with a new time, and sends nothing yet.
 //!
 //! A *round* reads the due timers, and *claims* them: it locks their ids against changes. The sends to all topics then share one write,
 //! and so one sync. If that is refused, it is divided until the refusal is down to one topic or one timer. Only that one waits: a topic
@@ -95,8 +95,8 @@ impl TimerLog<'_> {
         }
         due.retain(|timer| claim.has(timer.hash));
         self.retain_unchanged(&mut due)?;
-        // A single send deletes its timer, and so may use the reserve of a full store. A timer that is stored again adds data.
-        // Separate writes keep the refusal of the second kind from holding up the first.
+        // A single send deletes its timer, and so may use the *reserve*, the space that a full store keeps for writes that free space.
+        // A timer that is stored again adds data. It gets a separate write, so that its refusal does not hold up the single sends.
         let (renewed, single): (Vec<_>, Vec<_>) = due.into_iter().partition(|timer| {
             timer.when.is_schedule() || is_misdated(&timer.when, timer.set_ms, now_ms)
         });

@@ -5,8 +5,8 @@
 //! Each use first reads the new records, so it is right even after a write whose outcome is unknown.
 //!
 //! A delay or a schedule gets its due time from the clock. If the clock was a year ahead and is corrected, such a timer would fire a
-//! year late. So one that was set more than `CORRECTION_MS` after the present time is *misdated*, and its due time is computed again. A
-//! timer for a given date, `When::At`, does not depend on the clock.
+//! year late. So one that was set more than `CORRECTION_MS` (three hours) after the present time is *misdated*, and its due time is
+//! computed again. A timer for a given date, `When::At`, does not depend on the clock.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,8 @@ const STEP_RECORDS: usize = 16_384;
 #[derive(Default)]
 pub(super) struct Index {
     pub(super) due: DueIndex,
-    /// The timers whose send has failed, and which `due` has at the time of their retry. Each has its topic and its real due time.
+    /// The topic and the original due time of each timer whose send has failed. `due` holds the time of its retry instead, so the
+    /// metrics need this to report how late it is.
     pub(super) postponed: BTreeMap<TimerHash, (String, i64)>,
     /// The index reflects the records below this offset.
     position: Offset,
@@ -39,7 +40,7 @@ impl Index {
     /// Reads the next records. Returns whether it has reached the end.
     pub(super) fn follow(&mut self, timer_log: &TimerLog<'_>) -> Result<bool> {
         let log = timer_log.topic.first_log();
-        // A read-only store must first see what the owner has appended.
+        // A read-only store must first see what the writing process has appended.
         timer_log.topic.refresh(log)?;
         let now_ms = timer_log.now_ms();
         let end = log.last_stable_offset();
@@ -166,7 +167,8 @@ impl<'b> TimerReader<'b> {
 }
 
 impl TimerLog<'_> {
-    /// Keeps the timers that are still pending as they were read. The caller has locked their ids, so they stay so.
+    /// Removes from `timers` those that were fired, cancelled or replaced since they were read. The caller must have locked their ids,
+    /// so that the remaining ones cannot change afterwards.
     pub(super) fn retain_unchanged(&self, timers: &mut Vec<PendingTimer>) -> Result<()> {
         let index = self.index()?;
         timers.retain(|timer| {

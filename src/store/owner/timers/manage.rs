@@ -163,7 +163,9 @@ impl Timers {
         })
     }
 
-    /// Makes the sends now. A schedule keeps its next time.
+    /// Makes the matching sends now, and returns their number. A schedule keeps its next time.
+    ///
+    /// The `receipt` records the attempt, so that it is detected if the client repeats the call after a lost reply.
     pub(crate) fn send_now(
         &self,
         topic: &str,
@@ -215,7 +217,7 @@ impl Timers {
         timer_log.change_each(topic, filter, is_wanted, |timers| timer_log.delete(timers))
     }
 
-    /// Discards the schedules too.
+    /// Discards all timers of a topic, including its schedules.
     pub(crate) fn discard_all(&self, topic: &str) -> Result<()> {
         let Some(timer_log) = self.log()? else {
             return Ok(());
@@ -226,7 +228,7 @@ impl Timers {
             .map(drop)
     }
 
-    /// Adds the timers' gauges to OpenMetrics text. They have no values while a new owner loads the timers, or if those cannot be read.
+    /// Adds the timers' gauges to OpenMetrics text. They have no values while the timers are being loaded, or if those cannot be read.
     pub(crate) fn write_metrics(&self, out: &mut String) {
         let mut counts = "# TYPE klog_store_scheduled_records gauge\n# HELP klog_store_scheduled_records Sends for later, and schedules.\n".to_owned();
         let mut delays = "# TYPE klog_store_overdue_ms gauge\n# HELP klog_store_overdue_ms How late the first scheduled send is.\n".to_owned();

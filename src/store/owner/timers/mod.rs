@@ -109,12 +109,12 @@ impl Timers {
 
     /// Returns `None` if the store has never had a timer.
     fn log(&self) -> Result<Option<TimerLog<'_>>> {
-        // In a read-only store, the owner may have created the topic since.
+        // In a read-only store, the writing process may have created the topic since.
         if !self.is_in_use() && !self.context.is_read_only() {
             return Ok(None);
         }
         let topic = self.catalog.find(TOPIC)?;
-        // A topic gets its kind last, so one without a kind remains of an interrupted creation, and is empty.
+        // Creating a topic stores its *kind*, here "table", last. So a topic without one remains of an interrupted creation, and is empty.
         let topic = topic.filter(|topic| topic.kind().is_some());
         Ok(topic.map(|topic| TimerLog {
             timers: self,

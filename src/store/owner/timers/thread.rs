@@ -2,6 +2,8 @@
 //!
 //! Firing may wait for a compaction to free space. So it has its own thread, and does not delay the deferred syncs. The thread starts
 //! only once a store has had a timer.
+//!
+//! The thread belongs to the *engine*, which executes the store's requests. While it has entered the `Gate`, the engine cannot close.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -19,7 +21,7 @@ use crate::store::backoff::Backoff;
 use crate::store::owner::gate::Gate;
 use crate::store::owner::recovery::Recovery;
 
-/// The wall clock may be set, which wakes nobody.
+/// The longest sleep while a timer is pending. A change of the wall clock can make it due, and does not wake the thread.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) struct TimerThread {
@@ -39,7 +41,7 @@ impl TimerThread {
         }
     }
 
-    /// Starts the thread once the store has timers. Without threads, it fires those that are due.
+    /// Starts the thread once the store has timers. In a store without threads, the caller fires those that are due.
     pub(crate) fn tend(self: &Arc<Self>) {
         let timers = &self.timers;
         if !timers.is_in_use() {
@@ -75,14 +77,14 @@ impl TimerThread {
 
     fn run(&self) {
         let timers = &self.timers;
-        // It rings after every change of a timer, which may then be the next one due.
+        // Each write of a timer releases its *claim*, a lock on the timer's id. That rings this bell, as the timer may be the next due.
         let bell = timers.claims.released();
         let mut backoff = Backoff::default();
         loop {
             let heard = bell.listen();
             let running = self.gate.enter();
             if self.gate.is_retired() {
-                // A failure in the background wakes nobody.
+                // A failure in the background retires the engine silently. This call wakes the thread that replaces the engine.
                 return self.gate.retire();
             }
             let next = match catch_unwind(AssertUnwindSafe(|| self.step())) {

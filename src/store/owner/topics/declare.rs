@@ -43,6 +43,8 @@ fn invalid(name: &str, what: impl Display) -> Error {
 }
 
 /// Without a `kind`, the topic must exist. If it then has no options either, or the store is read-only, nothing is changed.
+///
+/// `session` is the caller's store handle, which receives any warning about a new group.
 pub(crate) fn declare(
     catalog: &Catalog,
     upkeep: &Upkeep,
@@ -73,7 +75,7 @@ pub(crate) fn declare(
         .last()
         .map_or(1, |last| last.partition().partition.unsigned_abs() + 1);
     let partitions = options.partitions.unwrap_or(found);
-    // Empty logs without a kind may remain of a declaration that was interrupted. Their number binds nobody.
+    // Empty logs without a kind may remain of an interrupted declaration, so this one may choose another partition count.
     let has_records = || logs.iter().any(|log| log.end_offset() > Offset::ZERO);
     if partitions != found && (is_lookup || stored_kind.is_some() || has_records()) {
         let what = format_args!(
@@ -307,7 +309,8 @@ pub(crate) fn ensure_own_topic(
         partitions: 1,
     };
     let create = || create(catalog, name, declared, set);
-    // An essential write may use the headroom of a full store. That is allowed only while a few rolls still fit afterwards.
+    // An *essential* write may use the *headroom*, the space that a full store keeps for compaction, segment rolls and checkpoints.
+    // That is allowed only while a few rolls still fit afterwards.
     let lacks_headroom = manager.usage().is_some_and(|usage| {
         usage.taken + 4 * usage.budget.roll_bytes() > usage.budget.upkeep_ceiling() + usage.excess
     });

@@ -2,6 +2,8 @@
 //!
 //! A group exists while it has a committed offset in any partition, or is *listed* in the topic's configuration. The list outlasts
 //! a loss of the committed offsets, and a queue keeps its records until all listed groups have finished them.
+//!
+//! A topic's *kind* is queue, ring, history or table. A topic that the store has never declared has none.
 
 use super::{Catalog, Topic};
 use crate::config::{ConfigSet, TopicKind};
@@ -111,7 +113,7 @@ impl ListedGroups<'_> {
     /// Lists a group, and durably gives it a committed offset in each partition that lacks one.
     ///
     /// `start` applies only to a group that is not listed. A listed group without an offset has lost it, and restarts at the
-    /// earliest record, which repeats records but skips none.
+    /// earliest record, which repeats records but skips none. `session`, the caller's store handle, receives any warning about a new group.
     pub(crate) fn ensure(
         self,
         session: &Session,
@@ -121,13 +123,14 @@ impl ListedGroups<'_> {
     ) -> Result<()> {
         let context = &self.0.context;
         let _no_change = self.0.block_changes();
+        // A killed process may have listed the group without syncing the directory.
         topic
             .logs()
             .iter()
             .try_for_each(|log| log.sync_inherited_dir())?;
         let was_listed = self.is_listed(topic.first_log(), group);
-        // Listing comes first only for this start, so that retention cannot delete the first records meanwhile. With any other, a
-        // crash in between would leave a listed group without offsets, which would then start too early.
+        // With `Earliest` the group is listed before its commits, so that retention cannot delete the first records meanwhile. With any
+        // other start it is listed last, because a crash in between would leave a listed group without offsets, which starts too early.
         if start == Start::Earliest {
             self.add(topic, group)?;
         }
@@ -159,7 +162,8 @@ impl ListedGroups<'_> {
         self.add(topic, group)
     }
 
-    /// A new group may be an old one under another name, whose jobs would silently run again.
+    /// Warns if a new group starts with records that others have finished. It may be an old group under another name, whose jobs
+    /// would silently run again.
     fn warn_of_finished(self, session: &Session, topic: &Topic, group: &str) -> Result<()> {
         let mut count = 0;
         for log in topic.logs() {

@@ -2,6 +2,9 @@
 //!
 //! The manager knows only logs, so a change of a topic takes several steps. The catalog's lock keeps others from seeing them half
 //! done, and their order makes a crash harmless.
+//!
+//! The *owner* is the one process that writes the store. *Declaring* a topic stores its partition count and its *kind*: queue, ring,
+//! history or table.
 
 mod declare;
 mod groups;
@@ -34,7 +37,7 @@ pub(crate) struct Catalog {
     loaded: RwLock<BTreeMap<String, Arc<Topic>>>,
     /// Held while a topic is loaded, created, configured or deleted.
     changing: ReentrantMutex<()>,
-    /// For the key index of each topic.
+    /// How many bytes of a topic may be missing from its key index before an index file is written.
     index_tail_bytes: u64,
 }
 
@@ -171,7 +174,7 @@ impl Catalog {
             );
             return Err(Error::new(ErrorKind::CorruptState, text));
         }
-        // Sessions see only durable records, and nothing else would sync what an earlier owner has left.
+        // Most readers see only durable records, and nothing else would sync what an earlier owner has left. A *followed* log is read-only.
         for log in &logs {
             if !log.is_followed() && log.published().durable_offset() < log.end_offset() {
                 log.flush()?;

@@ -21,7 +21,7 @@ pub(crate) fn is_own_dead_letters(topic: &str, group: &str) -> bool {
     dead_letter_origin(topic).is_some_and(|(_, own)| own == group)
 }
 
-/// As in Kafka. The committed offsets and the timers have such topics.
+/// Whether a topic is internal, as Kafka's `__consumer_offsets` is. The committed offsets and the sends for later have such topics.
 pub(crate) fn is_internal(name: &str) -> bool {
     name.starts_with("__")
 }

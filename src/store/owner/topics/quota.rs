@@ -23,7 +23,7 @@ struct State {
     estimate: Option<u64>,
     /// The bytes of the claims that exist.
     running: u64,
-    /// The log end offsets after the last compaction for space.
+    /// The log end offsets at the last compaction for space. A table's log is compacted again only once it has new records.
     compacted: Vec<Offset>,
 }
 
@@ -142,6 +142,7 @@ fn free(
     let mut by_age: Vec<_> = logs
         .iter()
         .enumerate()
+        // A log is *managed* if retention and compaction may delete its records.
         .filter(|(_, log)| log.size_bytes() > 0 && log.config().rules.is_managed)
         .collect();
     by_age.sort_by_cached_key(|(_, log)| {

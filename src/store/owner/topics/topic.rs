@@ -2,6 +2,9 @@
 //!
 //! A *log index* is the position of a partition among the topic's logs. It equals the partition number, except in a topic that was
 //! never declared, which may lack some numbers.
+//!
+//! The *owner* is the one process that writes the store, and a *session* is one open store handle. Declaring a topic gives it a *kind*:
+//! queue, ring, history or table.
 
 use std::any::Any;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst};
@@ -24,7 +27,7 @@ pub(crate) struct Topic {
     instance: u64,
     signal: Arc<Signal>,
     quota: Quota,
-    /// Only a topic that may have keys to look up has one.
+    /// The index for lookups by key. A queue or a ring has none.
     keys: Option<Arc<KeyIndex>>,
     unkeyed_sends: AtomicUsize,
     /// For each log, the offset after the last send that has returned without a sync.
@@ -74,12 +77,12 @@ impl Topic {
         &self.logs[0]
     }
 
-    /// Differs from that of any other topic that had this name, or of this one with other partitions.
+    /// An id that changes if the topic is re-created under the same name, or gets another partition count.
     pub(crate) fn instance(&self) -> u64 {
         self.instance
     }
 
-    /// Wakes the sessions that wait for its records.
+    /// The signal that wakes the sessions that wait for the topic's records.
     pub(crate) fn signal(&self) -> &Arc<Signal> {
         &self.signal
     }

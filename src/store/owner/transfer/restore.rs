@@ -1,6 +1,16 @@
 //! Turns the logs that `klog pull` has copied from a cluster into a store: it declares their topics, and sets their groups' progress.
 //!
-//! A marker in `klog.incomplete` keeps applications out meanwhile. They would find groups without offsets, and repeat all jobs.
+//! A pull makes its calls in this order:
+//!
+//! 1. `lift_limit`, before it opens the log manager.
+//! 2. `begin`, which puts a marker in `klog.incomplete`. That keeps applications out, because they would find groups without offsets
+//!    and repeat all jobs.
+//! 3. For each log, `lift_topic_limit` and, if it has records already, `is_continued_by`. The pull then copies the records.
+//! 4. `declare` for each topic, and then `set_group` for each group in each log.
+//! 5. `finish`, which removes the marker.
+//!
+//! A pull can be repeated in the same directory, to resume after an interruption or to update a backup. It then meets the records and
+//! the two size limits of the earlier restore: that of the whole store, and each topic's own `retention.bytes`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -65,12 +75,13 @@ impl<'a> Restore<'a> {
         change_marker(fs, dir, |marker| marker.add(RESTORE, 0))
     }
 
-    /// Makes a manager ignore the limit of an earlier restore. A table exceeds it until it is compacted.
+    /// Makes a manager ignore the size limit that an earlier restore has stored for the whole store. A copied table can exceed it
+    /// until it is compacted.
     pub fn lift_limit(options: &mut ManagerOptions) {
         Arc::make_mut(&mut options.config).broker.uses_stored_limit = false;
     }
 
-    /// Removes the limit of a topic that an earlier restore has declared, until [`Self::declare`].
+    /// Removes the size limit that an earlier restore has declared for the log's topic. [`Self::declare`] sets the limit again.
     pub fn lift_topic_limit(&self, log: &Log) -> Result<()> {
         if log.config().kind().is_none() || log.config().retention_bytes.is_none() {
             return Ok(());
@@ -82,13 +93,16 @@ impl<'a> Restore<'a> {
             .alter_topic_config(topic, &set.topic_overrides()?, &[])
     }
 
-    /// For the logs of `manager`.
+    /// Creates a restore that works on the logs of `manager`.
     #[must_use]
     pub fn new(manager: &'a Manager) -> Self {
         Self { manager }
     }
 
     /// Declares the topic whose partitions are `logs`, and compacts it if it is a table.
+    ///
+    /// That stores the topic's *kind* (queue, ring, history or table), its partition count, its configuration and the names of its
+    /// groups. A topic without a kind gets only its configuration.
     pub fn declare(&self, logs: &[Arc<Log>], declaration: &Declaration) -> Result<()> {
         let Some(topic) = logs.first().map(|log| &*log.partition().topic) else {
             return Ok(());
@@ -101,6 +115,7 @@ impl<'a> Restore<'a> {
         let Some(kind) = declaration.kind else {
             return self.manager.alter_topic_config(topic, &overrides, &[]);
         };
+        // All partitions must be durable before their count is stored. A declared topic that lacks one is reported as corrupt.
         logs.iter().try_for_each(|log| log.flush())?;
         let declared = Declared {
             kind,
@@ -112,13 +127,17 @@ impl<'a> Restore<'a> {
             match kind {
                 // The cluster may still have far more old values than the limit allows.
                 TopicKind::Table => self.manager.compact_fully(log)?,
+                // A copy has offsets without a record, such as those of transaction markers. They must not count as records.
                 _ => self.manager.note_gaps(log)?,
             }
         }
         Ok(())
     }
 
-    /// Whether `wanted` needs no record that the stored progress of its group has finished.
+    /// Whether a group can go from the progress that an earlier restore has stored in `log` to the progress `wanted`.
+    ///
+    /// The earlier copy of a queue may lack the records that were finished then. So the result is false if the group is new, or if
+    /// `wanted` has not finished one of those records. The caller must then copy the log again.
     pub fn is_continued_by(&self, log: &Log, wanted: &GroupProgress) -> Result<bool> {
         if self.manager.committed_offset(log, &wanted.group)?.is_none() {
             return Ok(false);
@@ -132,7 +151,10 @@ impl<'a> Restore<'a> {
         Ok(wanted.next >= stored.next && wanted.unfinished.iter().all(is_kept))
     }
 
-    /// Replaces the progress of a group. Its jobs have no attempts.
+    /// Replaces the progress of a group in one log. Its unfinished jobs start again with no attempt counted.
+    ///
+    /// The committed offset becomes the first unfinished record. The rest is stored beside it in *notes*, which only klog reads: the
+    /// state of each job (a `SourceState`), and the group's *marks*, which say whether it is paused.
     pub fn set_group(&self, log: &Log, progress: &GroupProgress) -> Result<()> {
         let noted = self.manager.noted(log, &progress.group)?;
         let mut state = SourceState::new(progress.first_unfinished(), &noted.notes);
@@ -144,7 +166,7 @@ impl<'a> Restore<'a> {
             };
             state.push_in(offset, phase);
         }
-        // In a dead-letter queue, the letters between `next` and `requeued` were put back and have not been read yet.
+        // In a dead-letter queue, the records between `next` and `requeued` were requeued, and the group has not read them yet.
         let requeued = Some(progress.requeued).filter(|end| *end > progress.next);
         state.read_up_to(progress.next);
         state.requeue_below(requeued.unwrap_or_default());
@@ -162,7 +184,7 @@ impl<'a> Restore<'a> {
             .map(drop)
     }
 
-    /// Stores the size limit, and lets applications in.
+    /// Syncs the logs, stores `max_bytes` as the size limit of the whole store, and lets applications in.
     pub fn finish(self, fs: &dyn FileSystem, dir: &Path, max_bytes: Option<u64>) -> Result<()> {
         self.manager.flush_all()?;
         self.manager.checkpoint()?;

@@ -1,7 +1,11 @@
 //! What a store holds at one instant, as a reader in another process sees it. `klog push` sends this, and [`super::Restore`]
 //! builds a store from it.
 //!
-//! The owner keeps writing meanwhile, so the logs are read in an order that cannot show an acknowledgement without the sends before it.
+//! The *owner*, the process that runs the store, keeps writing meanwhile. So the logs are read in an order that cannot show an
+//! acknowledgement without the sends before it.
+//!
+//! A group's progress in a log is its committed offset and its *notes*, which klog stores beside that offset. They hold the state of
+//! each unfinished job (a `SourceState`), and the *marks* that say whether the group is paused.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -31,29 +35,29 @@ pub enum Unfinished {
     Due,
     /// It is out of attempts, and has no dead letter yet.
     Dead,
-    /// It is a dead letter before one that was put back or discarded.
+    /// It is a record of a dead-letter queue that stays dead, although a later one was requeued or discarded.
     Letter,
 }
 
 /// What a group has finished in one log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupProgress {
-    /// Its name.
+    /// The group's name.
     pub group: String,
     /// The records below this offset are finished, unless they are listed.
     pub next: Offset,
-    /// In a dead-letter queue, the end of the letters that were put back. It is never below `next`.
+    /// In a dead-letter queue, the end of the records that were requeued for new attempts. It is never below `next`.
     pub requeued: Offset,
-    /// In ascending order.
+    /// The unfinished records below `next`, in ascending order.
     pub unfinished: Vec<(Offset, Unfinished)>,
-    /// Only set in the first partition.
+    /// Whether the group is paused. It is only set in the first partition.
     pub is_paused: bool,
 }
 
 /// What a store has stored about a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Declaration {
-    /// `None` if the topic was never declared.
+    /// Whether the topic is a queue, a ring, a history or a table. `None` if it was never declared.
     pub kind: Option<TopicKind>,
     /// The overrides, including the limits and the groups of a queue.
     pub config: BTreeMap<String, String>,
@@ -64,11 +68,11 @@ pub struct Declaration {
 /// One log of a [`Snapshot`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSnapshot {
-    /// The start may be an earlier one.
+    /// The log's offsets. The start is read before the snapshot's instant, so the log may have started later by then.
     pub offsets: Range<Offset>,
-    /// That of its topic.
+    /// The declaration of the log's topic.
     pub declaration: Declaration,
-    /// Their offsets are within `offsets`.
+    /// The progress of each group in this log. Its offsets are within `offsets`.
     pub groups: Vec<GroupProgress>,
 }
 
@@ -78,13 +82,13 @@ pub struct LogSnapshot {
 /// such a record needs a new snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// No later than the instant.
+    /// A time at or before the snapshot's instant.
     pub time: TimestampMs,
     /// The store's size limit.
     pub max_bytes: Option<u64>,
     /// All logs that have loaded, apart from the committed offsets.
     pub logs: BTreeMap<TopicPartition, LogSnapshot>,
-    /// False if only the ends are known, as after the owner has died within a write.
+    /// False if only the log end offsets are reliable and the groups' progress is not, as after the owner has died within a write.
     pub has_groups: bool,
 }
 
@@ -121,6 +125,7 @@ impl GroupProgress {
         })
     }
 
+    /// Rewinds the group to `position`, if that is before its first unfinished record.
     fn lower_to(&mut self, position: Offset) {
         if position < self.first_unfinished() {
             self.next = position;
@@ -131,7 +136,7 @@ impl GroupProgress {
 }
 
 impl Declaration {
-    /// That of the log's topic.
+    /// Returns the declaration of the log's topic.
     #[must_use]
     pub fn of(manager: &Manager, log: &Log) -> Self {
         let config = log.config();
@@ -165,7 +170,8 @@ impl Snapshot {
         manager.refresh()?;
         let logs = manager.logs();
         let read = Self::read(manager, fs, dir, &logs, time);
-        // An included commit may rely on a record in a new log. The deletion of a log explains any error.
+        // The attempt is void if the set of logs has changed. A commit that was read may rely on a record in a new log, and the
+        // deletion of a log may have caused an error.
         manager.refresh()?;
         let now = manager.logs();
         let is_same = now.iter().map(Arc::as_ptr).eq(logs.iter().map(Arc::as_ptr));
@@ -182,7 +188,8 @@ impl Snapshot {
         let (offsets_logs, logs): (Vec<_>, Vec<_>) = logs
             .iter()
             .partition(|log| &*log.partition().topic == OFFSETS_TOPIC);
-        // Both precede the ends: later acknowledgements move the start, and a consumer process commits outside the offsets log.
+        // The start offsets and the positions in files are read before the log end offsets. Read afterwards, either could reflect an
+        // acknowledgement that is later than the instant.
         let starts: Vec<_> = logs.iter().map(|log| log.start_offset()).collect();
         let in_files = logs.iter().map(|log| positions_in_files(manager, fs, log));
         let in_files = in_files.collect::<Result<Vec<_>>>()?;
@@ -223,7 +230,7 @@ impl Snapshot {
             time,
             max_bytes: read_stored_limit(fs, dir).unwrap_or_default(),
             logs: found,
-            // The groups were read from whole offsets logs.
+            // The groups were read up to the end of each offsets log, so they fit the instant only if those logs end there.
             has_groups: offsets_logs
                 .iter()
                 .all(|log| log.end_offset() == end_of(log)),
@@ -231,7 +238,7 @@ impl Snapshot {
     }
 }
 
-/// The positions of the consumers in other processes.
+/// The positions of the consumers in other processes, which commit to files in the log's directory and not to the offsets log.
 fn positions_in_files(
     manager: &Manager,
     fs: &dyn FileSystem,

@@ -1,5 +1,8 @@
 //! The owner's short timed work: it syncs deferred writes, and wakes waiting sessions at a given time or when there may be space.
 //!
+//! The *owner* is the process that executes a store's requests, and a *session* is one open store handle. A *deferred* write returns
+//! before its sync. A write that is *refused* for lack of space is repeated by its session after a wake-up.
+//!
 //! Requests only note what is due. One thread does it, and never waits for a group or a compaction, so that the syncs are on time.
 
 mod signal;
@@ -89,10 +92,11 @@ impl Upkeep {
         before % CHECKPOINT_BYTES + bytes >= CHECKPOINT_BYTES
     }
 
+    /// Has `log` synced within `SYNC_DELAY`, and its `readers` woken afterwards.
     pub(crate) fn sync_soon(&self, log: &Arc<Log>, readers: Option<&Arc<Signal>>) {
         let mut due = self.due.lock();
         let known = due.unsynced.get(log.partition());
-        // An entry for another log is that of a deleted topic with the same name.
+        // If the entry has another log, it belongs to a deleted topic with the same name, and is replaced.
         if known.is_none_or(|known| !Arc::ptr_eq(&known.log, log)) {
             let unsynced = Unsynced {
                 log: Arc::clone(log),
@@ -126,10 +130,10 @@ impl Upkeep {
         self.space.version()
     }
 
-    /// Wakes a session once there may be space. Its refusal has taken `took_ns`.
+    /// Wakes a session once there may be space. `version` is from [`Self::space_version`], and the refused write has taken `took_ns`.
     pub(crate) fn await_space(&self, session: &Arc<Session>, version: u64, took_ns: u64) {
         self.refused_ns.fetch_add(took_ns, SeqCst);
-        // With the present version, a change since the attempt does not wake it at once. It gets the usual pause below.
+        // Passing `version` would wake the session at once after a change since its attempt. It must pause first, as arranged below.
         self.space.enlist(session, self.space.version());
         let pause = Duration::from_nanos(took_ns) * PAUSE_PER_REFUSAL_COST;
         self.wake_within(&self.space, SPACE_RECHECK.max(pause));

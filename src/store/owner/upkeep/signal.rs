@@ -1,6 +1,6 @@
 //! Wakes the sessions that wait for the records of one topic, or for disk space. A session is one open store handle.
 //!
-//! No request blocks in the owner. One that finds nothing enlists its session and replies at once; the woken session repeats it.
+//! No request blocks while it is executed. One that finds nothing enlists its session and replies at once; the woken session repeats it.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
@@ -14,7 +14,7 @@ pub(crate) struct Signal {
     channel: String,
     /// Counts the changes.
     version: AtomicU64,
-    /// Spares a change the lock while nobody waits.
+    /// Lets a change skip the lock while nobody waits.
     has_waiters: AtomicBool,
     waiting: Mutex<Vec<Weak<Session>>>,
 }

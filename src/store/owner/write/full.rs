@@ -7,6 +7,8 @@
 //! 2. Fail if waiting cannot help, or if an older job should run first.
 //! 3. Fail a plain send from a job's *handler* after a few seconds, if only that handler's queue could free space.
 //! 4. Otherwise wait.
+//!
+//! A *session* is the caller's store handle. A group has *stalled* if it has finished no job during five seconds of refusals.
 
 use super::Writes;
 use super::plan::Acks;
@@ -19,7 +21,7 @@ use crate::store::owner::sends::{Target, is_temporary};
 use crate::store::owner::sessions::Session;
 use crate::store::owner::topics::Topic;
 
-/// Whether a refused write is repeated, or fails with its refusal.
+/// Whether a refused write is repeated, or fails with its refusal. `is_in_handler` says that the handler of a running job has made it.
 pub(super) fn should_wait(
     writes: &Writes,
     session: &Session,
@@ -46,7 +48,8 @@ pub(super) fn should_wait(
     Ok(true)
 }
 
-/// A transaction continues to wait, because the same result would not fit after a failure either.
+/// Warns the session if a worker's transaction has stalled, and only its own queue could free space. The transaction continues to
+/// wait, because the job's result would not fit in another attempt either.
 fn report_waiting_transaction(
     writes: &Writes,
     session: &Session,
@@ -70,8 +73,10 @@ fn report_waiting_transaction(
     }
 }
 
-/// Compacts the `sources` of a refused consumer. A plain send waits until that frees an eighth of the limit, but the consumers'
-/// own space may end before they have finished so much. Returns whether a queue has shrunk.
+/// Compacts the `sources`, the queues from which a refused consumer has its jobs. Returns whether one has shrunk.
+///
+/// A plain send compacts a queue only if that frees an eighth of the limit. Here 1/64 is enough, because consumers may run out of
+/// space before they have finished an eighth.
 fn compact_for_consumer<'t>(
     writes: &Writes,
     refusal: &Error,
@@ -120,6 +125,7 @@ fn can_free_space(
     stuck: &[&str],
 ) -> bool {
     if !writes.context.is_store_refusal(refusal) && refusal.kind() == ErrorKind::LogFull {
+        // A topic's own limit has refused the write. A plain send leaves a sixteenth of a queue's limit to its consumers.
         let mut full = targets.iter().filter(|target| {
             target
                 .topic
@@ -132,6 +138,7 @@ fn can_free_space(
             !stuck.contains(&topic.name()) && (!is_kept || topic.config().retention_ms.is_some())
         });
     }
+    // The store or the disk is full. The logs that consumers or expiry will empty must hold at least the missing bytes.
     let request = Request::of(targets.iter().map(Target::bytes).sum());
     let gap = writes
         .context
@@ -149,7 +156,8 @@ fn can_free_space(
     temporary >= gap.max(1)
 }
 
-/// Returns whether a worker has given up its jobs, so that another one can free space.
+/// Postpones the worker's jobs if another job should run first, such as the oldest of a partition, which keeps its segment from being
+/// deleted. Returns whether it has.
 fn give_way(acks: &mut [Acks<'_>]) -> Result<bool> {
     for Acks {
         stored,

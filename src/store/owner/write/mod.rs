@@ -1,7 +1,9 @@
 //! A program's sends and transactions: checks them, and stores all or nothing.
 //!
-//! A write may have records for several topics, changes of timers, conditions on keys, and acknowledgements. It never waits for
-//! space here: it replies `Full`, and its session repeats it when it is woken.
+//! A write may have records for several topics, changes of *timers* (sends for later), conditions on keys, and acknowledgements. It
+//! never waits for space here: it replies `Full`, and its *session*, the caller's store handle, repeats it when it is woken.
+//!
+//! A *receipt* records the offsets of a remote caller's write, so that a call that is repeated after a lost reply is not stored twice.
 
 mod full;
 mod plan;
@@ -80,9 +82,9 @@ impl Writes {
         call: Call<'_>,
         receipt: Receipt<'_>,
     ) -> Result<Reply> {
-        // This claims the timers until the write has ended. Claims come before the locks of groups.
+        // This locks the ids of the timers until the write has ended. The lock order puts those before the locks of groups.
         let timers = self.timers.prepare(&write.timers)?;
-        // A transaction is always synced, because only the journal makes it atomic.
+        // A transaction is always synced, because only the log manager's write-ahead journal makes it atomic.
         let is_plain_send = write.sends.len() == 1
             && write.conditions.is_empty()
             && write.acks.is_empty()

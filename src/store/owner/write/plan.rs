@@ -4,7 +4,11 @@
 //! - A worker's transaction joins those of the other workers of its group, and shares their sync.
 //! - Anything else is one atomic write of the manager, under the locks of the groups whose records it acknowledges.
 //!
-//! A *view* says which records the caller has seen in a log. It reveals that an offset belongs to another record by now.
+//! The *session* is the caller's store handle. A *token* names one delivery of a record, which the write acknowledges. A *claim* sets
+//! space aside under a topic's size limit.
+//!
+//! An I/O error can lose the unsynced end of a log, and other records then reuse those offsets. A *view* identifies the records that the
+//! caller has seen in a log, so that a condition or an acknowledgement fails after such a replacement.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +40,7 @@ pub(super) struct Acks<'a> {
     pub(super) finishing: Finishing,
 }
 
-/// The same before the group is locked.
+/// The acknowledgements of a write in one group, before that is locked.
 struct GroupTokens<'a> {
     topic: Arc<Topic>,
     reader: &'a Reader,
@@ -53,7 +57,7 @@ pub(super) struct Plan<'a> {
     pub(super) call: Call<'a>,
     /// The batches for each topic.
     pub(super) targets: Vec<Target<'a>>,
-    /// Writes the receipt of a client's call.
+    /// Records the offsets of a remote caller's write just before the append, so that a repeated call is not stored twice.
     pub(super) witness: Option<Arc<dyn Witness>>,
 }
 
@@ -69,7 +73,7 @@ impl Plan<'_> {
         self.report_stored(positions)
     }
 
-    /// Stores a worker's transaction with the others of its group. Returns `None` if it is none, or was refused.
+    /// Stores a worker's transaction with the others of its group. Returns `None` for any other write, and after a refusal.
     fn store_together(&self) -> Result<Option<Vec<Position>>> {
         let Some(worker) = groups::only_worker(self.write) else {
             return Ok(None);
@@ -77,7 +81,7 @@ impl Plan<'_> {
         let prepared = self
             .claim_space()
             .and_then(|claims| Ok((claims, self.new_batch()?)));
-        // Alone, it meets the same error again, and knows whether to wait.
+        // `store_alone` meets the same error again, and decides whether to wait.
         let Ok((_claims, batch)) = prepared else {
             return Ok(None);
         };
@@ -184,7 +188,7 @@ impl Plan<'_> {
         let Some((topic, chunk)) = self.only_batch().filter(|_| is_deferred) else {
             return Ok(Reply::Stored(positions));
         };
-        // The handle keeps this, to ask a later owner whether a failure has lost the send.
+        // The send is not synced yet. The caller keeps the `stretch`, which identifies its log, to ask later whether it was lost.
         match views::after_append(topic, chunk.log_index) {
             Ok(stretch) => Ok(Reply::Deferred { positions, stretch }),
             Err(_) if topic.logs()[chunk.log_index].is_deleted() => Ok(Reply::Stored(positions)),
@@ -244,6 +248,7 @@ impl Plan<'_> {
     fn claim_space(&self) -> Result<Vec<Claim<'_>>> {
         let mut claims = Vec::new();
         for target in &self.targets {
+            // The more a write helps to free space, the more of the limit it may use.
             let share = match self.write.acks[..] {
                 _ if target.only_deletes => Share::Unlimited,
                 [] if self.call.is_in_handler => Share::Handler,
