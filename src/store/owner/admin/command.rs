@@ -1,5 +1,6 @@
 //! The changes that the `klog` command makes to one topic of a store. It asks the process that owns the store, so that an application
 //! can keep running. A *receipt* records a change that must not be made twice if the command has to send it again after a lost reply.
+
 use std::sync::Arc;
 
 use super::Administration;

@@ -2,6 +2,7 @@
 //!
 //! Most cannot be repeated safely, but a remote caller sends its call again if the process that owns the store dies before its reply.
 //! So a call first records its intent in a *receipt*, from which the next owning process finds out whether the change was made.
+
 mod command;
 mod groups;
 mod rename;

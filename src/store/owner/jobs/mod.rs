@@ -5,6 +5,7 @@
 //!
 //! A send for later is a *timer*. A group's *sources* are its logs: the partitions, and then its dead-letter queue, whose records are
 //! *letters*. A *receipt* records a change before it is made, for a client that repeats its call after a lost reply.
+
 mod change;
 mod scan;
 

@@ -6,6 +6,7 @@
 //! sync, and has not returned to its caller. Another session's deferred send has returned, so a lookup sees it, and syncs it first.
 //!
 //! A transaction sees even the sends that have not returned, and syncs them, because its condition would fail on them otherwise.
+
 use crate::error::Result;
 use crate::keys::Visible;
 use crate::store::owner::read::MaxAge;

@@ -1,11 +1,16 @@
 //! Fetches records for a subscription that reads in order, with or without a group.
 //!
 //! The *owner*, the process that executes the requests, keeps no position for it. Each request carries the subscription's *progress*,
-//! which has a *place* in each partition, and the reply returns that. In a group, the progress also has an *epoch*, which names the
-//! member's assignment. Each record gets a *token* with that epoch, by which the member acknowledges it.
+//! and the reply returns that. It has a *place* in each partition: the next offset, and the end at which the subscription stops, which
+//! is the highest offset for an endless one. In a group, the progress also has an *epoch*, which names the member's assignment.
+//! Each record gets a *token* with that epoch, by which the member acknowledges it.
 //!
 //! An I/O error can lose the unsynced end of a log, and other records then reuse those offsets. So a request also carries a *view*,
 //! which identifies the records that it has seen. The *session* is the caller's store handle.
+//!
+//! A reader of a dead-letter queue without a group lists the jobs that are still dead. It skips the *letters* that an operator has
+//! requeued or discarded. At its end it also gets the dead jobs that a full store has not moved to that queue yet.
+
 use std::sync::Arc;
 
 use super::Subscriptions;
@@ -24,6 +29,8 @@ const FETCH_BYTES: usize = 128 << 10;
 const TURN_RECORDS: usize = 256;
 
 impl Subscriptions {
+    /// Never blocks. Replies with the new progress if that has changed, even without records. Otherwise it fails with END at the
+    /// subscription's end, or replies `Empty` and has the session woken. A client of release 0.4.0 wants no view with its records.
     pub(crate) fn fetch(
         &self,
         session: &Arc<Session>,
@@ -32,12 +39,16 @@ impl Subscriptions {
         call: Call<'_>,
     ) -> Result<Reply> {
         let at_end = || Error::new(ErrorKind::End, "the subscription has reached its end");
+        // The reader of a dead-letter queue that does not exist has no places.
         if progress.places.is_empty() {
             return Err(at_end());
         }
         let topic = self.catalog.topic_of(reader)?;
+        // The version precedes the read, so that a send in between still wakes the session.
         let version = topic.signal().version();
-        let mut has_moved = rewind_replaced(&topic, call.view(0), &mut progress)?;
+        // A fetch has a single view, which covers all partitions.
+        let view = call.view(0);
+        let mut has_moved = rewind_replaced(&topic, view, &mut progress)?;
         if reader.group.is_some() {
             let handle = self.groups.of_member(session, &topic, reader)?;
             let mut locked = handle.lock();
@@ -69,6 +80,7 @@ impl Subscriptions {
                 ))
             })?;
             if place.offset >= log.last_stable_offset() {
+                // A read-only store must look for what the owner has appended.
                 topic.refresh(log)?;
             }
             let before = *place;
@@ -86,7 +98,8 @@ impl Subscriptions {
                 && reader.options.start == Start::Earliest
                 && records.len() > count
             {
-                // In a dead-letter queue, such a reader lists only the letters that are still dead.
+                // This drops the letters that were requeued or discarded between dead ones. Only a dead-letter queue has any, and
+                // it has one partition. A reader with another start has asked for the records themselves.
                 let requeued = Requeued::of(self.context.manager(), log)?;
                 records.retain(|record| !requeued.is_amid_dead(record.offset));
             }
@@ -109,8 +122,8 @@ impl Subscriptions {
         }
         // The next fetch starts with the partitions that this one has not reached.
         progress.places.rotate_left(visited);
-        // Without a group, an epoch other than 0 means that the reader lists dead letters, and that some dead jobs have none yet.
         let is_at_end = progress.places.iter().all(|at| at.offset >= at.end);
+        // Without a group, the epoch is the cursor over the dead jobs that were not moved yet, and 0 if there are none left.
         if is_at_end
             && !has_moved
             && failure.is_none()
@@ -121,7 +134,7 @@ impl Subscriptions {
             has_moved = true;
         }
         // A reader that starts at the log end offset needs a view before its first record.
-        if call.wants_view && (has_moved || call.view(0).is_none()) {
+        if call.wants_view && (has_moved || view.is_none()) {
             let view = views::after_read(&self.context, &topic, 0..topic.logs().len())?;
             return Ok(Reply::RecordsIn {
                 records,

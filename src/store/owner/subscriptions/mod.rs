@@ -2,6 +2,7 @@
 //!
 //! The *owner* is the process that executes the requests, and a *session* is the caller's store handle. Each request carries a `Reader`,
 //! which describes the whole subscription. So a new owner can serve it without a handover.
+
 mod dead_letters;
 mod fetch;
 mod member;

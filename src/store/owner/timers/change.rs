@@ -158,7 +158,7 @@ fn check_send(timers: &Timers, change: &TimerChange, when: &When, record: &Messa
     check_sendable(timers.catalog.topic(&change.topic)?, record)
 }
 
-/// 124 random bits.
+/// 124 random bits, 62 from each half.
 fn new_id() -> Result<String> {
     Ok(format!("{:016x}{:016x}", random_id()?, random_id()?))
 }

@@ -1,4 +1,5 @@
 //! A *timer* is a send for later. While it is pending, it is the latest record of its topic and id in the timers' log.
+
 use super::due::{DueEntry, TimerHash};
 use crate::format::timer::{self, Timer};
 use crate::store::{Message, When};
