@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::local::LocalLog;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::uuid::Uuid;
 use crate::format::writer_history::{FILE, WriterHistory};
@@ -46,6 +46,23 @@ pub(super) fn load(local: &LocalLog) -> Result<WriterHistory> {
         read(local.fs(), &local.dir())
     } else {
         Ok(WriterHistory::forgotten())
+    }
+}
+
+/// Replaces a corrupt file by a valid one that says so. The caller holds the append lock.
+pub(super) fn replace_if_corrupt(local: &LocalLog) -> Result<()> {
+    let path = local.dir().join(FILE);
+    match read_parsed(
+        local.fs(),
+        &path,
+        SMALL_FILE_BYTES_MAX,
+        WriterHistory::parse,
+    )? {
+        // The file of a later release is left as it is.
+        Some(Err(e)) if e.kind() != ErrorKind::Unsupported => {
+            replace_file(local.fs(), &path, &WriterHistory::lost().write())
+        }
+        _ => Ok(()),
     }
 }
 

@@ -79,8 +79,8 @@ pub(super) const PROPERTIES: Words = Words {
     mend: "restoring the file from a backup, or setting the topic's configuration again",
 };
 pub(super) const WRITERS: Words = Words {
-    cost: "no record is lost, but `klog push` cannot prove that it pushed the same records before, and verify cannot tell a lost \
-           segment from the gap of a truncation",
+    cost: "no record is lost, but a group with a group file may get records again, `klog push` cannot prove that it pushed the same \
+           records before, and verify cannot tell a lost segment from the gap of a truncation",
     mend: "nothing to do: the next writer replaces the file",
 };
 pub(super) const GROUP: Words = Words {

@@ -94,6 +94,19 @@ impl Log {
         self.local.identity(|| identity::read(&self.local))
     }
 
+    /// Replaces a corrupt writer history. A consumer in another process reads that file again only once it has been replaced.
+    pub(crate) fn replace_corrupt_history(&self) -> Result<()> {
+        if self
+            .identity()?
+            .is_some_and(|identity| identity.history.is_lost())
+        {
+            let _no_append = self.writer.lock();
+            self.check_open()?;
+            crate::log::writer_history::replace_if_corrupt(&self.local)?;
+        }
+        Ok(())
+    }
+
     /// Publishes a warning that a group's position is `offset`, below the one that it committed.
     pub(crate) fn report_lowered_position(&self, offset: Offset, text: String) {
         self.local.emit(EventKind::Repaired, |event| Event {

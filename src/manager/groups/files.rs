@@ -117,7 +117,7 @@ impl Files {
         if !std::mem::replace(&mut self.seen(log, group).is_reported, true) {
             let text = format!(
                 "the committed offset of group {group} is lowered from {} to {position}: klog.writers was corrupt, so the records \
-                 from there on may have been replaced",
+                 from there on may have been replaced. A consumer that is running gets them again after a restart",
                 slot.offset
             );
             log.report_lowered_position(position, text);

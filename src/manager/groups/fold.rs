@@ -31,6 +31,8 @@ impl Groups {
             return Ok(Vec::new());
         }
         self.context.essential(|| {
+            // Otherwise a running consumer would keep naming the lost writers, and none of its commits would count.
+            log.replace_corrupt_history()?;
             self.ensure_offsets_log(log, create)?;
             let _no_move = self.registry.block_swaps();
             let (mut state, mut due) = (self.store.lock(), Vec::new());

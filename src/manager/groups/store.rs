@@ -252,7 +252,11 @@ impl State {
         // A truncation cannot change the file of a running consumer, so only the writer history would show it. It does lower the
         // copy in `__consumer_offsets`. Falling back to that copy repeats records instead of skipping them.
         let copy = self.logged_position(log, group).ok().flatten();
-        let safe = copy.unwrap_or(log.start_offset()).min(position);
+        // Retention has followed the file, and may have passed the copy. A reset policy must not apply because of that.
+        let safe = copy
+            .unwrap_or_default()
+            .max(log.start_offset())
+            .min(position);
         if safe < position {
             self.files.report_unchecked(log, group, slot, safe);
         }

@@ -276,6 +276,49 @@ fn a_commit_skips_no_replacements_although_the_history_of_the_truncation_is_corr
 }
 
 #[test]
+fn a_corrupt_history_does_not_lower_a_position_below_the_log_start() {
+    let home = Home::new();
+    let (owner, first) = (owner(&home), consumer(&home));
+    commit_g(&first, 2);
+    owner.checkpoint().unwrap();
+    commit_g(&first, 8);
+    owner.delete_records(&t0(&owner), Offset(5)).unwrap();
+    owner.abandon();
+    first.close().unwrap();
+    home.flip("klog.writers", 90);
+
+    let second = consumer(&home);
+    let cursor = second.resume(
+        &t0(&second),
+        "g",
+        OffsetReset::Latest,
+        CursorOptions::default(),
+    );
+    assert_eq!(cursor.unwrap().position().0, 5);
+}
+
+#[test]
+fn a_checkpoint_lets_the_commits_of_a_running_consumer_count_after_a_corrupt_history() {
+    let home = Home::new();
+    let (first_owner, consumer) = (owner(&home), consumer(&home));
+    commit_g(&consumer, 3);
+    first_owner.abandon();
+    // A disk changes the content, and nothing else that the consumer could notice.
+    let path = home.path("klog.writers");
+    let modified = std::fs::metadata(&path).unwrap().modified().unwrap();
+    home.flip("klog.writers", 90);
+    let file = std::fs::File::options().write(true).open(&path).unwrap();
+    file.set_modified(modified).unwrap();
+
+    let owner = home.open();
+    assert_eq!(position(&owner, "g"), Ok(Some(0)));
+    owner.checkpoint().unwrap();
+    consumer.refresh().unwrap();
+    commit_g(&consumer, 9);
+    assert_eq!(position(&owner, "g"), Ok(Some(9)));
+}
+
+#[test]
 fn a_consumer_follows_a_move_and_not_a_new_log_of_the_same_name() {
     let (home, other) = (Home::new(), Home::new());
     let options = || ManagerOptions {
