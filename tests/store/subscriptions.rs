@@ -248,6 +248,24 @@ fn a_maximum_age_deletes_unread_records_and_reports_them_once() {
 }
 
 #[test]
+fn a_transaction_of_one_send_is_synced_although_its_handle_defers_syncs() {
+    for is_owner in [true, false] {
+        let sim = Sim::new();
+        let _owner = (!is_owner).then(|| sim.start());
+        let process = sim.start_with(with(|options: &mut StoreOptions| options.defer_sync = true));
+        let table = process.store().topic("t", Table).unwrap();
+        let sent = process
+            .store()
+            .update(NOW, |tx| tx.send(&table, Message::new("a", "1")));
+        sent.unwrap();
+        for seed in 0..10 {
+            let restarted = sim.with_disk(sim.fs.after_power_cut(seed)).start();
+            assert_eq!(read(&restarted.store().named("t")).len(), 1, "{seed}");
+        }
+    }
+}
+
+#[test]
 fn a_default_handle_sees_deferred_sends_only_once_they_are_synced() {
     let (sim, deferring) = (
         Sim::new(),

@@ -60,15 +60,15 @@ impl Sends {
     /// The `witness` records the offsets just before the append, so that a call that is repeated after a lost reply is not stored twice.
     pub(crate) fn append(
         &self,
-        session: &Session,
         topic: &Topic,
         chunk: &Chunk<'_>,
+        durability: WriteDurability,
         witness: Option<&dyn Witness>,
     ) -> Result<Offset> {
         let log = &topic.logs()[chunk.log_index];
         let mut builder = BUILDER.try_with(RefCell::take).unwrap_or_default();
         let options = AppendOptions {
-            durability: durability_of(session),
+            durability,
             ..AppendOptions::default()
         };
         builder.clear();
@@ -80,7 +80,7 @@ impl Sends {
             let _ = BUILDER.try_with(|kept| kept.replace(builder));
         }
         let end = done.last_offset.next();
-        let synced = (!session.defers_sync()).then(|| log.flush_appended(end));
+        let synced = (durability == WriteDurability::Synced).then(|| log.flush_appended(end));
         // After a failed sync the records are in the log too, and must become durable and visible like deferred ones.
         if !matches!(synced, Some(Ok(()))) {
             topic.note_deferred(chunk.log_index, end);

@@ -84,8 +84,9 @@ impl Writes {
     ) -> Result<Reply> {
         // This locks the ids of the timers until the write has ended. The lock order puts those before the locks of groups.
         let timers = self.timers.prepare(&write.timers)?;
-        // A transaction is always synced, because only the log manager's write-ahead journal makes it atomic.
-        let is_plain_send = write.sends.len() == 1
+        // Only a plain send may defer its sync. A transaction with one send looks the same, but its call names a contender.
+        let is_plain_send = call.contender.is_none()
+            && write.sends.len() == 1
             && write.conditions.is_empty()
             && write.acks.is_empty()
             && write.timers.is_empty();
@@ -115,6 +116,7 @@ impl Writes {
             session,
             write,
             call,
+            durability,
             witness: receipt.map(|writer| {
                 receipts::witness(writer, targets.iter().map(Target::plan).collect())
             }),

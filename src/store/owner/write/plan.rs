@@ -17,7 +17,7 @@ use super::Writes;
 use super::full::should_wait;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Stopwatch;
-use crate::log::Witness;
+use crate::log::{Witness, WriteDurability};
 use crate::manager::WriteBatch;
 use crate::store::owner::commits::StoredGroup;
 use crate::store::owner::groups::{self, Finishing, Group, GroupHandle, group_of, not_held};
@@ -55,6 +55,8 @@ pub(super) struct Plan<'a> {
     pub(super) write: &'a Write,
     /// It has a view for each condition, and then one for each acknowledgement.
     pub(super) call: Call<'a>,
+    /// Whether it is synced before its reply. A write of several batches always is.
+    pub(super) durability: WriteDurability,
     /// The batches for each topic.
     pub(super) targets: Vec<Target<'a>>,
     /// Records the offsets of a remote caller's write just before the append, so that a repeated call is not stored twice.
@@ -184,7 +186,7 @@ impl Plan<'_> {
         if !self.write.acks.is_empty() {
             writes.upkeep.space_changed();
         }
-        let is_deferred = self.session.defers_sync() && self.call.wants_view;
+        let is_deferred = self.durability != WriteDurability::Synced && self.call.wants_view;
         let Some((topic, chunk)) = self.only_batch().filter(|_| is_deferred) else {
             return Ok(Reply::Stored(positions));
         };
@@ -218,7 +220,7 @@ impl Plan<'_> {
             let first =
                 self.writes
                     .sends
-                    .append(self.session, topic, chunk, self.witness.as_deref())?;
+                    .append(topic, chunk, self.durability, self.witness.as_deref())?;
             return Ok(self.positions(|_| first));
         }
         let mut batch = self.new_batch()?;
