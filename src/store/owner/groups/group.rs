@@ -1,7 +1,7 @@
 //! One consumer group in memory: its members, and whether they read in order or are workers.
 //!
 //! A *member* is one subscription of a *session*, an open store handle in any process. This code runs in the *owner*, the process that has
-//! the store's logs open; when it exits, another takes over. The owner gets no message when a member's process dies. So each request of any
+//! the store's logs open; when it exits, another takes over. A closed connection does not prove that a process has died. So each request of any
 //! member first checks the others, and takes back the records that the missing ones were holding.
 //!
 //! Each delivered record has a *token*, with which the member answers it. The token names the member, the record and a `serial`: the number

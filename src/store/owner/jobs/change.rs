@@ -127,7 +127,7 @@ fn change_each(
     let mut count = 0;
     while let Some(first) = from {
         let source = first.source;
-        // The dead-letter queue needs no bound, because the group moves no job there while it is locked.
+        // The dead-letter queue has no such end. The group moves no job there while it is locked.
         let end = ends.get(source.index()).copied().unwrap_or(Offset::MAX);
         let Step { mut found, next } = scan.step(group, first)?;
         from = match next {

@@ -1,8 +1,8 @@
 //! Hands jobs to a worker: chooses the next ready one, finds its record, and starts an attempt.
 //!
-//! A *job* is a record that the group has read and not finished. It is *ready* if it waits for a worker and no earlier job of its key is
-//! unfinished. Only when no job is ready does the group *read ahead* in its *sources*: the partitions and its dead-letter queue, which take
-//! turns. So a long backlog costs no memory. The *window* limits how many jobs the group may have.
+//! A *job* is a record that the group has read and not finished. It is *ready* if it waits for a worker and the earlier jobs of its key are
+//! finished or dead. Only when no job is ready does the group *read ahead* in its *sources*: the partitions and its dead-letter queue,
+//! which take turns. So a long backlog costs no memory. The *window* limits how many jobs the group may have.
 //!
 //! A *session* is the store handle through which a worker has subscribed. A *suspect* is a job that may have killed its worker's process.
 //! It runs alone in its session, so that another crash proves its fault.

@@ -3,9 +3,9 @@
 //! A *job* is a record that the group has read and not finished. The jobs of each log, their *source*, are stored as *notes*: small
 //! values beside the group's committed offset for that log.
 //!
-//! A change gets mutable jobs only inside [`StoredJobs::change`] or [`StoredJobs::change_source`], and is stored when that returns.
-//! If that write fails, the change is stored with the next one. A job is *finished* in the opposite order: the state without it is
-//! stored first, so that a failed write finishes nothing.
+//! A change gets mutable jobs only inside the three methods whose names start with `change`, and is stored when they return. If that
+//! write fails, the change is stored with the next one. An acknowledgement has the opposite order: the state without its job is stored
+//! first, so that a failed write finishes nothing.
 //!
 //! The few methods that change jobs without storing them are at the end. If this process exits first, the next process to own the store
 //! repeats those changes by itself.

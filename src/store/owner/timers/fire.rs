@@ -20,7 +20,7 @@ use crate::store::Message;
 use crate::store::owner::sends::Growth;
 use crate::types::to_usize;
 
-/// One round fires at most so many timers, which bounds how long it holds their claims.
+/// One round fires about so many timers, which bounds how long it holds their claims.
 const ROUND_TIMERS: usize = 4096;
 /// Each topic of a round gets at least one timer, until they take this much.
 const ROUND_BYTES_MAX: usize = 16 << 20;

@@ -1,6 +1,6 @@
 //! Wakes the sessions that wait for the records of one topic, or for disk space. A session is one open store handle.
 //!
-//! No request blocks while it is executed. One that finds nothing enlists its session and replies at once; the woken session repeats it.
+//! No request blocks until they come. One that finds nothing enlists its session and replies at once; the woken session repeats it.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Weak};

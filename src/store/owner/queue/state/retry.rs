@@ -3,7 +3,8 @@
 //! A job dies in two ways: its worker rejects it, or its last attempt fails. An attempt fails if the worker asks for a retry, if its
 //! time limit passes, or if the process dies while the job runs alone in it. A dead job is moved to the group's dead-letter queue.
 //!
-//! An attempt does not count if the job is postponed, or is taken back from a worker that has closed or never received it.
+//! A death of the process while other jobs run in it costs an attempt too, but cannot be the last. An attempt does not count
+//! if the job is postponed, or is taken back from a worker that has closed or never received it.
 
 use std::time::Duration;
 
@@ -34,7 +35,7 @@ pub(super) fn after_attempt(id: JobId, attempts: u32, cause: Cause, policy: &Ret
     // The first failure has the first delay, and so on. The last delay is repeated.
     let delay = policy.delays.iter().take(attempts as usize).next_back();
     let delay = delay.copied().unwrap_or_default();
-    // Delays that the program has chosen are kept exactly.
+    // Any other list of delays is kept exactly.
     Verdict::RetryAfter(if policy.has_default_delays() {
         with_jitter(delay, id, attempts)
     } else {

@@ -3,8 +3,8 @@
 //! A *job* is a record that the group has read and not finished. A *session* is one open store handle, and a *member* is one of its
 //! workers.
 //!
-//! A job is *ready* if it waits and no earlier job of its key is unfinished. The logs that a group reads, its *sources*, take turns job by
-//! job, so that a long backlog in one partition does not starve the others. In a nearly full store the caller makes those turns longer,
+//! A job is *ready* if it waits and the earlier jobs of its key are finished or dead. The logs that a group reads, its *sources*, take turns
+//! job by job, so that a long backlog in one partition does not starve the others. In a nearly full store the caller makes those turns longer,
 //! with [`Selection::continue_at`].
 //!
 //! A *suspect* is a job that may have killed its worker's process. It comes first, and runs alone in its session, so that another death
