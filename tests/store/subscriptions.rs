@@ -254,9 +254,7 @@ fn a_transaction_of_one_send_is_synced_although_its_handle_defers_syncs() {
         let _owner = (!is_owner).then(|| sim.start());
         let process = sim.start_with(with(|options: &mut StoreOptions| options.defer_sync = true));
         let table = process.store().topic("t", Table).unwrap();
-        let sent = process
-            .store()
-            .update(NOW, |tx| tx.send(&table, Message::new("a", "1")));
+        let sent = process.store().update(NOW, |tx| tx.send(&table, "a", "1"));
         sent.unwrap();
         for seed in 0..10 {
             let restarted = sim.with_disk(sim.fs.after_power_cut(seed)).start();
