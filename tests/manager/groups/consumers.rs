@@ -42,6 +42,16 @@ fn owner(home: &Home) -> Manager {
     manager
 }
 
+/// As [`owner`], after a restart. The writer that creates a log stores no history.
+fn owner_with_history(home: &Home) -> Manager {
+    let first = home.open();
+    fill(&t0(&first), 1);
+    first.close().unwrap();
+    let manager = home.open();
+    fill(&t0(&manager), 9);
+    manager
+}
+
 /// The position of group `g` in `__consumer_offsets`.
 fn logged(home: &Home) -> Option<i64> {
     let copy = home.copied();
@@ -278,7 +288,7 @@ fn a_commit_skips_no_replacements_although_the_history_of_the_truncation_is_corr
 #[test]
 fn a_corrupt_history_does_not_lower_a_position_below_the_log_start() {
     let home = Home::new();
-    let (owner, first) = (owner(&home), consumer(&home));
+    let (owner, first) = (owner_with_history(&home), consumer(&home));
     commit_g(&first, 2);
     owner.checkpoint().unwrap();
     commit_g(&first, 8);
@@ -300,7 +310,7 @@ fn a_corrupt_history_does_not_lower_a_position_below_the_log_start() {
 #[test]
 fn a_checkpoint_lets_the_commits_of_a_running_consumer_count_after_a_corrupt_history() {
     let home = Home::new();
-    let (first_owner, consumer) = (owner(&home), consumer(&home));
+    let (first_owner, consumer) = (owner_with_history(&home), consumer(&home));
     commit_g(&consumer, 3);
     first_owner.abandon();
     // A disk changes the content, and nothing else that the consumer could notice.
