@@ -195,6 +195,43 @@ fn the_first_frames_keep_their_bytes() {
     check("hello", vec![("client", hello)]);
 }
 
+/// The command's changes.
+fn admin_requests() -> [(&'static str, Request); 5] {
+    let topic = || String::from("jobs");
+    let group = || String::from("mail");
+    let admin = |change| Request::Admin {
+        topic: topic(),
+        change,
+    };
+    let keys = vec![("a".into(), Some("b".into())), ("c".into(), None)];
+    let offsets = vec![(59, Some(Offset(60))), (61, None)];
+    [
+        (
+            "append",
+            admin(Admin::Append {
+                partition: 66,
+                batch: b"batch".into(),
+                only_deletes: true,
+            }),
+        ),
+        ("configure", admin(Admin::Configure { keys })),
+        (
+            "reset",
+            admin(Admin::Reset {
+                group: group(),
+                offsets,
+            }),
+        ),
+        (
+            "delete-records",
+            admin(Admin::DeleteRecords {
+                below: vec![POSITION],
+            }),
+        ),
+        ("create", admin(Admin::Create { partition: 67 })),
+    ]
+}
+
 #[test]
 fn requests_keep_their_bytes() {
     let topic = || String::from("jobs");
@@ -204,17 +241,11 @@ fn requests_keep_their_bytes() {
         token: TOKEN,
         nack,
     };
-    let admin = |change| Request::Admin {
-        topic: topic(),
-        change,
-    };
     let take = Take {
         serial: 56,
         confirmed: 57,
         max: 58,
     };
-    let keys = vec![("a".into(), Some("b".into())), ("c".into(), None)];
-    let offsets = vec![(59, Some(Offset(60))), (61, None)];
     let delay = Duration::from_secs(62);
     let requests = [
         ("queue", declare(TopicKind::Queue, Setting::Keep)),
@@ -277,29 +308,6 @@ fn requests_keep_their_bytes() {
                 max_bytes: Some(8 << 20),
             },
         ),
-        (
-            "append",
-            admin(Admin::Append {
-                partition: 66,
-                batch: b"batch".into(),
-                only_deletes: true,
-            }),
-        ),
-        ("configure", admin(Admin::Configure { keys })),
-        (
-            "reset",
-            admin(Admin::Reset {
-                group: group(),
-                offsets,
-            }),
-        ),
-        (
-            "delete-records",
-            admin(Admin::DeleteRecords {
-                below: vec![POSITION],
-            }),
-        ),
-        ("create", admin(Admin::Create { partition: 67 })),
     ];
     let plain = |request| OwnedCall {
         request,
@@ -309,8 +317,9 @@ fn requests_keep_their_bytes() {
         is_in_handler: false,
         contender: None,
     };
-    let numbered = requests.map(|(name, request)| (name, (68_u64, plain(request))));
-    check("request", numbered.into());
+    let all = requests.into_iter().chain(admin_requests());
+    let numbered = all.map(|(name, request)| (name, (68_u64, plain(request))));
+    check("request", numbered.collect());
 }
 
 #[test]
@@ -437,6 +446,10 @@ fn the_additions_of_revision_1_keep_their_bytes() {
         ),
     ];
     check("revision-1/reply", replies.into());
+}
+
+#[test]
+fn the_intents_of_revision_1_keep_their_bytes() {
     let intents = [
         (
             "delete-topic",
