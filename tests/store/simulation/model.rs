@@ -366,9 +366,10 @@ impl Model {
             .values_mut()
             .filter(|job| job.may_be_dead())
             .collect();
+        // One that may be finished may be the one of two jobs for a record that has got its letter.
         let rejected = candidates
             .iter()
-            .filter(|job| job.is_rejected && !job.is_vague);
+            .filter(|job| job.is_rejected && !job.is_vague && job.finished == Finished::No);
         assert!(
             (rejected.count()..=candidates.len()).contains(&unmoved),
             "{unmoved} dead jobs have no letter: {candidates:?}"
