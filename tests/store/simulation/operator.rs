@@ -102,7 +102,14 @@ impl Run {
         }
         (0..PROCESSES).for_each(|process| self.world.unsubscribe(process));
         let queue = self.world.store(at).named("q");
-        queue.rename_group("w", "x", NOW).unwrap();
+        if let Err(error) = queue.rename_group("w", "x", NOW) {
+            // A client that has given up its join stays a member until its thread has connected again. Without threads, a call does that.
+            assert_eq!(error.kind(), ErrorKind::Busy, "{error:?}");
+            for process in 0..PROCESSES {
+                self.world.store(process).status(NOW).unwrap();
+            }
+            queue.rename_group("w", "x", NOW).unwrap();
+        }
         queue.rename_group("x", "w", NOW).unwrap();
         self.note("rename and back", at);
         self.complete(&Call::Take(20), at);
