@@ -53,7 +53,7 @@ impl Timers {
             None => {
                 let mut all = changes.iter();
                 return all
-                    .try_for_each(|change| check_found(change, false))
+                    .try_for_each(|change| check_found(change, None))
                     .map(|()| None);
             }
         };
@@ -90,7 +90,7 @@ fn record_for(
         Some(id) => TimerReader::new(timer_log).find(&change.topic, id)?,
         None => None,
     };
-    check_found(change, earlier.is_some())?;
+    check_found(change, earlier.as_ref())?;
     let (when, record) = match &change.action {
         TimerAction::Keep => return Ok(None),
         TimerAction::Cancel => return Ok(earlier.map(|_| Message::tombstone(key))),
@@ -108,10 +108,10 @@ fn record_for(
 }
 
 /// Fails if the transaction was told whether this id is pending, and that answer is no longer true.
-fn check_found(change: &TimerChange, is_pending: bool) -> Result<()> {
+fn check_found(change: &TimerChange, pending: Option<&PendingTimer>) -> Result<()> {
     if change
         .was_pending
-        .is_none_or(|was_pending| was_pending == is_pending)
+        .is_none_or(|was_pending| was_pending == pending.is_some())
     {
         return Ok(());
     }

@@ -36,21 +36,22 @@ impl Errors {
     pub(super) fn load(stored: &BTreeMap<u32, Vec<u8>>) -> Self {
         let mut errors = Self::default();
         for (id, text) in notes::read_errors(stored) {
-            errors.insert(id, text.into(), true);
+            errors.insert(id, text.into()).is_stored = true;
         }
         errors
     }
 
-    fn insert(&mut self, id: ErrorId, text: Arc<str>, is_stored: bool) {
+    /// Adds a text that is not stored yet, under an unused id.
+    fn insert(&mut self, id: ErrorId, text: Arc<str>) -> &mut Known {
         self.bytes += text.len() + TEXT_OVERHEAD;
         self.ids.insert(Arc::clone(&text), id);
         let known = Known {
             text,
             uses: 0,
-            is_stored,
+            is_stored: false,
         };
-        self.texts.insert(id, known);
         self.changed.insert(id);
+        self.texts.entry(id).insert_entry(known).into_mut()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -73,7 +74,7 @@ impl Errors {
         let mut all = (1..=u16::MAX).filter_map(ErrorId::new);
         let mut used = self.texts.keys();
         let id = all.find(|id| used.next() != Some(id))?;
-        self.insert(id, Arc::clone(text), false);
+        self.insert(id, Arc::clone(text));
         Some(id)
     }
 
