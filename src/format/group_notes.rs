@@ -1,7 +1,7 @@
 //! *Notes*: what a store keeps about a group in one partition, beside its committed offset. They are records of klog's own type in
 //! `__consumer_offsets`, which a broker ignores. docs/format.md describes them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
 use std::ops::Range;
 
@@ -33,6 +33,8 @@ pub(crate) type Note = (u32, Option<Vec<u8>>);
 
 /// Names the text of an error among a group's notes in one partition.
 pub(crate) type ErrorId = NonZeroU16;
+/// An id without a text. In an error page it marks a job that was requeued before it had a dead letter. klog 0.5.0 drops such an entry.
+pub(crate) const REQUEUED: ErrorId = ErrorId::MAX;
 
 /// A subscription.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -429,6 +431,24 @@ pub(crate) fn read_jobs(
         }
     }
     (sum == head.digest && first == committed).then_some(head)
+}
+
+/// The first job from `start` on that lacks its dead letter, or was requeued in that state.
+pub(crate) fn first_set_aside(
+    committed: Offset,
+    notes: &BTreeMap<u32, Vec<u8>>,
+    start: Offset,
+) -> Option<Offset> {
+    let entries = error_pages(notes).filter_map(|(_, value)| parse_error_page(value));
+    let marks = entries.flatten().filter(|(_, id)| *id == REQUEUED);
+    let requeued: BTreeSet<_> = marks.map(|(offset, _)| offset).collect();
+    let mut first = Offset::MAX;
+    read_jobs(committed, notes, |_, job| {
+        if job.offset >= start && (job.phase == Phase::Failed || requeued.contains(&job.offset)) {
+            first = first.min(job.offset);
+        }
+    })?;
+    (first < Offset::MAX).then_some(first)
 }
 
 #[cfg(test)]

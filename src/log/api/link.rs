@@ -23,6 +23,9 @@ pub(crate) trait Consumers: Debug + Send + Sync {
 
     /// A group's position, made durable first.
     fn durable_position(&self, log: &Log, group: &str) -> Result<Option<Offset>>;
+
+    /// The first record that a group of a store keeps in place of a dead letter.
+    fn first_dead_job(&self, log: &Log) -> Option<Offset>;
 }
 
 /// The directories of a read-only manager, which another process owns.
@@ -203,6 +206,13 @@ impl Log {
     pub(crate) fn first_unconsumed(&self) -> Offset {
         self.slowest_group()
             .map_or(Offset::MAX, |(position, _)| position)
+    }
+
+    /// The offset from which a store's `max_age` deletes nothing, because a dead job there has no dead letter yet.
+    pub(crate) fn first_dead_job(&self) -> Offset {
+        let consumers = self.link.consumers.get();
+        let first = consumers.and_then(|consumers| consumers.first_dead_job(self));
+        first.unwrap_or(Offset::MAX)
     }
 
     /// Names the group that holds records back, if there is one.

@@ -132,11 +132,12 @@ pub struct Deleted {
 impl Remover {
     /// Finds the segments that have expired under `config`. By age, none expires from `first_unconsumed()` on, nor by
     /// size if the topic refuses appends instead.
-    /// In a store, age deletes unread records too, and a queue's consumed segments expire.
+    /// In a store, age deletes unread records too, but none from `first_dead_job()` on, and a queue's consumed segments expire.
     pub(crate) fn expired(
         &self,
         config: &LogConfig,
         first_unconsumed: impl Fn() -> Offset,
+        first_dead_job: impl Fn() -> Offset,
     ) -> Result<Expired> {
         self.local.check_open()?;
         let truncations = self.published.truncations();
@@ -199,12 +200,14 @@ impl Remover {
                 }
             }
             let by_age = expired_segments(&ages, &input);
-            if config.declared.is_some() {
-                count = count.max(by_age);
-            } else if by_age > count {
-                let unconsumed = first_unconsumed();
+            if by_age > count {
+                let kept_from = if config.declared.is_some() {
+                    first_dead_job()
+                } else {
+                    first_unconsumed()
+                };
                 count = ages
-                    .partition_point(|age| age.upper <= unconsumed)
+                    .partition_point(|age| age.upper <= kept_from)
                     .clamp(count, by_age);
             }
         }

@@ -15,8 +15,10 @@ use super::shard::Shard;
 use super::{GroupOffset, Noted};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_file::Slot;
+use crate::format::group_notes::first_set_aside;
 use crate::format::offset_commit::{Metadata, OFFSETS_TOPIC};
 use crate::format::partitioner::partition_for_group;
+use crate::format::store_file::DEAD_LETTERS;
 use crate::io::FileSystem;
 use crate::log::{Consumers, Log};
 use crate::manager::topics::BrokerOffsets;
@@ -85,6 +87,28 @@ impl Consumers for Store {
 
     fn position(&self, log: &Log, group: &str) -> Result<Option<Offset>> {
         self.lock().position(log, group)
+    }
+
+    /// A group whose state cannot be read has no known dead job, and must not stop retention.
+    fn first_dead_job(&self, log: &Log) -> Option<Offset> {
+        // The `max_age` of a dead-letter queue is meant for dead jobs.
+        if log.partition().topic.contains(DEAD_LETTERS) {
+            return None;
+        }
+        let mut state = self.lock();
+        let mut groups = Vec::new();
+        for (offsets, shard) in state.shards() {
+            if shard.catch_up(&offsets).is_ok()
+                && let Some(committed) = shard.table().get(log.partition())
+            {
+                groups.extend(committed.keys().cloned());
+            }
+        }
+        let first_of = |group: &String| {
+            let noted = state.noted(log, group).ok()?;
+            first_set_aside(noted.position?, &noted.notes, log.start_offset())
+        };
+        groups.iter().filter_map(first_of).min()
     }
 
     fn durable_position(&self, log: &Log, group: &str) -> Result<Option<Offset>> {
