@@ -24,7 +24,7 @@ mod backoff;
 mod job_list;
 mod node;
 mod options;
-mod owner;
+pub(crate) mod owner;
 mod protocol;
 mod status;
 mod values;

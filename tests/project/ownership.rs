@@ -167,7 +167,7 @@ const OWNERS: [Owner; 3] = [
             (
                 "admin",
                 "Administration",
-                "context upkeep read topics views receipts commits groups timers",
+                "context upkeep read topics views receipts commits queue groups timers",
             ),
             (
                 "report",

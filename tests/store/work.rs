@@ -280,11 +280,11 @@ fn in_a_full_store_dead_letters_use_the_reserve_and_then_wait() {
         status.dead == count && (1..count).contains(&(read(&topic.dead_letters("w")).len() as u64)),
         "{status:?}"
     );
+    // A dead job without a letter blocks the group only while the window is full.
     assert!(
         status
             .blocked
-            .unwrap()
-            .contains("cannot become a dead letter yet")
+            .is_none_or(|why| why.contains("records are unfinished"))
     );
     klog::store::admin::set_limit(store, None).unwrap();
     assert_eq!((drain(&jobs), group_status(store).dead), (vec![], count));

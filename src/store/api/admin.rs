@@ -131,8 +131,8 @@ pub fn reset(topic: &Topic, group: &str, offsets: Vec<(i32, Option<Offset>)>) ->
     .map(drop)
 }
 
-/// Finishes a group's records below these positions. Unlike [`reset`], it leaves the later jobs as they are. UNSUPPORTED if the
-/// owner is klog 0.4.0.
+/// Finishes a group's records below these positions. Unlike [`reset`], it skips requeued jobs too, and leaves the later jobs as they
+/// are. Dead jobs stay dead. UNSUPPORTED if the owner is klog 0.4.0.
 pub fn skip(topic: &Topic, group: &str, below: Vec<Position>) -> Result<()> {
     change(
         topic,

@@ -15,7 +15,7 @@ use crate::format::timer;
 use crate::format::writer_history::WrittenBy;
 use crate::store::owner::context::Context;
 use crate::store::owner::groups::Groups;
-use crate::store::owner::queue::{Requeued, TokenState};
+use crate::store::owner::queue::{Requeued, TokenState, backlog_start};
 use crate::store::owner::sessions::Session;
 use crate::store::owner::topics::{Catalog, dead_letters_of, log_id};
 use crate::store::owner::views;
@@ -132,7 +132,7 @@ impl Repeats {
                         .context
                         .manager()
                         .log(&TopicPartition::new(topic.as_str(), partition))?;
-                    if self.context.manager().committed_offset(&log, group)? != offset {
+                    if backlog_start(self.context.manager(), &log, group)? != offset {
                         return Err(no_proof("the group has other offsets now"));
                     }
                 }

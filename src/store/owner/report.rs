@@ -1,15 +1,13 @@
 //! Gathers a store's status: each topic with its size, and each of its groups with its lag and the number of jobs in each state.
 //!
 //! A group either reads in order and has only committed offsets, or has workers and a state for each unfinished record, a *job*.
-//! Workers read from *sources*: the topic's partitions, and the group's dead-letter queue, whose records are *letters*. A letter that
-//! they have passed over to reach a requeued one has the phase `Letter`, and stays dead.
+//! Workers read from *sources*: the topic's partitions, and the group's dead-letter queue, whose records are *letters*.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
 use crate::error::Result;
-use crate::format::group_notes::Phase;
 use crate::format::timer;
 use crate::log::Log;
 use crate::manager::{GroupOffset, read_stored_limit};
@@ -177,25 +175,23 @@ impl Reports {
                     let state = queue.jobs().state_of(source);
                     let log = queue.log(source);
                     let end = queue.end_of(source);
-                    // A dead letter that the group has only passed over is not part of its lag.
-                    let mut unfinished = state.jobs().filter(|job| job.phase != Phase::Letter);
-                    let first = unfinished.next().map_or(state.next(), |job| job.offset);
-                    self.add_lag(&mut status, log, first..end);
+                    let lag = queue.dead().lag_of(source);
+                    status.lag += lag.records;
+                    if let Some(first) = lag.first {
+                        self.note_age(&mut status, log, first);
+                    }
                     status.waiting += self.count(log, state.next().max(log.start_offset())..end);
                     let now_ms = log.now().0;
                     for job in state.jobs() {
                         match job_state(&job, &members, now_ms) {
                             JobState::Running => status.running += 1,
                             JobState::Delayed => status.delayed += 1,
-                            JobState::Dead if job.phase == Phase::Letter && job.offset > first => {
-                                status.lag = status.lag.saturating_sub(1);
-                            }
                             JobState::Dead => {}
                             JobState::Waiting | JobState::Scheduled => status.waiting += 1,
                         }
                     }
                 }
-                status.dead = queue.dead_count();
+                status.dead = queue.dead().count();
                 status.blocked = queue.blocker(group.is_paused());
             }
         }
@@ -206,9 +202,13 @@ impl Reports {
     fn add_lag(&self, status: &mut GroupStatus, log: &Arc<Log>, offsets: Range<Offset>) {
         let first = offsets.start.max(log.start_offset());
         status.lag += self.count(log, first..offsets.end);
-        if first < offsets.end
-            && let Ok(Some(record)) = self.cursors.read_one(log, first, OnCorruption::Skip)
-        {
+        if first < offsets.end {
+            self.note_age(status, log, first);
+        }
+    }
+
+    fn note_age(&self, status: &mut GroupStatus, log: &Arc<Log>, unfinished: Offset) {
+        if let Ok(Some(record)) = self.cursors.read_one(log, unfinished, OnCorruption::Skip) {
             let age = record
                 .timestamp
                 .map(|time| log.now().0.saturating_sub(time).max(0).unsigned_abs());

@@ -3,11 +3,13 @@
 //! A group consists of its committed offsets, the state of its jobs beside them, its entry in the topic's list of groups, and, once it
 //! has had workers, a dead-letter queue. A *receipt* records a change for a client that may send its call again.
 
+use std::sync::Arc;
+
 use super::Administration;
 use crate::error::Result;
 use crate::format::group_notes::Marks;
-use crate::log::WriteDurability;
-use crate::store::owner::groups::GroupHandle;
+use crate::log::{Log, WriteDurability};
+use crate::store::owner::groups::{Group, GroupHandle};
 use crate::store::owner::receipts::{Receipt, record_intent};
 use crate::store::owner::topics::{Topic, check_group, is_own_dead_letters};
 use crate::store::protocol::receipt::Intent;
@@ -39,8 +41,8 @@ impl Administration {
         self.reset(&handle, &offsets)
     }
 
-    /// Sets committed offsets by partition, or deletes them for `None`. That drops the state of the group's jobs in those partitions.
-    /// A group without any offset is deleted.
+    /// Sets committed offsets by partition, or deletes them for `None`. That drops the state of the group's jobs in those partitions,
+    /// apart from the dead and requeued ones. A group without any offset is deleted.
     pub(super) fn reset(
         &self,
         handle: &GroupHandle<'_>,
@@ -61,8 +63,34 @@ impl Administration {
             self.catalog.groups().add(topic, group)?;
         }
         let marks = stored.marks()?;
+        // A reset is the remedy for a group whose state cannot be read, so it must not depend on that state.
+        let mut state = handle.read_stored().ok();
+        let mut queue = state.as_mut().and_then(Group::queue);
+        let loses_offset = |log: &Arc<Log>| {
+            let new = offsets
+                .iter()
+                .rfind(|(number, _)| *number == log.partition().partition);
+            new.map_or_else(
+                || matches!(manager.committed_offset(log, group), Ok(None)),
+                |(_, offset)| offset.is_none(),
+            )
+        };
+        let is_deleted = topic.logs().iter().all(loses_offset);
+        if let Some(queue) = queue.take_if(|_| is_deleted) {
+            queue.dead_mut(stored).prepare_deletion()?;
+        }
         for (partition, offset) in offsets {
             let log = self.log_of(topic.name(), *partition)?;
+            let index = topic
+                .logs()
+                .iter()
+                .position(|other| Arc::ptr_eq(other, &log));
+            if let Some((queue, index)) = queue.as_deref_mut().zip(index) {
+                let source = queue.jobs().source(index);
+                if queue.dead_mut(stored).reset(source, *offset)? {
+                    continue;
+                }
+            }
             match offset {
                 Some(offset) => {
                     manager.commit_offset(&log, group, *offset, WriteDurability::Synced)?;
@@ -70,10 +98,6 @@ impl Administration {
                 None => manager.delete_offset(&log, group)?,
             }
         }
-        let is_deleted = topic
-            .logs()
-            .iter()
-            .all(|log| matches!(manager.committed_offset(log, group), Ok(None)));
         // The *marks* say whether the group is paused or being renamed. They are deleted with the offset of the first partition, but
         // belong to the whole group, so they are stored again.
         let marks = if is_deleted { Marks::default() } else { marks };

@@ -9,9 +9,11 @@ use std::sync::Arc;
 use super::Administration;
 use crate::error::{Error, ErrorKind, Result};
 use crate::store::owner::groups::{Group, GroupHandle};
+use crate::store::owner::queue::{Action, WorkQueue};
 use crate::store::owner::receipts::{Receipt, record_intent};
 use crate::store::owner::topics::{Topic, dead_letter_origin, is_internal, log_id};
 use crate::store::protocol::receipt::Intent;
+use crate::types::Offset;
 
 impl Administration {
     pub(crate) fn delete_topic(&self, name: &str, receipt: Receipt<'_>) -> Result<()> {
@@ -82,17 +84,19 @@ impl Administration {
             },
         )?;
         let first_needed = if let Some(queue) = locked.in_memory().and_then(Group::queue) {
-            queue.discard_failed(stored)?;
-            queue.discard_letters(stored, end)?
+            queue.dead_mut(stored).apply(Action::Discard)?;
+            first_needed_letter(queue)
         } else if dead.kind().is_none() {
             end
         } else {
             let mut queue = locked.read_stored_queue(dead)?;
             // If the group is in memory here, it reads in order now, and only it may commit in the topic's partitions.
-            if locked.in_memory().is_none() && !queue.jobs().failed().is_empty() {
-                queue.discard_failed(stored)?;
+            if locked.in_memory().is_some() {
+                queue.dead_mut(stored).discard_letters()?;
+            } else {
+                queue.dead_mut(stored).apply(Action::Discard)?;
             }
-            queue.discard_letters(stored, end)?
+            first_needed_letter(&queue)
         };
         let manager = self.context.manager();
         manager.delete_records(&log, first_needed)?;
@@ -109,4 +113,9 @@ impl Administration {
         let _ = self.context.manager().remove_deleted();
         self.upkeep.space_changed();
     }
+}
+
+fn first_needed_letter(queue: &WorkQueue) -> Offset {
+    let jobs = queue.jobs();
+    jobs.state_of(jobs.dead_letter_source()).first_unfinished()
 }

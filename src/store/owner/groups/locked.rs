@@ -125,8 +125,8 @@ impl<'a> LockedGroup<'a> {
         Ok(offsets_log)
     }
 
-    /// Durably marks the records before the positions in `below` as finished, and leaves later ones unchanged. It lowers no committed
-    /// offset, so it can safely be repeated.
+    /// Durably marks the records before the positions in `below` as finished, even requeued ones. Later records and dead jobs are
+    /// unchanged. It lowers no committed offset, so it can safely be repeated.
     pub(crate) fn skip_below(&mut self, below: &[Position]) -> Result<()> {
         let (stored, manager) = (self.stored, self.groups.context.manager());
         let logs = stored.topic().logs();
@@ -156,7 +156,10 @@ impl<'a> LockedGroup<'a> {
                 )?;
             }
         }
-        Ok(())
+        match group.queue() {
+            Some(queue) => queue.dead_mut(stored).skip_requeued(below),
+            None => Ok(()),
+        }
     }
 }
 

@@ -46,12 +46,8 @@ impl JobRequests {
                 }
                 return Ok(first.count);
             }
-            // A requeue only moves an offset in the dead-letter queue, so it works for any number of dead jobs. Retried one by one, each
-            // would count towards the group's limit of unfinished jobs. Discarded jobs do not count, and need no shortcut.
-            Some(queue) if is_all_dead && action == Action::Retry => {
-                let count = queue.dead_count();
-                queue.requeue(stored).map(|()| count)
-            }
+            // Changed one by one, dead jobs and the requeued ones before them would count towards the group's limit of unfinished jobs.
+            Some(queue) if is_all_dead => queue.dead_mut(stored).apply(action),
             Some(_) => change_each(stored, filter, &scan, group, action),
         };
         drop(locked);

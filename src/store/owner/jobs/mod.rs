@@ -114,8 +114,8 @@ impl JobRequests {
         let Some(queue) = locked.load()?.queue() else {
             return Ok(0);
         };
-        let letters = queue.unread_letters();
-        let count = queue.dead_count();
+        let letters = queue.dead().unread_letters();
+        let count = queue.dead().count();
         let intent = if letters.is_empty() {
             Intent::Change
         } else {
@@ -125,7 +125,7 @@ impl JobRequests {
             }
         };
         record_intent(receipt, intent)?;
-        queue.requeue(handle.stored()).map(|()| count)
+        queue.dead_mut(handle.stored()).apply(Action::Retry)
     }
 
     fn list_in(

@@ -165,8 +165,9 @@ impl<'a> Scan<'a> {
             }
             read_count += 1;
             let record = self.cursors.read_one(log, job.offset, OnCorruption::Skip)?;
+            let max_age = queue.dead().max_age_of(source.job(job.offset));
             if let Some(mut one) =
-                record.and_then(|record| self.matching(source, log, record, state))
+                record.and_then(|record| self.matching(source, max_age, record, state))
             {
                 add_progress(&mut one, &job, queue);
                 found.push(one);
@@ -193,14 +194,14 @@ impl<'a> Scan<'a> {
         let next = records
             .last()
             .map_or(offsets.end, |last| last.offset.next());
-        let matching = |record| self.matching(source, log, record, state);
+        let matching = |record| self.matching(source, MaxAge::of(log), record, state);
         Ok((records.into_iter().filter_map(matching).collect(), next))
     }
 
     fn matching(
         &self,
         source: Source,
-        log: &Log,
+        max_age: MaxAge,
         mut record: Delivery,
         state: JobState,
     ) -> Option<Found> {
@@ -211,7 +212,7 @@ impl<'a> Scan<'a> {
         let position = (record.partition, record.offset);
         if self.position.is_some_and(|wanted| wanted != position)
             || !self.filter.allows_key(record.key.as_deref())
-            || MaxAge::of(log).has_passed(record.timestamp)
+            || max_age.has_passed(record.timestamp)
         {
             return None;
         }
@@ -246,13 +247,7 @@ pub(crate) fn job_state(job: &Job, live_members: &BTreeSet<MemberId>, now_ms: i6
 
 fn add_progress(found: &mut Found, job: &Job, queue: &WorkQueue) {
     let info = &mut found.info;
-    if job.phase != Phase::Letter {
-        info.attempts = job.attempts;
-    }
-    let error = queue.jobs().error_of(found.id);
-    if let Some(error) = error.or(queue.jobs().failed().get(&found.id)) {
-        info.error = Some(error.to_string());
-    }
+    queue.dead().add_last_failure(found.id, job, info);
     match (job.phase, info.state) {
         (Phase::Delayed(delay), JobState::Delayed) => info.due_ms = Some(delay.due_ms),
         (Phase::Held { member, limit, .. }, JobState::Running) => {

@@ -79,11 +79,14 @@ pub(super) fn report_failures(group: StoredGroup<'_>, session: &Session, stored:
 
 /// Describes all reasons why jobs that are due cannot start. Returns `None` if the group is not blocked.
 pub(super) fn blocker(stored: &StoredJobs, mover: &LetterMover, is_paused: bool) -> Option<String> {
+    let full_window = full_window(stored);
     let reasons = [
         is_paused.then(|| PAUSED.to_owned()),
-        unmoved_letter(stored, mover),
+        full_window
+            .as_ref()
+            .and_then(|_| unmoved_letter(stored, mover)),
         suspect(stored),
-        full_window(stored),
+        full_window,
         // The workers' writes have waited for space that only finishing their own jobs can free.
         stored.waits().stall().reason(stored.context().monotonic()),
     ];
@@ -100,7 +103,7 @@ pub(super) fn describe(stored: &StoredJobs, id: JobId) -> String {
     )
 }
 
-/// A dead job that is not in the dead-letter queue yet holds the committed offset back.
+/// A dead job that is not in the dead-letter queue yet holds up no other job, unless its place in the window is needed.
 fn unmoved_letter(stored: &StoredJobs, mover: &LetterMover) -> Option<String> {
     let id = stored.jobs().failed().keys().next()?;
     let why = mover

@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use super::dead::DeadJobs;
 use super::expiry::Expiry;
 use super::letters::restore_identity;
 use super::prefetch::Prefetch;
@@ -147,7 +148,7 @@ impl Dispatcher {
             }
             let record = self.record_of(change, id, worker.on_corruption)?;
             let has_expired =
-                |record: &Delivery| MaxAge::of(change.log(id.source)).has_passed(record.timestamp);
+                |record: &Delivery| DeadJobs(change).max_age_of(id).has_passed(record.timestamp);
             let Some(record) = record.filter(|record| !has_expired(record)) else {
                 change.count_gone(id);
                 change.jobs_mut().finish(id);

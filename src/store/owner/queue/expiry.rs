@@ -1,11 +1,13 @@
 //! Ends the jobs whose records were deleted, or have exceeded the topic's `max_age`.
 //!
 //! A *job* is a record that a group of workers has read from one of its logs (a `Source`) and not finished. Each delivery checks its own
-//! record. But a job that awaits a retry, has failed for good or waits for an earlier job of its key is not delivered soon, and would hold
-//! the committed offset back meanwhile. So each request for work also checks the first jobs of each log.
+//! record. But a job that awaits a retry or waits for an earlier job of its key is not delivered soon, and would hold the committed
+//! offset back meanwhile. So each request for work also checks the first jobs of each log.
+//!
+//! A dead or requeued job in a partition is *set aside*, and outlasts `max_age` as its dead letter would.
 
-use super::Source;
 use super::stored::{Change, StoredJobs};
+use super::{Source, SourceState};
 use crate::error::Result;
 use crate::format::group_notes::{Job, Phase};
 use crate::store::Start;
@@ -25,6 +27,11 @@ struct Checked {
 
 fn is_running(job: &Job) -> bool {
     matches!(job.phase, Phase::Held { .. })
+}
+
+/// A `max_age` of the dead-letter queue itself is meant for dead jobs, and so spares none.
+fn outlasts_max_age(source: Source, state: &SourceState, job: &Job) -> bool {
+    !source.is_dead_letters() && state.is_set_aside(job)
 }
 
 impl Expiry {
@@ -51,6 +58,7 @@ impl Expiry {
             let before = state.jobs().take_while(|job| job.offset < start);
             let gone: Vec<_> = before
                 .filter(|job| !is_running(job))
+                .filter(|job| job.offset < log_start || !outlasts_max_age(source, state, job))
                 .map(|job| source.job(job.offset))
                 .collect();
             for id in gone {
@@ -61,7 +69,7 @@ impl Expiry {
         Ok(())
     }
 
-    /// The offset below which the records of a log have expired. Only the first job that is not running is checked. Returns `Offset::NONE`,
+    /// The offset below which the records of a log have expired. Only the first job that can expire is checked. Returns `Offset::NONE`,
     /// which is below all offsets, unless that job is found to have expired.
     fn expired_below(
         &mut self,
@@ -73,12 +81,9 @@ impl Expiry {
         if MaxAge::length_ms(log).is_none() {
             return Ok(Offset::NONE);
         }
-        let Some(first) = stored
-            .jobs()
-            .state_of(source)
-            .jobs()
-            .find(|job| !is_running(job))
-        else {
+        let state = stored.jobs().state_of(source);
+        let can_expire = |job: &Job| !is_running(job) && !outlasts_max_age(source, state, job);
+        let Some(first) = state.jobs().find(can_expire) else {
             return Ok(Offset::NONE);
         };
         // While jobs are being handed out, a waiting one is left to its delivery, which reads the record anyway.

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use super::dead::drop_erased;
 use super::state::{Jobs, KeyHash, Now, SOURCES_MAX, SourceState};
 use super::stored::StoredJobs;
 use crate::error::{Error, ErrorKind, Result};
@@ -14,7 +15,7 @@ use crate::log::{CursorOptions, Log};
 use crate::manager::Noted;
 use crate::store::owner::commits::StoredGroup;
 use crate::store::owner::context::Context;
-use crate::store::owner::read::{Cursors, OnCorruption};
+use crate::store::owner::read::Cursors;
 use crate::store::owner::views::identity;
 use crate::types::Offset;
 
@@ -79,7 +80,7 @@ pub(super) fn load(
         sources.push((state, keys));
     }
     let mut jobs = Jobs::new(sources, &extras.died, Now::of(&**context.manager().clock()));
-    drop_erased_letters(cursors, &mut jobs, dead_letters)?;
+    drop_erased(cursors, &mut jobs, &logs)?;
     Ok(StoredJobs::new(context, jobs, logs, extras))
 }
 
@@ -123,18 +124,4 @@ fn read_keys(log: &Arc<Log>, offsets: impl Iterator<Item = Offset>) -> Result<Ve
         }
     }
     Ok(keys)
-}
-
-/// Finishes the jobs of dead letters whose records the command `klog erase` has removed. Any other job without a record ends at its
-/// delivery, but these are not delivered. That command runs only on a stopped store, so a check during loading is enough.
-fn drop_erased_letters(cursors: &Cursors, jobs: &mut Jobs, log: &Arc<Log>) -> Result<()> {
-    for offset in jobs.letter_offsets() {
-        match cursors.read_one(log, offset, OnCorruption::Fail) {
-            Ok(None) => jobs.finish(jobs.dead_letter_source().job(offset)),
-            Err(e) if !e.is_corrupt_data() => return Err(e),
-            // A corrupt letter is left to a repair.
-            _ => {}
-        }
-    }
-    Ok(())
 }

@@ -26,12 +26,14 @@
 //! | `dispatch`, `window`, `prefetch` | When records become jobs, how many may, and the cache of their records |
 //! | `expiry` | When a job ends because its record was deleted or is too old |
 //! | `mover`, `letters` | How a dead job becomes a letter |
-//! | `operator`, `copy` | Requeue, retry, discard, skip and rename |
+//! | `dead` | The rules for a dead job, which are the same before and after that |
+//! | `operator`, `copy` | Retry, discard, skip and rename |
 //! | `alerts`, `waits` | The warnings and why a group is blocked. What waits for a job to end |
 //! | `rotation`, `stall` | The order of the partitions in a nearly full store, and when its handlers have waited too long |
 
 mod alerts;
 mod copy;
+mod dead;
 mod dispatch;
 mod expiry;
 mod id;
@@ -49,7 +51,6 @@ mod waits;
 mod window;
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,7 +60,7 @@ use crate::log::Log;
 use crate::manager::{Noted, WriteBatch};
 use crate::store::owner::commits::StoredGroup;
 use crate::store::owner::context::Context;
-use crate::store::owner::read::{Cursors, OnCorruption, count_records};
+use crate::store::owner::read::{Cursors, OnCorruption};
 use crate::store::owner::sessions::Session;
 use crate::store::owner::topics::Topic;
 use crate::store::protocol::Take;
@@ -68,6 +69,7 @@ use crate::types::Offset;
 
 use alerts::BlockageAlert;
 pub(crate) use alerts::PAUSED;
+use dead::{DeadJobs, DeadJobsMut};
 use dispatch::Dispatcher;
 pub(crate) use dispatch::Worker;
 pub(crate) use id::{JobId, Source};
@@ -76,8 +78,8 @@ pub(crate) use load::Purpose;
 use mover::LetterMover;
 pub(crate) use operator::Action;
 use operator::Operator;
-pub use progress::Requeued;
 pub(crate) use progress::finished_ahead;
+pub use progress::{Requeued, backlog_start};
 use stall::Stall;
 pub(crate) use stall::{STALLED, TRANSACTIONS_WAIT};
 pub(crate) use state::{Jobs, SourceState};
@@ -152,19 +154,8 @@ impl WorkQueue {
         self.stored.end_of(source)
     }
 
-    /// The offsets of the dead letters that the group has not read, and that were not requeued.
-    pub(crate) fn unread_letters(&self) -> Range<Offset> {
-        let source = self.jobs().dead_letter_source();
-        let log = self.log(source);
-        self.end_of(source).max(log.start_offset())..log.end_offset()
-    }
-
-    /// How many jobs are dead, whether they were moved to the dead-letter queue or not.
-    pub(crate) fn dead_count(&self) -> u64 {
-        let jobs = self.jobs();
-        let log = self.log(jobs.dead_letter_source());
-        let unread = count_records(self.stored.context().manager(), log, self.unread_letters());
-        unread + (jobs.failed().len() + jobs.letters()) as u64
+    pub(crate) fn dead(&self) -> DeadJobs<'_> {
+        DeadJobs(&self.stored)
     }
 
     /// The letter of a dead job that has not been moved yet. Returns `None` if its record is gone.
@@ -181,7 +172,7 @@ impl WorkQueue {
     pub(crate) fn is_done(&self) -> bool {
         let jobs = self.jobs();
         let is_read = |source| jobs.state_of(source).next() >= self.end_of(source);
-        jobs.unfinished() == jobs.failed().len() + jobs.letters() && jobs.sources().all(is_read)
+        jobs.unfinished() == self.dead().count_tracked() && jobs.sources().all(is_read)
     }
 
     /// Describes all reasons why jobs that are due cannot start. Returns `None` if the group is not blocked.
@@ -379,29 +370,16 @@ impl WorkQueue {
         }
     }
 
-    /// Durably gives all dead jobs new attempts.
-    pub(crate) fn requeue(&mut self, group: StoredGroup<'_>) -> Result<()> {
-        self.mover.forget_refusal();
-        let end = self.unread_letters().end;
-        self.operator(group).requeue(end)
+    pub(crate) fn dead_mut<'a>(&'a mut self, group: StoredGroup<'a>) -> DeadJobsMut<'a> {
+        DeadJobsMut {
+            cursors: &self.cursors,
+            group,
+            stored: &mut self.stored,
+            mover: &mut self.mover,
+        }
     }
 
-    /// Finishes the dead jobs that have not been moved to the dead-letter queue.
-    pub(crate) fn discard_failed(&mut self, group: StoredGroup<'_>) -> Result<()> {
-        self.mover.forget_refusal();
-        self.operator(group).discard_failed()
-    }
-
-    /// Durably skips the dead letters below `end` that were not requeued. Returns the first letter that the group still needs.
-    pub(crate) fn discard_letters(
-        &mut self,
-        group: StoredGroup<'_>,
-        end: Offset,
-    ) -> Result<Offset> {
-        self.operator(group).discard_letters(end)
-    }
-
-    /// Durably finishes the records of a source below `end`.
+    /// Durably finishes the records of a source below `end`, except for the dead jobs.
     pub(crate) fn skip_below(
         &mut self,
         group: StoredGroup<'_>,

@@ -1,4 +1,4 @@
-//! What an operator does to the jobs of a group of workers: requeue, retry, discard and skip them.
+//! What an operator does to the jobs of a group of workers: retry, discard and skip them. `dead` has the changes to all dead jobs.
 //!
 //! A *job* is a record that the group has read and not finished. A `Source` is one of the group's logs: a partition, or its dead-letter
 //! queue. A job that has failed for good is *dead*. It is called *failed* until it is moved to that queue, where it is a *letter*. To
@@ -10,10 +10,9 @@
 
 use std::sync::Arc;
 
-use super::state::KeyHash;
+use super::state::{KeyHash, is_dead};
 use super::stored::StoredJobs;
-use super::window::{self, UNFINISHED_MAX};
-use super::{Source, alerts};
+use super::{Source, alerts, window};
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::Log;
 use crate::store::owner::commits::StoredGroup;
@@ -37,76 +36,19 @@ pub(super) struct Operator<'a> {
 }
 
 /// Syncs the partition of `__consumer_offsets` in which a change was stored. `None` means that nothing was written.
-fn sync(offsets_log: Option<Arc<Log>>) -> Result<()> {
+pub(super) fn sync(offsets_log: Option<Arc<Log>>) -> Result<()> {
     offsets_log.map_or(Ok(()), |log| log.flush())
 }
 
 impl Operator<'_> {
-    /// Durably puts back the dead letters below `end`, and the dead jobs for whose letters there was no space.
-    pub(super) fn requeue(self, end: Offset) -> Result<()> {
-        self.stored.change_durably(self.group, |jobs| {
-            jobs.retry_dead();
-            jobs.requeue_below(end);
-            self.group.wake();
-        })
-    }
-
-    /// Finishes the dead jobs for whose letters there was no space.
-    pub(super) fn discard_failed(self) -> Result<()> {
-        self.stored.change(self.group, |change| {
-            let jobs = change.jobs_mut();
-            for id in jobs.failed().keys().copied().collect::<Vec<_>>() {
-                jobs.finish(id);
-            }
-            Ok(())
-        })
-    }
-
-    /// Durably skips the dead letters below `end` that were not put back. Returns the first letter that the group still needs.
-    pub(super) fn discard_letters(self, end: Offset) -> Result<Offset> {
-        let Self {
-            cursors,
-            group,
-            stored,
-        } = self;
-        let source = stored.jobs().dead_letter_source();
-        let log = Arc::clone(stored.log(source));
-        let still_dead = stored.jobs().letter_offsets();
-        sync(stored.change_source(group, source, &still_dead, |change| {
-            let jobs = change.jobs_mut();
-            // The requeued letters come first in the log and must still run. So they become jobs before the group skips the rest.
-            loop {
-                let state = jobs.state_of(source);
-                let unread = state.next()..state.requeued().min(state.next() + 1024);
-                if unread.is_empty() {
-                    break;
-                }
-                // The window shrinks in a full store, but such a store must be able to discard its dead letters. So only the window's fixed
-                // maximum applies here.
-                if jobs.unfinished() >= UNFINISHED_MAX {
-                    let text = format!(
-                        "group {} has too many unfinished jobs; discard its dead letters once the requeued ones have run",
-                        group.name()
-                    );
-                    return Err(Error::new(ErrorKind::Busy, text));
-                }
-                let read = cursors.read_range(&log, unread.clone(), OnCorruption::Skip)?;
-                for letter in &read {
-                    jobs.admit(source.job(letter.offset), KeyHash::of(letter.key.as_deref()));
-                }
-                jobs.read_up_to(source, read.last().map_or(unread.end, |last| last.offset.next()));
-            }
-            jobs.read_up_to(source, end);
-            jobs.requeue_below(end);
-            Ok(())
-        })?)?;
-        Ok(stored.jobs().state_of(source).first_unfinished())
-    }
-
-    /// Durably finishes the records of a log below `end`, and leaves the later jobs as they are.
+    /// Durably finishes the records of a log below `end`, and leaves the later jobs and the dead ones as they are.
     pub(super) fn skip_below(self, source: Source, end: Offset) -> Result<()> {
         let state = self.stored.jobs().state_of(source);
-        let skipped: Vec<_> = state.offsets().take_while(|offset| *offset < end).collect();
+        let before = state.jobs().take_while(|job| job.offset < end);
+        let skipped: Vec<_> = before
+            .filter(|job| !is_dead(*job))
+            .map(|job| job.offset)
+            .collect();
         // The stored state must not refer to records that a power cut can still undo.
         self.stored
             .log(source)
@@ -188,7 +130,12 @@ impl Operator<'_> {
     }
 
     /// Reads a log up to the last of the `selected` records. A selected dead letter becomes a waiting job, unless it is discarded.
-    fn read_through(&mut self, source: Source, selected: &[Offset], action: Action) -> Result<()> {
+    pub(super) fn read_through(
+        &mut self,
+        source: Source,
+        selected: &[Offset],
+        action: Action,
+    ) -> Result<()> {
         let log = Arc::clone(self.stored.log(source));
         let end = end_of(selected);
         let dead_from = self.dead_from(source);

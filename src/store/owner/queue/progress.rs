@@ -61,6 +61,21 @@ impl Requeued {
     }
 }
 
+/// The offset from which a store's group has work left in `log`, or `None` if it has no offset there. The manager must have loaded the
+/// committed offsets.
+///
+/// This is the committed offset, unless dead or requeued jobs hold that back because a full store had no space for their letters.
+pub fn backlog_start(manager: &Manager, log: &Log, group: &str) -> Result<Option<Offset>> {
+    let noted = manager.noted(log, group)?;
+    let Some(committed) = noted.position else {
+        return Ok(None);
+    };
+    let state = SourceState::load(committed, &noted.notes, &*identity(log)?, log.end_offset());
+    Ok(Some(state.map_or(committed, |state| {
+        state.backlog_start().max(committed)
+    })))
+}
+
 /// How many of a log's records after its committed offset a group of workers has finished.
 pub(crate) fn finished_ahead(manager: &Manager, log: &Log, group: &str) -> Result<u64> {
     let noted = manager.noted(log, group)?;

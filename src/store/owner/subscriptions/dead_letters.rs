@@ -26,7 +26,7 @@ impl Subscriptions {
     /// The cursor of a new reader. Must precede the choice of its end, or a job that is moved in between would be missing.
     pub(super) fn first_cursor(&self, reader: &Reader) -> Result<u64> {
         let has_unmoved =
-            self.with_listed_group(reader, |_, queue| Ok(!queue.jobs().failed().is_empty()))?;
+            self.with_listed_group(reader, |_, queue| Ok(queue.dead().awaits_move()))?;
         Ok((has_unmoved == Some(true)).into())
     }
 
@@ -39,10 +39,10 @@ impl Subscriptions {
         let cursor = std::mem::take(&mut progress.epoch);
         let listed = self.with_listed_group(reader, |stored, queue| {
             // The reader must also get the jobs that were moved since it has chosen its end.
-            progress.places[0].end = queue.unread_letters().end;
+            progress.places[0].end = queue.dead().unread_letters().end;
             let mut letters = Vec::new();
             let mut bytes = 0;
-            for (&id, _) in queue.jobs().failed().range(job_at(queue.jobs(), cursor)..) {
+            for id in queue.dead().in_place_from(job_at(queue.jobs(), cursor)) {
                 if bytes >= LISTING_BYTES {
                     progress.epoch = cursor_at(id);
                     break;

@@ -164,7 +164,7 @@ impl Subscriptions {
             queue.report_failures(handle.stored(), session);
             queue.store(handle.stored())?;
             // Dead jobs that await their move stay in memory, because the stored state may have no space for their errors.
-            is_needed |= !queue.jobs().failed().is_empty();
+            is_needed |= queue.dead().awaits_move();
         }
         if !is_needed {
             locked.unload();

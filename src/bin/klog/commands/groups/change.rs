@@ -9,6 +9,7 @@ use klog::inspect::holding_groups;
 use klog::log::{FindingKind, escape};
 use klog::manager::Manager;
 use klog::types::TopicPartition;
+use klog::unstable::backlog_start;
 
 use super::scenario::Scenario;
 use super::store::{Route, Step, place, store};
@@ -193,7 +194,7 @@ fn plan(
     };
     let mut steps = Vec::new();
     for (key, listed) in chosen {
-        let old = committed.get(&key).copied();
+        let mut old = committed.get(&key).copied();
         let (group, partition) = key;
         let at = |e: Error| e.context(place(&group, &partition));
         let log = match manager.log(&partition) {
@@ -209,6 +210,10 @@ fn plan(
             }
             let text = "these are its dead letters; put them back with --requeue, or drop them with `klog delete-topic`";
             return Err(at(Error::invalid_argument(text)));
+        }
+        if is_store && old.is_some() {
+            // Dead jobs can hold the committed offset back, which must not turn a rewind into a skip.
+            old = backlog_start(manager, &log, &group).unwrap_or(old);
         }
         let mut new = None;
         if change.reset_offsets {

@@ -28,8 +28,11 @@ fn split_skips<'s>(manager: &Manager, steps: &'s [Step]) -> (Vec<&'s Step>, Vec<
         .filter_map(|log| admin::dead_letter_source(&log.partition().topic))
         .collect();
     steps.iter().partition(|step| {
+        // A group that is at the end already may still have requeued jobs to skip.
+        let stays_at_end = step.new == step.old && step.new == Some(step.log.end_offset());
         let rises = step.old.is_some() && step.new > step.old;
-        rises && with_workers.contains(&(&*step.log.partition().topic, &*step.group))
+        (rises || stays_at_end)
+            && with_workers.contains(&(&*step.log.partition().topic, &*step.group))
     })
 }
 

@@ -71,7 +71,7 @@ impl Errors {
             return None;
         }
         // The ids in use are sorted, so the first mismatch is the lowest free one.
-        let mut all = (1..=u16::MAX).filter_map(ErrorId::new);
+        let mut all = (1..notes::REQUEUED.get()).filter_map(ErrorId::new);
         let mut used = self.texts.keys();
         let id = all.find(|id| used.next() != Some(id))?;
         self.insert(id, Arc::clone(text));

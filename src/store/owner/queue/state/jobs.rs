@@ -20,7 +20,7 @@ use super::deadlines::{Deadlines, Now};
 use super::key_order::{JobSlot, KeyHash, KeyOrder};
 use super::retry::{self, Cause, Verdict};
 use super::selection::{Candidate, Selection};
-use super::source::SourceState;
+use super::source::{SourceState, is_dead};
 use crate::format::group_notes::{Job, MemberId, Phase};
 use crate::store::owner::queue::{JobId, Source, TokenState};
 use crate::store::{Nack, Retries, Token};
@@ -69,10 +69,6 @@ pub(crate) struct Jobs {
     /// How many bytes of error texts each source may keep.
     error_bytes_max: usize,
     now: Now,
-}
-
-fn is_dead(job: Job) -> bool {
-    matches!(job.phase, Phase::Failed | Phase::Letter)
 }
 
 impl Jobs {
@@ -181,20 +177,22 @@ impl Jobs {
     }
 
     /// The dead jobs that are not in the dead-letter queue yet, with their last errors.
-    pub(crate) fn failed(&self) -> &BTreeMap<JobId, Arc<str>> {
+    pub(in crate::store::owner::queue) fn failed(&self) -> &BTreeMap<JobId, Arc<str>> {
         &self.failed
     }
 
     /// How many jobs are in [`Phase::Letter`].
-    pub(crate) fn letters(&self) -> usize {
+    pub(in crate::store::owner::queue) fn letters(&self) -> usize {
         self.letters
     }
 
-    /// The offsets of the jobs in [`Phase::Letter`], all of which are in the dead-letter queue.
-    pub(crate) fn letter_offsets(&self) -> Vec<Offset> {
-        let jobs = self.state_of(self.dead_letter_source()).jobs();
+    /// The dead jobs in both phases.
+    pub(crate) fn dead(&self) -> Vec<JobId> {
+        let source = self.dead_letter_source();
+        let jobs = self.state_of(source).jobs();
         let letters = jobs.filter(|job| job.phase == Phase::Letter);
-        letters.take(self.letters).map(|job| job.offset).collect()
+        let letters = letters.take(self.letters).map(|job| source.job(job.offset));
+        letters.chain(self.failed.keys().copied()).collect()
     }
 
     /// Why the last attempt of a job has failed, if that is known.
@@ -248,6 +246,11 @@ impl Jobs {
     /// Records that a source was read up to `next`. Its records below that are finished, unless they are jobs.
     pub(crate) fn read_up_to(&mut self, source: Source, next: Offset) {
         self.sources[source.index()].read_up_to(next);
+    }
+
+    /// Lets the group read a source from `next`. The same write must finish its jobs from that offset on.
+    pub(crate) fn restart_at(&mut self, source: Source, next: Offset) {
+        self.sources[source.index()].restart_at(next);
     }
 
     /// Puts the unread dead letters below `end` back. They become jobs when the group reads them.
@@ -333,6 +336,9 @@ impl Jobs {
             Phase::Delayed(_) => self.change(id, |job| job.phase = Phase::Waiting),
             Phase::Held { .. } => self.refund(id, Phase::Waiting),
             Phase::Failed | Phase::Letter => {
+                if !id.source.is_dead_letters() {
+                    self.sources[slot.source()].mark_requeued(slot.slot());
+                }
                 self.key_order.join(slot);
                 self.change(id, |job| {
                     job.attempts = 0;
@@ -345,13 +351,7 @@ impl Jobs {
 
     /// Gives all dead jobs new attempts.
     pub(crate) fn retry_dead(&mut self) {
-        let source = self.dead_letter_source();
-        let letters = self
-            .letter_offsets()
-            .into_iter()
-            .map(|offset| source.job(offset));
-        let dead: Vec<_> = letters.chain(self.failed.keys().copied()).collect();
-        for id in dead {
+        for id in self.dead() {
             self.retry_now(id);
         }
     }

@@ -21,4 +21,5 @@ pub(crate) use jobs::Jobs;
 pub(super) use jobs::{Failure, TIME_LIMIT_PASSED};
 pub(super) use key_order::{KeyHash, SOURCES_MAX};
 pub(super) use selection::Candidate;
+pub(super) use source::is_dead;
 pub(crate) use source::{SourceChanges, SourceState};

@@ -20,7 +20,7 @@ use super::errors::Errors;
 use crate::format::commit_identity::{CommitIdentity, LogIdentity};
 use crate::format::group_notes::{
     self as notes, Countdown, ErrorId, FIRST_ERROR_PAGE, FIRST_PAGE, HEAD, Head, Job, Note,
-    PAGE_JOBS, Phase,
+    PAGE_JOBS, Phase, REQUEUED,
 };
 use crate::types::Offset;
 
@@ -72,6 +72,8 @@ pub(crate) struct SourceState {
     errors: Errors,
     /// Each page has a second note, its *error page*, with the ids of its jobs' last errors. These are the ones to be rewritten.
     changed_error_pages: BTreeSet<usize>,
+    /// The jobs of a partition that were requeued while they were dead in place. The error pages store this.
+    requeued_in_place: BTreeSet<Offset>,
 }
 
 /// What must be written to store a source.
@@ -79,6 +81,10 @@ pub(crate) struct SourceChanges {
     /// The offset to commit, if the head has changed.
     pub(crate) commit: Option<Offset>,
     pub(crate) notes: Vec<Note>,
+}
+
+pub(crate) fn is_dead(job: Job) -> bool {
+    matches!(job.phase, Phase::Failed | Phase::Letter)
 }
 
 fn page_of(slot: Slot) -> usize {
@@ -162,6 +168,9 @@ impl SourceState {
             let mut is_stale = listed.is_none();
             for (offset, id) in listed.unwrap_or_default() {
                 match self.slot_of(offset) {
+                    Some(slot) if page_of(slot) == page && id == REQUEUED => {
+                        self.requeued_in_place.insert(offset);
+                    }
                     Some(slot) if page_of(slot) == page && self.errors.text(id).is_some() => {
                         self.replace_error(slot, Some(id));
                     }
@@ -188,6 +197,22 @@ impl SourceState {
 
     pub(crate) fn first_unfinished(&self) -> Offset {
         self.offsets().next().unwrap_or(self.next)
+    }
+
+    /// Whether a job is dead, or was requeued while it was dead in place. Such a job is no part of the source's backlog.
+    pub(crate) fn is_set_aside(&self, job: &Job) -> bool {
+        is_dead(*job) || self.requeued_in_place.contains(&job.offset)
+    }
+
+    /// As [`Self::first_unfinished`], without the jobs that are set aside.
+    pub(crate) fn backlog_start(&self) -> Offset {
+        let first = self.jobs().find(|job| !self.is_set_aside(job));
+        first.map_or(self.next, |job| job.offset)
+    }
+
+    pub(super) fn mark_requeued(&mut self, slot: Slot) {
+        self.requeued_in_place.insert(self.offset_at(slot));
+        self.changed_error_pages.insert(page_of(slot));
     }
 
     pub(super) fn len(&self) -> usize {
@@ -261,6 +286,12 @@ impl SourceState {
     pub(crate) fn read_up_to(&mut self, next: Offset) {
         self.is_head_changed |= next > self.next;
         self.next = next.max(self.next);
+    }
+
+    /// Sets [`Self::next`], also to a lower offset.
+    pub(super) fn restart_at(&mut self, next: Offset) {
+        self.is_head_changed = true;
+        self.next = next;
     }
 
     /// Raises [`Self::requeued`].
@@ -382,6 +413,9 @@ impl SourceState {
         self.digest = self.digest.wrapping_sub(notes::digest(offset));
         self.is_head_changed = true;
         self.replace_error(slot, None);
+        if self.requeued_in_place.remove(&offset) {
+            self.changed_error_pages.insert(page_of(slot));
+        }
         self.entries[slot as usize] = Entry::default();
         self.held.remove(&slot);
         self.free.push(Reverse(slot));
@@ -419,7 +453,10 @@ impl SourceState {
             let value = notes::write_page(staying.filter_map(|slot| self.at(slot)));
             changed.push((FIRST_PAGE + slot_at(page), value));
         }
-        if !self.errors.is_empty() || !self.changed_error_pages.is_empty() {
+        if !self.errors.is_empty()
+            || !self.changed_error_pages.is_empty()
+            || !self.requeued_in_place.is_empty()
+        {
             self.add_error_changes(&finished, &mut changed);
         }
         SourceChanges {
@@ -429,22 +466,30 @@ impl SourceState {
     }
 
     fn add_error_changes(&self, finished: &[Slot], changed: &mut Vec<Note>) {
-        let with_error = |slot: Slot| Some((slot, self.error_at(slot)?));
-        let ending = finished.iter().copied().filter_map(with_error);
-        for page in with_pages_of(
-            &self.changed_error_pages,
-            ending.clone().map(|(slot, _)| slot),
-        ) {
+        let entries_of = |slot: Slot| {
+            let offset = self.at(slot).map(|job| job.offset);
+            let mark = offset.filter(|offset| self.requeued_in_place.contains(offset));
+            let error = offset.zip(self.error_at(slot));
+            error
+                .into_iter()
+                .chain(mark.map(|offset| (offset, REQUEUED)))
+        };
+        let ending = finished.iter().copied();
+        let listed = ending
+            .clone()
+            .filter(|slot| entries_of(*slot).next().is_some());
+        for page in with_pages_of(&self.changed_error_pages, listed) {
             let staying = slots_of(page).filter(|slot| finished.binary_search(slot).is_err());
-            let errors = staying
-                .filter_map(with_error)
-                .map(|(slot, id)| (self.offset_at(slot), id));
+            let errors = staying.flat_map(entries_of);
             changed.push((
                 FIRST_ERROR_PAGE + slot_at(page),
                 notes::write_error_page(errors),
             ));
         }
-        changed.extend(self.errors.changes(ending.map(|(_, id)| id)));
+        changed.extend(
+            self.errors
+                .changes(ending.filter_map(|slot| self.error_at(slot))),
+        );
     }
 
     /// Must follow the write of [`Self::changes`].

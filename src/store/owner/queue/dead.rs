@@ -1,0 +1,398 @@
+//! The dead jobs of a group of workers, wherever they are stored.
+//!
+//! A job is *dead* once it was rejected or has no attempts left. It is then in one of two places:
+//!
+//! - It is a *letter*: its copy is in the group's dead-letter queue, and its original is finished.
+//! - It is *dead in place*, in [`Phase::Failed`], until the store has space for that copy.
+//!
+//! Whether the store was full must not matter to a caller. So a job that is dead in place follows the rules of the letter that it would
+//! have been, and continues to do so after an operator has *requeued* it to run again:
+//!
+//! | | Dead | Requeued |
+//! |---|---|---|
+//! | The topic's `max_age` | Stays | Stays |
+//! | A skip past it | Stays | Is finished |
+//! | A reset to an offset after it | Stays | Stays |
+//! | The group's lag | Does not count | Counts as one record |
+//!
+//! [`DeadJobs`] reads them, and [`DeadJobsMut`] changes them.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::letters::restore_identity;
+use super::mover::LetterMover;
+use super::operator::{Action, Operator, sync};
+use super::state::{Jobs, KeyHash, is_dead};
+use super::stored::StoredJobs;
+use super::window::UNFINISHED_MAX;
+use super::{JobId, Source};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::group_notes::{Job, Phase};
+use crate::log::Log;
+use crate::store::owner::commits::StoredGroup;
+use crate::store::owner::read::{Cursors, MaxAge, OnCorruption, count_records};
+use crate::store::{JobInfo, Position};
+use crate::types::{Offset, to_usize};
+
+#[derive(Clone, Copy)]
+pub(crate) struct DeadJobs<'a>(pub(super) &'a StoredJobs);
+
+/// What one source adds to the lag of its group.
+pub(crate) struct Lag {
+    pub(crate) records: u64,
+    /// The first of those records.
+    pub(crate) first: Option<Offset>,
+}
+
+impl<'a> DeadJobs<'a> {
+    pub(crate) fn count(self) -> u64 {
+        let log = self.letter_log();
+        let unread = count_records(self.0.context().manager(), log, self.unread_letters());
+        unread + self.count_tracked() as u64
+    }
+
+    /// How many of the jobs that the group has in memory are dead.
+    pub(super) fn count_tracked(self) -> usize {
+        self.0.jobs().failed().len() + self.0.jobs().letters()
+    }
+
+    /// The offsets of the letters that the group has not read, and that were not requeued.
+    pub(crate) fn unread_letters(self) -> Range<Offset> {
+        let log = self.letter_log();
+        let requeued = self.0.end_of(self.0.jobs().dead_letter_source());
+        requeued.max(log.start_offset())..log.end_offset()
+    }
+
+    /// Whether a dead job still lacks its letter.
+    pub(crate) fn awaits_move(self) -> bool {
+        !self.0.jobs().failed().is_empty()
+    }
+
+    /// The jobs that are dead in place, from `first` on. Only a reader of the dead-letter queue needs them apart from the letters.
+    pub(crate) fn in_place_from(self, first: JobId) -> impl Iterator<Item = JobId> + 'a {
+        self.0.jobs().failed().range(first..).map(|(id, _)| *id)
+    }
+
+    /// The age at which a job expires. For a dead or requeued one that is the limit of the dead-letter queue, which has none by default.
+    pub(crate) fn max_age_of(self, id: JobId) -> MaxAge {
+        let jobs = self.0.jobs();
+        let state = jobs.state_of(id.source);
+        if jobs.get(id).is_some_and(|job| state.is_set_aside(&job)) {
+            MaxAge::of(self.letter_log())
+        } else {
+            MaxAge::of(self.0.log(id.source))
+        }
+    }
+
+    /// Adds the attempts and the last error that the group has for a job. A letter has its own in its headers, which `info` shows already.
+    pub(crate) fn add_last_failure(self, id: JobId, job: &Job, info: &mut JobInfo) {
+        let jobs = self.0.jobs();
+        if job.phase != Phase::Letter {
+            info.attempts = job.attempts;
+        }
+        if let Some(error) = jobs.error_of(id).or(jobs.failed().get(&id)) {
+            info.error = Some(error.to_string());
+        }
+    }
+
+    /// The records of a source from the first unfinished one to the end. A dead job counts as finished.
+    pub(crate) fn lag_of(self, source: Source) -> Lag {
+        let state = self.0.jobs().state_of(source);
+        let log = self.0.log(source);
+        let backlog = state.backlog_start().max(log.start_offset())..self.0.end_of(source);
+        // The group has only passed over these letters, to reach a later one.
+        let passed = state.jobs_from(backlog.start);
+        let passed = passed.filter(|job| job.phase == Phase::Letter).count();
+        let requeued = || {
+            let jobs = state.jobs_from(log.start_offset());
+            jobs.filter(|job| state.is_set_aside(job) && !is_dead(*job))
+        };
+        let in_backlog = count_records(self.0.context().manager(), log, backlog.clone());
+        let first_requeued = requeued().next().map(|job| job.offset);
+        let first_in_backlog = (!backlog.is_empty()).then_some(backlog.start);
+        Lag {
+            records: in_backlog.saturating_sub(passed as u64) + requeued().count() as u64,
+            first: first_requeued.into_iter().chain(first_in_backlog).min(),
+        }
+    }
+
+    fn letter_log(self) -> &'a Arc<Log> {
+        self.0.log(self.0.jobs().dead_letter_source())
+    }
+}
+
+/// One change to the dead jobs of a locked group.
+pub(crate) struct DeadJobsMut<'a> {
+    pub(super) cursors: &'a Cursors,
+    pub(super) group: StoredGroup<'a>,
+    pub(super) stored: &'a mut StoredJobs,
+    pub(super) mover: &'a mut LetterMover,
+}
+
+/// Changes to all dead jobs. They do not depend on the group's *window*, the number of jobs that it may read ahead.
+impl DeadJobsMut<'_> {
+    /// Gives all dead jobs new attempts or finishes them, and returns their number.
+    pub(crate) fn apply(&mut self, action: Action) -> Result<u64> {
+        let count = DeadJobs(self.stored).count();
+        match action {
+            Action::Retry => self.requeue()?,
+            Action::Discard => self.discard()?,
+        }
+        Ok(count)
+    }
+
+    fn requeue(&mut self) -> Result<()> {
+        self.mover.forget_refusal();
+        let end = DeadJobs(self.stored).unread_letters().end;
+        self.stored.change_durably(self.group, |jobs| {
+            jobs.retry_dead();
+            jobs.requeue_below(end);
+            self.group.wake();
+        })
+    }
+
+    /// The dead-letter queue is stored last, so its new state proves after a crash that the whole change was made.
+    fn discard(&mut self) -> Result<()> {
+        self.mover.forget_refusal();
+        let mut offsets_log = None;
+        for source in partitions(self.stored.jobs()) {
+            let dead = self.offsets_of(source, is_dead);
+            if !dead.is_empty() {
+                offsets_log = self.stored.finish(self.group, source, &dead)?;
+            }
+        }
+        sync(self.finish_letters()?.or(offsets_log))
+    }
+
+    /// Discards only the dead jobs in the dead-letter queue. This is for a group that now reads in order, and owns its other offsets.
+    pub(crate) fn discard_letters(&mut self) -> Result<()> {
+        sync(self.finish_letters()?)
+    }
+
+    /// Returns the offsets log if the caller must sync it.
+    fn finish_letters(&mut self) -> Result<Option<Arc<Log>>> {
+        let (cursors, group) = (self.cursors, self.group);
+        let source = self.stored.jobs().dead_letter_source();
+        let log = Arc::clone(self.stored.log(source));
+        let end = log.end_offset();
+        // The stored state must not refer to records that a power cut can still undo.
+        log.flush_appended(end)?;
+        let has_unread = !DeadJobs(self.stored).unread_letters().is_empty();
+        let dead = self.offsets_of(source, is_dead);
+        self.stored.change_source(group, source, &dead, |change| {
+            if !has_unread {
+                return Ok(());
+            }
+            let jobs = change.jobs_mut();
+            // The requeued letters come first in the log and must still run. So they become jobs before the group skips the rest.
+            loop {
+                let state = jobs.state_of(source);
+                let unread = state.next()..state.requeued().min(state.next() + 1024);
+                if unread.is_empty() {
+                    break;
+                }
+                check_capacity(group, jobs.unfinished())?;
+                let read = cursors.read_range(&log, unread.clone(), OnCorruption::Skip)?;
+                for letter in &read {
+                    let key = KeyHash::of(letter.key.as_deref());
+                    jobs.admit(source.job(letter.offset), key);
+                }
+                let next = read.last().map_or(unread.end, |last| last.offset.next());
+                jobs.read_up_to(source, next);
+            }
+            jobs.read_up_to(source, end);
+            jobs.requeue_below(end);
+            Ok(())
+        })
+    }
+
+    fn offsets_of(&self, source: Source, is_wanted: impl Fn(Job) -> bool) -> Vec<Offset> {
+        let jobs = self.stored.jobs().state_of(source).jobs();
+        let wanted = jobs.filter(|job| is_wanted(*job));
+        wanted.map(|job| job.offset).collect()
+    }
+
+    fn operator(&mut self) -> Operator<'_> {
+        Operator {
+            cursors: self.cursors,
+            group: self.group,
+            stored: self.stored,
+        }
+    }
+}
+
+/// What becomes of the dead jobs when an operator changes or deletes the group's offsets.
+impl DeadJobsMut<'_> {
+    /// Durably finishes the requeued letters whose originals were before the positions in `below`.
+    pub(crate) fn skip_requeued(&mut self, below: &[Position]) -> Result<()> {
+        let jobs = self.stored.jobs();
+        let source = jobs.dead_letter_source();
+        let state = jobs.state_of(source);
+        let log = self.stored.log(source);
+        let mut rest = state.backlog_start()..state.requeued();
+        let (mut known, mut unread) = (Vec::new(), Vec::new());
+        while !rest.is_empty() {
+            let letters = self
+                .cursors
+                .read_range(log, rest.clone(), OnCorruption::Skip)?;
+            rest.start = letters.last().map_or(rest.end, |last| last.offset.next());
+            for mut letter in letters {
+                let offset = letter.offset;
+                restore_identity(&mut letter);
+                let is_before = |end: &Position| {
+                    end.partition == letter.partition && letter.offset < end.offset
+                };
+                if !below.iter().any(is_before) {
+                    continue;
+                }
+                if offset >= state.next() {
+                    unread.push(offset);
+                } else if jobs
+                    .get(source.job(offset))
+                    .is_some_and(|job| !is_dead(job))
+                {
+                    known.push(offset);
+                }
+            }
+        }
+        if let Some(last) = unread.last() {
+            // The letters in between are not skipped, and become jobs.
+            let read = count_records(
+                self.stored.context().manager(),
+                log,
+                state.next()..last.next(),
+            );
+            let passed = to_usize(read).saturating_sub(unread.len());
+            if passed > 0 {
+                check_capacity(self.group, jobs.unfinished() + passed)?;
+            }
+            self.operator()
+                .read_through(source, &unread, Action::Discard)?;
+        } else if known.is_empty() {
+            return Ok(());
+        }
+        self.stored.finish(self.group, source, &known)?;
+        self.group.sync_all()
+    }
+
+    /// Durably resets a partition to `target`, and keeps the dead and requeued jobs before it. Returns false if there are none, and the
+    /// caller then commits or deletes the offset.
+    ///
+    /// The records from `target` on run again, or all of them for `None`. A dead one among them stays dead too only if its letter fits.
+    pub(crate) fn reset(&mut self, source: Source, target: Option<Offset>) -> Result<bool> {
+        let next = target.unwrap_or_default();
+        let log = Arc::clone(self.stored.log(source));
+        if next > log.end_offset() {
+            return Ok(false);
+        }
+        let is_replayed = |job: Job| is_dead(job) && job.offset >= next;
+        if !self.offsets_of(source, is_replayed).is_empty() {
+            self.move_what_fits()?;
+        }
+        let replayed = self.offsets_of(source, is_replayed).len();
+        if replayed > 0 {
+            self.stored.context().warn(format_args!(
+                "{}: the store has no space for the letters of {replayed} dead jobs of group {}; they run again after the reset, and no longer count as dead",
+                log.partition(),
+                self.group.name()
+            ));
+        }
+        let state = self.stored.jobs().state_of(source);
+        let is_kept = |job: Job| job.offset < next && state.is_set_aside(&job);
+        if !state.jobs().any(is_kept) {
+            return Ok(false);
+        }
+        let forgotten = self.offsets_of(source, |job| !is_kept(job));
+        // The stored state must not refer to records that a power cut can still undo.
+        log.flush_appended(next)?;
+        let offsets_log = self
+            .stored
+            .change_source(self.group, source, &forgotten, |change| {
+                change.jobs_mut().restart_at(source, next);
+                Ok(())
+            })?;
+        sync(offsets_log).map(|()| true)
+    }
+
+    /// Must precede the deletion of the group, which only letters outlast. Never fails for lack of space.
+    ///
+    /// The group's other records are finished first, because the letters may need their space. A job that still does not fit is dropped,
+    /// as deleting a group is a way out of a full store.
+    pub(crate) fn prepare_deletion(&mut self) -> Result<()> {
+        if !DeadJobs(self.stored).awaits_move() {
+            return Ok(());
+        }
+        for source in partitions(self.stored.jobs()) {
+            let end = self.stored.end_of(source);
+            unless_full(self.operator().skip_below(source, end))?;
+        }
+        self.move_what_fits()?;
+        for source in partitions(self.stored.jobs()) {
+            let dropped = self.offsets_of(source, is_dead);
+            if let Some(first) = dropped.first() {
+                self.stored.context().warn(format_args!(
+                    "{}: deleting group {} drops {} dead jobs, the first at offset {first}, because the store has no space for their letters",
+                    self.stored.log(source).partition(),
+                    self.group.name(),
+                    dropped.len()
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Each move can free the space for another, so this continues until a round moves nothing.
+    fn move_what_fits(&mut self) -> Result<()> {
+        loop {
+            let before = self.stored.jobs().failed().len();
+            self.mover.forget_refusal();
+            unless_full(
+                self.mover
+                    .move_all(self.group, self.stored, OnCorruption::Skip),
+            )?;
+            if self.stored.jobs().failed().len() == before {
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// Finishes the dead jobs whose records the command `klog erase` has removed. Any other job without a record ends at its delivery, but
+/// these are not delivered. That command runs only on a stopped store, so a check during loading is enough.
+pub(super) fn drop_erased(cursors: &Cursors, jobs: &mut Jobs, logs: &[Arc<Log>]) -> Result<()> {
+    for id in jobs.dead() {
+        let log = &logs[id.source.index()];
+        // A record before the start of a partition was deleted, which the next delivery reports as missed.
+        if !id.source.is_dead_letters() && id.offset < log.start_offset() {
+            continue;
+        }
+        match cursors.read_one(log, id.offset, OnCorruption::Fail) {
+            Ok(None) => jobs.finish(id),
+            Err(e) if !e.is_corrupt_data() => return Err(e),
+            // A corrupt record is left to a repair.
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn partitions(jobs: &Jobs) -> impl Iterator<Item = Source> + use<> {
+    jobs.sources().filter(|source| !source.is_dead_letters())
+}
+
+fn unless_full(outcome: Result<()>) -> Result<()> {
+    outcome.or_else(|e| if e.lacks_space() { Ok(()) } else { Err(e) })
+}
+
+/// The window shrinks in a full store, which must still be able to get rid of jobs. So only the window's fixed maximum applies here.
+fn check_capacity(group: StoredGroup<'_>, unfinished: usize) -> Result<()> {
+    if unfinished < UNFINISHED_MAX {
+        return Ok(());
+    }
+    let text = format!(
+        "group {} has too many unfinished jobs; repeat the call once its requeued jobs have run",
+        group.name()
+    );
+    Err(Error::new(ErrorKind::Busy, text))
+}
