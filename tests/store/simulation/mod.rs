@@ -189,7 +189,9 @@ impl Run {
         if !is_skip {
             admin::reset(&queue, "w", vec![(0, Some(Offset(target)))]).unwrap();
         }
-        let is_affected = |id: &JobId| id.0 == 0 && (id.1 < target || !is_skip);
+        let requeued = model.requeued_below(target, is_skip);
+        let is_affected =
+            |id: &JobId| id.0 == 0 && (id.1 < target || !is_skip) || requeued.contains_key(id);
         let mut kept = model
             .jobs
             .iter()
@@ -220,6 +222,10 @@ impl Run {
             ..
         } = &model.partitions[&("q", 0)];
         for (id, job) in model.jobs.iter_mut().filter(|(id, _)| is_affected(id)) {
+            if let Some(finished) = requeued.get(id) {
+                (job.finished, job.holder, job.is_vague) = (*finished, None, true);
+                continue;
+            }
             *job = Job {
                 id: job.id,
                 key: job.key,

@@ -380,6 +380,44 @@ impl Model {
         unmoved
     }
 
+    /// Whether an unfinished job may have been dead without a letter.
+    pub(super) fn may_have_unmoved(&self) -> bool {
+        let mut jobs = self.jobs.values();
+        jobs.any(|job| job.may_be_unmoved && job.finished <= Finished::Maybe)
+    }
+
+    /// What a skip or a reset of the first partition to `target` does to the requeued jobs.
+    pub(super) fn requeued_below(&self, target: i64, is_skip: bool) -> BTreeMap<JobId, Finished> {
+        let has_record = |number, end: i64, job: &Job| {
+            let partition = self.partitions.get(&("q", number));
+            partition.is_some_and(|partition| {
+                let mut records = partition.records.iter().take(end as usize);
+                records.any(|record| record.id == job.id)
+            })
+        };
+        let outcome = |id: &JobId, job: &Job| {
+            if !is_skip {
+                // A reset keeps a job that was requeued before it had a letter.
+                let may_stay = id.0 == 0 && id.1 < target && job.may_be_unmoved;
+                return may_stay.then_some(Finished::Maybe);
+            }
+            if id.0 != DEAD {
+                return None;
+            }
+            // The offset of an original that a truncation has removed is unknown.
+            let mut numbers = self.partitions.keys().map(|name| name.1);
+            let is_known = numbers.any(|number| has_record(number, i64::MAX, job));
+            let is_skipped = has_record(0, target, job);
+            (is_skipped.then_some(Finished::Yes)).or((!is_known).then_some(Finished::Maybe))
+        };
+        let open = self
+            .jobs
+            .iter()
+            .filter(|(_, job)| job.finished < Finished::Yes);
+        open.filter_map(|(id, job)| Some((*id, outcome(id, job)?)))
+            .collect()
+    }
+
     /// The store has put `count` jobs back.
     pub(super) fn requeue(&mut self, count: u64) {
         if self.find_unmoved(count) > 0 {

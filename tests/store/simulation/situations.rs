@@ -113,8 +113,9 @@ impl Run {
         self.world.audit(false);
         let store = self.world.store(at);
         let dead = topic_status(&store, "q").groups[1].dead;
-        // A dead job may still get its letter after it has expired.
-        let is_by_age = is_by_age && self.world.model.find_unmoved(dead) == 0;
+        // A job without its letter does not expire, even after it was requeued.
+        let model = &mut self.world.model;
+        let is_by_age = is_by_age && model.find_unmoved(dead) == 0 && !model.may_have_unmoved();
         let first_kept = self.random.between(0, self.next_id + 2);
         let set_max_age = |max_age| {
             declare(&store, "q", Queue, |options| options.max_age_ms = max_age).unwrap();

@@ -517,11 +517,7 @@ impl World {
                 self.tick();
             }
             idle_rounds += usize::from(is_idle);
-            if idle_rounds == 2
-                && topic_status(&self.store(0), "q").groups[1]
-                    .blocked
-                    .is_some()
-            {
+            if idle_rounds == 2 && self.lacks_space_for_workers() {
                 self.check_refusal(&Write::default(), "the workers are blocked");
                 self.set_limit(0, None);
             }
@@ -556,6 +552,14 @@ impl World {
             (status.lag, status.dead as usize),
             (0, self.model.letters.len() - self.model.requeued)
         );
+    }
+
+    /// Whether the workers are blocked, or a dead job still has no letter.
+    fn lacks_space_for_workers(&mut self) -> bool {
+        let status = topic_status(&self.store(0), "q").groups.remove(1);
+        self.find_letters();
+        status.blocked.is_some()
+            || status.dead as usize > self.model.letters.len() - self.model.requeued
     }
 
     /// A write may be refused only if the live data and twice the write exceed half of a limit.
