@@ -14,6 +14,7 @@ mod support;
 
 mod compaction;
 mod costs;
+mod dead_jobs;
 mod endurance;
 mod expiry;
 mod formats;
