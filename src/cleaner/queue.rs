@@ -50,7 +50,7 @@ impl Needed {
         listed + (range.end - range.start.max(self.from)).max(0)
     }
 
-    fn contains(&self, offset: Offset) -> bool {
+    pub(crate) fn contains(&self, offset: Offset) -> bool {
         offset >= self.from || self.offsets.binary_search(&offset).is_ok()
     }
 

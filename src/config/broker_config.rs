@@ -74,6 +74,8 @@ pub struct BrokerConfig {
     pub uses_stored_limit: bool,
     /// Whether a store runs the manager. Only declared topics are managed then, and only synced bytes count as corrupt.
     pub(crate) is_for_store: bool,
+    /// The size of the smallest volume that holds a store. The segments of its topics follow that as they follow a limit.
+    pub(crate) store_volume_bytes: Option<u64>,
     /// `klog.roll.max.unsynced.segments`.
     pub roll_max_unsynced_segments: u32,
     /// `klog.roll.defer.min.bytes`.
@@ -164,6 +166,7 @@ impl BrokerConfig {
             dir_max_bytes: u64::try_from(values.read(&keys::DIR_MAX_BYTES)).ok(),
             uses_stored_limit: !values.has(&keys::DIR_MAX_BYTES),
             is_for_store: false,
+            store_volume_bytes: None,
             roll_max_unsynced_segments: values
                 .read(&keys::ROLL_MAX_UNSYNCED_SEGMENTS)
                 .unsigned_abs(),

@@ -104,7 +104,7 @@ impl Resolved {
         }
         config.fit_limits(self.broker.dir_max_bytes);
         if let Some(declared) = settings.declared {
-            config.fit_kind(declared);
+            config.fit_kind(declared, self.broker.store_volume_bytes);
         }
         config
     }

@@ -11,7 +11,7 @@ use super::value::Value;
 use crate::error::{Error, ErrorKind, Result};
 
 /// Space is freed by the segment, and the active one is not compacted.
-const SEGMENT_BYTES_MAX: u32 = 32 << 20;
+pub(crate) const SEGMENT_BYTES_MAX: u32 = 32 << 20;
 const SEGMENT_BYTES_MIN: u32 = 4 << 10;
 /// A get reads from the index entry before its record.
 const TABLE_INDEX_INTERVAL_BYTES: i32 = 384;
@@ -152,11 +152,14 @@ impl LogConfig {
     }
 
     /// Sizes the segments of a declared topic, where its overrides do not.
-    pub(super) fn fit_kind(&mut self, declared: Declared) {
+    pub(super) fn fit_kind(&mut self, declared: Declared, volume_bytes: Option<u64>) {
         let (kind, stated) = (declared.kind, &self.overrides.0);
         (self.declared, self.file_delete_delay_ms) = (Some(declared), 0);
         if kind != TopicKind::History && !stated.has(&SEGMENT_BYTES) {
             self.segment_bytes_max = self.segment_bytes_max.min(SEGMENT_BYTES_MAX);
+        }
+        if let Some(bytes) = volume_bytes {
+            self.segment_bytes_max = self.segment_bytes_max.min(segment_bytes_within(bytes));
         }
         if let Some(limit) = self.retention_bytes {
             let share = limit / u64::from(declared.partitions / 2).max(1);

@@ -47,6 +47,7 @@ pub(crate) use effective::{LogFacts, Provenance};
 pub use entry::{ConfigEntry, ConfigSource, Suspension};
 pub use key::{Effect, Scope, ValueType};
 pub(crate) use kind::Declared;
+pub(crate) use kind::SEGMENT_BYTES_MAX as STORE_SEGMENT_BYTES_MAX;
 pub use kind::TopicKind;
 pub(crate) use log_config::segment_bytes_within;
 pub use log_config::{LogConfig, TopicDefaults, TopicOverrides};

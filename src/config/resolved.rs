@@ -69,6 +69,7 @@ impl Resolved {
         let mut changed = self.source.with_changes(changes)?.resolve()?;
         // The limit cannot change while logs are open, and may have come from a directory.
         changed.broker.dir_max_bytes = self.broker.dir_max_bytes;
+        changed.broker.store_volume_bytes = self.broker.store_volume_bytes;
         Ok(changed)
     }
 
@@ -87,6 +88,7 @@ impl Resolved {
             .source
             .topics
             .insert(topic.to_owned(), overrides.clone());
+        changed.broker.store_volume_bytes = self.broker.store_volume_bytes;
         Ok(changed)
     }
 

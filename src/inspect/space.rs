@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::Result;
-use crate::io::{FileSystem, Rank, Spaces};
+use crate::io::{FileSystem, Margin, Rank};
 use crate::log::Log;
-use crate::manager::{Manager, is_stored_by_klog, keeper_of};
+use crate::manager::{Manager, count_files, keeper_of};
 
 /// How much of a size limit a directory uses.
 #[derive(Clone, Copy, Debug)]
@@ -24,15 +24,11 @@ pub fn limit_use(
     dir: &Path,
     limit: Option<u64>,
 ) -> Result<Option<LimitUse>> {
-    let space = Spaces::default().add(dir);
-    space.open(fs, limit, |entry| {
-        is_stored_by_klog(entry) || entry.name == crate::format::journal::FILE
-    })?;
+    let space = count_files(fs, dir, limit)?;
     Ok(space.usage().map(|usage| LimitUse {
         used_bytes: usage.taken,
         append_bytes: usage
-            .budget
-            .ceiling(usage.demand, Rank::Plain)
+            .ceiling(Rank::Plain, Margin::default())
             .saturating_sub(usage.taken),
     }))
 }

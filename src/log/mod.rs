@@ -247,12 +247,12 @@ impl Log {
     /// Replaces its configuration. Each value applies from its next use (config.md 5.11).
     #[doc(hidden)]
     pub fn set_config(&self, config: Arc<LogConfig>) {
-        let (flush_ms, policy) = (config.flush_ms, config.cleanup_policy);
+        let (flush_ms, policy, kind) = (config.flush_ms, config.cleanup_policy, config.kind());
         let before = self.local.replace_config(config);
         if before.flush_ms > flush_ms {
             self.flusher.shorten_interval(flush_ms);
         }
-        if before.cleanup_policy != policy {
+        if before.cleanup_policy != policy || before.kind() != kind {
             self.writer.lock_frozen().update_demand();
         }
         self.space_waiters().wake();

@@ -31,7 +31,7 @@ impl Manager {
                 continue;
             }
             let rank = self
-                .free_space_for(items, item, batch.is_relief, error, request)
+                .free_space_for(items, item, batch.rank, error, request)
                 .map_err(|error| {
                     batch.failed_item = at;
                     match at {
@@ -94,7 +94,7 @@ impl Manager {
         &self,
         items: &[Item],
         failed: &Item,
-        is_relief: bool,
+        chosen: Option<Rank>,
         error: Error,
         request: Request,
     ) -> Result<Rank> {
@@ -111,11 +111,11 @@ impl Manager {
         if request.rank == Rank::Plain && appends(items).next().is_none() {
             return Ok(Rank::Essential);
         }
-        if error.kind() == ErrorKind::LogFull
-            && request.rank == Rank::Plain
-            && (is_relief || brings_relief(items))
-        {
-            return Ok(Rank::Relief { loan: 0 });
+        if request.rank == Rank::Plain && log.has_relief_for(&error) {
+            let next = chosen.or_else(|| brings_relief(items).then_some(Rank::Relief { loan: 0 }));
+            if let Some(next) = next.filter(|next| *next != Rank::Plain) {
+                return Ok(next);
+            }
         }
         let own_bytes = if error.path().is_none() {
             request.bytes

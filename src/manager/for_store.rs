@@ -7,15 +7,16 @@ use std::sync::Arc;
 use super::cleaning::{Availability, Work};
 use super::compaction::Roll;
 use super::groups::Noted;
-use super::queues::choose;
+use super::reclaim::TopicNeed;
 use super::{CreateOptions, Manager, Pass};
 use crate::cleaner::erase::{Choice, Erased};
+use crate::cleaner::queue::Needed;
 use crate::config::{Declared, TopicOverrides};
-use crate::error::{ErrorKind, Result};
+use crate::error::{Error, Result};
 use crate::format::group_notes::Note;
 use crate::format::store_file;
-use crate::io::{Usage, replace_file};
-use crate::log::{DirHealth, Log, with_limits};
+use crate::io::{FileSystem, Space, Usage, replace_file};
+use crate::log::{DirHealth, Log, LogListener, Need, with_limits};
 use crate::types::{Offset, TopicPartition};
 
 impl Manager {
@@ -65,8 +66,23 @@ impl Manager {
         self.dirs.all()[0].health()
     }
 
-    pub(crate) fn used_bytes(&self) -> Option<u64> {
-        self.dirs.all().first()?.health().space().used()
+    pub(crate) fn space(&self) -> &Arc<Space> {
+        self.health().space()
+    }
+
+    /// Frees space under the limit of the topic that has these `logs`. Otherwise fails with `refusal`, and adds what holds the space.
+    pub(crate) fn free_topic_space(&self, refusal: Error, need: TopicNeed<'_>) -> Result<()> {
+        self.reclaim.free_topic_space(refusal, need)
+    }
+
+    /// The records of a queue that finishing them in `group` would not free.
+    pub(crate) fn needed_by_others(&self, log: &Log, group: &str) -> Result<Needed> {
+        self.groups.needed_by_others(log, group)
+    }
+
+    /// The file system below the manager's own layers.
+    pub(crate) fn disk(&self) -> &Arc<dyn FileSystem> {
+        self.context.disk()
     }
 
     pub(crate) fn noted(&self, log: &Log, group: &str) -> Result<Noted> {
@@ -93,9 +109,19 @@ impl Manager {
             }
             Ok(offsets)
         };
-        self.reclaim
-            .on_roll()
-            .retrying_if_full(None, || self.essential(store))
+        let on_roll = self.reclaim.on_roll();
+        let offsets_log = on_roll.retrying_if_full(None, || self.essential(store))?;
+        // The state of jobs grows into space that was held for it, where settling writes may have left garbage meanwhile. That must be
+        // compacted while there still is headroom. The notes are stored, so a failure is left to the next write.
+        if self.space().lacks_upkeep_headroom() {
+            let need = Need {
+                log: Some(log),
+                is_impatient: true,
+                ..Need::default()
+            };
+            let _ = on_roll.free_space(self.space().full(), need);
+        }
+        Ok(offsets_log)
     }
 
     /// As [`Self::erase_key`], for any records. It removes them in the order of their offsets.
@@ -127,40 +153,6 @@ impl Manager {
     pub(crate) fn remove_segments_below(&self, log: &Log, end: Offset) -> Result<bool> {
         let _work = self.begin_upkeep(log)?;
         super::reclaim::remove_below(log, end)
-    }
-
-    /// Splits the first segment near `position` if it is older than the log's limit and too large for it. Returns whether it has shrunk.
-    pub(crate) fn split_large_first(&self, log: &Arc<Log>, position: u64) -> Result<bool> {
-        let work = self.begin_upkeep(log)?;
-        let first = || {
-            log.segments()
-                .first()
-                .filter(|first| first.has_several_batches())
-                .map(|first| (first.base_offset(), first.size_bytes()))
-        };
-        let Some((base, bytes)) = first()
-            .filter(|(_, bytes)| *bytes > position + 2 * u64::from(log.config().roll_bytes()))
-        else {
-            return Ok(false);
-        };
-        match self.compaction.split(log, &work, base, position) {
-            Err(e) if e.is_corrupt_data() => Ok(false),
-            split => split.map(|()| first().is_none_or(|(_, now)| now < bytes)),
-        }
-    }
-
-    /// Compacts one segment of a queue at its own limit, if that is cheap or all together free `worthwhile` bytes. Returns whether
-    /// the log has shrunk.
-    pub(crate) fn compact_queue(&self, log: &Log, worthwhile: u64) -> Result<bool> {
-        let queues = self.reclaim.queues();
-        let all = queues.survey(log)?;
-        let Some(((), chosen)) = choose(all.iter().map(|sparse| ((), *sparse)), worthwhile) else {
-            return Ok(false);
-        };
-        match queues.compact(log, &self.begin_upkeep(log)?, chosen) {
-            Err(e) if e.is_corrupt_data() || e.kind() == ErrorKind::CleanAborted => Ok(false),
-            compacted => compacted,
-        }
     }
 
     /// The records of a log at `offsets`. A queue's count excludes those that compaction has removed.

@@ -62,7 +62,7 @@ use context::Context;
 use dirs::Dirs;
 pub use dirs::MissingDir;
 pub(crate) use dirs::{
-    ForeignCheckpoint, check_topic_case, has_moved, is_stored_by_klog, read_incomplete,
+    ForeignCheckpoint, check_topic_case, count_files, has_moved, read_incomplete,
     read_stored_limit, remove_tree,
 };
 use groups::Groups;
@@ -74,7 +74,7 @@ use on_roll::OnRoll;
 pub use opening::{DirOpening, LogOpening, OpenProgress};
 use queues::Queues;
 use reclaim::Reclaim;
-pub(crate) use reclaim::keeper_of;
+pub(crate) use reclaim::{TopicNeed, keeper_of};
 use registry::Registry;
 use report::Report;
 use retention::Retention;

@@ -141,7 +141,11 @@ impl Manager {
             Task::Retention => {
                 self.reclaim.on_roll().retain_unopened(None);
                 let retained = self.retention.retain_all(Pass::Apply).map(drop);
-                retained.and(self.reclaim.queues().compact_in_background(&self.logs()))
+                let compacted = self.reclaim.queues().compact_in_background(&self.logs());
+                let spaces = self.context.shared().spaces();
+                spaces.refill();
+                spaces.trim();
+                retained.and(compacted)
             }
             Task::Flusher => for_each(self.logs(), |log| log.flush_if_due()),
             Task::Checkpoint | Task::HighWatermarks => {

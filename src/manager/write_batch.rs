@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::write_queue::Queued;
 use crate::format::builder::BatchBuilder;
 use crate::format::group_notes::Note;
+use crate::io::Rank;
 use crate::log::{AppendResult, Log, Outcome, Witness, WriteItem};
 use crate::log_table::{KeyCondition, Table};
 use crate::types::Offset;
@@ -30,7 +31,8 @@ use crate::types::Offset;
 pub struct WriteBatch {
     pub(super) items: Vec<Item>,
     pub(super) failed_item: Option<usize>,
-    pub(super) is_relief: bool,
+    /// See [`Self::set_rank`].
+    pub(super) rank: Option<Rank>,
     #[expect(clippy::vec_box, reason = "they move in and out of the items")]
     spare: Vec<Box<BatchBuilder>>,
 }
@@ -120,9 +122,9 @@ impl WriteBatch {
         }
     }
 
-    /// Lets the write use the reserve of a full directory, because it deletes as much as it appends.
-    pub(crate) fn count_as_relief(&mut self) {
-        self.is_relief = true;
+    /// Decides how far the write may fill its directory, which the manager otherwise infers from the items.
+    pub(crate) fn set_rank(&mut self, rank: Rank) {
+        self.rank = Some(rank);
     }
 
     /// Removes all items.

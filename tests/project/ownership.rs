@@ -111,10 +111,12 @@ const OWNERS: [Owner; 3] = [
             ("gate", "Gate", "context upkeep"),
             ("read", "Cursors", "sessions"),
             ("continuation", "", ""),
+            ("space", "", ""),
+            ("fullness", "Fullness", "context space"),
             (
                 "topics",
                 "Catalog Topic Quota",
-                "context sessions upkeep read",
+                "context sessions upkeep read space",
             ),
             ("views", "", "context topics"),
             (
@@ -127,7 +129,7 @@ const OWNERS: [Owner; 3] = [
             (
                 "queue",
                 "WorkQueue StoredJobs Jobs SourceState",
-                "context sessions read topics views commits",
+                "context sessions read space topics views commits",
             ),
             (
                 "groups",
@@ -142,17 +144,17 @@ const OWNERS: [Owner; 3] = [
             (
                 "sends",
                 "Sends",
-                "context sessions upkeep read topics receipts",
+                "context sessions upkeep space topics receipts",
             ),
             (
                 "timers",
                 "Timers TimerThread",
-                "context upkeep gate continuation topics receipts recovery sends",
+                "context upkeep gate continuation space topics receipts recovery sends",
             ),
             (
                 "write",
                 "Writes",
-                "context sessions upkeep topics views receipts commits queue groups lookup sends timers",
+                "context sessions upkeep read space topics views receipts commits queue groups lookup sends timers",
             ),
             (
                 "subscriptions",
@@ -167,12 +169,12 @@ const OWNERS: [Owner; 3] = [
             (
                 "admin",
                 "Administration",
-                "context upkeep read topics views receipts commits queue groups timers",
+                "context upkeep read space topics views receipts commits queue groups timers",
             ),
             (
                 "report",
                 "Reports",
-                "context read topics queue groups timers jobs",
+                "context read fullness topics queue groups timers jobs",
             ),
             (
                 "repeats",

@@ -123,7 +123,8 @@ fn a_full_disk_is_freed_wherever_in_its_segment_a_job_waits() {
         pass(store, &jobs, before, 1);
         let waiting = pass(store, &jobs, 8000, usize::MAX);
         assert_eq!(waiting, [before as i64 + 3]);
-        assert_eq!(offsets(&read(&store.named("q")))[..1], waiting);
+        // Of the records before it, at most those of its batch are left.
+        assert!(offsets(&read(&store.named("q")))[..4].contains(&waiting[0]));
     }
 }
 

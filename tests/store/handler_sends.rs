@@ -166,15 +166,15 @@ fn transactions_that_cannot_get_space_are_reported() {
     let sim = Sim::new();
     let process = sim.start_with(limited(2 << 20));
     let store = process.store();
-    let (_jobs, refused) = drain_with_results(store, 1, 20_000, 20);
+    let (jobs, refused) = drain_with_results(store, 1, 20_000, 20);
+    let mut refused = refused.unwrap();
     for _ in 0..6 {
         assert_eq!(group_status(store).blocked, None);
+        // The refused job has made way for the others.
+        fails(store.ack(refused.token, NOW), ErrorKind::NotHeld, "");
         sim.clock.advance(900);
-        fails(
-            store_result(store, refused.as_ref().unwrap(), 20),
-            ErrorKind::LogFull,
-            "",
-        );
+        refused = jobs.receive(NOW).unwrap();
+        fails(store_result(store, &refused, 20), ErrorKind::LogFull, "");
     }
     let why = group_status(store).blocked.unwrap();
     assert!(why.starts_with("transactions wait for space"), "{why}");

@@ -117,6 +117,8 @@ fn the_errors_of_delayed_jobs_are_shared_bounded_and_deleted() {
         assert!((513..texts_max + 3 * held.len()).contains(&stored_error_bytes(&sim)));
 
         let process = sim.start();
+        // In a full store, the group can read no further.
+        crate::limits::fill(&process.store().named("q"));
         let why = group_status(process.store()).blocked.unwrap();
         assert!(
             why.ends_with(&format!("after 1 attempts: 0 {}", "e".repeat(510))),

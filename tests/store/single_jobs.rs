@@ -194,15 +194,15 @@ fn a_discard_that_would_fill_the_window_is_refused() {
     let queue = process.store().topic("q", Queue).unwrap();
     let _jobs = worker(&queue, &retries(1, 0));
     queue
-        .send_all(vec![Message::unkeyed("x"); 2000], NOW)
+        .send_all(vec![Message::unkeyed("x"); 10_000], NOW)
         .unwrap();
     fails(
-        queue.discard_jobs(&by_id(1999), NOW),
+        queue.discard_jobs(&by_id(9999), NOW),
         ErrorKind::Busy,
-        "1999 records before",
+        "9999 records before",
     );
-    assert_eq!(queue.discard_jobs(&by_id(500), NOW).unwrap(), 1);
-    assert_eq!(group_status(process.store()).waiting, 1999);
+    assert_eq!(queue.discard_jobs(&by_id(2000), NOW).unwrap(), 1);
+    assert_eq!(group_status(process.store()).waiting, 9999);
 }
 
 #[test]

@@ -246,48 +246,61 @@ fn a_handler_runs_on_all_workers_and_its_failures_are_retried() {
 }
 
 #[test]
-fn under_a_limit_one_unfinished_record_per_kb_blocks_the_group() {
-    let process = Sim::new().start_with(limited(4_000_000));
-    let (store, topic) = (process.store(), process.store().topic("q", Queue).unwrap());
-    topic
-        .send_all(vec![Message::new("a", "a"); 4000], NOW)
-        .unwrap();
-    send(&topic, "b");
-    let jobs = worker(&topic, &retries(5, 0));
-    let first = drain(&jobs);
-    assert!(
-        first.len() == 1
-            && group_status(store).blocked.unwrap().contains(
-                "4000 records are unfinished, and the first unfinished record is offset 0 of q-0"
-            )
-    );
-    store.ack(first[0].token, NOW).unwrap();
-    assert_eq!(texts(&drain(&jobs)), "a b");
+fn a_group_reads_ahead_as_far_as_the_state_of_its_jobs_fits() {
+    for (hot, is_blocked) in [(4000, false), (40_000, true)] {
+        let process = Sim::new().start_with(limited(2_000_000));
+        let (store, topic) = (process.store(), process.store().topic("q", Queue).unwrap());
+        for _ in 0..hot / 4000 {
+            topic
+                .send_all(vec![Message::new("a", "a"); 4000], NOW)
+                .unwrap();
+        }
+        send(&topic, "b");
+        let jobs = worker(&topic, &retries(5, 0));
+        let first = drain(&jobs);
+        assert_eq!(texts(&first), if is_blocked { "a" } else { "a b" });
+        let why = group_status(store).blocked;
+        assert_eq!(why.is_some(), is_blocked);
+        if let Some(why) = why {
+            let (count, rest) = why.split_once(' ').unwrap();
+            assert!(
+                count.parse::<u32>().unwrap() >= 2000,
+                "one for each KB: {why}"
+            );
+            assert!(rest.starts_with(
+                "records are unfinished, and the first unfinished record is offset 0 of q-0"
+            ));
+        }
+        store.ack(first[0].token, NOW).unwrap();
+        assert_eq!(texts(&drain(&jobs)), "a");
+    }
 }
 
 #[test]
-fn in_a_full_store_dead_letters_use_the_reserve_and_then_wait() {
+fn in_a_full_store_a_dead_letter_waits_unless_it_frees_its_record() {
     let sim = Sim::new();
     let process = sim.start_with(limited(4 << 20));
     let (store, topic) = (process.store(), process.store().topic("q", Queue).unwrap());
-    let (_holder, count) = (topic.subscribe("z").unwrap(), fill(&topic) as u64);
+    let (holder, count) = (topic.subscribe("z").unwrap(), fill(&topic) as u64);
     let jobs = worker(&topic, &retries(1, 0));
     for job in drain(&jobs) {
         retry(store, &job);
     }
     let status = group_status(store);
-    assert!(
-        status.dead == count && (1..count).contains(&(read(&topic.dead_letters("w")).len() as u64)),
-        "{status:?}"
-    );
+    let letters = || read(&topic.dead_letters("w")).len() as u64;
+    assert_eq!((status.dead, letters()), (count, 0));
     // A dead job without a letter blocks the group only while the window is full.
     assert!(
         status
             .blocked
             .is_none_or(|why| why.contains("records are unfinished"))
     );
-    klog::store::admin::set_limit(store, None).unwrap();
+    store
+        .ack(drain(&holder).last().unwrap().token, NOW)
+        .unwrap();
+    sim.clock.advance(1000);
     assert_eq!((drain(&jobs), group_status(store).dead), (vec![], count));
+    assert_eq!(letters(), count);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use klog::io::free_bytes;
 use klog::store::{JobFilter, Status, TopicStatus};
 use klog::{Patience, Store};
 
@@ -10,29 +11,71 @@ use crate::output::units;
 /// A scheduled send that is this late is reported.
 const OVERDUE_MS: u64 = 10_000;
 
-/// Whether senders may soon wait. A ring frees its own space.
-pub(crate) fn is_nearly_full(status: &Status) -> bool {
-    let rings = status
-        .topics
-        .iter()
-        .filter(|topic| topic.kind == Some(klog::TopicKind::Ring));
-    let kept = status
-        .bytes
-        .saturating_sub(rings.map(|ring| ring.bytes).sum());
-    status.max_bytes.is_some_and(|limit| kept > limit / 2)
+/// From this figure on, senders may soon wait. The manual's alert has the same.
+const NEARLY_FULL: f64 = 0.7;
+
+/// What an operator should look at.
+#[derive(Default)]
+pub(crate) struct Attention {
+    /// How full the store is, from 0 to 1.
+    pub(crate) full_ratio: Option<f64>,
+    /// One sentence for each finding, with what to do. A healthy store has none.
+    pub(crate) findings: Vec<String>,
 }
 
-/// One sentence for each finding, with what to do. A healthy store has none.
-pub(crate) fn findings(dir: &Path, store: &Store, status: &Status, now_ms: i64) -> Vec<String> {
+impl Attention {
+    pub(crate) fn of(dir: &Path, store: &Store, status: &Status, now_ms: i64) -> Self {
+        let mut attention = Self {
+            full_ratio: full_ratio(store),
+            findings: Vec::new(),
+        };
+        if let Some(ratio) = attention.full_ratio.filter(|_| attention.is_nearly_full()) {
+            attention.findings.push(nearly_full(dir, status, ratio));
+        }
+        attention
+            .findings
+            .extend(of_topics(dir, store, status, now_ms));
+        attention
+    }
+
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.full_ratio.is_some_and(|ratio| ratio > NEARLY_FULL)
+    }
+}
+
+/// The figure is that of the metric, so that an alert and the command never disagree.
+fn full_ratio(store: &Store) -> Option<f64> {
+    let metrics = store.metrics(&Patience::ENDLESS).ok()?;
+    let mut values = metrics
+        .lines()
+        .filter_map(|line| line.strip_prefix("klog_store_full_ratio "));
+    values.next()?.parse().ok()
+}
+
+/// Names the bound with less space left, and how to lift it.
+fn nearly_full(dir: &Path, status: &Status, ratio: f64) -> String {
+    let free = free_bytes(dir).unwrap_or(u64::MAX);
+    let percent = 100.0 * ratio;
+    match status
+        .max_bytes
+        .filter(|limit| limit.saturating_sub(status.bytes) <= free)
+    {
+        Some(limit) => format!(
+            "the store uses {} of its {}, so senders may soon wait; it is {percent:.0}% full, and `klog config {} --max-bytes` raises the limit",
+            units::bytes(status.bytes),
+            units::bytes(limit),
+            dir.display()
+        ),
+        None => format!(
+            "the disk has {} free, so senders may soon wait; the store is {percent:.0}% full; finish its jobs, delete data, or free space on the disk",
+            units::bytes(free)
+        ),
+    }
+}
+
+fn of_topics(dir: &Path, store: &Store, status: &Status, now_ms: i64) -> Vec<String> {
     let dir = dir.display();
     let mut found = Vec::new();
-    if let Some(limit) = status.max_bytes.filter(|_| is_nearly_full(status)) {
-        found.push(format!(
-            "the store uses {} of its {}, so senders may soon wait; `klog config {dir} --max-bytes` raises the limit",
-            units::bytes(status.bytes),
-            units::bytes(limit)
-        ));
-    }
     for topic in &status.topics {
         let name = &topic.name;
         found.extend(

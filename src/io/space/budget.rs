@@ -1,13 +1,17 @@
-//! How `klog.dir.max.bytes` is divided. From the limit down:
+//! How the space under a *bound* is divided: `klog.dir.max.bytes`, the disk of a store, or the limit of a store's topic. From the
+//! bound down:
 //!
 //! | Part | For |
 //! |---|---|
 //! | The headroom for commits | Essential writes |
 //! | The headroom for upkeep | The largest rewrite that may be needed, producer snapshots and checkpoints |
-//! | The relief reserve | Writes that lead to free space |
+//! | The relief reserve | Writes that free at least what they add |
+//! | The handlers' share | The output of a store's jobs; see [`Margin`] |
 //! | The rest | All writes |
+//!
+//! No I/O.
 
-use crate::config::segment_bytes_within;
+use crate::config::{STORE_SEGMENT_BYTES_MAX, segment_bytes_within};
 
 /// The files that the first commit creates, and those of compacting the offsets log.
 const COMMIT_BLOCKS: u64 = 32;
@@ -17,17 +21,58 @@ const CHECKPOINT_BLOCKS: u64 = 8;
 const ROLL_BLOCKS: u64 = 4;
 /// What the files of a new log take.
 const NEW_LOG_BLOCKS: u64 = 10;
+/// On a disk, a smaller store keeps the headroom of a limit of this size.
+const DISK_SCALE_MIN: u64 = 4 << 20;
+/// The largest share of the handlers on a disk, where it takes real space even while the disk is far from full.
+const DISK_SHARE_MAX: u64 = 64 << 20;
 
-/// How much of the limit a write may use.
+/// How much of the space a write may use. A `loan` is a part of the headroom for upkeep that the planner has found to be idle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
     #[default]
     Plain,
-    /// Tombstones, and writes that advance a group in `klog.retention.groups`. They may also use `loan` bytes of the headroom for
-    /// upkeep, which the planner has found to be idle.
+    /// A store's write that stores values, and frees at least as much. That is an estimate, so it leaves a part of the relief
+    /// reserve to the tombstones.
+    Settle { loan: u64 },
+    /// Tombstones, and outside a store the writes that advance a group in `klog.retention.groups`.
     Relief { loan: u64 },
     /// An atomic write that only commits.
     Essential,
+}
+
+impl Rank {
+    /// `None` for a rank that gets no loans.
+    pub(crate) fn loan(self) -> Option<u64> {
+        match self {
+            Self::Settle { loan } | Self::Relief { loan } => Some(loan),
+            Self::Plain | Self::Essential => None,
+        }
+    }
+
+    pub(crate) fn with_loan(self, loan: u64) -> Self {
+        match self {
+            Self::Settle { .. } => Self::Settle { loan },
+            Self::Relief { .. } => Self::Relief { loan },
+            Self::Plain | Self::Essential => self,
+        }
+    }
+}
+
+/// What a write must leave of the *handlers' share*, in which jobs store their output before their own records are freed. The share
+/// is an eighth of the bound, and no more than the queues take.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Margin {
+    /// The bytes of the queues whose whole share it leaves.
+    pub(crate) whole: u64,
+    /// The bytes of the queues of whose share it leaves half.
+    pub(crate) half: u64,
+}
+
+impl Margin {
+    pub(crate) const LARGEST: Self = Self {
+        whole: u64::MAX,
+        half: 0,
+    };
 }
 
 /// The space that a write needs.
@@ -43,6 +88,7 @@ pub(crate) struct Request {
     /// How many segments it may start.
     pub(crate) rolls: u64,
     pub(crate) rank: Rank,
+    pub(crate) margin: Margin,
 }
 
 impl Request {
@@ -52,6 +98,10 @@ impl Request {
             rolls: 1,
             ..Self::default()
         }
+    }
+
+    pub(crate) fn leaving(self, margin: Margin) -> Self {
+        Self { margin, ..self }
     }
 
     /// The same write in a directory without a journal.
@@ -64,13 +114,18 @@ impl Request {
     }
 }
 
-/// The headroom that one log, or all, need for upkeep.
+/// What must be kept free beyond the ordinary headroom, for one [`Hold`](super::Hold) or for all.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Demand {
     /// The largest rewrite. Rewrites run one at a time.
     pub(crate) rewrite: u64,
     /// The producer snapshots that closing writes.
     pub(crate) snapshots: u64,
+    /// The partitions of a store's queues and tables. Each can hold as much garbage as a roll takes before a compaction gains
+    /// anything, so the relief reserve must be larger than that.
+    pub(crate) partitions: u64,
+    /// What the relief reserve has in addition, for a store's largest timer and the state of its jobs.
+    pub(crate) relief: u64,
 }
 
 impl Demand {
@@ -78,20 +133,48 @@ impl Demand {
         Self {
             rewrite: self.rewrite.max(other.rewrite),
             snapshots: self.snapshots + other.snapshots,
+            partitions: self.partitions + other.partitions,
+            relief: self.relief + other.relief,
         }
     }
 }
 
+/// What limits the space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Bound {
+    /// `klog.dir.max.bytes`.
+    Limit,
+    /// What a store has of its disk: its files, and the reserve file. It has `record_bytes` in its segments.
+    Disk { record_bytes: u64 },
+    /// The limit of a store's topic. It counts only records, and upkeep takes its space from the directory.
+    Topic { segment_bytes: u64 },
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Budget {
+    pub(crate) bound: Bound,
+    /// For a disk, the size of the volume, or the store's limit if that is lower.
     pub(crate) limit: u64,
     pub(crate) block: u64,
 }
 
 impl Budget {
+    /// The size that the parts follow. A disk is shared, so there they follow the store as it grows and shrinks.
+    pub(crate) fn scale(self) -> u64 {
+        match self.bound {
+            Bound::Disk { record_bytes } => record_bytes.max(DISK_SCALE_MIN).min(self.limit),
+            Bound::Limit | Bound::Topic { .. } => self.limit,
+        }
+    }
+
     /// The largest ordinary segment. There is always headroom to rewrite one.
     pub(crate) fn segment_bytes(self) -> u64 {
-        segment_bytes_within(self.limit).into()
+        let within = segment_bytes_within(self.limit);
+        match self.bound {
+            Bound::Limit => within.into(),
+            Bound::Disk { .. } => within.min(STORE_SEGMENT_BYTES_MAX).into(),
+            Bound::Topic { segment_bytes } => segment_bytes,
+        }
     }
 
     pub(crate) fn roll_bytes(self) -> u64 {
@@ -109,7 +192,7 @@ impl Budget {
 
     /// How many obsolete commits the headroom has space for.
     pub(crate) fn obsolete_commit_bytes(self) -> u64 {
-        (self.limit / 128).min(8 << 20)
+        (self.scale() / 128).min(8 << 20)
     }
 
     /// Whether headroom is kept to rewrite a segment of this size. A larger one is older than the limit.
@@ -120,47 +203,104 @@ impl Budget {
     /// The headroom to rewrite segments of up to `bytes`. Compaction stores timestamps relative to the tombstones' delete horizon, which
     /// makes the smallest records a third larger. For an ordinary segment, the rest of the headroom covers that.
     pub(crate) fn rewrite_headroom(self, bytes: u64) -> u64 {
-        self.segment_bytes() + bytes.saturating_sub(self.segment_bytes()) / 3 * 4
-    }
-
-    /// How far rolls and checkpoints may fill the directory.
-    pub(crate) fn upkeep_ceiling(self) -> u64 {
-        self.limit - 2 * self.obsolete_commit_bytes() - COMMIT_BLOCKS / 2 * self.block
-    }
-
-    /// How far writes of a rank may fill the directory.
-    pub(crate) fn ceiling(self, demand: Demand, rank: Rank) -> u64 {
-        let small = self.obsolete_commit_bytes() + (CHECKPOINT_BLOCKS + ROLL_BLOCKS) * self.block;
-        let headroom = self.rewrite_headroom(demand.rewrite) + demand.snapshots + small;
-        let relief = self.upkeep_ceiling().saturating_sub(headroom);
-        match rank {
-            // The relief reserve is as large as the small items of upkeep.
-            Rank::Plain => relief.saturating_sub(small),
-            Rank::Relief { loan } => relief + loan,
-            Rank::Essential => self.limit,
+        let ordinary = self.segment_bytes();
+        match self.bound {
+            Bound::Topic { .. } => 0,
+            Bound::Disk { record_bytes } if bytes <= ordinary => ordinary.min(record_bytes),
+            Bound::Limit | Bound::Disk { .. } => ordinary + bytes.saturating_sub(ordinary) / 3 * 4,
         }
     }
 
+    pub(super) fn commit_headroom(self) -> u64 {
+        2 * self.obsolete_commit_bytes() + COMMIT_BLOCKS / 2 * self.block
+    }
+
+    /// How much a write of a rank must leave free.
+    pub(super) fn kept(self, demand: Demand, rank: Rank) -> u64 {
+        if matches!(self.bound, Bound::Topic { .. }) {
+            return 0;
+        }
+        let small = self.obsolete_commit_bytes() + (CHECKPOINT_BLOCKS + ROLL_BLOCKS) * self.block;
+        let upkeep = self.rewrite_headroom(demand.rewrite) + demand.snapshots + small;
+        let headroom = self.commit_headroom() + upkeep;
+        // The ordinary relief reserve is as large as the small items of upkeep, and covers one partition.
+        let partitions = demand.partitions.saturating_sub(1) * self.roll_bytes();
+        let reserve = small + partitions.min(self.limit / 8) + demand.relief;
+        match rank {
+            Rank::Plain => headroom + reserve,
+            Rank::Settle { loan } => (headroom + small / 4).saturating_sub(loan),
+            Rank::Relief { loan } => headroom.saturating_sub(loan),
+            Rank::Essential => 0,
+        }
+    }
+
+    pub(super) fn margin_bytes(self, margin: Margin) -> u64 {
+        let share = match self.bound {
+            Bound::Limit => self.limit / 8,
+            Bound::Disk { record_bytes } => {
+                (self.scale() / 8).min(record_bytes).min(DISK_SHARE_MAX)
+            }
+            Bound::Topic { .. } => 0,
+        };
+        margin.whole.min(share).max(margin.half.min(share) / 2)
+    }
+
     /// What a write takes, including the headroom that it adds.
-    pub(crate) fn cost(self, demand: Demand, request: &Request) -> u64 {
-        let needed = self.rewrite_headroom(request.rewrite.saturating_sub(request.transient));
+    pub(super) fn cost(self, demand: Demand, request: &Request) -> u64 {
+        let mut after = self;
+        if let (Bound::Disk { record_bytes }, Rank::Plain) = (&mut after.bound, request.rank) {
+            *record_bytes += request.bytes;
+        }
+        let needed = after.rewrite_headroom(request.rewrite.saturating_sub(request.transient));
         request.bytes + needed.saturating_sub(self.rewrite_headroom(demand.rewrite))
     }
 }
 
-/// A directory under its limit at one moment.
+/// The space under one bound at one moment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Usage {
     pub(crate) budget: Budget,
     pub(crate) demand: Demand,
+    /// The limit, or on a disk what the files and the reserve file have.
+    pub(crate) capacity: u64,
     /// The files, and the running writes.
     pub(crate) taken: u64,
     /// By how much a directory that was too large when it was opened still exceeds what plain writes may use. Other writes have
     /// their share on top of that.
     pub(crate) excess: u64,
+    /// Whether it has lacked its headroom since it was opened. Its rewrites may then exceed the limit while they run.
+    pub(crate) is_crowded: bool,
 }
 
 impl Usage {
+    /// The usage without anything beyond the ordinary headroom.
+    pub(crate) fn of(budget: Budget, capacity: u64, taken: u64) -> Self {
+        Self {
+            budget,
+            demand: Demand::default(),
+            capacity,
+            taken,
+            excess: 0,
+            is_crowded: false,
+        }
+    }
+
+    /// How far rolls and checkpoints may fill it.
+    pub(crate) fn upkeep_ceiling(&self) -> u64 {
+        match self.budget.bound {
+            Bound::Topic { .. } => u64::MAX,
+            Bound::Limit | Bound::Disk { .. } => {
+                (self.capacity + self.excess).saturating_sub(self.budget.commit_headroom())
+            }
+        }
+    }
+
+    /// How far writes of a rank may fill it, if they leave this margin.
+    pub(crate) fn ceiling(&self, rank: Rank, margin: Margin) -> u64 {
+        let kept = self.budget.kept(self.demand, rank) + self.budget.margin_bytes(margin);
+        self.capacity.saturating_sub(kept)
+    }
+
     /// How many bytes must be freed for a write.
     pub(crate) fn shortfall(&self, request: &Request) -> u64 {
         let excess = if request.rank == Rank::Plain {
@@ -168,7 +308,8 @@ impl Usage {
         } else {
             self.excess
         };
-        let ceiling = self.budget.ceiling(self.demand, request.rank) + excess;
-        (self.taken + self.budget.cost(self.demand, request)).saturating_sub(ceiling)
+        let Self { budget, demand, .. } = *self;
+        let kept = budget.kept(demand, request.rank) + budget.margin_bytes(request.margin);
+        (self.taken + budget.cost(demand, request) + kept).saturating_sub(self.capacity + excess)
     }
 }

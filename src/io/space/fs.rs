@@ -33,18 +33,21 @@ impl SpaceFs {
 
     /// Creates a file or directory that the ledger does not have, if it fits.
     fn create<T>(
+        space: &Space,
         ledger: &Ledger,
         path: &Path,
         is_dir: bool,
         create: impl FnOnce() -> Result<T>,
     ) -> Result<(T, Arc<Entry>)> {
         let entry = ledger.add_new(path, is_dir)?;
-        let created = create().inspect_err(|_| ledger.remove(path))?;
+        let created = space.keep_to_limit().and_then(|()| create());
+        let created = created.inspect_err(|_| ledger.remove(path))?;
         Ok((created, entry))
     }
 
     fn open_counted(
         &self,
+        space: &Space,
         ledger: &Ledger,
         path: &Path,
         mode: OpenMode,
@@ -55,7 +58,7 @@ impl SpaceFs {
             None => match self.base.stat(path) {
                 Ok(found) => (open()?, ledger.add_found(path, found.len)),
                 Err(_) if mode == OpenMode::ReadWrite => (open()?, ledger.add_found(path, 0)),
-                Err(_) => Self::create(ledger, path, false, open)?,
+                Err(_) => Self::create(space, ledger, path, false, open)?,
             },
         };
         if mode == OpenMode::Truncate {
@@ -111,7 +114,7 @@ impl FileSystem for SpaceFs {
         let (base, account) = match space.ledger.get() {
             None => (open()?, None),
             Some(ledger) => {
-                let (file, entry) = self.open_counted(ledger, path, mode, open)?;
+                let (file, entry) = self.open_counted(space, ledger, path, mode, open)?;
                 let account = Account {
                     ledger: Arc::clone(ledger),
                     entry,
@@ -135,7 +138,7 @@ impl FileSystem for SpaceFs {
         let create = || space.creating(None, || self.base.create_dir(path));
         match space.ledger.get() {
             Some(ledger) if ledger.find(path).is_none() => {
-                Self::create(ledger, path, true, create).map(drop)
+                Self::create(space, ledger, path, true, create).map(drop)
             }
             _ => create(),
         }
@@ -219,7 +222,7 @@ impl FileSystem for SpaceFs {
 struct SpaceFile {
     base: Arc<dyn File>,
     space: Arc<Space>,
-    /// Present if the directory has a limit.
+    /// Present if the directory has a ledger.
     account: Option<Box<Account>>,
 }
 
@@ -236,7 +239,8 @@ impl SpaceFile {
     fn grow(&self, len: u64) -> Result<()> {
         match &self.account {
             Some(account) if !account.entry.covers(len) => {
-                account.ledger.grow(&account.entry, len, &account.path)
+                account.ledger.grow(&account.entry, len, &account.path)?;
+                self.space.keep_to_limit()
             }
             _ => Ok(()),
         }

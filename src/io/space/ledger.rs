@@ -1,4 +1,4 @@
-//! Counts the files of a log directory against `klog.dir.max.bytes`.
+//! Counts the files of a log directory against `klog.dir.max.bytes`, and those of a store against what it has of its disk.
 //!
 //! Each file and directory counts in whole blocks, and as at least one, so the total is never below what `du` shows.
 
@@ -7,11 +7,11 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
 use parking_lot::Mutex;
 
-use super::budget::{Budget, Demand, Rank, Request, Usage};
+use super::budget::{Bound, Budget, Demand, Margin, Rank, Request, Usage};
 use super::is_essential;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{EntryKind, FileSystem};
@@ -25,12 +25,18 @@ pub(super) fn is_below(path: &OsStr, dir: &OsStr) -> bool {
     rest.is_some_and(|rest| rest.starts_with(b"/") || dir.as_bytes().ends_with(b"/"))
 }
 
+fn is_segment_name(name: &OsStr) -> bool {
+    name.as_bytes().split(|byte| *byte == b'.').nth(1) == Some(b"log")
+}
+
 /// The bytes that one file or directory counts for.
 #[derive(Debug)]
 pub(super) struct Entry {
     /// [`REMOVED`] once it has no name.
     bytes: AtomicU64,
     is_dir: bool,
+    /// Whether it has records: a `.log` file, or one that replaces it or is being deleted.
+    is_segment: bool,
 }
 
 /// No write exceeds this, so a removed file is never charged again.
@@ -45,12 +51,30 @@ impl Entry {
 
 type Entries = BTreeMap<OsString, Arc<Entry>>;
 
+/// The disk of a store.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Disk {
+    /// The size of the volume, or the store's limit if that is lower.
+    pub(super) bytes: u64,
+    /// The part of the reserve file that is not headroom.
+    pub(super) unusable: u64,
+}
+
+/// It has a limit, a disk, or both.
 #[derive(Debug)]
 pub(super) struct Ledger {
-    budget: Budget,
-    /// The ceiling for plain writes, which they check without the lock.
+    limit: Option<Budget>,
+    disk: Option<Disk>,
+    block: u64,
+    /// Whether it is a store that has had no space for a plain write since it was opened. An earlier release or a higher limit may have
+    /// filled its relief reserve with data that no compaction frees, so it counts as crowded.
+    is_full_since_opening: AtomicBool,
+    /// How far plain writes may fill it under all bounds, without a margin and with the largest. They check that without the lock.
     plain_ceiling: AtomicU64,
-    /// What the directory counts for when it is empty.
+    ample_ceiling: AtomicU64,
+    /// Whether the reserve file must shrink for the limit to hold.
+    has_excess_reserve: AtomicBool,
+    /// What the directory counts for when it is empty: a block, and the smallest reserve file.
     fixed: u64,
     /// The entries, and the running appends.
     taken: AtomicU64,
@@ -63,7 +87,10 @@ struct State {
     entries: Entries,
     /// The sum of the entries, and the fixed part.
     used: u64,
-    /// The logs that need more than the ordinary headroom, and their total.
+    /// The part of that in segments, and its largest value since [`Ledger::take_peak`].
+    record_bytes: u64,
+    peak_record_bytes: u64,
+    /// What each hold needs beyond the ordinary headroom, and their total.
     demands: BTreeMap<u64, Demand>,
     demand: Demand,
     /// See [`Usage::excess`].
@@ -73,48 +100,208 @@ struct State {
     /// The running rewrites, which may reach the limit, and what they may take beyond it.
     rewrites: u32,
     overdraft: u64,
+    /// The bytes that a store's reserve file is known to have on the disk, and the length that it may have at most.
+    reserve: u64,
+    announced_reserve: u64,
+    /// Whether the directory cannot have such a file.
+    ignores_disk: bool,
+}
+
+impl State {
+    fn add(&mut self, entry: &Entry, bytes: u64) {
+        self.used += bytes;
+        self.record_bytes += u64::from(entry.is_segment) * bytes;
+        self.peak_record_bytes = self.peak_record_bytes.max(self.record_bytes);
+    }
+}
+
+/// What a ledger counts against.
+#[derive(Clone, Copy)]
+pub(super) struct Bounds {
+    pub(super) limit: Option<Budget>,
+    pub(super) disk: Option<Disk>,
+    pub(super) is_store: bool,
 }
 
 impl Ledger {
-    pub(super) fn new(budget: Budget, reserve_bytes: u64) -> Self {
-        let fixed = reserve_bytes + budget.block;
-        Self {
-            budget,
-            plain_ceiling: AtomicU64::new(budget.ceiling(Demand::default(), Rank::Plain)),
+    pub(super) fn new(bounds: Bounds, block: u64, reserve_bytes: u64) -> Self {
+        let fixed = reserve_bytes + block;
+        let ledger = Self {
+            limit: bounds.limit,
+            disk: bounds.disk,
+            block,
+            is_full_since_opening: AtomicBool::new(bounds.is_store),
+            plain_ceiling: AtomicU64::new(0),
+            ample_ceiling: AtomicU64::new(0),
+            has_excess_reserve: AtomicBool::new(false),
             fixed,
             taken: AtomicU64::new(fixed),
             state: Mutex::new(State {
                 used: fixed,
                 ..State::default()
             }),
-        }
+        };
+        ledger.publish(&ledger.state.lock());
+        ledger
     }
 
-    pub(super) fn budget(&self) -> Budget {
-        self.budget
+    /// That of `klog.dir.max.bytes`.
+    #[inline]
+    pub(super) fn budget(&self) -> Option<Budget> {
+        self.limit
     }
 
-    pub(super) fn usage(&self) -> Usage {
-        let state = self.state.lock();
-        Usage {
-            budget: self.budget,
+    /// That of the limit, or else of the disk. Only its limit, block and segment size are valid.
+    #[inline]
+    pub(super) fn any_budget(&self) -> Option<Budget> {
+        self.limit.or_else(|| self.disk_budget(0))
+    }
+
+    pub(super) fn has_disk(&self) -> bool {
+        self.disk.is_some()
+    }
+
+    fn disk_budget(&self, record_bytes: u64) -> Option<Budget> {
+        self.disk.map(|disk| Budget {
+            bound: Bound::Disk { record_bytes },
+            limit: disk.bytes,
+            block: self.block,
+        })
+    }
+
+    /// The usage under `klog.dir.max.bytes`.
+    pub(super) fn usage(&self) -> Option<Usage> {
+        self.limit_usage_of(&self.state.lock())
+    }
+
+    /// The usage of the disk. There is none while the reserve file is as large as the limit allows: then only the limit counts.
+    pub(super) fn disk_usage(&self) -> Option<Usage> {
+        self.disk_usage_of(&self.state.lock())
+    }
+
+    fn limit_usage_of(&self, state: &State) -> Option<Usage> {
+        self.limit.map(|budget| Usage {
             demand: state.demand,
-            taken: self.taken.load(SeqCst),
             excess: state.excess,
-        }
+            is_crowded: self.is_crowded(state),
+            ..Usage::of(budget, budget.limit, self.taken.load(SeqCst))
+        })
+    }
+
+    fn disk_usage_of(&self, state: &State) -> Option<Usage> {
+        let applies = !state.ignores_disk && state.reserve < self.reserve_max_of(state);
+        let disk = self.disk.filter(|_| applies)?;
+        let capacity = (state.used + state.reserve).saturating_sub(disk.unusable);
+        let budget = self.disk_budget(state.record_bytes)?;
+        Some(Usage {
+            demand: state.demand,
+            ..Usage::of(budget, capacity, self.taken.load(SeqCst))
+        })
+    }
+
+    /// The usage of the disk if the store could have its `free` bytes too.
+    pub(super) fn whole_disk_usage(&self, free: u64) -> Option<Usage> {
+        let state = self.state.lock();
+        let capacity = state.used + state.announced_reserve + free;
+        let (budget, taken) = (
+            self.disk_budget(state.record_bytes)?,
+            self.taken.load(SeqCst),
+        );
+        Some(Usage {
+            demand: state.demand,
+            ..Usage::of(budget, capacity.saturating_sub(self.disk?.unusable), taken)
+        })
+    }
+
+    /// Must follow each change of the state.
+    fn publish(&self, state: &State) {
+        let usages = [self.limit_usage_of(state), self.disk_usage_of(state)];
+        let ceiling = |margin| {
+            let each = usages.iter().flatten();
+            let lowest = each.map(|usage| usage.ceiling(Rank::Plain, margin)).min();
+            lowest.unwrap_or(u64::MAX)
+        };
+        self.plain_ceiling.store(ceiling(Margin::default()), SeqCst);
+        self.ample_ceiling.store(ceiling(Margin::LARGEST), SeqCst);
+        self.has_excess_reserve
+            .store(state.announced_reserve > self.reserve_max_of(state), SeqCst);
+    }
+
+    /// The length up to which the reserve file keeps the directory within its limit.
+    pub(super) fn reserve_max(&self) -> u64 {
+        self.reserve_max_of(&self.state.lock())
+    }
+
+    fn reserve_max_of(&self, state: &State) -> u64 {
+        self.limit.map_or(u64::MAX, |budget| {
+            let free = budget.limit.saturating_sub(state.used);
+            self.fixed - self.block + free - free % self.block
+        })
+    }
+
+    /// Must precede the growth of the reserve file to `len`. Returns how far it may grow.
+    pub(super) fn announce_reserve(&self, len: u64) -> u64 {
+        let mut state = self.state.lock();
+        state.announced_reserve = len
+            .next_multiple_of(self.block)
+            .min(self.reserve_max_of(&state));
+        state.announced_reserve
+    }
+
+    /// Must follow each change of the reserve file.
+    pub(super) fn set_reserve(&self, len: u64) {
+        let mut state = self.state.lock();
+        state.reserve = len;
+        state.announced_reserve = len;
+        self.publish(&state);
+    }
+
+    /// Counts a reserve file that may be sparse against the limit, without relying on its space.
+    pub(super) fn find_reserve(&self, len: u64) {
+        let mut state = self.state.lock();
+        state.announced_reserve = len;
+        self.publish(&state);
+    }
+
+    pub(super) fn ignore_disk(&self) {
+        let mut state = self.state.lock();
+        state.ignores_disk = true;
+        self.publish(&state);
+    }
+
+    #[inline]
+    pub(super) fn has_excess_reserve(&self) -> bool {
+        self.has_excess_reserve.load(SeqCst)
+    }
+
+    /// How much of the reserve file a write must leave.
+    pub(super) fn reserve_floor(&self, is_essential: bool) -> u64 {
+        let state = self.state.lock();
+        self.disk_budget(state.record_bytes)
+            .filter(|_| !is_essential && state.rewrites == 0)
+            .map_or(0, Budget::commit_headroom)
+    }
+
+    /// The usage of the disk, as if the store had as many records as at any time since the last call.
+    pub(super) fn take_peak(&self) -> Option<Usage> {
+        let mut state = self.state.lock();
+        let now = state.record_bytes;
+        let budget = self.disk_budget(std::mem::replace(&mut state.peak_record_bytes, now))?;
+        let usage = self.disk_usage_of(&state)?;
+        Some(Usage { budget, ..usage })
     }
 
     /// The usage without running writes and extra headroom, if each file or directory had at most `bytes_max`. `None` omits it.
-    pub(super) fn usage_within(&self, bytes_max: impl Fn(&Path) -> Option<u64>) -> Usage {
+    pub(super) fn usage_within(&self, bytes_max: impl Fn(&Path) -> Option<u64>) -> Option<Usage> {
         let state = self.state.lock();
         let entries = state.entries.iter().filter_map(|(path, entry)| {
             let most = self.blocks_of(bytes_max(Path::new(path))?);
             Some(entry.bytes.load(SeqCst).min(most) + self.allowance(entry))
         });
-        Usage {
+        Some(Usage {
             taken: self.fixed + entries.sum::<u64>(),
-            ..self.least_usage()
-        }
+            ..self.least_usage()?
+        })
     }
 
     /// The files alone.
@@ -123,33 +310,56 @@ impl Ledger {
     }
 
     /// The usage with only an empty log and the offsets log.
-    pub(super) fn least_usage(&self) -> Usage {
-        Usage {
-            budget: self.budget,
-            demand: Demand::default(),
-            taken: self.fixed + self.budget.least_use(),
-            excess: 0,
-        }
+    pub(super) fn least_usage(&self) -> Option<Usage> {
+        self.limit
+            .map(|budget| Usage::of(budget, budget.limit, self.fixed + budget.least_use()))
     }
 
-    /// Sets space aside for a write if it fits, and returns how much.
+    /// What a plain write of an ordinary size costs at most. On a disk, the headroom to rewrite it comes on top.
     #[inline]
-    pub(super) fn claim(&self, request: &Request) -> Option<u64> {
-        if request.rank == Rank::Plain
-            && (request.rewrite == 0 || request.rewrite <= self.budget.segment_bytes())
-        {
-            let fits = |taken| taken + request.bytes <= self.plain_ceiling.load(SeqCst);
-            return self.take_if(request.bytes, fits);
-        }
-        self.claim_beyond(request)
+    fn cost_max(&self, bytes: u64) -> u64 {
+        bytes << u32::from(self.disk.is_some())
     }
 
-    /// As [`Self::claim`], for a write that adds headroom or may use a reserve.
-    #[cold]
-    fn claim_beyond(&self, request: &Request) -> Option<u64> {
-        let usage = self.usage();
+    /// Whether a plain write of `bytes` fits with any margin.
+    #[inline]
+    pub(super) fn is_ample(&self, bytes: u64) -> bool {
+        self.taken.load(SeqCst) + self.cost_max(bytes) <= self.ample_ceiling.load(SeqCst)
+    }
+
+    /// Whether the relief reserve is untouched.
+    #[inline]
+    pub(super) fn has_whole_reserve(&self) -> bool {
+        self.taken.load(SeqCst) <= self.plain_ceiling.load(SeqCst)
+    }
+
+    /// Sets space aside for a plain write of an ordinary size if it clearly fits, and returns how much.
+    #[inline]
+    pub(super) fn claim_quickly(&self, request: &Request) -> Option<u64> {
+        let is_ordinary = |budget: Budget| request.rewrite <= budget.segment_bytes();
+        if request.rank != Rank::Plain
+            || request.margin != Margin::default()
+            || request.rewrite > 0 && !self.any_budget().is_some_and(is_ordinary)
+        {
+            return None;
+        }
+        let cost = self.cost_max(request.bytes);
+        let claimed = self.take_if(request.bytes, |taken| {
+            taken + cost <= self.plain_ceiling.load(SeqCst)
+        })?;
+        if self.is_full_since_opening.load(SeqCst) {
+            self.is_full_since_opening.store(false, SeqCst);
+        }
+        Some(claimed)
+    }
+
+    /// Sets space aside for any write if it fits under the limit, and returns how much. That includes the headroom that it adds there.
+    pub(super) fn claim(&self, request: &Request) -> Option<u64> {
+        let Some(usage) = self.usage() else {
+            return self.take_if(request.bytes, |_| true);
+        };
         let fits = |taken| Usage { taken, ..usage }.shortfall(request) == 0;
-        self.take_if(self.budget.cost(usage.demand, request), fits)
+        self.take_if(usage.budget.cost(usage.demand, request), fits)
     }
 
     #[inline]
@@ -168,39 +378,42 @@ impl Ledger {
 
     /// How many obsolete commits the offsets log may hold. It is compacted less often while appends free the space for them.
     pub(super) fn obsolete_commit_bytes(&self) -> u64 {
-        let least = self.budget.obsolete_commit_bytes();
-        if self.taken.load(SeqCst) <= self.plain_ceiling.load(SeqCst) + least / 2 {
+        let Some(least) = self.limit.map(Budget::obsolete_commit_bytes) else {
+            return u64::MAX;
+        };
+        if self.taken.load(SeqCst) <= self.plain_ceiling.load(SeqCst).saturating_add(least / 2) {
             6 * least
         } else {
             least
         }
     }
 
-    pub(super) fn set_demand(&self, log: u64, demand: Demand) {
+    pub(super) fn set_demand(&self, hold: u64, demand: Demand) {
         let mut state = self.state.lock();
         if demand == Demand::default() {
-            state.demands.remove(&log);
+            state.demands.remove(&hold);
         } else {
-            state.demands.insert(log, demand);
+            state.demands.insert(hold, demand);
         }
         state.demand = state
             .demands
             .values()
             .copied()
             .fold(Demand::default(), Demand::with);
-        self.plain_ceiling
-            .store(self.budget.ceiling(state.demand, Rank::Plain), SeqCst);
+        self.publish(&state);
     }
 
     /// Returns the overdraft of a rewrite. It has one only if its segments may be older than the limit.
     pub(super) fn begin_rewrite(&self, rewrite: u64) -> u64 {
         let mut state = self.state.lock();
         state.rewrites += 1;
-        if !state.is_crowded && rewrite <= self.budget.segment_bytes() {
+        let is_older =
+            |budget: &Budget| self.is_crowded(&state) || rewrite > budget.segment_bytes();
+        let Some(budget) = self.limit.filter(is_older) else {
             return 0;
-        }
+        };
         // Each of the new segments has files of its own.
-        let bytes = rewrite + rewrite / 2 + 4 * self.budget.roll_bytes();
+        let bytes = rewrite + rewrite / 2 + 4 * budget.roll_bytes();
         state.overdraft += bytes;
         bytes
     }
@@ -240,15 +453,23 @@ impl Ledger {
         self.accept_excess(&mut state);
     }
 
+    /// How far writes of a rank may fill the directory under its limit, if nothing needs more than the ordinary headroom.
+    fn ordinary_ceiling(&self, rank: Rank) -> u64 {
+        self.least_usage()
+            .map_or(u64::MAX, |usage| usage.ceiling(rank, Margin::default()))
+    }
+
     fn lacks_headroom(&self, state: &State) -> bool {
-        state.used
-            > self
-                .budget
-                .ceiling(Demand::default(), Rank::Relief { loan: 0 })
+        state.used > self.ordinary_ceiling(Rank::Relief { loan: 0 })
+    }
+
+    fn is_crowded(&self, state: &State) -> bool {
+        state.is_crowded || self.is_full_since_opening.load(SeqCst)
     }
 
     fn accept_excess(&self, state: &mut State) {
-        if state.excess > 0 || state.used > self.budget.upkeep_ceiling() {
+        let is_beyond = |usage: Usage| state.used > usage.upkeep_ceiling();
+        if state.excess > 0 || self.least_usage().is_some_and(is_beyond) {
             state.excess = self.excess_of(state);
         }
     }
@@ -256,16 +477,16 @@ impl Ledger {
     fn excess_of(&self, state: &State) -> u64 {
         state
             .used
-            .saturating_sub(self.budget.ceiling(Demand::default(), Rank::Plain))
+            .saturating_sub(self.ordinary_ceiling(Rank::Plain))
     }
 
     fn blocks_of(&self, len: u64) -> u64 {
-        let rounded = len.max(1).checked_next_multiple_of(self.budget.block);
+        let rounded = len.max(1).checked_next_multiple_of(self.block);
         rounded.unwrap_or(u64::MAX / 2)
     }
 
     fn allowance(&self, entry: &Entry) -> u64 {
-        u64::from(entry.is_dir) * BLOCKS_PER_DIR * self.budget.block
+        u64::from(entry.is_dir) * BLOCKS_PER_DIR * self.block
     }
 
     fn insert(&self, state: &mut State, path: &Path, len: u64, is_dir: bool) -> Arc<Entry> {
@@ -273,38 +494,45 @@ impl Ledger {
         let entry = Arc::new(Entry {
             bytes: AtomicU64::new(bytes),
             is_dir,
+            is_segment: !is_dir && path.file_name().is_some_and(is_segment_name),
         });
-        state.used += bytes;
+        state.add(&entry, bytes);
         self.taken.fetch_add(bytes + self.allowance(&entry), SeqCst);
         if let Some(replaced) = state.entries.insert(path.into(), Arc::clone(&entry)) {
             self.discard(state, &replaced);
         }
+        self.publish(state);
         entry
     }
 
     fn discard(&self, state: &mut State, entry: &Entry) {
         let bytes = entry.bytes.swap(REMOVED, SeqCst);
         self.taken.fetch_sub(self.allowance(entry), SeqCst);
-        self.credit(state, bytes);
+        self.credit(state, entry, bytes);
     }
 
-    fn credit(&self, state: &mut State, bytes: u64) {
+    fn credit(&self, state: &mut State, entry: &Entry, bytes: u64) {
         state.used -= bytes;
+        state.record_bytes -= u64::from(entry.is_segment) * bytes;
         self.taken.fetch_sub(bytes, SeqCst);
         state.excess = state.excess.min(self.excess_of(state));
-        state.is_crowded &= self.lacks_headroom(state);
+        state.is_crowded = state.is_crowded && self.lacks_headroom(state);
+        self.publish(state);
     }
 
     fn check_fits(&self, state: &State, bytes: u64, path: &Path) -> Result<()> {
+        let Some(budget) = self.limit else {
+            return Ok(());
+        };
         let ceiling = if is_essential() || state.rewrites > 0 {
-            self.budget.limit
+            budget.limit
         } else {
-            self.budget.upkeep_ceiling()
+            budget.limit - budget.commit_headroom()
         };
         if state.used.saturating_add(bytes) <= ceiling + state.excess + state.overdraft {
             return Ok(());
         }
-        let (name, limit) = (path.display(), self.budget.limit);
+        let (name, limit) = (path.display(), budget.limit);
         let text = format!(
             "cannot write {name}: its log directory would exceed klog.dir.max.bytes={limit}"
         );
@@ -318,7 +546,7 @@ impl Ledger {
     /// Adds a file or directory that is about to be created. Fails with NO_SPACE if it does not fit.
     pub(super) fn add_new(&self, path: &Path, is_dir: bool) -> Result<Arc<Entry>> {
         let mut state = self.state.lock();
-        self.check_fits(&state, self.budget.block, path)?;
+        self.check_fits(&state, self.block, path)?;
         Ok(self.insert(&mut state, path, 0, is_dir))
     }
 
@@ -334,8 +562,9 @@ impl Ledger {
         if more > 0 {
             self.check_fits(&state, more, path)?;
             entry.bytes.fetch_add(more, SeqCst);
-            state.used += more;
+            state.add(entry, more);
             self.taken.fetch_add(more, SeqCst);
+            self.publish(&state);
         }
         Ok(())
     }
@@ -346,7 +575,7 @@ impl Ledger {
         let (before, after) = (entry.bytes.load(SeqCst), self.blocks_of(len));
         if before != REMOVED && after < before {
             entry.bytes.store(after, SeqCst);
-            self.credit(&mut state, before - after);
+            self.credit(&mut state, entry, before - after);
         }
     }
 

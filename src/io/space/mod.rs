@@ -1,15 +1,19 @@
 //! The space of a log directory: its size limit, and a reserve for the changes that free space.
 //!
-//! Writes have three ranks, and each may take space that the one before must leave:
+//! Each kind of write may take space that the one before must leave. [`budget`] has the sizes. A store applies them to its [`disk`] as
+//! to a limit, while any other directory keeps only a small reserve there:
 //!
-//! | Rank | Under `klog.dir.max.bytes` | On a full disk |
+//! | Write | Under a limit, and on the disk of a store | On the full disk of another directory |
 //! |---|---|---|
-//! | Appends and new logs | Leave the [headroom](budget) | Fail until the reserve is whole again |
+//! | Appends and new logs | Leave all headroom and the relief reserve | Fail until the reserve is whole again |
+//! | Writes that free at least what they add | Leave all headroom | The same |
 //! | Upkeep: rolls, checkpoints, compaction | Leave the headroom for commits | Fail |
-//! | [Essential](Spaces::essential): commits, markers, configuration, truncation, the roll of a deletion | May reach the limit | Shrink the reserve |
+//! | [Essential](Spaces::essential): commits, markers, configuration, truncation, the roll of a deletion | May take all | Shrink the reserve |
 
 mod budget;
+mod disk;
 mod fs;
+mod hold;
 mod inodes;
 mod ledger;
 mod reserve;
@@ -17,18 +21,20 @@ mod waiters;
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 
 use super::{DirEntry, FileSystem};
 use crate::error::{Error, ErrorKind, Result};
 
-pub(crate) use budget::{Budget, Demand, Rank, Request, Usage};
+pub(crate) use budget::{Bound, Budget, Demand, Margin, Rank, Request, Usage};
+use disk::StoreReserve;
 pub(crate) use fs::SpaceFs;
+pub(crate) use hold::Hold;
 use inodes::Inodes;
 pub(crate) use inodes::PREFIX as RESERVE_INODE_PREFIX;
 pub(super) use inodes::return_inode;
-use ledger::Ledger;
+use ledger::{Bounds, Disk, Ledger};
 use reserve::Reserve;
 pub(crate) use reserve::{FILE as RESERVE_FILE, borrowing_reserve};
 pub(crate) use waiters::Waiters;
@@ -74,6 +80,22 @@ pub struct Volume {
     pub block_bytes: u64,
 }
 
+impl Volume {
+    /// The size to which a store's segments and headroom are fitted. There is none if the volume is smaller than any limit.
+    pub(crate) fn as_limit(self) -> Option<u64> {
+        Some(self.bytes.min(u64::MAX / 4))
+            .filter(|bytes| *bytes >= LIMIT_BLOCKS_MIN * self.block_bytes)
+    }
+}
+
+/// What bounds a directory.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SpaceOptions {
+    /// `klog.dir.max.bytes`.
+    pub(crate) limit: Option<u64>,
+    pub(crate) is_store: bool,
+}
+
 /// The log directories of a manager.
 #[derive(Debug, Default)]
 pub(crate) struct Spaces {
@@ -117,9 +139,22 @@ impl Spaces {
             .filter(|inodes| inodes.is_short())
             .for_each(Inodes::refill);
 
-        let reserves = self.all.iter().filter_map(|(_, space)| space.reserve.get());
-        for reserve in reserves.filter(|reserve| reserve.is_short()) {
-            let _ = reserve.refill();
+        for (_, space) in &self.all {
+            if space.reserve.get().is_some_and(Reserve::is_short) {
+                let _ = space.refill();
+            }
+        }
+    }
+
+    /// Returns to the disk what the reserves of stores have not needed since the last call.
+    pub(crate) fn trim(&self) {
+        let reserves = self
+            .all
+            .iter()
+            .filter_map(|(_, space)| space.store_reserve());
+        for reserve in reserves {
+            // A file that stays too large harms no record, and the next call tries again.
+            let _ = reserve.trim();
         }
     }
 }
@@ -128,6 +163,7 @@ impl Spaces {
 #[derive(Debug)]
 pub(crate) struct Space {
     dir: PathBuf,
+    is_store: AtomicBool,
     ledger: OnceLock<Arc<Ledger>>,
     reserve: OnceLock<Reserve>,
     inodes: OnceLock<Inodes>,
@@ -141,6 +177,7 @@ impl Space {
     fn new(dir: &Path) -> Self {
         Self {
             dir: dir.to_path_buf(),
+            is_store: AtomicBool::new(false),
             ledger: OnceLock::new(),
             reserve: OnceLock::new(),
             inodes: OnceLock::new(),
@@ -154,7 +191,7 @@ impl Space {
     pub(crate) fn open(
         &self,
         fs: &Arc<dyn FileSystem>,
-        limit: Option<u64>,
+        SpaceOptions { limit, is_store }: SpaceOptions,
         is_own: impl Fn(&DirEntry) -> bool,
     ) -> Result<()> {
         let volume = fs.volume(&self.dir);
@@ -162,17 +199,32 @@ impl Space {
             self.journal_bytes.fetch_min(bytes / 16, SeqCst);
         }
         let reserve = volume.map(|volume| Reserve::new(fs, &self.dir, volume, limit));
-        if let Some(limit) = limit {
-            let ledger = Ledger::new(
-                check_limit(&self.dir, volume, limit)?,
-                reserve.as_ref().map_or(0, Reserve::bytes),
-            );
+        self.is_store.store(is_store, SeqCst);
+        let disk_bytes = volume.filter(|_| is_store).and_then(Volume::as_limit);
+        let bounds = Bounds {
+            limit: limit
+                .map(|limit| check_limit(&self.dir, volume, limit))
+                .transpose()?,
+            disk: disk_bytes
+                .zip(reserve.as_ref())
+                .map(|(bytes, reserve)| Disk {
+                    bytes: bytes.min(limit.unwrap_or(u64::MAX)),
+                    unusable: reserve.xfs_bytes(),
+                }),
+            is_store,
+        };
+        if bounds.limit.is_some() || bounds.disk.is_some() {
+            let block = volume.map_or(BLOCK_BYTES, |volume| volume.block_bytes);
+            let ledger = Ledger::new(bounds, block, reserve.as_ref().map_or(0, Reserve::bytes));
             for entry in fs.list(&self.dir)? {
                 if entry.name != RESERVE_FILE && is_own(&entry) {
                     ledger.count(&**fs, &self.dir.join(entry.name))?;
                 }
             }
             ledger.accept_present_use();
+            if let Some(reserve) = reserve.as_ref().filter(|_| ledger.has_disk()) {
+                ledger.find_reserve(reserve.lock().len());
+            }
             let _ = self.ledger.set(Arc::new(ledger));
         }
         if let Some(reserve) = reserve {
@@ -180,6 +232,37 @@ impl Space {
             let _ = self.inodes.set(Inodes::new(fs, &self.dir));
         }
         Ok(())
+    }
+
+    pub(crate) fn is_store(&self) -> bool {
+        self.is_store.load(SeqCst)
+    }
+
+    /// Present if the disk bounds a store as a limit does.
+    #[inline]
+    fn store_reserve(&self) -> Option<StoreReserve<'_>> {
+        let ledger = self.ledger.get().filter(|ledger| ledger.has_disk())?;
+        let file = self.reserve.get()?;
+        Some(StoreReserve { file, ledger })
+    }
+
+    /// Must precede the growth of a file that the ledger has counted.
+    #[inline]
+    fn keep_to_limit(&self) -> Result<()> {
+        self.store_reserve()
+            .map_or(Ok(()), StoreReserve::keep_to_limit)
+    }
+
+    /// Grows the reserve file as far as the disk allows. Fails with NO_SPACE if that keeps all appends out.
+    fn refill(&self) -> Result<()> {
+        match self.store_reserve() {
+            // Each write has its own claim on a store's reserve.
+            Some(reserve) => {
+                reserve.refill();
+                Ok(())
+            }
+            None => self.reserve.get().map_or(Ok(()), Reserve::refill),
+        }
     }
 
     /// Whether essential writes have drawn blocks or inodes that the disk could not return yet.
@@ -205,28 +288,83 @@ impl Space {
 
     #[inline]
     pub(crate) fn budget(&self) -> Option<Budget> {
-        self.ledger.get().map(|ledger| ledger.budget())
+        self.ledger.get()?.budget()
     }
 
+    /// That of the limit, or else that of a store's disk. Only its limit, block and segment size are valid.
+    #[inline]
+    pub(crate) fn any_budget(&self) -> Option<Budget> {
+        self.ledger.get()?.any_budget()
+    }
+
+    /// The usage under `klog.dir.max.bytes`.
     pub(crate) fn usage(&self) -> Option<Usage> {
-        self.ledger.get().map(|ledger| ledger.usage())
+        self.ledger.get()?.usage()
+    }
+
+    /// The usage of a store's disk, which has `free` bytes beside the files and the reserve.
+    pub(crate) fn whole_disk_usage(&self, free: u64) -> Option<Usage> {
+        self.ledger.get()?.whole_disk_usage(free)
+    }
+
+    /// The size that the parts of the headroom follow, if the directory has a limit or is a store whose disk is full.
+    pub(crate) fn scale(&self) -> Option<u64> {
+        self.limit().or_else(|| {
+            let reserve = self
+                .store_reserve()
+                .filter(|reserve| reserve.file.is_short())?;
+            Some(reserve.ledger.disk_usage()?.budget.scale())
+        })
+    }
+
+    /// The usage under the bound that has no space for a write, or `None` if it fits. The reserve of a store first takes what it
+    /// can from the disk. The caller is [withholding](Self::withholding) `withheld` bytes for that write.
+    pub(crate) fn refusing(&self, request: &Request, withheld: u64) -> Option<Usage> {
+        let limited = self.usage().map(|usage| Usage {
+            taken: usage.taken - withheld,
+            ..usage
+        });
+        limited
+            .filter(|usage| usage.shortfall(request) > 0)
+            .or_else(|| self.store_reserve()?.grow_for(request, withheld))
+    }
+
+    /// Whether a plain write of `bytes` fits with any margin.
+    #[inline]
+    pub(crate) fn is_ample(&self, bytes: u64) -> bool {
+        self.ledger.get().is_none_or(|ledger| {
+            ledger.is_ample(bytes)
+                || self
+                    .refusing(&Request::of(bytes).leaving(Margin::LARGEST), 0)
+                    .is_none()
+        })
+    }
+
+    /// Whether commits have taken more than their own headroom, which rewrites then lack.
+    #[inline]
+    pub(crate) fn lacks_upkeep_headroom(&self) -> bool {
+        let relief = Request {
+            rank: Rank::Relief { loan: 0 },
+            ..Request::default()
+        };
+        self.ledger
+            .get()
+            .is_some_and(|ledger| !ledger.has_whole_reserve())
+            && self.refusing(&relief, 0).is_some_and(|usage| {
+                usage.shortfall(&relief) > usage.budget.obsolete_commit_bytes()
+            })
     }
 
     /// The usage without running writes and extra headroom, if each file or directory had at most `bytes_max`. `None` omits it.
     pub(crate) fn usage_within(&self, bytes_max: impl Fn(&Path) -> Option<u64>) -> Option<Usage> {
-        Some(self.ledger.get()?.usage_within(bytes_max))
+        self.ledger.get()?.usage_within(bytes_max)
     }
 
     /// What the files count for against the limit.
     pub(crate) fn used(&self) -> Option<u64> {
-        self.ledger.get().map(|ledger| ledger.used())
-    }
-
-    /// Replaces the demand of the log that has this number.
-    pub(crate) fn set_demand(&self, log: u64, demand: Demand) {
-        if let Some(ledger) = self.ledger.get() {
-            ledger.set_demand(log, demand);
-        }
+        self.budget()
+            .and(self.ledger.get())
+            .map(|ledger| ledger.used())
     }
 
     /// The segment size that the planner has chosen for deleting topics, or for refusing ones.
@@ -266,7 +404,7 @@ impl Space {
         if let Some(reserve) = self.reserve.get()
             && !reserve.is_whole()
         {
-            refill_before_append(reserve)?;
+            self.refill_before_append(reserve)?;
             // This runs only until the reserve is whole, which a commit may achieve first.
             self.inodes
                 .get()
@@ -275,9 +413,36 @@ impl Space {
         }
         match self.ledger.get() {
             Some(ledger) => ledger
-                .claim(request)
-                .map_or_else(|| self.refuse(ledger, request), Ok),
+                .claim_quickly(request)
+                .map_or_else(|| self.claim_exactly(ledger, request), Ok),
             None => Ok(0),
+        }
+    }
+
+    #[cold]
+    fn refill_before_append(&self, reserve: &Reserve) -> Result<()> {
+        if is_essential() && reserve.is_short() {
+            return Ok(());
+        }
+        self.refill()
+            .or_else(|e| if is_essential() { Ok(()) } else { Err(e) })
+    }
+
+    #[cold]
+    fn claim_exactly(&self, ledger: &Ledger, request: &Request) -> Result<u64> {
+        let Some(claimed) = ledger.claim(request) else {
+            return self.refuse(ledger, request);
+        };
+        // The claim comes first, so that concurrent writes see each other.
+        match self.store_reserve().filter(|_| !is_essential()) {
+            Some(reserve) if reserve.grow_for(request, claimed).is_some() => {
+                ledger.release(claimed);
+                Err(reserve
+                    .file
+                    .disk_full("emptying the store")
+                    .in_file(&self.dir))
+            }
+            _ => Ok(claimed),
         }
     }
 
@@ -293,10 +458,14 @@ impl Space {
         if is_essential() {
             return Ok(0);
         }
-        let lacking = ledger.least_usage().shortfall(&Request {
+        let alone = Request {
             rank: Rank::Plain,
+            margin: Margin::default(),
             ..request.with_reused()
-        });
+        };
+        let lacking = ledger
+            .least_usage()
+            .map_or(0, |usage| usage.shortfall(&alone));
         if lacking == 0 {
             return Err(self.full());
         }
@@ -341,21 +510,31 @@ impl Space {
 
     /// Fails with LOG_FULL if the limit leaves no space for another log, and with NO_SPACE if the reserve is in use.
     pub(crate) fn check_new_log(&self) -> Result<()> {
-        if self.limit().is_none() && !self.reserve.get().is_some_and(Reserve::is_short) {
+        if self.ledger.get().is_none() && !self.reserve.get().is_some_and(Reserve::is_short) {
             return Ok(());
         }
         self.check(&self.new_log())
     }
 
-    /// What a new log needs under the limit.
+    /// What a new log needs.
     pub(crate) fn new_log(&self) -> Request {
-        Request::of(self.budget().map_or(0, Budget::new_log_bytes))
+        Request::of(self.any_budget().map_or(0, Budget::new_log_bytes))
     }
 
     /// Fails with NO_SPACE unless the disk has `bytes` free beside the reserve.
     pub(crate) fn probe_disk(&self, bytes: u64) -> Result<()> {
-        let reserve = self.reserve.get();
-        reserve.map_or(Ok(()), |reserve| reserve.probe(bytes))
+        self.refill()?;
+        let Some(reserve) = self.reserve.get() else {
+            return Ok(());
+        };
+        // A store's reserve file may have that space itself.
+        let usage = self.ledger.get().and_then(|ledger| ledger.disk_usage());
+        match usage.map_or(bytes, |usage| {
+            usage.shortfall(&Request::of(bytes)).min(bytes)
+        }) {
+            0 if usage.is_some() => Ok(()),
+            lacking => reserve.probe(lacking),
+        }
     }
 
     /// How many obsolete bytes an offsets log in this directory may hold without using up the headroom for commits.
@@ -378,8 +557,9 @@ impl Space {
         {
             ledger.add_found(path, len);
         }
-        if let Some(reserve) = self.reserve.get() {
-            reserve.check_again();
+        match self.store_reserve() {
+            Some(reserve) => reserve.check_again(),
+            None => _ = self.reserve.get().inspect(|reserve| reserve.check_again()),
         }
     }
 
@@ -395,7 +575,7 @@ impl Space {
         ledger.is_some_and(|ledger| ledger.forget_missing(fs, dir_name))
     }
 
-    /// Runs a write of `bytes`. If it is essential and the disk is full, shrinks the reserve until the write fits.
+    /// Runs a write of `bytes`. If the disk is full, and the write is essential or a store's, shrinks the reserve until it fits.
     #[inline]
     fn writing<T>(&self, bytes: u64, write: impl Fn() -> Result<T>) -> Result<T> {
         loop {
@@ -425,12 +605,17 @@ impl Space {
 
     #[cold]
     fn draws(&self, error: &Error, bytes: u64) -> bool {
-        is_essential()
-            && reserve::is_disk_full(error)
-            && self
-                .reserve
-                .get()
-                .is_some_and(|reserve| reserve.draw(bytes))
+        reserve::is_disk_full(error)
+            && match self.store_reserve() {
+                Some(reserve) => reserve.draw(bytes),
+                None => {
+                    is_essential()
+                        && self
+                            .reserve
+                            .get()
+                            .is_some_and(|reserve| reserve.draw(bytes))
+                }
+            }
     }
 }
 
@@ -439,7 +624,13 @@ pub(crate) fn check_limit(dir: &Path, volume: Option<Volume>, limit: u64) -> Res
     let block = volume.map_or(BLOCK_BYTES, |volume| volume.block_bytes);
     let (least, name) = (LIMIT_BLOCKS_MIN * block, dir.display());
     let text = match i64::try_from(limit) {
-        Ok(_) if limit >= least => return Ok(Budget { limit, block }),
+        Ok(_) if limit >= least => {
+            return Ok(Budget {
+                bound: Bound::Limit,
+                limit,
+                block,
+            });
+        }
         Ok(_) => {
             format!("klog.dir.max.bytes={limit} is too small for {name}; use at least {least}")
         }
@@ -449,14 +640,4 @@ pub(crate) fn check_limit(dir: &Path, volume: Option<Volume>, limit: u64) -> Res
         ),
     };
     Err(Error::new(ErrorKind::InvalidConfig, text).in_file(dir))
-}
-
-#[cold]
-fn refill_before_append(reserve: &Reserve) -> Result<()> {
-    if is_essential() && reserve.is_short() {
-        return Ok(());
-    }
-    reserve
-        .refill()
-        .or_else(|e| if is_essential() { Ok(()) } else { Err(e) })
 }

@@ -1,10 +1,12 @@
 //! `klog.reserve`: a file that holds disk space for essential writes. Only its length matters, so it is never read.
+//!
+//! It has a fixed size, except in a store, which [grows it](super::disk) to hold all its headroom.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::SeqCst};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{Volume, inodes, is_on_xfs};
 use crate::error::{Error, Result};
@@ -129,48 +131,60 @@ impl Reserve {
         self.fs.stat(&self.path).map_or(0, |stat| stat.len)
     }
 
+    /// The part of a store's file that only XFS needs, to create a file.
+    pub(super) fn xfs_bytes(&self) -> u64 {
+        let is_needed = self
+            .path
+            .parent()
+            .is_some_and(|dir| is_on_xfs(&*self.fs, dir));
+        u64::from(is_needed) * self.bytes.min(BYTES_MAX)
+    }
+
+    pub(super) fn note_whole(&self) {
+        self.state.store(WHOLE, SeqCst);
+    }
+
+    pub(super) fn lock(&self) -> LockedReserve<'_> {
+        let resizing = self.resizing.lock();
+        let found = self.fs.stat(&self.path);
+        LockedReserve {
+            reserve: self,
+            len: found.as_ref().map_or(0, |stat| stat.len),
+            is_sparse: found.is_ok_and(|stat| stat.allocated < stat.len),
+            _resizing: resizing,
+        }
+    }
+
     /// Frees the space for a write of `bytes`. Returns false if the reserve is empty.
     pub(super) fn draw(&self, bytes: u64) -> bool {
-        let _resizing = self.resizing.lock();
-        self.state.store(SHORT, SeqCst);
-        let held = self.len();
-        let freed = bytes.max(1).next_multiple_of(self.block_bytes);
-        let left = held.saturating_sub(freed);
-        held > 0 && self.fs.allocate(&self.path, left).is_ok()
+        self.lock().draw(bytes, 0)
     }
 
     /// Grows the file as far as the disk allows. Fails with NO_SPACE if it is still short.
     pub(super) fn refill(&self) -> Result<()> {
-        let _resizing = self.resizing.lock();
-        let found = self.fs.stat(&self.path);
-        let (mut held, allocated) = found.map_or((0, 0), |stat| (stat.len, stat.allocated));
+        let mut file = self.lock();
         // A copy of the directory may have made it sparse.
-        if held == self.bytes && allocated >= held {
-            self.state.store(WHOLE, SeqCst);
-            return Ok(());
-        }
-        self.is_synced.store(false, SeqCst);
-        let error = match self.fs.allocate(&self.path, self.bytes) {
-            Err(e) if is_disk_full(&e) => e,
-            // The next append tries again.
-            Err(e) if e.kind().is_retriable() && !e.is_no_space() => return Ok(()),
-            Err(e) if matches!(e.os_errno(), Some(libc::EIO | libc::ENOMEM)) => return Ok(()),
-            // A directory in which the file cannot exist has no reserve, and takes appends all the same.
-            _ => {
-                self.state.store(WHOLE, SeqCst);
-                return Ok(());
-            }
+        let growth = if file.len == self.bytes && !file.is_sparse {
+            Growth::Done
+        } else {
+            file.grow(self.bytes, self.bytes)
         };
-        self.state.store(SHORT, SeqCst);
-        let mut blocks = self.bytes.saturating_sub(held) / self.block_bytes;
-        while blocks > 1 {
-            blocks = blocks.div_ceil(2);
-            let longer = self.bytes.min(held + blocks * self.block_bytes);
-            if self.fs.allocate(&self.path, longer).is_ok() {
-                held = longer;
-            }
+        match growth {
+            Growth::DiskFull => return Err(self.disk_full("commits")),
+            // The next append tries again.
+            Growth::Failed => {}
+            // A directory in which the file cannot exist has no reserve, and takes appends all the same.
+            Growth::Done | Growth::Impossible => self.note_whole(),
         }
-        Err(error.context("the disk is full, and its last space is kept for commits"))
+        Ok(())
+    }
+
+    /// The error for a write that the reserve has no space for.
+    pub(super) fn disk_full(&self, kept_for: &str) -> Error {
+        let full = std::io::Error::from_raw_os_error(libc::ENOSPC);
+        Error::from_io("allocate", &self.path, &full).context(format_args!(
+            "the disk is full, and its last space is kept for {kept_for}"
+        ))
     }
 
     /// Makes its length durable.
@@ -191,7 +205,6 @@ impl Reserve {
 
     /// Fails with NO_SPACE unless `bytes` are free beside the reserve.
     pub(super) fn probe(&self, bytes: u64) -> Result<()> {
-        self.refill()?;
         let _resizing = self.resizing.lock();
         let held = self.len();
         match self
@@ -202,5 +215,93 @@ impl Reserve {
             Err(_) => Ok(()),
             Ok(()) => self.fs.allocate(&self.path, held),
         }
+    }
+}
+
+/// How an attempt to grow the file has ended.
+pub(super) enum Growth {
+    Done,
+    /// It has taken what the disk had.
+    DiskFull,
+    /// For a reason that may pass.
+    Failed,
+    /// The directory does not allow the file, or one of this size.
+    Impossible,
+}
+
+/// The right to resize the file.
+pub(super) struct LockedReserve<'a> {
+    reserve: &'a Reserve,
+    len: u64,
+    is_sparse: bool,
+    _resizing: MutexGuard<'a, ()>,
+}
+
+impl LockedReserve<'_> {
+    pub(super) fn len(&self) -> u64 {
+        self.len
+    }
+
+    /// Its length, after emptying a file that a copy of the directory has made sparse. That is checked only at first, because on a
+    /// file system that compresses the file always looks sparse.
+    pub(super) fn allocated(&mut self) -> u64 {
+        if self.is_sparse && self.reserve.state.load(SeqCst) == UNKNOWN {
+            let _ = self.resize(0);
+        }
+        self.len
+    }
+
+    fn resize(&mut self, len: u64) -> Result<()> {
+        self.reserve.fs.allocate(&self.reserve.path, len)?;
+        self.len = len;
+        Ok(())
+    }
+
+    pub(super) fn shrink(&mut self, len: u64) -> Result<()> {
+        let len = len - len % self.reserve.block_bytes;
+        if len < self.len {
+            self.resize(len)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Frees the space for a write of `bytes`, but keeps `floor` bytes. Returns whether it has freed any.
+    pub(super) fn draw(&mut self, bytes: u64, floor: u64) -> bool {
+        self.reserve.state.store(SHORT, SeqCst);
+        let freed = bytes.max(1).next_multiple_of(self.reserve.block_bytes);
+        let left = self.len.saturating_sub(freed).max(floor);
+        left < self.len && self.resize(left).is_ok()
+    }
+
+    /// Gives it `most` bytes. If the disk lacks those, it takes what there is, up to `least`.
+    pub(super) fn grow(&mut self, least: u64, most: u64) -> Growth {
+        let (reserve, block) = (self.reserve, self.reserve.block_bytes);
+        reserve.is_synced.store(false, SeqCst);
+        match self.resize(most) {
+            Ok(()) => return Growth::Done,
+            Err(e) if is_disk_full(&e) => {}
+            Err(e) if e.kind().is_retriable() && !e.is_no_space() => return Growth::Failed,
+            Err(e) if matches!(e.os_errno(), Some(libc::EIO | libc::ENOMEM)) => {
+                return Growth::Failed;
+            }
+            Err(_) => return Growth::Impossible,
+        }
+        reserve.state.store(SHORT, SeqCst);
+        let least = least.next_multiple_of(block).min(most);
+        // A disk that stays full costs each call only this one more attempt.
+        if self.len >= least || self.resize(least.min(self.len + block)).is_err() {
+            return Growth::DiskFull;
+        }
+        let mut blocks = (least - self.len).div_ceil(block);
+        while self.len < least {
+            if self.resize(least.min(self.len + blocks * block)).is_err() {
+                blocks /= 2;
+            }
+            if blocks == 0 {
+                return Growth::DiskFull;
+            }
+        }
+        Growth::Done
     }
 }

@@ -13,11 +13,13 @@ use crate::log::{AppendOptions, AppendResult, Log, ProducerStamp, TxnMarker, Wri
 use crate::state::append_rules::TxnVersion;
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
-/// Who syncs a synced append.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Syncer {
-    Append,
-    Caller,
+/// What an append leaves to its caller.
+#[derive(Clone, Copy, Default)]
+struct Caller {
+    /// Whether the caller syncs a synced append.
+    syncs: bool,
+    /// The rank that the caller has chosen for a second attempt, if a plain one finds no space.
+    rank: Option<Rank>,
 }
 
 /// A condition on the records of a log, which is checked under the append lock before each attempt to write.
@@ -45,7 +47,7 @@ impl Log {
         options: &AppendOptions,
         now: TimestampMs,
     ) -> Result<AppendResult> {
-        self.append_built(builder, options, now, Syncer::Append, None, None)
+        self.append_built(builder, options, now, Caller::default(), None, None)
     }
 
     /// As [`Self::append`], if `condition` holds.
@@ -59,7 +61,7 @@ impl Log {
             builder,
             options,
             self.now(),
-            Syncer::Append,
+            Caller::default(),
             Some(condition),
             None,
         )
@@ -72,17 +74,19 @@ impl Log {
         builder: &mut BatchBuilder,
         options: &AppendOptions,
     ) -> Result<AppendResult> {
-        self.append_witnessed(builder, options, None)
+        self.append_witnessed(builder, options, None, None)
     }
 
-    /// As [`Self::append_before_sync`], if `witness` agrees.
+    /// As [`Self::append_before_sync`], if `witness` agrees. With a `rank`, that decides how far it may fill the directory.
     pub(crate) fn append_witnessed(
         &self,
         builder: &mut BatchBuilder,
         options: &AppendOptions,
         witness: Option<&dyn Witness>,
+        rank: Option<Rank>,
     ) -> Result<AppendResult> {
-        self.append_built(builder, options, self.now(), Syncer::Caller, None, witness)
+        let caller = Caller { syncs: true, rank };
+        self.append_built(builder, options, self.now(), caller, None, witness)
     }
 
     /// Makes appended records durable below `upto`. They are in the log already, so no failure is retriable.
@@ -105,7 +109,7 @@ impl Log {
         builder: &mut BatchBuilder,
         options: &AppendOptions,
         now: TimestampMs,
-        syncer: Syncer,
+        caller: Caller,
         precondition: Option<&mut dyn Precondition>,
         witness: Option<&dyn Witness>,
     ) -> Result<AppendResult> {
@@ -131,7 +135,7 @@ impl Log {
             append_time,
             &config,
             options,
-            syncer,
+            caller,
             precondition,
         )?;
         self.counters.appended(&done, size_bytes);
@@ -223,7 +227,7 @@ impl Log {
                 log_append_time,
                 config,
                 options,
-                Syncer::Append,
+                Caller::default(),
                 None,
             )?;
             self.counters.appended(&done, size_bytes);
@@ -238,7 +242,7 @@ impl Log {
             TimestampMs::NONE,
             config,
             options,
-            Syncer::Append,
+            Caller::default(),
             None,
         )
     }
@@ -319,7 +323,7 @@ impl Log {
         log_append_time: TimestampMs,
         config: &LogConfig,
         options: &AppendOptions,
-        syncer: Syncer,
+        caller: Caller,
         mut precondition: Option<&mut dyn Precondition>,
     ) -> Result<AppendResult> {
         self.prepare_first_append()?;
@@ -353,11 +357,11 @@ impl Log {
                 Err(error) => Err(self.flusher.sync_rollback(error)),
             };
             if let Err(error) = prepared.or_else(|e| self.retry_if_resumed(e)) {
-                rank = self.retry_append(error, &incoming, rank)?;
+                rank = self.retry_append(error, &incoming, rank, caller.rank)?;
             }
         };
         let is_due = result.bytes_appended > 0 && unflushed >= config.flush_messages;
-        if (is_synced && syncer == Syncer::Append) || is_due {
+        if (is_synced && !caller.syncs) || is_due {
             self.sync_appended(result.last_offset.next())?;
         } else if config.flush_ms < i64::MAX && !self.flusher.flush_within(config.flush_ms) {
             self.notify_listener(|listener| listener.flush_is_pending());

@@ -405,10 +405,12 @@ impl Claim {
             0,
         );
         for share in &mut *shares {
-            let checked =
-                share
-                    .writer
-                    .check_atomic(&share.bytes, &share.headers, &share.log.local.config());
+            let checked = share.writer.check_atomic(
+                &share.bytes,
+                &share.headers,
+                &share.log.local.config(),
+                rank,
+            );
             checked.map_err(|e| share.refusal(e))?;
             let own = share.request();
             request.bytes += own.bytes;

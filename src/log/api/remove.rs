@@ -136,7 +136,7 @@ impl Log {
         shape: Shape,
     ) -> Result<()> {
         self.remover.replace_segments(new, old, shape)?;
-        if self.local.health().space().limit().is_some() {
+        if self.local.health().space().any_budget().is_some() {
             // The headroom holds one group at a time. A failed removal stays queued.
             let _ = self.remove_due(TimestampMs(i64::MAX));
             self.writer.lock().update_demand();

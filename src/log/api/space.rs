@@ -20,8 +20,6 @@ pub(crate) struct Need<'a> {
     pub(crate) spared: Option<&'a str>,
     /// Whether to fail instead of waiting for a running compaction or move.
     pub(crate) is_impatient: bool,
-    /// Whether the space is only a margin, which is not worth compacting a log that has hardly changed.
-    pub(crate) is_margin: bool,
 }
 
 impl<'a> Need<'a> {
@@ -46,25 +44,33 @@ pub(crate) struct Refused {
 
 impl Log {
     /// Returns `error`, unless it is a lack of space for `incoming` that has now been dealt with. Then returns the next rank.
+    /// `chosen` is the rank for a second attempt, if the caller has decided on it.
     #[cold]
     pub(super) fn retry_append(
         &self,
         error: Error,
         incoming: &Incoming<'_>,
         rank: Rank,
+        chosen: Option<Rank>,
     ) -> Result<Rank> {
         let (bytes, batches) = incoming.batches();
-        if error.kind() == ErrorKind::LogFull
-            && rank == Rank::Plain
-            && batches == 1
-            && self.only_deletes(bytes)
-        {
-            return Ok(Rank::Relief { loan: 0 });
+        if rank == Rank::Plain && self.has_relief_for(&error) {
+            let deletes = || batches == 1 && self.only_deletes(bytes);
+            let next = chosen.or_else(|| deletes().then_some(Rank::Relief { loan: 0 }));
+            if let Some(next) = next.filter(|next| *next != Rank::Plain) {
+                return Ok(next);
+            }
         }
         self.retry_if_space_is_freed(
             error,
             request_for(bytes.len() as u64, batches, &self.config(), rank),
         )
+    }
+
+    /// Whether `error` comes from a bound that has a relief reserve.
+    pub(crate) fn has_relief_for(&self, error: &Error) -> bool {
+        error.kind() == ErrorKind::LogFull
+            || error.is_no_space() && self.local.health().space().is_store()
     }
 
     /// Returns `error`, unless it is a lack of space and the manager has now freed some.
@@ -227,7 +233,7 @@ impl Log {
             }
         };
         // A loan holds for one attempt.
-        request.rank = request.rank.min(Rank::Relief { loan: 0 });
+        request.rank = request.rank.min(Rank::Relief { loan: 0 }).with_loan(0);
         let other = log.upgrade().filter(|log| log.check_open().is_ok());
         let log = other.as_deref().unwrap_or(self);
         while let Err(error) = log.check_space(&request, own_bytes) {
@@ -245,17 +251,11 @@ impl Log {
         Ok(true)
     }
 
-    /// Frees a margin of `bytes` in the directory, and fails as a plain write of that size would.
-    pub(crate) fn free_dir_space(&self, bytes: u64) -> Result<()> {
-        let (health, request) = (self.local.health(), Request::of(bytes));
+    /// Frees space in the directory for a plain write with its margin, and fails as that write would.
+    pub(crate) fn free_dir_space(&self, request: Request) -> Result<()> {
+        let health = self.local.health();
         while let Err(error) = health.space().check(&request) {
-            self.ask_for_space(
-                error,
-                Need {
-                    is_margin: true,
-                    ..Need::of(self, request)
-                },
-            )?;
+            self.ask_for_space(error, Need::of(self, request))?;
         }
         Ok(())
     }

@@ -139,16 +139,27 @@ impl Journal<'_> {
         Ok(())
     }
 
+    pub(crate) fn len(&self) -> u64 {
+        self.open.as_ref().map_or(0, |open| open.len)
+    }
+
     /// Returns the space that an entry larger than the journal has taken. After a failure the next call tries again.
     pub(crate) fn trim(&mut self) {
-        if let Some(open) = self.open.as_mut().filter(|open| open.len > open.capacity()) {
-            let trimmed = open
-                .checkpoint()
-                .and_then(|()| open.file.set_len(open.capacity()));
-            if trimmed.map_err(|e| self.health.judge(e)).is_ok() {
-                open.len = open.capacity();
-            }
+        if let Some(capacity) = self.open.as_ref().map(JournalFile::capacity) {
+            let _ = self.shrink(capacity);
         }
+    }
+
+    /// Gives up the space beyond `len` bytes, which must cover the header. A shorter file is recycled more often.
+    pub(crate) fn shrink(&mut self, len: u64) -> Result<()> {
+        if let Some(open) = self.open.as_mut().filter(|open| open.len > len) {
+            // An offline directory may have an entry that is missing in its logs.
+            self.health.check()?;
+            let shrunk = open.checkpoint().and_then(|()| open.file.set_len(len));
+            shrunk.map_err(|e| self.health.judge(e))?;
+            open.len = len;
+        }
+        Ok(())
     }
 
     /// Ensures that no replay writes to the partition's segments below `base`. Must precede their truncation, replacement or move.

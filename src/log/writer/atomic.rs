@@ -6,6 +6,7 @@ use crate::config::LogConfig;
 use crate::error::Result;
 use crate::format::batch::BatchHeader;
 use crate::io::KeptOpen;
+use crate::io::Rank;
 use crate::log::lock_order::{Held, Level};
 use crate::types::{Offset, to_usize};
 
@@ -45,11 +46,16 @@ impl WriterGuard<'_> {
         bytes: &[u8],
         headers: &[BatchHeader],
         config: &LogConfig,
+        rank: Rank,
     ) -> Result<()> {
         let stamped = Stamped { bytes, headers };
         self.check_writable()?;
         check_append_size(&stamped, config)?;
         check_range(&stamped, self.state.end)?;
+        // Only a store has this rank, and has checked the write against the limit of the whole topic.
+        if matches!(rank, Rank::Settle { .. }) {
+            return Ok(());
+        }
         self.check_own_limit(bytes.len() as u64, config)
     }
 

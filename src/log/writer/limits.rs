@@ -1,24 +1,19 @@
 //! Whether an append fits: under the log's own limit, under that of its directory, and beside the reserve.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use super::WriterGuard;
-use crate::config::LogConfig;
+use crate::config::{LogConfig, TopicKind};
 use crate::error::{ErrorKind, Result};
 use crate::format::snapshot;
-use crate::io::{Budget, Demand, Rank, Request, Space, is_essential};
+use crate::io::{Budget, Demand, Hold, Rank, Request, Space, is_essential};
 use crate::log::local::LocalLog;
 use crate::types::Offset;
 
 #[derive(Debug)]
 pub(super) struct Limits {
-    space: Arc<Space>,
     /// At least the bytes of all segments but the active one. They are counted again only if an append seems not to fit.
     closed_bytes: u64,
-    /// The headroom that the directory keeps for this log, under the number `id`.
-    demand: Demand,
-    id: u64,
+    /// The headroom that the directory keeps for this log.
+    hold: Hold,
 }
 
 /// What a log can free without losing a record.
@@ -46,17 +41,15 @@ pub(crate) fn request_for(bytes: u64, batches: usize, config: &LogConfig, rank: 
 
 impl Limits {
     pub(super) fn new(local: &LocalLog) -> Self {
-        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         Self {
-            space: Arc::clone(local.health().space()),
             closed_bytes: u64::MAX,
-            demand: Demand::default(),
-            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            hold: Hold::new(local.health().space()),
         }
     }
 
+    #[inline]
     pub(super) fn space(&self) -> &Space {
-        &self.space
+        self.hold.space()
     }
 
     pub(super) fn segment_closed(&mut self) {
@@ -70,20 +63,13 @@ impl Limits {
         if config.cleanup_policy.compact {
             return configured;
         }
-        configured.min(self.space.roll_bytes(config.deletes_when_full()))
-    }
-
-    fn set_demand(&mut self, demand: Demand) {
-        if std::mem::replace(&mut self.demand, demand) != demand {
-            self.space.set_demand(self.id, demand);
-        }
+        configured.min(self.space().roll_bytes(config.deletes_when_full()))
     }
 }
 
-impl Drop for Limits {
-    fn drop(&mut self) {
-        self.set_demand(Demand::default());
-    }
+/// Whether a store frees the space of a log's removed records by rewriting its segments.
+fn is_rewritten_by_store(config: &LogConfig) -> bool {
+    matches!(config.kind(), Some(TopicKind::Queue | TopicKind::Table))
 }
 
 impl WriterGuard<'_> {
@@ -102,7 +88,7 @@ impl WriterGuard<'_> {
         let claimed = self
             .state
             .limits
-            .space
+            .space()
             .claim(&request)
             .map_err(|e| self.local.record_failure("append to", e))?;
         if claimed > 0 && (request.rewrite > 0 || !self.producers().is_empty()) {
@@ -114,9 +100,18 @@ impl WriterGuard<'_> {
     /// Keeps headroom for one more segment, whose rewrite takes this much.
     #[inline]
     pub(crate) fn raise_demand(&mut self, rewrite: u64) {
-        if let Some(budget) = self.state.limits.space.budget() {
-            self.set_demand(budget, rewrite.max(self.state.limits.demand.rewrite));
+        if let Some(budget) = self.demand_budget() {
+            self.set_demand(budget, rewrite.max(self.state.limits.hold.demand().rewrite));
         }
+    }
+
+    /// Present if the directory keeps headroom for this log. Without a limit, that takes real space, so few logs get any.
+    fn demand_budget(&self) -> Option<Budget> {
+        let space = self.state.limits.space();
+        space.budget().or_else(|| {
+            let budget = space.any_budget()?;
+            is_rewritten_by_store(&self.local.config()).then_some(budget)
+        })
     }
 
     fn set_demand(&mut self, budget: Budget, rewrite: u64) {
@@ -125,16 +120,23 @@ impl WriterGuard<'_> {
         let rewrite = Some(rewrite.max(snapshots))
             .filter(|bytes| *bytes > budget.segment_bytes())
             .unwrap_or(0);
-        self.state.limits.set_demand(Demand { rewrite, snapshots });
+        let is_store = self.state.limits.space().is_store();
+        let partitions = (is_store && is_rewritten_by_store(&self.local.config())).into();
+        self.state.limits.hold.set(Demand {
+            rewrite,
+            snapshots,
+            partitions,
+            relief: 0,
+        });
     }
 
     /// Derives the headroom from the present segments, producers and cleanup policy.
     pub(crate) fn update_demand(&mut self) {
-        let Some(budget) = self.state.limits.space.budget() else {
+        let Some(budget) = self.demand_budget() else {
             return;
         };
         if self.local.is_deleted() {
-            return self.state.limits.set_demand(Demand::default());
+            return self.state.limits.hold.set(Demand::default());
         }
         let (is_compacted, mut largest) = (
             self.local.config().cleanup_policy.compact,
@@ -156,8 +158,8 @@ impl WriterGuard<'_> {
         let block = self
             .state
             .limits
-            .space
-            .budget()
+            .space()
+            .any_budget()
             .map_or(1, |budget| budget.block);
         let each = snapshot::size_bytes(self.producers().len()).next_multiple_of(block);
         let count = self
@@ -189,7 +191,7 @@ impl WriterGuard<'_> {
 
     #[inline]
     pub(super) fn release_space(&self, bytes: u64) {
-        self.state.limits.space.release(bytes);
+        self.state.limits.space().release(bytes);
     }
 
     /// Fails with LOG_FULL if `retention.bytes` refuses an append of `bytes`.

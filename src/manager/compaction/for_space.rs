@@ -21,13 +21,15 @@ fn unthrottled() -> CleanOptions<'static> {
 }
 
 impl Compaction {
-    /// Under a size limit, waits until no other rewrite uses the headroom. The offsets log has headroom of its own.
+    /// Under a size limit and in a store, waits until no other rewrite uses the headroom. The offsets log has headroom of its own.
     pub(in crate::manager) fn take_headroom(
         log: &Log,
         work: &Work<'_>,
         cancel: Option<CancelCheck<'_>>,
     ) -> Result<()> {
-        if log.budget().is_none() || &*log.partition().topic == OFFSETS_TOPIC {
+        if log.dir_health().space().any_budget().is_none()
+            || &*log.partition().topic == OFFSETS_TOPIC
+        {
             return Ok(());
         }
         work.take_headroom(log.dir_health().path(), || {

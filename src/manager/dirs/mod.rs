@@ -43,8 +43,8 @@ pub(crate) use foreign_checkpoint::ForeignCheckpoint;
 pub(super) use move_intent::MoveIntent;
 pub(crate) use move_intent::has_moved;
 pub use open::MissingDir;
+pub(crate) use open::{count_files, read_incomplete, read_stored_limit};
 pub(super) use open::{ensure_any_online, open_dirs};
-pub(crate) use open::{is_stored_by_klog, read_incomplete, read_stored_limit};
 
 /// Name of the file that holds a directory's lock.
 const LOCK_FILE: &str = ".lock";

@@ -9,10 +9,10 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::format::incomplete::{self, Incomplete};
 use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
-use crate::format::{marker, meta_properties, store_file};
+use crate::format::{journal, marker, meta_properties, store_file};
 use crate::io::{
-    DirEntry, EntryKind, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, borrowing_reserve,
-    create_dir_all, read_parsed, sync_name,
+    DirEntry, EntryKind, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, Space, SpaceOptions,
+    Spaces, Volume, borrowing_reserve, create_dir_all, read_parsed, sync_name,
 };
 use crate::log::FindingKind;
 use crate::manager::context::Context;
@@ -142,24 +142,33 @@ fn open_spaces(
                 *least = stored.min(*least);
             }
         }
+        let volume = context.disk().volume(&dir.path);
+        let is_store = options.config.broker.is_for_store
+            || options.fs.stat(&dir.path.join(store_file::FILE)).is_ok();
+        if let Some(bytes) = volume.filter(|_| is_store).and_then(Volume::as_limit) {
+            let broker = &mut Arc::make_mut(&mut options.config).broker;
+            broker.store_volume_bytes = Some(bytes.min(broker.store_volume_bytes.unwrap_or(bytes)));
+        }
         if let Some(limit) = limit
-            && let Some(volume) = context
-                .disk()
-                .volume(&dir.path)
-                .filter(|volume| volume.bytes < limit)
+            && let Some(volume) = volume.filter(|volume| volume.bytes < limit)
         {
+            let compaction = if is_store {
+                ""
+            } else {
+                "nothing is compacted and "
+            };
             let text = format!(
-                "klog.dir.max.bytes={limit} exceeds the volume, which has {} bytes; the disk fills first, and then nothing is \
-                 compacted and no unread record is deleted; lower the limit",
+                "klog.dir.max.bytes={limit} exceeds the volume, which has {} bytes; the disk fills first, and then {compaction}no \
+                 unread record is deleted; lower the limit",
                 volume.bytes
             );
             report.add(FindingKind::Config, (&dir.path, None), text);
         }
-        match dir
-            .health
-            .space()
-            .open(context.disk(), limit, is_stored_by_klog)
-        {
+        match dir.health.space().open(
+            context.disk(),
+            SpaceOptions { limit, is_store },
+            is_stored_by_klog,
+        ) {
             Err(e) if e.kind() == ErrorKind::InvalidConfig => return Err(e),
             Err(e) => dir.fail(e, report),
             Ok(()) => {}
@@ -203,8 +212,22 @@ pub(crate) fn read_incomplete(fs: &dyn FileSystem, dir: &Path) -> Result<Incompl
     }))
 }
 
+/// Counts the files of a directory as its owner does, which may be running. Nothing is changed.
+pub(crate) fn count_files(
+    fs: &Arc<dyn FileSystem>,
+    dir: &Path,
+    limit: Option<u64>,
+) -> Result<Arc<Space>> {
+    let space = Spaces::default().add(dir);
+    let is_store = fs.stat(&dir.join(store_file::FILE)).is_ok();
+    space.open(fs, SpaceOptions { limit, is_store }, |entry| {
+        is_stored_by_klog(entry) || entry.name == journal::FILE
+    })?;
+    Ok(space)
+}
+
 /// Whether `klog.dir.max.bytes` counts an entry of a log directory. The files of other programs may vanish unnoticed.
-pub(crate) fn is_stored_by_klog(entry: &DirEntry) -> bool {
+fn is_stored_by_klog(entry: &DirEntry) -> bool {
     if entry.kind == EntryKind::Dir {
         return classify_dir(&entry.name) != DirKind::Unknown;
     }

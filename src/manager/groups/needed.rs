@@ -14,6 +14,22 @@ impl Groups {
         self.with_needed(log, Ok)
     }
 
+    /// What the groups other than `group` need. If there is none, that is nothing.
+    pub(in crate::manager) fn needed_by_others(&self, log: &Log, group: &str) -> Result<Needed> {
+        let mut state = self.store.lock();
+        let mut from = Offset::MAX;
+        let mut offsets = Vec::new();
+        for other in log
+            .config()
+            .retention_groups
+            .iter()
+            .filter(|other| *other != group)
+        {
+            from = from.min(add_unfinished(&mut state, log, other, &mut offsets)?);
+        }
+        Ok(Needed::new(from, offsets))
+    }
+
     /// As [`Self::needed`], but durably.
     pub(in crate::manager) fn durably_needed(&self, log: &Log) -> Result<Needed> {
         let needed = self.needed(log)?;

@@ -34,6 +34,18 @@ pub(super) struct LogMemory {
     /// Until this time, a pass up to this offset frees nothing.
     settled: Option<(TimestampMs, Offset)>,
     tombstone_bytes: u64,
+    /// For a queue, how far its consumers had come at the last survey, and when a survey last found that changed.
+    progress: Option<Progress>,
+    progressed_at: Option<TimestampMs>,
+}
+
+/// What changes when the consumers of a queue finish a record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Progress {
+    pub(super) spent_below: Offset,
+    pub(super) garbage_bytes: u64,
+    /// The log end offset.
+    pub(super) end: Offset,
 }
 
 impl Memory {
@@ -66,6 +78,22 @@ impl Memory {
 }
 
 impl LogMemory {
+    /// Returns for how many milliseconds the consumers are not known to have finished anything. `now` is on the monotonic clock.
+    pub(super) fn note_progress(&mut self, progress: Progress, now: TimestampMs) -> i64 {
+        match self.progress.replace(progress) {
+            // They have finished all that they had then, which says nothing about the records that have come since.
+            Some(before) if progress.spent_below >= before.end => self.progressed_at = None,
+            Some(before)
+                if progress.spent_below > before.spent_below
+                    || progress.garbage_bytes > before.garbage_bytes =>
+            {
+                self.progressed_at = Some(now);
+            }
+            _ => {}
+        }
+        self.progressed_at.map_or(i64::MAX, |at| now.0 - at.0)
+    }
+
     pub(super) fn is_corrupt(&self, base: Offset) -> bool {
         self.corrupt.contains(&base)
     }

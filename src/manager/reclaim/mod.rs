@@ -1,8 +1,10 @@
-//! Frees space for a change that has met a size limit or a full disk: an append, an atomic write, a move, a new log or a roll.
+//! Frees space for a change that has met a size limit or a full disk: an append, an atomic write, a move, a new log or a roll. The
+//! limit may be that of a directory, of a log, or of a store's topic.
 //!
 //! A call repeats three stages until the change fits or is refused: [`survey`] reads the state of the logs, [`plan`] decides, and
 //! [`steps`] acts.
 
+mod call;
 mod memory;
 mod plan;
 mod state;
@@ -10,7 +12,6 @@ mod steps;
 mod survey;
 mod too_large;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -24,15 +25,18 @@ use super::on_roll::{FreeSpace, OnRoll};
 use super::queues::Queues;
 use super::registry::Registry;
 use super::topics::Topics;
+use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::key_index;
 use crate::format::names::QUARANTINE_DIR;
 use crate::format::offset_commit::OFFSETS_TOPIC;
-use crate::io::{Budget, Rank, Request, Usage, Waiters};
+use crate::io::{Bound, Budget, Rank, Request, Usage, Waiters};
 use crate::log::{Log, Need, key_files};
 use crate::types::TopicPartition;
 
-use memory::Memory;
+pub(crate) use call::TopicNeed;
+use call::{Call, Shortage};
+use memory::{Memory, Progress};
 use plan::{Plan, Step, Steps};
 use state::{Keeper, LogState, State};
 pub(super) use steps::remove_below;
@@ -41,66 +45,6 @@ pub(crate) use survey::keeper_of;
 
 /// A step changes nothing if its log has changed since the survey. After this many, a call leaves the log alone.
 const IDLE_STEPS_MAX: u32 = 3;
-
-/// What a change has met.
-#[derive(Clone, Copy)]
-enum Shortage<'a> {
-    /// `klog.dir.max.bytes`, before it wrote anything.
-    Limit(&'a LogDir),
-    /// `klog.dir.max.bytes`, with a file whose size was not known beforehand.
-    Headroom(&'a LogDir),
-    /// A `retention.bytes` that refuses appends.
-    OwnLimit(&'a Log),
-    /// Log directories may share a disk, so all of them give up space.
-    Disk,
-}
-
-/// The progress of one call.
-struct Call<'a> {
-    shortage: Shortage<'a>,
-    need: Need<'a>,
-    has_acted: bool,
-    has_tried_futures: bool,
-    idle_steps: BTreeMap<TopicPartition, u32>,
-    failures: BTreeMap<TopicPartition, Error>,
-}
-
-impl<'a> Call<'a> {
-    /// The directory at its limit.
-    fn dir(&self) -> Option<&'a LogDir> {
-        match self.shortage {
-            Shortage::Limit(dir) | Shortage::Headroom(dir) => Some(dir),
-            Shortage::OwnLimit(_) | Shortage::Disk => None,
-        }
-    }
-
-    fn covers(&self, log: &Log) -> bool {
-        match self.shortage {
-            Shortage::OwnLimit(own) => std::ptr::eq(own, log),
-            _ => log.is_online() && self.dir().is_none_or(|dir| dir.holds(log)),
-        }
-    }
-
-    /// The usage without the bytes that this call withholds from other writers.
-    fn usage(&self) -> Option<Usage> {
-        let usage = self.dir()?.health().space().usage()?;
-        Some(Usage {
-            taken: usage.taken - self.need.request.bytes,
-            ..usage
-        })
-    }
-
-    fn is_met(&self) -> bool {
-        match self.shortage {
-            Shortage::Limit(_) => self
-                .usage()
-                .is_none_or(|usage| usage.shortfall(&self.need.request) == 0),
-            Shortage::OwnLimit(log) => log.check_own_limit(self.need.request.bytes).is_ok(),
-            // Only the next attempt can tell.
-            Shortage::Headroom(_) | Shortage::Disk => self.has_acted,
-        }
-    }
-}
 
 enum Verdict {
     Retry(Rank),
@@ -179,6 +123,12 @@ impl Reclaim {
             .and_then(|path| self.dirs.online().find(|dir| path.starts_with(dir.path())));
         match (error.kind(), dir, need.log) {
             (ErrorKind::LogFull, Some(dir), _) => Shortage::Limit(dir),
+            // A write that was not admitted names the directory, while one that has failed names its file.
+            (_, Some(dir), _)
+                if error.path() == Some(dir.path()) && dir.health().space().is_store() =>
+            {
+                Shortage::Limit(dir)
+            }
             (ErrorKind::LogFull, None, Some(log)) if error.path().is_none() => {
                 Shortage::OwnLimit(log)
             }
@@ -197,7 +147,7 @@ impl Reclaim {
 
     /// Removes key indexes until the change fits. They go before any record does.
     fn remove_key_files(&self, call: &mut Call<'_>) {
-        if matches!(call.shortage, Shortage::OwnLimit(_)) {
+        if call.counts_only_records() {
             return;
         }
         let mut has_removed = false;
@@ -240,26 +190,22 @@ impl Reclaim {
             let (mut logs, mut futures) = (self.registry.logs(), self.registry.futures());
             logs.retain(|log| call.covers(log));
             futures.retain(|future| !call.has_tried_futures && call.covers(future));
-            let states = logs
-                .iter()
-                .map(|log| self.survey(log, call, memory))
-                .collect();
-            let (usage, rewrite) = (
-                call.usage(),
-                call.dir()
-                    .and_then(|dir| self.cleaning.rewrite_in(dir.path())),
-            );
-            if call.is_met() {
+            let Some((state, usage)) = self.survey_all(&logs, !futures.is_empty(), call, memory)
+            else {
                 break;
-            }
-            let state = State {
-                logs: states,
-                has_future: !futures.is_empty(),
-                is_rewriting: rewrite.is_some(),
             };
-            let plan = match call.dir().zip(usage) {
-                Some((dir, usage)) => {
-                    set_segment_sizes(dir, usage.budget, &logs, memory);
+            let rewrite = call
+                .dir()
+                .and_then(|dir| self.cleaning.rewrite_in(dir.path()));
+            let state = State {
+                is_rewriting: rewrite.is_some(),
+                ..state
+            };
+            let plan = match usage {
+                Some(usage) => {
+                    if let Some(dir) = call.dir().filter(|_| usage.budget.bound == Bound::Limit) {
+                        set_segment_sizes(dir, usage.budget, &logs, memory);
+                    }
                     plan::at_limit(&state, usage, &call.need.request)
                 }
                 None => plan::without_headroom(&state),
@@ -270,6 +216,11 @@ impl Reclaim {
                     call.has_tried_futures =
                         !futures.iter().any(|future| self.remove_future(future));
                     call.has_acted |= !call.has_tried_futures;
+                }
+                Plan::ShrinkJournal(len) => {
+                    call.dir()
+                        .map_or(Ok(()), |dir| dir.health().journal().shrink(len))?;
+                    call.has_acted = true;
                 }
                 Plan::Wait => {
                     rewrite.inspect(|watch| watch.hurry());
@@ -285,9 +236,13 @@ impl Reclaim {
                             .collect(),
                     ));
                 }
-                Plan::Lend(loan) => return Ok(Verdict::Retry(Rank::Relief { loan })),
+                Plan::Lend(loan) => {
+                    return Ok(Verdict::Retry(call.need.request.rank.with_loan(loan)));
+                }
                 Plan::Refuse(reason) => {
-                    if let Shortage::Limit(dir) = call.shortage {
+                    if let Shortage::Limit(dir) = call.shortage
+                        && usage.is_some_and(|usage| usage.budget.bound == Bound::Limit)
+                    {
                         too_large::check(dir, &state, &call.need)?;
                     }
                     return Ok(Verdict::Refuse(reason));
@@ -295,6 +250,29 @@ impl Reclaim {
             }
         }
         Ok(Verdict::Retry(call.need.request.rank))
+    }
+
+    /// The state of the `logs`, and the usage under the bound that the call has met. Returns `None` if the change fits by now.
+    fn survey_all(
+        &self,
+        logs: &[Arc<Log>],
+        has_future: bool,
+        call: &mut Call<'_>,
+        memory: &mut Memory,
+    ) -> Option<(State, Option<Usage>)> {
+        call.budget = call.usage().map(|usage| usage.budget);
+        let store = call.dir().filter(|dir| dir.health().space().is_store());
+        let state = State {
+            logs: logs
+                .iter()
+                .map(|log| self.survey(log, call, memory))
+                .collect(),
+            has_future,
+            is_rewriting: false,
+            journal_bytes: store.map_or(0, |dir| dir.health().journal().len()),
+        };
+        let usage = call.usage();
+        (!call.is_met_at(usage)).then_some((state, usage))
     }
 
     fn survey(&self, log: &Arc<Log>, call: &mut Call<'_>, memory: &mut Memory) -> LogState {
@@ -306,9 +284,21 @@ impl Reclaim {
             self.note_failure(log, error, call);
         }
         let mut state = survey.state;
-        if let Some(table) = state.table.as_mut().filter(|_| call.need.is_margin) {
-            table.has_changed &= table.dirty_bytes
-                > (call.need.request.bytes / 4).max(log.budget().map_or(0, Budget::roll_bytes));
+        if log.config().kind() == Some(TopicKind::Queue) {
+            let progress = Progress {
+                end: log.end_offset(),
+                spent_below: state.spent_below,
+                garbage_bytes: state
+                    .sparse
+                    .iter()
+                    .map(|sparse| sparse.finished + sparse.spent)
+                    .sum(),
+            };
+            state.idle_ms = Some(
+                memory
+                    .of(log)
+                    .note_progress(progress, self.context.clock().monotonic()),
+            );
         }
         let failure = call
             .failures
@@ -339,7 +329,7 @@ impl Reclaim {
     ) -> Result<()> {
         let (config, broker, partition) =
             (log.config(), &self.topics.config().broker, log.partition());
-        let is_own = matches!(call.shortage, Shortage::OwnLimit(_));
+        let is_own = call.counts_only_records();
         if !is_own {
             survey.state.slack = log.slack();
         }
@@ -361,16 +351,24 @@ impl Reclaim {
                 survey.state.sparse = self.queues.survey(log)?;
             }
         }
-        let Some(budget) = call.dir().and(log.budget()) else {
+        let Some(budget) = call.budget else {
             return Ok(());
         };
         let memory = memory.of(log);
         survey.find_parts(budget, memory)?;
         if &*partition.topic == OFFSETS_TOPIC {
             // Commits compact their own log, but only once it reaches into the headroom.
+            let (bytes, clean) = (survey.state.bytes(), memory.clean_bytes());
+            // In a store it also shrinks by far more than it has grown, when the jobs of an outage are finished.
+            // A write that needs the reserve cannot leave it to obsolete commits.
+            let is_urgent = call.need.request.rank != Rank::Plain;
+            let has_changed = || {
+                (is_urgent || bytes > budget.obsolete_commit_bytes())
+                    && bytes.abs_diff(clean) > budget.roll_bytes()
+            };
             let is_overdue = matches!(call.shortage, Shortage::Headroom(_))
-                || survey.state.bytes()
-                    > memory.clean_bytes() * 3 / 2 + budget.obsolete_commit_bytes();
+                || bytes > clean * 3 / 2 + budget.obsolete_commit_bytes()
+                || log.dir_health().space().is_store() && has_changed();
             if is_overdue && !self.cleaning.is_uncleanable(partition) {
                 survey.find_table(memory)?;
             }
@@ -398,7 +396,8 @@ impl Reclaim {
             if matches!(step, Step::DeleteOldest(_)) && call.is_met() {
                 break;
             }
-            let mut take = || self.take_step(log, &state.logs[at], step, memory);
+            let roll_bytes = call.budget.map_or(0, Budget::roll_bytes);
+            let mut take = || self.take_step(log, &state.logs[at], step, roll_bytes, memory);
             let taken = match (call.shortage, step) {
                 (Shortage::Disk, Step::CompactQueue(_)) => log.essential(take),
                 _ => take(),
@@ -466,21 +465,31 @@ impl FreeSpace for Reclaim {
         if self.context.check_owned().is_err() {
             return Err(error);
         }
-        let (shortage, spaces) = (self.shortage(&error, &need), self.context.shared().spaces());
+        let shortage = self.shortage(&error, &need);
         if let Shortage::Limit(dir) = shortage
             && need.log.is_none()
             && need.request == Request::default()
         {
             need.request = dir.health().space().new_log();
         }
-        let mut call = Call {
-            shortage,
-            need,
-            has_acted: false,
-            has_tried_futures: false,
-            idle_steps: BTreeMap::new(),
-            failures: BTreeMap::new(),
+        self.run(error, Call::new(shortage, need))
+    }
+}
+
+impl Reclaim {
+    /// Frees space under the limit of a store's topic. Otherwise fails with `refusal`, and adds what holds the space.
+    pub(super) fn free_topic_space(&self, refusal: Error, topic: TopicNeed<'_>) -> Result<()> {
+        let need = Need {
+            request: topic.request,
+            ..Need::default()
         };
+        self.run(refusal, Call::new(Shortage::Topic(topic), need))
+            .map(drop)
+    }
+
+    /// Returns the rank for the next attempt of a change that has failed with `error`, or the final error.
+    fn run(&self, error: Error, mut call: Call<'_>) -> Result<Rank> {
+        let (shortage, need, spaces) = (call.shortage, call.need, self.context.shared().spaces());
         loop {
             let verdict = {
                 let (memory, _muted) = (&mut *self.memory.lock(), Waiters::mute());
@@ -506,12 +515,14 @@ impl FreeSpace for Reclaim {
                     call.has_acted = true;
                 }
                 Verdict::Refuse(_) if matches!(shortage, Shortage::Disk) => return Err(error),
-                // A lack of descriptors or of disk space is the cause then, and the limit is not.
                 Verdict::Refuse(reason) => {
+                    // A reserve has taken what the disk had for this change, and other programs may need that.
+                    spaces.trim();
+                    // After a lack of descriptors or of disk space, that is the cause, and the limit is not.
                     let cause = call
                         .failures
                         .into_values()
-                        .find(|e| e.is_io() && e.kind().is_retriable());
+                        .find(|e| e.is_io() && e.kind().is_retriable() && !error.is_io());
                     return Err(cause.unwrap_or_else(|| error.because(reason)));
                 }
             }

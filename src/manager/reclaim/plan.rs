@@ -6,14 +6,21 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use super::state::{LogState, SegmentState, State};
-use crate::io::{Budget, Rank, Request, Usage};
+use super::state::{FREE_DISK, Keeper, LogState, RAISE_LIMIT, SegmentState, State};
+use crate::io::{Bound, Budget, Margin, Rank, Request, Usage};
 use crate::manager::cleaning::Availability;
 use crate::manager::queues::{Sparse, choose};
 use crate::types::Offset;
 
 /// The most that a rewrite may take from the reserve of a full disk.
 const RESERVED_REWRITE_BYTES: u64 = 256 << 10;
+
+/// What a store's journal keeps when it shrinks.
+const JOURNAL_BYTES_MIN: u64 = 16 << 10;
+/// A queue whose consumers have finished nothing for this long is not about to free a whole segment.
+const QUEUE_IDLE_MS: i64 = 200;
+/// The same before a pass over a table for few new records, which costs far more than the rewrite of a segment.
+const TABLE_IDLE_MS: i64 = 10_000;
 
 /// What to do with one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +48,8 @@ pub(super) enum Plan {
     Run(Steps),
     /// Delete the copy of an interrupted move.
     DropFuture,
+    /// Shorten a store's journal to this length.
+    ShrinkJournal(u64),
     /// Another thread's compaction, retention or move may free space.
     Wait,
     /// The write may take this much of the headroom, which no rewrite needs.
@@ -54,7 +63,7 @@ fn run(steps: impl IntoIterator<Item = (usize, Step)>) -> Option<Plan> {
     (!steps.is_empty()).then_some(Plan::Run(steps))
 }
 
-/// Plans for a full disk, or for a log at its own limit. No unread record is deleted, because another process may take whatever is
+/// Plans for a full disk that has no budget, or for a log at its own limit. No unread record is deleted, because another process may take whatever is
 /// freed. Only a segment with few unfinished jobs is rewritten, because a full disk has no space for more.
 pub(super) fn without_headroom(state: &State) -> Plan {
     let small = state
@@ -64,10 +73,10 @@ pub(super) fn without_headroom(state: &State) -> Plan {
     free_of_charge(state, 1)
         .or_else(|| compact_queue(small, u64::MAX))
         .or_else(|| state.has_busy_log().then_some(Plan::Wait))
-        .unwrap_or_else(|| Plan::Refuse(state.explain(0)))
+        .unwrap_or_else(|| Plan::Refuse(state.explain(0, RAISE_LIMIT)))
 }
 
-/// Plans for a write that does not fit under `klog.dir.max.bytes`.
+/// Plans for a write that does not fit under `klog.dir.max.bytes`, on the disk of a store, or under the limit of a store's topic.
 pub(super) fn at_limit(state: &State, usage: Usage, request: &Request) -> Plan {
     let (budget, gap) = (usage.budget, usage.shortfall(request));
     let planner = Planner {
@@ -85,8 +94,18 @@ pub(super) fn at_limit(state: &State, usage: Usage, request: &Request) -> Plan {
         .or_else(|| compact_queue(state.sparse(), u64::MAX))
         .or_else(|| planner.compact_grown())
         .or_else(|| planner.split_spent(false))
-        .or_else(|| compact_queue(state.sparse(), budget.limit / 8))
+        .or_else(|| compact_queue(state.sparse(), budget.scale() / 8))
+        .or_else(|| planner.shrink_journal())
         .or_else(|| planner.delete_oldest())
+        .or_else(|| planner.compact_thin(budget.scale() / 64))
+        // Old data has taken the reserve, so each write would otherwise rewrite a segment for the little that the last one has freed.
+        .or_else(|| planner.lend().filter(|_| planner.may_borrow_all()))
+        // What a write has taken from the reserve may be spread over all segments, and it must get all of that back.
+        .or_else(|| {
+            (request.rank != Rank::Plain)
+                .then(|| planner.compact_thin(0))
+                .flatten()
+        })
         .or_else(|| planner.split_spent(request.rank != Rank::Plain))
         // A consumer that writes to a table would otherwise compact it for each record.
         .or_else(|| planner.lend().filter(|_| planner.has_hardly_changed()))
@@ -95,7 +114,7 @@ pub(super) fn at_limit(state: &State, usage: Usage, request: &Request) -> Plan {
         .or_else(|| planner.drop_snapshots(gap.min(budget.segment_bytes() / 8)))
         .or_else(|| state.has_busy_log().then_some(Plan::Wait))
         .or_else(|| planner.lend())
-        .unwrap_or_else(|| Plan::Refuse(state.explain(usage.taken)))
+        .unwrap_or_else(|| Plan::Refuse(planner.explain()))
 }
 
 /// The segment size for `active` logs that are not compacted. The partly consumed segments of all queues then take at most a quarter
@@ -159,6 +178,49 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
+    fn explain(&self) -> String {
+        match self.budget.bound {
+            Bound::Limit => self.state.explain(self.usage.taken, RAISE_LIMIT),
+            Bound::Disk { .. } => self.state.explain(self.usage.taken, FREE_DISK),
+            Bound::Topic { .. } => self.state.explain(0, RAISE_LIMIT),
+        }
+    }
+
+    /// Whether the write is a producer's, and the consumers of `log` have finished a record within `idle_ms`. They will soon free a
+    /// whole segment, so it is better refused for now than served by a costly step.
+    fn waits_for(&self, log: &LogState, idle_ms: i64) -> bool {
+        self.request.margin.whole > 0 && log.idle_ms.is_some_and(|idle| idle < idle_ms)
+    }
+
+    fn waits_for_any(&self, idle_ms: i64) -> bool {
+        self.state
+            .logs
+            .iter()
+            .any(|log| self.waits_for(log, idle_ms))
+    }
+
+    /// Compacts a segment of a queue although that writes more than it frees, if all such segments together free `worthwhile` bytes.
+    fn compact_thin(&self, worthwhile: u64) -> Option<Plan> {
+        let thin = self
+            .state
+            .sparse()
+            .filter(|(at, _)| !self.waits_for(&self.state.logs[*at], QUEUE_IDLE_MS))
+            .map(|(at, sparse)| (at, sparse.with_spent_as_finished()));
+        compact_queue(thin, worthwhile)
+    }
+
+    /// The journal has grown for speed while there was space. It keeps enough for a small write, or for this one.
+    fn shrink_journal(&self) -> Option<Plan> {
+        let own = if self.request.reused > 0 {
+            self.request.bytes
+        } else {
+            0
+        };
+        let kept = (own + JOURNAL_BYTES_MIN).next_multiple_of(self.budget.block);
+        (self.state.journal_bytes > kept && !self.waits_for_any(QUEUE_IDLE_MS))
+            .then_some(Plan::ShrinkJournal(kept))
+    }
+
     fn drop_snapshots(&self, least: u64) -> Option<Plan> {
         let logs = self.state.free().filter(|(_, log)| log.slack.snapshots > 0);
         let total: u64 = logs.clone().map(|(_, log)| log.slack.snapshots).sum();
@@ -194,7 +256,12 @@ impl Planner<'_> {
     }
 
     fn compact_changed(&self) -> Option<Plan> {
-        let (at, ..) = self.changed().max_by_key(|(_, dirty, _)| *dirty)?;
+        let (at, ..) =
+            self.changed()
+                .max_by_key(|(_, dirty, _)| *dirty)
+                .filter(|(_, dirty, _)| {
+                    *dirty > self.budget.scale() / 32 || !self.waits_for_any(TABLE_IDLE_MS)
+                })?;
         run([(at, Step::Compact)])
     }
 
@@ -205,7 +272,7 @@ impl Planner<'_> {
 
     fn has_room_to_split(&self, segment: &SegmentState) -> bool {
         let needed = segment.bytes + self.budget.roll_bytes() + self.split_cost(segment);
-        self.usage.taken + needed <= self.budget.upkeep_ceiling() + self.usage.excess
+        self.usage.taken + needed <= self.usage.upkeep_ceiling()
     }
 
     /// Whether so much is stuck in partly used segments that refusing a write could break the guarantee for half of the limit.
@@ -220,8 +287,10 @@ impl Planner<'_> {
             .free()
             .map(|(_, log)| log.spent_bytes.max(held(log)))
             .sum();
-        self.usage.taken.saturating_sub(stuck) <= self.budget.limit / 4 * 3
-            || stuck >= self.budget.limit / 8
+        // The guarantee is for a limit. What a store has of its disk says nothing about how much is live.
+        let is_disk = matches!(self.budget.bound, Bound::Disk { .. });
+        !is_disk && self.usage.taken.saturating_sub(stuck) <= self.budget.limit / 4 * 3
+            || stuck >= self.budget.scale() / 8
     }
 
     /// Splits off the spent records of a segment. A plain write rather waits for its consumers to finish a segment.
@@ -258,8 +327,8 @@ impl Planner<'_> {
         // The split may free nothing, so its files must stay out of the headroom.
         let fits = self.usage.taken + cost
             <= self
-                .budget
-                .ceiling(self.usage.demand, Rank::Relief { loan: 0 });
+                .usage
+                .ceiling(Rank::Relief { loan: 0 }, Margin::default());
         let is_needed = self.is_sparse() || self.request.rank != Rank::Plain;
         run(
             (is_needed && bytes > cost && (fits || bytes >= self.budget.segment_bytes() / 2))
@@ -404,11 +473,18 @@ impl Planner<'_> {
         })
     }
 
+    /// Whether a store was opened with its reserve in use, so that its rewrites may exceed the limit and need no headroom. Tombstones
+    /// are no reason for that, because they expire.
+    fn may_borrow_all(&self) -> bool {
+        let has_tombstones = |log: &LogState| matches!(log.keeper, Keeper::Tombstones(_));
+        self.usage.is_crowded
+            && self.usage.demand.partitions > 0
+            && !self.state.logs.iter().any(has_tombstones)
+    }
+
     /// Lets a write that brings relief use the headroom that the present segments do not need.
     fn lend(&self) -> Option<Plan> {
-        let Rank::Relief { loan: granted } = self.request.rank else {
-            return None;
-        };
+        let granted = self.request.rank.loan()?;
         let largest = |log: &LogState| {
             log.segments
                 .iter()
@@ -420,13 +496,17 @@ impl Planner<'_> {
         let splits = self.state.logs.iter().map(largest).sum::<u64>() > self.budget.limit / 4;
         let needed = self.state.logs.iter().map(|log| match log.table {
             Some(_) => log.bytes(),
+            // A queue must be compacted to return the loan.
+            None if log.idle_ms.is_some() => largest(log) + self.request.bytes,
             None => u64::from(splits) * largest(log),
         });
         let needed = needed.max().unwrap_or(0) + self.request.rewrite + self.usage.demand.snapshots;
-        let loan = self
-            .budget
-            .rewrite_headroom(self.usage.demand.rewrite)
-            .saturating_sub(needed);
+        let headroom = self.budget.rewrite_headroom(self.usage.demand.rewrite);
+        let loan = if self.may_borrow_all() {
+            headroom + self.budget.obsolete_commit_bytes()
+        } else {
+            headroom.saturating_sub(needed)
+        };
         (self.gap > 0 && loan >= granted + self.gap).then_some(Plan::Lend(loan))
     }
 }

@@ -17,6 +17,8 @@ pub(super) struct State {
     pub(super) has_future: bool,
     /// Whether another thread uses the headroom.
     pub(super) is_rewriting: bool,
+    /// The length of a store's journal, which can shrink.
+    pub(super) journal_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -40,6 +42,8 @@ pub(super) struct LogState {
     pub(super) table: Option<Table>,
     /// The segments of a queue that compaction would shrink. Not known while whole segments can be deleted.
     pub(super) sparse: Vec<Sparse>,
+    /// For a store's queue, how long its consumers have finished nothing, as far as the planner has seen.
+    pub(super) idle_ms: Option<i64>,
     pub(super) keeper: Keeper,
 }
 
@@ -87,22 +91,33 @@ pub(super) enum Keeper {
     CleanerDisabled,
     /// A deleting topic that has too little to make the write fit.
     TooLittle,
+    /// A ring on a full disk.
+    Unread,
     Failure(String),
 }
 
-impl fmt::Display for Keeper {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+/// The remedy that adds space.
+pub(super) const RAISE_LIMIT: &str = "raise the limit";
+pub(super) const FREE_DISK: &str = "free space on the disk";
+
+impl Keeper {
+    /// The reason and its remedies, of which `more` is the one that adds space.
+    pub(super) fn describe(&self, more: &str) -> String {
+        fmt::from_fn(|f| self.write(f, more)).to_string()
+    }
+
+    fn write(&self, f: &mut fmt::Formatter<'_>, more: &str) -> fmt::Result {
         match self {
             Self::Group(group, position) => write!(f, "klog.retention.groups keeps the records from offset {position} for group {group}; consume and commit them, or remove \
                  the group from that key"),
             Self::NoGroups => f.write_str("commits free nothing without klog.retention.groups; set that key or klog.on.full=delete, or delete records"),
-            Self::Queue(Some((position, group))) => write!(f, "group {group} has not acknowledged the records from offset {position}; consume them, or delete the group"),
+            Self::Queue(Some((position, group))) => write!(f, "group {group} has not acknowledged the records from offset {position}; consume them, discard or requeue any dead jobs among them, or delete the group"),
             Self::Queue(None) => f.write_str("a queue without a group keeps all records; subscribe with a group and consume them"),
             Self::DeadLetters => f.write_str("dead letters stay; requeue them, or delete that topic"),
-            Self::Timers => f.write_str("sends for later stay until they are due; cancel some, or raise the limit"),
-            Self::History => f.write_str("a history keeps all records; raise the limit, or declare a maximum age"),
-            Self::LatestValues => f.write_str("compaction keeps the latest value of each key; delete keys, a few at a time, or raise the limit"),
-            Self::Tombstones(ms) => write!(f, "tombstones stay for delete.retention.ms={ms} after their first compaction; wait or raise the limit, and lower that key \
+            Self::Timers => write!(f, "sends for later stay until they are due; cancel some, or {more}"),
+            Self::History => write!(f, "a history keeps all records; {more}, or declare a maximum age"),
+            Self::LatestValues => write!(f, "compaction keeps the latest value of each key; delete keys, a few at a time, or {more}"),
+            Self::Tombstones(ms) => write!(f, "tombstones stay for delete.retention.ms={ms} after their first compaction; wait or {more}, and lower that key \
                  for later tombstones"),
             Self::Lag(ms) => write!(f, "min.compaction.lag.ms={ms} delays compaction; wait, or lower that key"),
             Self::Transaction(first) => write!(f, "the open transaction at offset {first} delays compaction; commit or abort it"),
@@ -110,8 +125,9 @@ impl fmt::Display for Keeper {
             Self::Commits => f.write_str("committed offsets do not expire; delete those of unused groups"),
             Self::Paused => f.write_str("cleaning is paused; resume it"),
             Self::CleanerDisabled => f.write_str("log.cleaner.enable=false prevents compaction; enable it"),
-            Self::TooLittle => f.write_str("deleting all records would not free enough; write less at once, or raise the limit"),
-            Self::Failure(why) => write!(f, "no space can be freed ({why}); run `klog verify`, or raise the limit"),
+            Self::TooLittle => write!(f, "deleting all records would not free enough; write less at once, or {more}"),
+            Self::Unread => write!(f, "a full disk deletes no unread record of a ring; lower the ring's limit, or {more}"),
+            Self::Failure(why) => write!(f, "no space can be freed ({why}); run `klog verify`, or {more}"),
         }
     }
 }
@@ -157,7 +173,7 @@ impl State {
     }
 
     /// Names the largest holders of the `taken` bytes, each with its remedy.
-    pub(super) fn explain(&self, taken: u64) -> String {
+    pub(super) fn explain(&self, taken: u64, more: &str) -> String {
         let mut topics = BTreeMap::new();
         for log in &self.logs {
             let (bytes, largest) = topics.entry(&log.partition.topic).or_insert((0, log));
@@ -178,9 +194,9 @@ impl State {
             .take(2)
             .filter(|(bytes, _)| *bytes >= holders[0].0 / 2);
         let texts = named.map(|(bytes, log)| match log {
-            Some(LogState { partition, keeper, .. }) => format!("topic {} holds {bytes} bytes, and in {partition} {keeper}", partition.topic),
+            Some(LogState { partition, keeper, .. }) => format!("topic {} holds {bytes} bytes, and in {partition} {}", partition.topic, keeper.describe(more)),
             None => format!("the other files of {} partitions hold {bytes} bytes; remove any {QUARANTINE_DIR} folder or failed log, delete \
-                 partitions, or raise the limit", self.logs.len()),
+                 partitions, or {more}", self.logs.len()),
         });
         texts.collect::<Vec<_>>().join(". Also, ")
     }

@@ -8,9 +8,10 @@ use super::plan::Step;
 use super::state::LogState;
 use super::survey::Survey;
 use crate::cleaner::filter::Fate;
+use crate::config::TopicKind;
 use crate::error::Result;
+use crate::format::batch::HEADER_BYTES;
 use crate::format::offset_commit::OFFSETS_TOPIC;
-use crate::io::Budget;
 use crate::log::{Log, Urgency};
 use crate::manager::cleaning::Availability;
 use crate::manager::compaction::Roll;
@@ -20,11 +21,13 @@ use crate::types::Offset;
 
 impl Reclaim {
     /// Returns whether the step changed anything. Fails with BUSY or CLEAN_PAUSED if another thread has taken the log.
+    /// `roll_bytes` is what the files of a new segment count for.
     pub(super) fn take_step(
         &self,
         log: &Arc<Log>,
         seen: &LogState,
         step: Step,
+        roll_bytes: u64,
         memory: &mut Memory,
     ) -> Result<bool> {
         let Some(work) = self.cleaning.begin(log.partition())? else {
@@ -72,7 +75,7 @@ impl Reclaim {
             }
             Step::Compact => {
                 drop(work);
-                let mut compact = || self.compact(log, memory.of(log)).map(|()| true);
+                let mut compact = || self.compact(log, roll_bytes, memory.of(log)).map(|()| true);
                 if &*log.partition().topic == OFFSETS_TOPIC {
                     log.essential(compact)
                 } else {
@@ -113,8 +116,8 @@ impl Reclaim {
         })
     }
 
-    fn compact(&self, log: &Arc<Log>, memory: &mut LogMemory) -> Result<()> {
-        let (time, roll_bytes) = (log.now(), log.budget().map_or(0, Budget::roll_bytes));
+    fn compact(&self, log: &Arc<Log>, roll_bytes: u64, memory: &mut LogMemory) -> Result<()> {
+        let time = log.now();
         let (_, end) = Survey::new(log, Availability::Free).cleanable_end()?;
         let rolls = end > log.ends().0.segment_base
             && (memory.has_shrunk() || self.is_worth_rolling(log, roll_bytes)?);
@@ -155,6 +158,22 @@ impl Reclaim {
         if read == written && segments.len() >= count && !is_unfinished {
             memory.settle(log, end, time)?;
         }
+        self.remove_emptied(log)
+    }
+
+    /// Deletes the first segment of a store's table if compaction has left only an empty batch in it. A partition without keys then
+    /// takes no more than a new one.
+    fn remove_emptied(&self, log: &Log) -> Result<()> {
+        let config = log.config();
+        // With a maximum age, readers would count the offsets of that segment as missed.
+        if config.kind() == Some(TopicKind::Table)
+            && !config.cleanup_policy.delete
+            && let [first, next, ..] = log.segments().as_slice()
+            && first.size_bytes() <= HEADER_BYTES as u64
+            && let Some(_work) = self.cleaning.begin_if_free(log.partition())
+        {
+            remove_below(log, next.base_offset())?;
+        }
         Ok(())
     }
 
@@ -171,7 +190,12 @@ impl Reclaim {
             let stats = pass.stats;
             let tombstones = stats.written_bytes / stats.kept_records().max(1)
                 * stats.records(Fate::KeepTombstone);
+            // The files of the roll are deleted again with the last tombstone.
+            let is_emptied = log.config().kind().is_some()
+                && log.config().delete_retention_ms == 0
+                && stats.kept_records() == stats.records(Fate::KeepTombstone);
             stats.read_bytes + tombstones >= stats.written_bytes + roll_bytes
+                || is_emptied
                 || pass.end < log.ends().0.segment_base
         }))
     }

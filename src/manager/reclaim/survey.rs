@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use super::memory::LogMemory;
-use super::state::{Keeper, LogState, SegmentState, Table};
+use super::state::{Keeper, LogState, RAISE_LIMIT, SegmentState, Table};
 use crate::config::{BrokerConfig, LogConfig, OnFull, TopicKind};
 use crate::error::Result;
 use crate::format::store_file::DEAD_LETTERS;
-use crate::io::Budget;
+use crate::io::{Bound, Budget};
 use crate::log::{Log, SegmentList, Slack, TimeTarget, with_limits};
 use crate::manager::cleaning::Availability;
 use crate::types::{Offset, TimestampMs};
@@ -69,6 +69,7 @@ impl<'a> Survey<'a> {
             is_compacted: config.cleanup_policy.compact,
             table: None,
             sparse: Vec::new(),
+            idle_ms: None,
             keeper,
         };
         Self {
@@ -102,11 +103,14 @@ impl<'a> Survey<'a> {
         self.state.spent_below = consumed.min(self.log.high_watermark());
     }
 
-    /// Finds what the steps under `klog.dir.max.bytes` depend on, except for compaction.
+    /// Finds what the steps under a budget depend on, except for compaction.
     pub(super) fn find_parts(&mut self, budget: Budget, memory: &LogMemory) -> Result<()> {
         let is_ring = self.deletes() && self.config.deletes_when_full();
-        if is_ring {
-            self.state.deletable_below = self.log.high_watermark();
+        match budget.bound {
+            // Another program may take whatever is freed on a disk, so unread records would be lost for nothing.
+            Bound::Disk { .. } if is_ring => self.state.keeper = Keeper::Unread,
+            _ if is_ring => self.state.deletable_below = self.log.high_watermark(),
+            _ => {}
         }
         self.state.spent_bytes = self.spent_bytes()?;
         let mut left = self.state.bytes();
@@ -181,6 +185,7 @@ impl<'a> Survey<'a> {
             }) {
                 below = below.max(
                     self.first_younger(ms)?
+                        .map(|young| young.min(self.log.first_dead_job()))
                         .filter(|young| *young < first.end)
                         .unwrap_or(below),
                 );
@@ -270,7 +275,7 @@ pub(crate) fn keeper_of(log: &Log, broker: &BrokerConfig) -> Result<String> {
         Keeper::TooLittle => {
             "all records are consumed, and are deleted when space is needed".to_owned()
         }
-        keeper => keeper.to_string(),
+        keeper => keeper.describe(RAISE_LIMIT),
     })
 }
 

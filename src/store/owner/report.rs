@@ -4,6 +4,7 @@
 //! Workers read from *sources*: the topic's partitions, and the group's dead-letter queue, whose records are *letters*.
 
 use std::collections::BTreeSet;
+use std::fmt::Write;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use crate::format::timer;
 use crate::log::Log;
 use crate::manager::{GroupOffset, read_stored_limit};
 use crate::store::owner::context::Context;
+use crate::store::owner::fullness::Fullness;
 use crate::store::owner::groups::{Group, GroupHandle, Groups, Mode};
 use crate::store::owner::jobs::job_state;
 use crate::store::owner::queue::PAUSED;
@@ -51,6 +53,13 @@ impl Reports {
         let mut text = String::new();
         // Writing to a string cannot fail.
         let _ = self.status()?.write_metrics(&mut text);
+        text += "# TYPE klog_store_full_ratio gauge\n# HELP klog_store_full_ratio How full the store is. At 1 its limit or its disk refuses sends.\n";
+        if let Some(ratio) = Fullness::of(&self.context, self.limit())
+            .ok()
+            .and_then(|counted| counted.ratio())
+        {
+            let _ = writeln!(text, "klog_store_full_ratio {ratio:.3}");
+        }
         self.timers.write_metrics(&mut text);
         Ok(text + &crate::service::metrics::text(self.context.manager())?)
     }
@@ -84,17 +93,25 @@ impl Reports {
             Vec::new()
         });
         let timer_bytes: u64 = timers.iter().map(|log| log.size_bytes()).sum();
+        let max_bytes = self.limit();
+        let counted =
+            max_bytes.and_then(|_| Fullness::of(&self.context, max_bytes).ok()?.used_bytes());
         Ok(Status {
-            bytes: self.context.manager().used_bytes().unwrap_or_else(|| {
+            bytes: counted.unwrap_or_else(|| {
                 topics.iter().map(|topic| topic.bytes).sum::<u64>() + timer_bytes
             }),
-            max_bytes: self
-                .context
-                .limit()
-                .or_else(|| read_stored_limit(self.context.fs(), self.context.dir()).ok()?),
+            max_bytes,
             owner: (!self.context.is_read_only()).then(std::process::id),
             topics,
         })
+    }
+
+    /// A read-only store has only the stored limit.
+    fn limit(&self) -> Option<u64> {
+        let context = &self.context;
+        context
+            .limit()
+            .or_else(|| read_stored_limit(context.fs(), context.dir()).ok()?)
     }
 
     fn describe_topic(

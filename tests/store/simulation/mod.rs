@@ -3,7 +3,7 @@
 //! worker may be idle beside a due job. Lookups of [`keys`] must agree with sorted maps. Two thirds of the runs also have [`timers`]. After the faults, the same processes must finish all work.
 //!
 //! `KLOG_SEED` is the first seed, and `KLOG_SEEDS` their number. `KLOG_SECONDS` runs seeds for that long instead. The test stops
-//! at the fifth failing seed, unless `KLOG_KEEP_GOING` is set.
+//! at the fifth failing seed, unless `KLOG_KEEP_GOING` is set. The test of a full store in [`space`] obeys the same variables.
 
 mod backlog;
 mod calls;
@@ -13,12 +13,16 @@ mod model;
 mod operator;
 mod situations;
 mod snapshots;
+mod space;
 mod syncs;
 mod timers;
 mod world;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::ops::Range;
+use std::panic::RefUnwindSafe;
 
 use klog::io::Stopwatch;
 use klog::store::{Position, admin};
@@ -55,15 +59,7 @@ struct Run {
 impl Drop for Run {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            let last = self.trace[self
-                .trace
-                .len()
-                .saturating_sub(setting("KLOG_TRACE").unwrap_or(8) as usize)..]
-                .join("\n");
-            println!(
-                "{last}\nKLOG_SEED={} KLOG_SEEDS=1 repeats this, with {:?}",
-                self.seed, self.world.shape
-            );
+            print_failure(self.seed, &self.world.shape, &self.trace);
         }
     }
 }
@@ -369,29 +365,60 @@ fn setting(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().unwrap())
 }
 
+/// The seeds that a test has run.
+struct Seeds {
+    ran: Range<u64>,
+    failed: Vec<u64>,
+}
+
+impl Seeds {
+    /// Runs the seeds that the environment selects, or the first `default_count`. A seed fails by a panic.
+    fn run(default_count: u64, test: impl Fn(u64) + RefUnwindSafe) -> Self {
+        let (first, seconds) = (setting("KLOG_SEED").unwrap_or(0), setting("KLOG_SECONDS"));
+        let count_max =
+            setting("KLOG_SEEDS").unwrap_or(seconds.map_or(default_count, |_| u32::MAX.into()));
+        let failures_max = std::env::var_os("KLOG_KEEP_GOING").map_or(5, |_| usize::MAX);
+        let (watch, mut ran) = (Stopwatch::start(), first..first);
+        let failed = (first..first + count_max)
+            .take_while(|_| seconds.is_none_or(|limit| watch.elapsed_ns() / 1_000_000_000 < limit))
+            .filter(|seed| {
+                ran.end += 1;
+                std::panic::catch_unwind(|| test(*seed)).is_err()
+            })
+            .take(failures_max)
+            .collect();
+        Self { ran, failed }
+    }
+
+    fn count(&self) -> u64 {
+        self.ran.end - self.ran.start
+    }
+
+    fn check(&self) {
+        println!("ran {} seeds from {}", self.count(), self.ran.start);
+        assert!(self.failed.is_empty(), "the seeds {:?} fail", self.failed);
+    }
+}
+
+/// Prints the last steps of a failed seed, and how to repeat it.
+fn print_failure(seed: u64, shape: &impl Debug, trace: &[String]) {
+    let steps = setting("KLOG_TRACE").unwrap_or(8) as usize;
+    let last = trace[trace.len().saturating_sub(steps)..].join("\n");
+    println!("{last}\nKLOG_SEED={seed} KLOG_SEEDS=1 repeats this, with {shape:?}");
+}
+
 #[test]
 fn every_rule_of_the_store_holds() {
-    let (first, seconds) = (setting("KLOG_SEED").unwrap_or(0), setting("KLOG_SECONDS"));
-    let seeds_max = setting("KLOG_SEEDS").unwrap_or(seconds.map_or(SEEDS, |_| u32::MAX.into()));
-    let failures_max = std::env::var_os("KLOG_KEEP_GOING").map_or(5, |_| usize::MAX);
-    let (watch, mut seeds) = (Stopwatch::start(), 0);
-    let failed: Vec<_> = (first..first + seeds_max)
-        .take_while(|_| seconds.is_none_or(|limit| watch.elapsed_ns() / 1_000_000_000 < limit))
-        .filter(|seed| {
-            seeds += 1;
-            std::panic::catch_unwind(|| {
-                let mut run = Run::new(*seed, |_| ());
-                (0..STEPS).for_each(|_| run.step());
-                run.world.audit(false);
-                run.world.finish();
-            })
-            .is_err()
-        })
-        .take(failures_max)
-        .collect();
+    let seeds = Seeds::run(SEEDS, |seed| {
+        let mut run = Run::new(seed, |_| ());
+        (0..STEPS).for_each(|_| run.step());
+        run.world.audit(false);
+        run.world.finish();
+        run.world.empty_and_send_again();
+    });
     let counts = COUNTS.take();
-    println!("{counts:?}\nran {seeds} seeds from {first}");
-    assert!(failed.is_empty(), "the seeds {failed:?} fail");
+    println!("{counts:?}");
+    seeds.check();
     let faults = ["kill of the owner", "kill of the caller", "power cut"]
         .iter()
         .flat_map(|fault| ["send", "transfer", "take"].map(|call| format!("{fault} in {call}")));
@@ -436,7 +463,10 @@ fn every_rule_of_the_store_holds() {
         "damaged key index",
     ];
     for what in faults.chain(others.map(String::from)) {
-        assert!(seeds < SEEDS || counts.contains_key(&what), "no {what}");
+        assert!(
+            seeds.count() < SEEDS || counts.contains_key(&what),
+            "no {what}"
+        );
     }
 }
 

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klog::TopicKind::{History, Queue, Ring, Table};
 use klog::store::{
-    Delivery, Setting, SimProcess, Start, StoreOptions, SubscribeOptions, Subscription, admin,
+    Delivery, Message, Setting, SimProcess, Start, StoreOptions, SubscribeOptions, Subscription,
+    admin,
 };
 use klog::{Access, CursorOptions, Offset, Store, TopicPartition};
 
@@ -17,6 +18,8 @@ use crate::support::random::Random;
 pub(super) const PROCESSES: usize = 3;
 pub(super) const TOPICS: [Name; 4] = ["q", "r", "h", "t"];
 pub(super) const OWN_LIMIT: usize = 200_000;
+/// The size of the records that an emptied store is sent.
+const AGAIN_BYTES: usize = 40_000;
 
 #[derive(Clone, Debug)]
 pub(super) struct Shape {
@@ -517,10 +520,6 @@ impl World {
                 self.tick();
             }
             idle_rounds += usize::from(is_idle);
-            if idle_rounds == 2 && self.lacks_space_for_workers() {
-                self.check_refusal(&Write::default(), "the workers are blocked");
-                self.set_limit(0, None);
-            }
         }
         assert!(
             self.model
@@ -554,12 +553,25 @@ impl World {
         );
     }
 
-    /// Whether the workers are blocked, or a dead job still has no letter.
-    fn lacks_space_for_workers(&mut self) -> bool {
-        let status = topic_status(&self.store(0), "q").groups.remove(1);
-        self.find_letters();
-        status.blocked.is_some()
-            || status.dead as usize > self.model.letters.len() - self.model.requeued
+    /// Deletes every topic without raising the limit. A new queue must then take a third of the limit. The model ends here.
+    pub(super) fn empty_and_send_again(&mut self) {
+        let store = self.store(0);
+        for topic in store.status(NOW).unwrap().topics {
+            // Dead letters are deleted with their queue.
+            if admin::dead_letter_source(&topic.name).is_none() {
+                store.delete_topic(&topic.name, NOW).unwrap();
+            }
+        }
+        let queue = store.topic("again", Queue).unwrap();
+        let bytes = self
+            .model
+            .limit
+            .map_or(AGAIN_BYTES, |limit| limit as usize / 3);
+        for _ in 0..bytes / AGAIN_BYTES {
+            queue
+                .send_all(vec![Message::unkeyed(vec![0; AGAIN_BYTES])], NOW)
+                .unwrap();
+        }
     }
 
     /// A write may be refused only if the live data and twice the write exceed half of a limit.
@@ -601,7 +613,7 @@ impl World {
     }
 }
 
-fn unless_empty(received: klog::Result<Vec<Delivery>>) -> klog::Result<Vec<Delivery>> {
+pub(super) fn unless_empty(received: klog::Result<Vec<Delivery>>) -> klog::Result<Vec<Delivery>> {
     received.or_else(|e| {
         if e.kind() == klog::ErrorKind::TimedOut {
             Ok(Vec::new())

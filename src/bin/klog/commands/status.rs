@@ -14,13 +14,14 @@ use klog::store::{GroupStatus, Status, TopicStatus};
 use klog::{FindingKind, Log, Manager, Patience, Result};
 use serde_json::{Value, json};
 
+use crate::attention::Attention;
 use crate::options::args::DirArgs;
 use crate::options::config_args;
 use crate::output::{Exit, output_error, progress, tell, terminal, units};
 use crate::read::disk::{DEPTH_MAX, allocated};
 use crate::read::positions::{Position, positions};
 use crate::verb::{Loads, Verb};
-use crate::{attention, memory, store};
+use crate::{memory, store};
 
 const MANUAL: &str = "\
 Examples:
@@ -108,7 +109,11 @@ impl Verb for StatusArgs {
             .flat_map(|dir| directory(dir, limit).map_err(&mut report))
             .collect();
         if let Some(section) = dirs.first_mut() {
+            if is_store {
+                section.json["full_ratio"] = attention.full_ratio.into();
+            }
             let lines = attention
+                .findings
                 .iter()
                 .map(|finding| format!("attention: {finding}"));
             section.lines.extend(lines);
@@ -119,8 +124,7 @@ impl Verb for StatusArgs {
         topics.sort_by_cached_key(|logs| std::cmp::Reverse(bytes_of(logs)));
         // Scripts get these lines whatever the state of the store is.
         let is_for_person = is_store && !self.json && std::io::stdout().is_terminal();
-        let explains_limit =
-            limit.is_some() && (!is_for_person || attention::is_nearly_full(&of_store));
+        let explains_limit = limit.is_some() && (!is_for_person || attention.is_nearly_full());
         let describe = |logs: &[Arc<Log>]| {
             let positions = by_topic
                 .get(&logs[0].partition().topic)
@@ -141,7 +145,7 @@ impl Verb for StatusArgs {
             });
             let mut object = json!({"dirs": dirs, "topics": topics});
             if is_store {
-                object["attention"] = attention.into();
+                object["attention"] = attention.findings.into();
             }
             object.to_string()
         } else {
@@ -157,11 +161,11 @@ impl Verb for StatusArgs {
 }
 
 /// The status of a store, and what needs attention in it.
-fn read_store(dir: &Path) -> Result<(Status, Vec<String>)> {
+fn read_store(dir: &Path) -> Result<(Status, Attention)> {
     let store = store::open_read_only(dir)?;
     let status = store.status(&Patience::ENDLESS)?;
-    let findings = attention::findings(dir, &store, &status, SystemClock.now().0);
-    Ok((status, findings))
+    let attention = Attention::of(dir, &store, &status, SystemClock.now().0);
+    Ok((status, attention))
 }
 
 fn bytes_of(logs: &[Arc<Log>]) -> u64 {

@@ -10,7 +10,8 @@ use crate::log::{AppendOptions, Log, WriteDurability};
 use crate::manager::CreateOptions;
 use crate::store::Position;
 use crate::store::owner::receipts::{self, PlannedSend, Receipt, record_intent};
-use crate::store::owner::topics::{Share, Topic, is_internal};
+use crate::store::owner::space::WriteKind;
+use crate::store::owner::topics::{Topic, TopicWrite, is_internal};
 use crate::store::protocol::Admin;
 use crate::store::protocol::receipt::Intent;
 use crate::types::{Offset, TopicPartition};
@@ -42,13 +43,18 @@ impl Administration {
                 ref batch,
                 only_deletes,
             } => {
-                // Deletes from a table may exceed the topic's size limit, because they are how space is freed.
-                let share = match topic.kind() {
-                    Some(TopicKind::Table) if only_deletes => Share::Unlimited,
-                    _ => Share::Plain,
+                // The batch is not decoded here, so all its tombstones count as deleting keys.
+                let only_deletes = only_deletes && topic.kind() == Some(TopicKind::Table);
+                let write = TopicWrite {
+                    bytes: batch.len() as u64,
+                    kind: if only_deletes {
+                        WriteKind::Settles
+                    } else {
+                        WriteKind::Adds
+                    },
+                    only_deletes,
                 };
-                let _space =
-                    topic.claim_space(self.context.manager(), batch.len() as u64, share)?;
+                let _space = topic.claim_space(self.context.manager(), write)?;
                 let offset = append(&topic, &self.log_of(name, partition)?, batch, receipt)?;
                 positions.push(Position { partition, offset });
             }

@@ -140,9 +140,7 @@ fn full_window(stored: &StoredJobs) -> Option<String> {
         state.next() - state.first_unfinished()
     })?;
     let first = jobs.state_of(source).jobs().next()?;
-    if jobs.selection().next_ready().is_some()
-        || window::left(stored.context().manager(), jobs.unfinished()) > 0
-    {
+    if jobs.selection().next_ready().is_some() || !window::is_used_up(stored) {
         return None;
     }
     let error = jobs

@@ -13,7 +13,6 @@ use super::dead::DeadJobs;
 use super::expiry::Expiry;
 use super::letters::restore_identity;
 use super::prefetch::Prefetch;
-use super::rotation::Rotation;
 use super::state::{Candidate, KeyHash};
 use super::stored::{Change, StoredJobs};
 use super::{JobId, window};
@@ -48,7 +47,6 @@ pub(super) struct Dispatcher {
     prefetch: Prefetch,
     /// The number of the source that is read next.
     next_source: usize,
-    rotation: Rotation,
 }
 
 impl Dispatcher {
@@ -58,7 +56,6 @@ impl Dispatcher {
             expiry: Expiry::new(sources),
             prefetch: Prefetch::default(),
             next_source: 0,
-            rotation: Rotation::default(),
         }
     }
 
@@ -87,15 +84,6 @@ impl Dispatcher {
             record.attempt = change
                 .jobs_mut()
                 .start(id, worker.member, take.serial, worker.policy);
-            let manager = change.context().manager();
-            // In a nearly full store, the workers stay with one partition for many jobs, so that whole segments can be deleted.
-            if let Some(next) =
-                self.rotation
-                    .note_start(manager, group.topic(), id.source.index(), record.bytes())
-            {
-                self.next_source = next;
-                change.jobs_mut().continue_at(next);
-            }
             // The worker answers with this token. The number of its request distinguishes this delivery from a later one of the job.
             record.token = Token {
                 member: worker.member,
@@ -213,10 +201,12 @@ impl Dispatcher {
         worker: Worker<'_>,
         records: usize,
     ) -> Result<bool> {
-        let records = records.min(window::left(
-            change.context().manager(),
-            change.jobs().unfinished(),
-        ));
+        // An idle group must not compact for a window that it has no use for.
+        let is_unread = |source| change.jobs().state_of(source).next() < change.end_of(source);
+        if !change.jobs().sources().any(is_unread) {
+            return Ok(false);
+        }
+        let records = window::open_for(change, records);
         if records == 0 {
             // The window opens when a job ends, or when the store gains space. The latter wakes no worker, so the worker also polls.
             change.waits_mut().note_idle_worker();

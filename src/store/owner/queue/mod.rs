@@ -29,7 +29,7 @@
 //! | `dead` | The rules for a dead job, which are the same before and after that |
 //! | `operator`, `copy` | Retry, discard, skip and rename |
 //! | `alerts`, `waits` | The warnings and why a group is blocked. What waits for a job to end |
-//! | `rotation`, `stall` | The order of the partitions in a nearly full store, and when its handlers have waited too long |
+//! | `stall` | When the handlers in a full store have waited too long |
 
 mod alerts;
 mod copy;
@@ -43,7 +43,6 @@ mod mover;
 mod operator;
 mod prefetch;
 mod progress;
-mod rotation;
 mod stall;
 mod state;
 mod stored;
@@ -52,7 +51,6 @@ mod window;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::error::Result;
 use crate::format::group_notes::MemberId;
@@ -321,34 +319,27 @@ impl WorkQueue {
 
 /// A full store.
 impl WorkQueue {
-    /// Postpones the `own` jobs of a worker whose transaction has found no space, if another job should run first. Returns whether
-    /// it has.
+    /// Postpones the `own` jobs of a worker whose transaction has found no space, if another job can run. Returns whether it has.
     ///
-    /// The oldest unfinished job of a partition keeps its segment from being deleted. If all workers waited for space, none would
-    /// take that job, and no space would ever come.
+    /// That job may free space. If all workers waited instead, none would take it, and no space would ever come.
     pub(crate) fn give_way(&mut self, group: StoredGroup<'_>, own: &[JobId]) -> Result<bool> {
-        self.mover
-            .move_all(group, &mut self.stored, OnCorruption::Fail)?;
         let jobs = self.jobs();
-        let next = jobs.selection().next_ready();
-        // A suspect cannot start while this worker holds a job, and ready suspects come before all other jobs.
-        let is_next_more_useful =
-            next.is_some_and(|next| next.is_suspect || jobs.is_first_of_source(next.id));
-        if !is_next_more_useful || own.iter().any(|id| jobs.is_first_of_source(*id)) {
+        let is_unread = |source| jobs.state_of(source).next() < self.end_of(source);
+        let can_read = || jobs.sources().any(is_unread) && !window::is_used_up(&self.stored);
+        if jobs.selection().next_ready().is_none() && !can_read() {
             return Ok(false);
         }
+        let postponed = Nack::Postpone(self.stall().postponement());
         if !std::mem::replace(&mut self.has_given_way, true) {
             self.stored.context().warn(format_args!(
-                "the store is full, so transactions of group {} in topic {} fail in favour of earlier jobs, and their jobs run again",
+                "the store is full, so transactions of group {} in topic {} fail in favour of other jobs, and their jobs run again",
                 group.name(),
                 group.topic().name()
             ));
         }
         self.stored.change(group, |change| {
             for id in own {
-                change
-                    .jobs_mut()
-                    .nack(*id, &Nack::Postpone(Duration::ZERO), &Retries::default());
+                change.jobs_mut().nack(*id, &postponed, &Retries::default());
             }
             Ok(true)
         })

@@ -6,6 +6,9 @@
 //!
 //! One atomic write appends the letter and finishes the job, so a crash neither loses nor duplicates it. A full store may refuse that
 //! write. The job then stays dead in its source, and the move is tried again.
+//!
+//! A move that frees the job's record settles, and only the letter's headers come from the handlers' share. If another group still needs
+//! the record, the move adds data like a send. So dead jobs never take the space that is needed to finish the others.
 
 use std::sync::Arc;
 
@@ -13,18 +16,27 @@ use super::JobId;
 use super::letters::dead_letter;
 use super::stored::StoredJobs;
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::{Rank, Request};
 use crate::log::Log;
 use crate::manager::WriteBatch;
 use crate::store::Message;
 use crate::store::owner::commits::{RECHECK, StoredGroup};
 use crate::store::owner::read::{Cursors, OnCorruption};
+use crate::store::owner::space::{
+    BATCH_OVERHEAD, WriteKind, added_bytes, freed_by_finishing, queued_bytes,
+};
 use crate::store::owner::topics::Topic;
 use crate::types::TimestampMs;
+
+/// A round of moves ends after so many refusals. The next one continues there, so that large letters hold up no others.
+const ROUND_REFUSALS_MAX: usize = 8;
 
 pub(super) struct LetterMover {
     cursors: Arc<Cursors>,
     dead_letters: Arc<Topic>,
     refusal: Option<Refusal>,
+    /// The job with which the next round starts.
+    resume_at: Option<JobId>,
 }
 
 /// The last move that was refused, because the store was full or the letter was too large.
@@ -40,6 +52,7 @@ impl LetterMover {
             cursors: Arc::clone(cursors),
             dead_letters,
             refusal: None,
+            resume_at: None,
         }
     }
 
@@ -69,17 +82,25 @@ impl LetterMover {
         self.refusal
             .take_if(|refusal| u128::from(now.0.abs_diff(refusal.at.0)) >= RECHECK.as_millis());
         if self.refusal.is_none() {
-            for id in stored.jobs().failed().keys().copied().collect::<Vec<_>>() {
-                // After a refusal only the first unfinished job of a source can succeed. Its move advances the committed offset, and so may
-                // use the space that a full store reserves for such writes.
-                if self.refusal.is_some() && !stored.jobs().is_first_of_source(id) {
-                    continue;
+            let first = self.resume_at.take().unwrap_or(JobId::before_source(0));
+            let failed = stored.jobs().failed();
+            let round: Vec<_> = failed
+                .range(first..)
+                .chain(failed.range(..first))
+                .map(|(id, _)| *id)
+                .collect();
+            let mut refusals = 0;
+            for id in round {
+                if refusals == ROUND_REFUSALS_MAX {
+                    self.resume_at = Some(id);
+                    break;
                 }
                 match self.move_one(group, stored, id, on_corruption) {
                     Err(error)
                         if error.lacks_space() || error.kind() == ErrorKind::RecordListTooLarge =>
                     {
                         self.refusal = Some(Refusal { error, at: now });
+                        refusals += 1;
                     }
                     outcome => outcome?,
                 }
@@ -127,6 +148,7 @@ impl LetterMover {
         };
         let log = self.dead_letters.first_log();
         let mut batch = WriteBatch::new();
+        batch.set_rank(admit(group, stored, id, &letter)?);
         batch.append(log).push(
             letter_time(&letter, log),
             letter.key.as_deref(),
@@ -140,6 +162,26 @@ impl LetterMover {
         group.note_commit();
         Ok(())
     }
+}
+
+/// Frees the space for the move of a job, and returns the rank of its write. Fails if the move must wait.
+fn admit(group: StoredGroup<'_>, stored: &StoredJobs, id: JobId, letter: &Message) -> Result<Rank> {
+    let (manager, log) = (stored.context().manager(), stored.log(id.source));
+    let added = BATCH_OVERHEAD + added_bytes(letter);
+    // The write also has a copy in the journal.
+    if manager.space().is_ample(2 * added) {
+        return Ok(Rank::Plain);
+    }
+    let record = std::iter::once(id.offset..id.offset.next());
+    let freed = freed_by_finishing(manager, log, group.name(), record).unwrap_or(0);
+    let kind = if freed > 0 {
+        WriteKind::Settles
+    } else {
+        WriteKind::Adds
+    };
+    let margin = kind.margin(manager, queued_bytes(group.topic().logs()));
+    log.free_dir_space(Request::of(added.saturating_sub(freed)).leaving(margin))?;
+    Ok(kind.rank(false))
 }
 
 /// A letter keeps the timestamp of its job, unless that is in the future, which the dead-letter queue might refuse.

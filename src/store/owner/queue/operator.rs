@@ -113,14 +113,9 @@ impl Operator<'_> {
             Action::Retry => passed + selected.len(),
             Action::Discard => passed,
         };
-        let passes_letters = passed > 0 && end > self.dead_from(source);
-        let has_too_many_letters =
-            passes_letters && !window::fits_letters(manager, jobs.letters() + passed);
-        if has_too_many_letters
-            || added > 0 && window::left(manager, jobs.unfinished() + added) == 0
-        {
+        if added > 0 && !window::admits(self.stored, added) {
             let text = format!(
-                "group {} cannot keep track of the {passed} records before the job at {}; first handle those, or raise the size limit",
+                "group {} cannot keep track of the {passed} records before the job at {}; first handle those, or free space in the store",
                 self.group.name(),
                 alerts::describe(self.stored, source.job(selected[0]))
             );

@@ -6,11 +6,16 @@
 //! If no job of the group finishes for five seconds while its writes are being refused, the group has *stalled*. One waiting send then
 //! fails, or a waiting transaction causes a warning, and the next five seconds begin.
 
+use std::time::Duration;
+
 use crate::types::TimestampMs;
 
 /// How long refusals must continue before the group has stalled. A waiting write is repeated several times a second, so this long without a
 /// refusal also means that no write waits any more.
 const STALL_MS: i64 = 5000;
+const POSTPONEMENT_MS_MIN: i64 = 100;
+/// Below `STALL_MS`, so that the stall lasts while its jobs are postponed.
+const POSTPONEMENT_MS_MAX: i64 = 4000;
 
 pub(crate) const STALLED: &str = "handlers wait to send, but only their own jobs can free space, so a send fails every 5 seconds and its job is postponed; raise the limit, or send in the job's transaction";
 
@@ -21,6 +26,8 @@ pub(crate) const TRANSACTIONS_WAIT: &str = "transactions wait for space, but onl
 pub(crate) struct Stall {
     /// When the current wait began: at the first refusal, or when the last stall was reported.
     since_ms: i64,
+    /// The first refusal.
+    first_ms: i64,
     /// The latest refusal.
     last_ms: Option<i64>,
     /// The text of the last stall that was reported: [`STALLED`] or [`TRANSACTIONS_WAIT`].
@@ -38,6 +45,7 @@ impl Stall {
     pub(crate) fn note_refusal(&mut self, now: TimestampMs) -> bool {
         if !self.lasts(now) {
             self.since_ms = now.0;
+            self.first_ms = now.0;
             self.reason = None;
         }
         self.last_ms = Some(now.0);
@@ -53,6 +61,17 @@ impl Stall {
             self.reason = Some(reason);
         }
         is_due
+    }
+
+    /// For how long a job whose output was refused makes way for the others. That grows while no job finishes, so that the handlers do
+    /// not run again and again in vain.
+    pub(super) fn postponement(&self) -> Duration {
+        let waited_ms = self.last_ms.unwrap_or(self.first_ms) - self.first_ms;
+        Duration::from_millis(
+            waited_ms
+                .clamp(POSTPONEMENT_MS_MIN, POSTPONEMENT_MS_MAX)
+                .unsigned_abs(),
+        )
     }
 
     /// The reason of the last stall, for as long as writes are still being refused.

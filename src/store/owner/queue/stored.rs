@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use super::state::{Failure, Jobs, Now, SourceChanges};
 use super::waits::Waits;
+use super::window::HeldState;
 use super::{JobId, Source};
 use crate::error::Result;
 use crate::format::group_notes::{ACTIVE, Extras, MemberId};
@@ -43,6 +44,7 @@ pub(super) struct StoredJobs {
     /// The values that were last stored for `missed` and for the list of jobs whose worker's process has died once.
     stored_extras: Extras,
     waits: Waits,
+    held_state: HeldState,
 }
 
 /// The right to change jobs, which are stored afterwards.
@@ -93,6 +95,7 @@ impl StoredJobs {
     ) -> Self {
         Self {
             context: Arc::clone(context),
+            held_state: HeldState::new(context.manager().space(), jobs.unfinished()),
             jobs,
             logs,
             missed: extras.missed,
@@ -124,6 +127,10 @@ impl StoredJobs {
         } else {
             self.log(source).last_stable_offset()
         }
+    }
+
+    pub(super) fn held_state(&self) -> &HeldState {
+        &self.held_state
     }
 
     pub(super) fn waits(&self) -> &Waits {
@@ -238,6 +245,7 @@ impl StoredJobs {
     /// The second half of [`Self::finish`]: removes the jobs from memory after the write has succeeded.
     pub(super) fn complete(&mut self, group: StoredGroup<'_>, source: Source, offsets: &[Offset]) {
         self.jobs.mark_stored(source, offsets);
+        self.held_state.update(self.jobs.unfinished());
         self.release_isolations();
         if offsets.is_empty() {
             return;
@@ -264,7 +272,8 @@ impl StoredJobs {
     /// Reads the clock and the store's size limit. Must precede other changes, whose delays and time limits start at that time.
     pub(super) fn set_time(&mut self) {
         self.jobs.set_time(self.now());
-        self.jobs.set_size_limit(self.context.limit());
+        self.jobs
+            .set_size_limit(self.context.manager().space().scale());
     }
 
     pub(super) fn run_deadlines(&mut self, policy: &Retries) {

@@ -1,45 +1,94 @@
 //! The *window*: how many records a group of workers may have read and not finished.
 //!
-//! Each such job takes memory, and space for its stored state. A group whose window is used up starts no new job, so one that
-//! fails for hours cannot make that state grow without a bound.
+//! Each such job takes memory, and its stored state grows when it fails. So a group reads a record only if there is space for that
+//! state, and holds the space until the job is finished. An answer then always fits. A group whose window is used up starts no new job.
 
-use crate::io::{Rank, Request};
-use crate::manager::Manager;
-use crate::types::to_usize;
+use std::sync::Arc;
+
+use super::stored::StoredJobs;
+use crate::format::group_notes::PAGE_JOBS;
+use crate::io::{Hold, Margin, Request, Space};
 
 /// The largest window. It lets a million jobs wait while others run. The stored state of one log can list slightly more jobs than this.
 pub(super) const UNFINISHED_MAX: usize = 1_040_000;
-/// A store with a size limit reserves part of it for commits, and the stored state of the jobs must fit there. So the window has one job
-/// for this many bytes of the limit.
-const LIMIT_PER_JOB: u64 = 1000;
-/// The size limit does not apply to a group with fewer jobs than this, so that the workers can free space even in a full store.
+/// The headroom for commits covers so many jobs, so that the workers can free space even in a full store.
 const UNFINISHED_MIN: usize = 256;
+/// About what the state of a delayed job with an error takes.
+const JOB_BYTES: u64 = 32;
+/// A group may have one job for so many bytes of the store's bound at the expense of the *handlers' share*, the space that is kept for
+/// the output of jobs. Further ones need ordinary space.
+const BOUND_PER_JOB: u64 = 1000;
 
-/// Whether a group may track this number of dead letters as jobs, which it must when an operator retries or discards a later one. Such jobs
-/// can stay for long, so they may take only half of the window.
-pub(super) fn fits_letters(manager: &Manager, letters: usize) -> bool {
-    left(manager, 2 * letters) > 0
+/// The space that is held for the state of a group's jobs.
+pub(super) struct HeldState(Hold);
+
+impl HeldState {
+    pub(super) fn new(space: &Arc<Space>, unfinished: usize) -> Self {
+        let mut held = Self(Hold::new(space));
+        held.update(unfinished);
+        held
+    }
+
+    /// Follows the number of jobs in steps, so that few changes reach the directory.
+    pub(super) fn update(&mut self, unfinished: usize) {
+        self.0
+            .set_relief((unfinished - unfinished % UNFINISHED_MIN) as u64 * JOB_BYTES);
+    }
 }
 
-/// How many more records a group may read, if it has `unfinished` jobs now.
-pub(super) fn left(manager: &Manager, unfinished: usize) -> usize {
-    let usage = if unfinished >= UNFINISHED_MIN {
-        manager.usage()
+/// The space for the state of `added` more jobs, or `None` if they need none.
+fn request_for(stored: &StoredJobs, added: usize) -> Option<Request> {
+    let unfinished = stored.jobs().unfinished();
+    let budget = stored.context().manager().space().any_budget()?;
+    let is_small = (unfinished + added) as u64 <= budget.limit / BOUND_PER_JOB;
+    // The jobs that the running request has read are neither stored nor held yet. Their state needs space for both.
+    let unheld = ((unfinished + added) as u64 * JOB_BYTES)
+        .saturating_sub(stored.held_state().0.demand().relief);
+    let margin = if is_small {
+        Margin::default()
     } else {
-        None
+        Margin::LARGEST
     };
-    let Some(usage) = usage else {
-        return UNFINISHED_MAX.saturating_sub(unfinished);
+    (unfinished + added > UNFINISHED_MIN).then(|| Request::of(2 * unheld).leaving(margin))
+}
+
+fn fits_now(stored: &StoredJobs, added: usize) -> bool {
+    let space = stored.context().manager().space();
+    stored.jobs().unfinished() + added <= UNFINISHED_MAX
+        && request_for(stored, added).is_none_or(|request| space.refusing(&request, 0).is_none())
+}
+
+/// Whether the group may have `added` more jobs. It frees space for them if it must.
+pub(super) fn admits(stored: &StoredJobs, added: usize) -> bool {
+    stored.jobs().unfinished() + added <= UNFINISHED_MAX
+        && request_for(stored, added)
+            .is_none_or(|request| stored.logs()[0].free_dir_space(request).is_ok())
+}
+
+/// The fewest records that a read needs space for.
+fn least_read(stored: &StoredJobs) -> usize {
+    let unfinished = stored.jobs().unfinished();
+    let bound = if unfinished < UNFINISHED_MIN {
+        UNFINISHED_MIN
+    } else {
+        UNFINISHED_MAX
     };
-    // `Relief` is the priority of the writes that free space. If even those lack over half a segment, the group reads nothing more.
-    let relief = Request {
-        rank: Rank::Relief { loan: 0 },
-        ..Request::default()
-    };
-    if usage.shortfall(&relief) > usage.budget.segment_bytes() / 2 {
-        return 0;
+    bound.saturating_sub(unfinished).clamp(1, PAGE_JOBS)
+}
+
+/// How many of `wanted` more records the group may read.
+pub(super) fn open_for(stored: &StoredJobs, wanted: usize) -> usize {
+    let least = least_read(stored);
+    if fits_now(stored, wanted) {
+        wanted
+    } else if admits(stored, least) {
+        least
+    } else {
+        0
     }
-    to_usize(usage.budget.limit / LIMIT_PER_JOB)
-        .min(UNFINISHED_MAX)
-        .saturating_sub(unfinished)
+}
+
+/// Whether the group can read nothing more without freeing space.
+pub(super) fn is_used_up(stored: &StoredJobs) -> bool {
+    !fits_now(stored, least_read(stored))
 }

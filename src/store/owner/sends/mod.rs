@@ -5,8 +5,8 @@
 //!
 //! A *session* is the caller's store handle. It may *defer* its syncs, so that its sends return before they are durable.
 
+mod admission;
 mod batches;
-mod margin;
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -18,28 +18,20 @@ use crate::manager::WriteBatch;
 use crate::store::Message;
 use crate::store::owner::context::Context;
 use crate::store::owner::sessions::Session;
-use crate::store::owner::topics::{Share, Topic};
+use crate::store::owner::space::WriteKind;
+use crate::store::owner::topics::Topic;
 use crate::store::owner::upkeep::Upkeep;
 use crate::store::protocol::outcome_unknown;
 use crate::types::Offset;
 
+pub(crate) use admission::{Admission, Kinds, admit, admit_at_once};
 pub(crate) use batches::{Chunk, Target, chunks_of};
-pub(crate) use margin::{is_temporary, leave_space_for_consumers};
 
 /// A thread keeps its builder for the next send, unless a large one has made it grow beyond this.
 const KEPT_BUILDER_BYTES: usize = 256 << 10;
 
 thread_local! {
     static BUILDER: RefCell<BatchBuilder> = RefCell::default();
-}
-
-/// What one of the store's own writes adds to the live data.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Growth {
-    /// It deletes as much as it sends, so it may use the space that a full store reserves for writes that free space.
-    None,
-    /// It adds data, so it is limited like a program's send.
-    Lasting,
 }
 
 pub(crate) struct Sends {
@@ -64,6 +56,7 @@ impl Sends {
         chunk: &Chunk<'_>,
         durability: WriteDurability,
         witness: Option<&dyn Witness>,
+        admission: &Admission<'_>,
     ) -> Result<Offset> {
         let log = &topic.logs()[chunk.log_index];
         let mut builder = BUILDER.try_with(RefCell::take).unwrap_or_default();
@@ -74,7 +67,7 @@ impl Sends {
         builder.clear();
         chunk.fill(&mut builder, log.now())?;
         let done = log
-            .append_witnessed(&mut builder, &options, witness)
+            .append_witnessed(&mut builder, &options, witness, Some(admission.rank))
             .map_err(unless_stored)?;
         if builder.capacity_bytes() <= KEPT_BUILDER_BYTES {
             let _ = BUILDER.try_with(|kept| kept.replace(builder));
@@ -94,10 +87,12 @@ impl Sends {
 
     /// A write that the store makes by itself, for its timers. Durably stores all records or none. It frees space, but does not
     /// wait for any.
+    ///
+    /// `kind` is that in the store. The write always adds data to the topics of its sends.
     pub(crate) fn store_own(
         &self,
         sends: &[(Arc<Topic>, Vec<&Message>)],
-        growth: Growth,
+        kind: WriteKind,
     ) -> Result<()> {
         let manager = self.context.manager();
         let mut targets = Vec::new();
@@ -109,23 +104,13 @@ impl Sends {
                 WriteDurability::Synced,
             )?);
         }
-        // Each claim sets space aside under its topic's size limit until the write has ended.
-        let mut claims = Vec::new();
-        for target in &targets {
-            let share = if target.only_deletes {
-                Share::Unlimited
-            } else {
-                Share::Plain
-            };
-            if growth == Growth::Lasting && !target.topic.is_for_timers() {
-                leave_space_for_consumers(target, share)?;
-            }
-            claims.push(target.topic.claim_space(manager, target.bytes(), share)?);
-        }
+        let kinds = Kinds {
+            in_store: kind,
+            in_topics: vec![WriteKind::Adds; targets.len()],
+        };
+        let admission = admit(manager, &targets, &kinds)?;
         let mut batch = self.new_batch(&targets)?;
-        if growth == Growth::None {
-            batch.count_as_relief();
-        }
+        batch.set_rank(admission.rank);
         let stored = manager.write(&mut batch);
         stored.map_err(|error| self.at_limit(unless_stored(error)))?;
         self.note_stored(&targets);

@@ -8,26 +8,42 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use super::claims::Claim;
 use super::index::TimerReader;
+use super::largest::hold_for;
 use super::pending::{PendingTimer, is_misdated, timer_record};
-use super::{TimerLog, Timers};
+use super::{LIMIT_PER_RECORD_BYTE, TimerLog, Timers};
 use crate::config::{ConfigSet, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::timer::{self, TOPIC};
+use crate::io::Hold;
 use crate::store::owner::sends::check_sendable;
+use crate::store::owner::space::{BATCH_OVERHEAD, Effect, added_bytes};
 use crate::store::owner::topics::{ANY_RECORD_BYTES, Topic, ensure_own_topic};
 use crate::store::protocol::{TimerAction, TimerChange, random_id};
 use crate::store::{Message, When};
 
 const ID_BYTES_MAX: usize = 512;
-/// A send for later may take at most 1/32 of the size limit, so that even a full store can make it. The timers leave an eighth of the
-/// limit free, and making a send needs its size twice, beside a new segment.
-const LIMIT_PER_RECORD_BYTE: u64 = 32;
 
 /// What a write adds to the timers' topic. Nobody else changes those timers until it is dropped.
 pub(crate) struct Prepared<'a> {
     pub(crate) topic: Arc<Topic>,
     pub(crate) records: Vec<Message>,
+    pub(crate) effect: Effect,
+    timers: &'a Timers,
+    /// The space to fire these timers, if one is larger than all that are pending. The write must fit beside it.
+    firing: Option<Hold>,
     _claim: Claim<'a>,
+}
+
+impl Prepared<'_> {
+    /// Must follow the write. The index takes over the space that was held for its timers.
+    pub(crate) fn finish(&self) {
+        if self.firing.is_some()
+            && let Ok(Some(timer_log)) = self.timers.log()
+        {
+            // After a failure the next use of the index does that.
+            drop(timer_log.index());
+        }
+    }
 }
 
 impl Timers {
@@ -68,28 +84,44 @@ impl Timers {
             .claims
             .all(keys.iter().map(|key| self.hash(key)).collect());
         let mut records = Vec::new();
+        let mut effect = Effect::default();
         for (change, key) in changes.iter().zip(keys) {
-            records.extend(record_for(&timer_log, change, key)?);
+            // A send without an id does not wait for the index to load.
+            let earlier = match &change.id {
+                Some(id) => TimerReader::new(&timer_log).find(&change.topic, id)?,
+                None => None,
+            };
+            let earlier_bytes = earlier
+                .as_ref()
+                .map_or(0, |timer| added_bytes(&timer.with_due_time(timer.due_ms)));
+            if let Some(record) = record_for(&timer_log, change, key, earlier)? {
+                // The tombstone of a timer is not kept.
+                effect.added += record.value.as_ref().map_or(0, |_| added_bytes(&record));
+                effect.freed += earlier_bytes;
+                records.push(record);
+            }
         }
+        effect.added += u64::from(effect.added > effect.freed) * BATCH_OVERHEAD;
+        let largest = records.iter().map(added_bytes).max().unwrap_or(0);
+        let unheld = largest.saturating_sub(self.held_firing.lock().bytes());
         Ok(Some(Prepared {
             topic: timer_log.topic,
             records,
+            effect,
+            timers: self,
+            firing: hold_for(self.context.manager().space(), unheld),
             _claim: claim,
         }))
     }
 }
 
-/// The record that makes a change, or `None` if the timer is already as it should be.
+/// The record that makes a change to the timer `earlier`, or `None` if that is already as it should be.
 fn record_for(
     timer_log: &TimerLog<'_>,
     change: &TimerChange,
     key: Vec<u8>,
+    earlier: Option<PendingTimer>,
 ) -> Result<Option<Message>> {
-    // A send without an id does not wait for the index to load.
-    let earlier = match &change.id {
-        Some(id) => TimerReader::new(timer_log).find(&change.topic, id)?,
-        None => None,
-    };
     check_found(change, earlier.as_ref())?;
     let (when, record) = match &change.action {
         TimerAction::Keep => return Ok(None),

@@ -17,7 +17,7 @@ use super::{TimerLog, Timers};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Stopwatch;
 use crate::store::Message;
-use crate::store::owner::sends::Growth;
+use crate::store::owner::space::WriteKind;
 use crate::types::to_usize;
 
 /// One round fires about so many timers, which bounds how long it holds their claims.
@@ -100,8 +100,8 @@ impl TimerLog<'_> {
         let (renewed, single): (Vec<_>, Vec<_>) = due.into_iter().partition(|timer| {
             timer.when.is_schedule() || is_misdated(&timer.when, timer.set_ms, now_ms)
         });
-        self.fire(&single, Growth::None, &mut backoffs)?;
-        self.fire(&renewed, Growth::Lasting, &mut backoffs)?;
+        self.fire(&single, WriteKind::Settles, &mut backoffs)?;
+        self.fire(&renewed, WriteKind::Adds, &mut backoffs)?;
         Ok(Round::Progress)
     }
 
@@ -150,12 +150,22 @@ impl TimerLog<'_> {
     }
 
     /// Stores the `timers`, which are claimed and grouped by topic. After a refusal it finds those that can be stored without the others.
-    fn fire(&self, timers: &[PendingTimer], growth: Growth, backoffs: &mut Backoffs) -> Result<()> {
+    fn fire(
+        &self,
+        timers: &[PendingTimer],
+        kind: WriteKind,
+        backoffs: &mut Backoffs,
+    ) -> Result<()> {
         let Some(first) = timers.first() else {
             return Ok(());
         };
+        if backoffs.until_ms.contains_key(&first.topic)
+            && timers.iter().all(|timer| timer.topic == first.topic)
+        {
+            return Ok(());
+        }
         let stopwatch = Stopwatch::start();
-        let Err(error) = self.store_fired(timers, growth) else {
+        let Err(error) = self.store_fired(timers, kind) else {
             return Ok(());
         };
         self.timers.context.manager().health().check()?;
@@ -164,12 +174,12 @@ impl TimerLog<'_> {
         let backoff_ms =
             BACKOFF_MS.max(stopwatch.elapsed().as_millis().try_into().unwrap_or(0) * 4);
         // Such an error concerns the whole topic. Any other is caused by one timer, which halving the write finds.
-        let is_about_topic =
-            error.lacks_space() || error.kind() == ErrorKind::UnknownTopicOrPartition;
+        let is_about_topic = error.lacks_space() && !self.may_fit_in_halves(timers, kind, &error)
+            || error.kind() == ErrorKind::UnknownTopicOrPartition;
         if by_topic().nth(1).is_some() {
-            return by_topic().try_for_each(|own| self.fire(own, growth, backoffs));
+            return by_topic().try_for_each(|own| self.fire(own, kind, backoffs));
         } else if is_about_topic
-            && growth == Growth::None
+            && kind == WriteKind::Settles
             && !self.is_too_large_for_reserve(first, &error)
         {
             self.back_off(&first.topic, &error, backoff_ms, backoffs);
@@ -177,10 +187,23 @@ impl TimerLog<'_> {
             self.postpone(timers, &error, backoff_ms.max(RETRY_MS), backoffs);
         } else {
             let (earlier, later) = timers.split_at(timers.len() / 2);
-            self.fire(earlier, growth, backoffs)?;
-            self.fire(later, growth, backoffs)?;
+            self.fire(earlier, kind, backoffs)?;
+            self.fire(later, kind, backoffs)?;
         }
         Ok(())
+    }
+
+    /// Whether a write of `timers` was refused because it is larger than the store's reserve, which covers any single one.
+    pub(super) fn may_fit_in_halves(
+        &self,
+        timers: &[PendingTimer],
+        kind: WriteKind,
+        error: &Error,
+    ) -> bool {
+        timers.len() > 1
+            && kind == WriteKind::Settles
+            && error.lacks_space()
+            && self.timers.context.is_store_refusal(error)
     }
 
     /// Whether the store, and not the topic, has refused a timer that is larger than a usual write. Smaller ones may still fit.
@@ -189,7 +212,7 @@ impl TimerLog<'_> {
             && timer.record.bytes() as u64 > self.write_bytes()
     }
 
-    fn store_fired(&self, timers: &[PendingTimer], growth: Growth) -> Result<()> {
+    fn store_fired(&self, timers: &[PendingTimer], kind: WriteKind) -> Result<()> {
         let calendar = &self.timers.calendar;
         let now_ms = self.now_ms();
         let mut sends = Vec::new();
@@ -217,7 +240,7 @@ impl TimerLog<'_> {
             sends.push((self.timers.catalog.topic(&own[0].topic)?, records));
         }
         sends.push((Arc::clone(&self.topic), changes.iter().collect()));
-        self.timers.sends.store_own(&sends, growth)
+        self.timers.sends.store_own(&sends, kind)
     }
 
     fn move_to(&self, timer: &PendingTimer, at_ms: i64) {

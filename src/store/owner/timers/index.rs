@@ -12,11 +12,13 @@ use std::collections::BTreeMap;
 
 use super::TimerLog;
 use super::due::{DueEntry, DueIndex, TimerHash};
+use super::largest::LargeTimers;
 use super::pending::{CORRECTION_MS, PendingTimer, is_misdated};
 use crate::error::Result;
 use crate::format::record::Record;
 use crate::format::timer::{self, TOPIC, Timer};
 use crate::log::{Cursor, CursorOptions};
+use crate::store::owner::space::stored_bytes;
 use crate::store::{Message, When};
 use crate::types::Offset;
 
@@ -29,6 +31,7 @@ pub(super) struct Index {
     /// The topic and the original due time of each timer whose send has failed. `due` holds the time of its retry instead, so the
     /// metrics need this to report how late it is.
     pub(super) postponed: BTreeMap<TimerHash, (String, i64)>,
+    large: LargeTimers,
     /// The index reflects the records below this offset.
     position: Offset,
     /// The latest time at which a delay or a schedule in the index was set. If the clock shows far less, it was corrected.
@@ -39,6 +42,18 @@ pub(super) struct Index {
 impl Index {
     /// Reads the next records. Returns whether it has reached the end.
     pub(super) fn follow(&mut self, timer_log: &TimerLog<'_>) -> Result<bool> {
+        let is_current = self.read_next(timer_log)?;
+        if is_current {
+            let timers = timer_log.timers;
+            timers
+                .held_firing
+                .lock()
+                .set(timers.context.manager().space(), self.large.largest());
+        }
+        Ok(is_current)
+    }
+
+    fn read_next(&mut self, timer_log: &TimerLog<'_>) -> Result<bool> {
         let log = timer_log.topic.first_log();
         // A read-only store must first see what the writing process has appended.
         timer_log.topic.refresh(log)?;
@@ -103,6 +118,8 @@ impl Index {
         let entry = at_ms.map(|at_ms| DueEntry { at_ms, offset });
         let hash = timer_log.timers.hash(key);
         self.postponed.remove(&hash);
+        self.large
+            .set(hash, entry.map_or(0, |_| stored_bytes(record)));
         self.due.set(topic, hash, entry);
     }
 }

@@ -16,7 +16,8 @@ use crate::error::Result;
 use crate::store::job_list::describe_schedule;
 use crate::store::owner::continuation::Continuation;
 use crate::store::owner::receipts::{Receipt, record_intent};
-use crate::store::owner::sends::Growth;
+use crate::store::owner::space::WriteKind;
+use crate::store::owner::topics::Topic;
 use crate::store::protocol::receipt::Intent;
 use crate::store::{JobFilter, JobInfo, JobPage, JobState};
 use crate::types::to_usize;
@@ -115,10 +116,32 @@ impl TimerLog<'_> {
         Ok(count)
     }
 
+    /// Deletes those of the `timers` that are not schedules after sending all to `target`. Without one, it deletes all.
+    fn end(
+        &self,
+        timers: &[PendingTimer],
+        target: Option<&Arc<Topic>>,
+        kind: WriteKind,
+    ) -> Result<()> {
+        let ended = timers
+            .iter()
+            .filter(|timer| target.is_none() || !timer.when.is_schedule());
+        let tombstones: Vec<_> = ended.map(PendingTimer::tombstone).collect();
+        let records = || timers.iter().map(|timer| &timer.record).collect();
+        let mut sends = Vec::from_iter(target.map(|target| (Arc::clone(target), records())));
+        sends.push((Arc::clone(&self.topic), tombstones.iter().collect()));
+        match self.timers.sends.store_own(&sends, kind) {
+            Err(error) if self.may_fit_in_halves(timers, kind, &error) => {
+                let (earlier, later) = timers.split_at(timers.len() / 2);
+                self.end(earlier, target, kind)?;
+                self.end(later, target, kind)
+            }
+            stored => stored,
+        }
+    }
+
     fn delete(&self, timers: &[PendingTimer]) -> Result<()> {
-        let tombstones: Vec<_> = timers.iter().map(PendingTimer::tombstone).collect();
-        let sends = [(Arc::clone(&self.topic), tombstones.iter().collect())];
-        self.timers.sends.store_own(&sends, Growth::None)
+        self.end(timers, None, WriteKind::Settles)
     }
 }
 
@@ -181,23 +204,14 @@ impl Timers {
         let send = |timers: &[PendingTimer]| {
             let largest = timers.iter().map(|timer| timer.record.bytes()).max();
             for some in timers.chunks((bytes_max / largest.unwrap_or(1)).max(1)) {
-                let single = some.iter().filter(|timer| !timer.when.is_schedule());
-                let tombstones: Vec<_> = single.map(PendingTimer::tombstone).collect();
-                let growth = if tombstones.len() < some.len() {
+                let kind = if some.iter().any(|timer| timer.when.is_schedule()) {
                     // A schedule's extra send changes nothing else, so a repeated call would make it twice.
                     record_intent(receipt, Intent::Change)?;
-                    Growth::Lasting
+                    WriteKind::Adds
                 } else {
-                    Growth::None
+                    WriteKind::Settles
                 };
-                let sends = [
-                    (
-                        Arc::clone(&target),
-                        some.iter().map(|timer| &timer.record).collect(),
-                    ),
-                    (Arc::clone(&timer_log.topic), tombstones.iter().collect()),
-                ];
-                self.sends.store_own(&sends, growth)?;
+                timer_log.end(some, Some(&target), kind)?;
             }
             Ok(())
         };

@@ -13,6 +13,7 @@
 //! | `pending`, `calendar` | A timer's record, and when it is due |
 //! | `index`, `due` | The index, and how it follows the log |
 //! | `claims` | The locks on ids |
+//! | `largest` | The space that is kept to fire them |
 //! | `change` | Setting and cancelling, in a transaction |
 //! | `fire`, `thread` | Making the sends that are due |
 //! | `manage`, `erase` | Listing, sending early and discarding, for an operator |
@@ -24,6 +25,7 @@ mod due;
 mod erase;
 mod fire;
 mod index;
+mod largest;
 mod manage;
 mod pending;
 mod thread;
@@ -48,13 +50,16 @@ use due::TimerHash;
 pub(crate) use erase::erase_timers;
 use fire::Backoffs;
 use index::Index;
+use largest::HeldFiring;
 pub(crate) use thread::TimerThread;
 
 /// The most that one write fires or discards.
 const WRITE_BYTES: u64 = 1 << 20;
-/// Under a size limit, such a write takes at most 1/512 of it. A full store keeps only a small part of its limit for the writes that
-/// free space, and this one must fit there.
+/// Under a size limit, such a write takes at most 1/512 of it, and on a full disk as much of the store. A full store keeps only a small
+/// reserve for the writes that free space, and this one must fit there.
 const LIMIT_PER_WRITE_BYTE: u64 = 512;
+/// A send for later may take at most 1/32 of the size limit, because the store keeps twice the largest one free to make it.
+const LIMIT_PER_RECORD_BYTE: u64 = 32;
 
 pub(crate) struct Timers {
     context: Arc<Context>,
@@ -66,6 +71,8 @@ pub(crate) struct Timers {
     calendar: Calendar,
     claims: Claims,
     index: Mutex<Index>,
+    /// A leaf lock.
+    held_firing: Mutex<HeldFiring>,
     /// The topics that have refused their sends, and are left alone for a while. Locked for a whole round of firing.
     backoffs: Mutex<Backoffs>,
     /// Whether the store has the timers' topic. A store without it pays nothing for timers.
@@ -82,7 +89,19 @@ impl Timers {
         sends: &Arc<Sends>,
     ) -> Result<Self> {
         // A topic that has failed to load counts too, so that its error is reported.
-        let is_in_use = !catalog.logs_of(TOPIC).is_ok_and(|logs| logs.is_empty());
+        let logs = catalog.logs_of(TOPIC);
+        let is_in_use = !logs.as_ref().is_ok_and(Vec::is_empty);
+        // Until the index is built, the timers may be as large as their log allows.
+        let largest = logs
+            .iter()
+            .flatten()
+            .map(|log| log.size_bytes())
+            .sum::<u64>();
+        let largest = largest.min(
+            context
+                .limit()
+                .map_or(WRITE_BYTES, |limit| limit / LIMIT_PER_RECORD_BYTE),
+        );
         Ok(Self {
             context: Arc::clone(context),
             upkeep: Arc::clone(upkeep),
@@ -92,6 +111,7 @@ impl Timers {
             calendar: Calendar::default(),
             claims: Claims::default(),
             index: Mutex::default(),
+            held_firing: Mutex::new(HeldFiring::new(context.manager().space(), largest)),
             backoffs: Mutex::default(),
             is_in_use: AtomicBool::new(is_in_use),
             is_loading: AtomicBool::new(false),
@@ -135,9 +155,9 @@ impl<'a> TimerLog<'a> {
     }
 
     fn write_bytes(&self) -> u64 {
-        let usage = self.timers.context.manager().usage();
-        usage.map_or(WRITE_BYTES, |usage| {
-            WRITE_BYTES.min(usage.budget.limit / LIMIT_PER_WRITE_BYTE)
+        let scale = self.timers.context.manager().space().scale();
+        scale.map_or(WRITE_BYTES, |scale| {
+            WRITE_BYTES.min(scale / LIMIT_PER_WRITE_BYTE)
         })
     }
 

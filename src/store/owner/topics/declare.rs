@@ -311,9 +311,9 @@ pub(crate) fn ensure_own_topic(
     let create = || create(catalog, name, declared, set);
     // An *essential* write may use the *headroom*, the space that a full store keeps for compaction, segment rolls and checkpoints.
     // That is allowed only while a few rolls still fit afterwards.
-    let lacks_headroom = manager.usage().is_some_and(|usage| {
-        usage.taken + 4 * usage.budget.roll_bytes() > usage.budget.upkeep_ceiling() + usage.excess
-    });
+    let lacks_headroom = manager
+        .usage()
+        .is_some_and(|usage| usage.taken + 4 * usage.budget.roll_bytes() > usage.upkeep_ceiling());
     if lacks_headroom {
         create()
     } else {

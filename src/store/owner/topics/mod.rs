@@ -29,7 +29,7 @@ pub(crate) use names::{
     check_group, check_work_group, dead_letter_origin, dead_letters_of, is_internal,
     is_own_dead_letters,
 };
-pub(crate) use quota::{Claim, Share};
+pub(crate) use quota::{Claim, TopicWrite};
 pub(crate) use topic::{Topic, log_id};
 
 pub(crate) struct Catalog {

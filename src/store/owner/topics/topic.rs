@@ -10,7 +10,7 @@ use std::any::Any;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 
-use super::quota::{self, Claim, Quota, Share};
+use super::quota::{self, Claim, Quota, TopicWrite};
 use crate::config::{LogConfig, TopicKind};
 use crate::error::{Error, Result};
 use crate::format::timer;
@@ -18,6 +18,7 @@ use crate::io::changes::AsOf;
 use crate::keys::{KeyIndex, lane_of};
 use crate::log::Log;
 use crate::manager::Manager;
+use crate::store::owner::space::WriteKind;
 use crate::store::owner::upkeep::Signal;
 use crate::types::Offset;
 
@@ -106,19 +107,23 @@ impl Topic {
     }
 
     /// Sets space aside within the topic's own limit, after freeing what its kind allows. Fails with LOG_FULL.
-    pub(crate) fn claim_space(
-        &self,
-        manager: &Manager,
-        bytes: u64,
-        share: Share,
-    ) -> Result<Claim<'_>> {
-        self.quota
-            .claim(manager, &self.name, &self.logs, bytes, share)
+    pub(crate) fn claim_space(&self, manager: &Manager, write: TopicWrite) -> Result<Claim<'_>> {
+        self.quota.claim(manager, &self.logs, write)
+    }
+
+    /// As [`Self::claim_space`], if nothing must be freed.
+    pub(crate) fn try_claim_space(&self, write: TopicWrite) -> Option<Claim<'_>> {
+        self.quota.try_claim(&self.logs, write)
     }
 
     /// Fails if the topic's own limit can never take a plain send of this size.
     pub(crate) fn check_fits(&self, bytes: u64) -> Result<()> {
-        quota::ceiling_for(&self.name, &self.config(), bytes, Share::Plain).map(drop)
+        let write = TopicWrite {
+            bytes,
+            kind: WriteKind::Adds,
+            only_deletes: false,
+        };
+        quota::check_fits(&self.name, &self.config(), write)
     }
 
     /// The index of the log that stores a key, by Kafka's partitioner.

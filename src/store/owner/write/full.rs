@@ -1,12 +1,11 @@
 //! Whether a write that was refused for lack of space waits, or fails. The *refusal* is its error, and its *targets* are its topics.
 //!
-//! It waits only if consumers or expiry can still free enough. The hard case is a worker, whose own unfinished job may be what holds the
-//! space. The `acks` of its transaction are the jobs that it would have finished. In order:
+//! It waits if consumers or expiry can still free enough. The hard case is the output of a *handler*, whose own unfinished job may be what
+//! holds the space. Its job is postponed, so that another one can run and may free some:
 //!
-//! 1. Compact the worker's queue, and repeat the write if that has freed space.
-//! 2. Fail if waiting cannot help, or if an older job should run first.
-//! 3. Fail a plain send from a job's *handler* after a few seconds, if only that handler's queue could free space.
-//! 4. Otherwise wait.
+//! - A transaction fails as soon as only its own queue could free space, if another job is ready. Its `acks` are the jobs that it
+//!   would have finished.
+//! - A plain send cannot name its job. It fails once its group has stalled, and the worker then postpones the job.
 //!
 //! A *session* is the caller's store handle. A group has *stalled* if it has finished no job during five seconds of refusals.
 
@@ -15,106 +14,83 @@ use super::plan::Acks;
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Request;
+use crate::log::Log;
 use crate::store::owner::groups::slots_of;
 use crate::store::owner::queue::{STALLED, TRANSACTIONS_WAIT};
-use crate::store::owner::sends::{Target, is_temporary};
+use crate::store::owner::read::MaxAge;
+use crate::store::owner::sends::Target;
 use crate::store::owner::sessions::Session;
-use crate::store::owner::topics::Topic;
+use crate::store::owner::space::{WriteKind, has_jobs};
 
-/// Whether a refused write is repeated, or fails with its refusal. `is_in_handler` says that the handler of a running job has made it.
+/// Whether a refused write is repeated, or fails with its refusal. `kind` is its kind in the store.
 pub(super) fn should_wait(
     writes: &Writes,
     session: &Session,
     refusal: &Error,
     targets: &[Target<'_>],
     acks: &mut [Acks<'_>],
-    is_in_handler: bool,
+    kind: WriteKind,
 ) -> Result<bool> {
-    if compact_for_consumer(
-        writes,
-        refusal,
-        targets,
-        acks.iter().map(|acks| acks.stored.topic()),
-    )? {
+    // Another program has taken the reserve, and may give it back.
+    if kind == WriteKind::Settles && refusal.is_no_space() {
         return Ok(true);
     }
-    if !can_free_space(writes, refusal, targets, &[]) || give_way(acks)? {
+    if !can_free_space(writes, refusal, targets, &[]) {
         return Ok(false);
     }
-    if is_in_handler && acks.is_empty() {
+    if kind == WriteKind::HandlerSend {
         end_stall(writes, session, refusal, targets)?;
     }
-    report_waiting_transaction(writes, session, refusal, targets, acks);
+    for acks in acks {
+        if give_way(writes, session, refusal, targets, acks)? {
+            return Ok(false);
+        }
+    }
     Ok(true)
 }
 
-/// Warns the session if a worker's transaction has stalled, and only its own queue could free space. The transaction continues to
-/// wait, because the job's result would not fit in another attempt either.
-fn report_waiting_transaction(
+/// Postpones the jobs of a worker's refused transaction if another job should be tried first. Returns whether it has.
+fn give_way(
     writes: &Writes,
     session: &Session,
     refusal: &Error,
     targets: &[Target<'_>],
-    acks: &mut [Acks<'_>],
-) {
+    Acks {
+        stored,
+        group,
+        finishing,
+    }: &mut Acks<'_>,
+) -> Result<bool> {
+    let topic = stored.topic().name();
+    let depends_on_own = !can_free_space(writes, refusal, targets, &[topic]);
+    // The limit of another topic is lifted only by that topic's consumers.
+    let may_help = depends_on_own || writes.context.is_store_refusal(refusal);
+    let Some(queue) = group.queue().filter(|_| may_help) else {
+        return Ok(false);
+    };
     let now = writes.context.monotonic();
-    for Acks { stored, group, .. } in acks {
-        let topic = stored.topic().name();
-        if let Some(queue) = group.queue()
-            && !can_free_space(writes, refusal, targets, &[topic])
-            && queue.stall().note_refusal(now)
-            && queue.stall().end(now, TRANSACTIONS_WAIT)
-        {
-            session.warn(
-                "stalled",
-                format_args!("topic {topic}: {TRANSACTIONS_WAIT}"),
-            );
-        }
+    // The other queues may have no consumer, so the group does not wait for them for ever.
+    if !queue.stall().note_refusal(now) && !depends_on_own {
+        return Ok(false);
     }
+    if depends_on_own && queue.stall().end(now, TRANSACTIONS_WAIT) {
+        session.warn(
+            "stalled",
+            format_args!("topic {topic}: {TRANSACTIONS_WAIT}"),
+        );
+    }
+    let mut own = Vec::new();
+    for (index, offsets) in finishing.by_log() {
+        let source = queue.jobs().source(index);
+        own.extend(offsets.iter().map(|offset| source.job(*offset)));
+    }
+    queue.give_way(*stored, &own)
 }
 
-/// Compacts the `sources`, the queues from which a refused consumer has its jobs. Returns whether one has shrunk.
-///
-/// A plain send compacts a queue only if that frees an eighth of the limit. Here 1/64 is enough, because consumers may run out of
-/// space before they have finished an eighth.
-fn compact_for_consumer<'t>(
-    writes: &Writes,
-    refusal: &Error,
-    targets: &[Target<'_>],
-    sources: impl Iterator<Item = &'t Topic>,
-) -> Result<bool> {
-    let limit_of = |source: &Topic| {
-        if refusal.kind() != ErrorKind::LogFull {
-            return None;
-        }
-        if writes.context.is_store_refusal(refusal) {
-            return Some(source.first_log().budget()?.limit);
-        }
-        let is_target = targets
-            .iter()
-            .any(|target| target.topic.name() == source.name());
-        source.config().retention_bytes.filter(|_| is_target)
-    };
-    let logs = sources.flat_map(|source| {
-        let worthwhile = limit_of(source).map(|limit| limit / 64 / source.logs().len() as u64);
-        source
-            .logs()
-            .iter()
-            .filter_map(move |log| Some((log, worthwhile?)))
-    });
-    for (log, worthwhile) in logs {
-        match writes.context.manager().compact_queue(log, worthwhile) {
-            Ok(true) => {
-                writes.upkeep.space_changed();
-                return Ok(true);
-            }
-            Err(e)
-                if e.lacks_space()
-                    || matches!(e.kind(), ErrorKind::Busy | ErrorKind::CleanPaused) => {}
-            unchanged => _ = unchanged?,
-        }
-    }
-    Ok(false)
+/// Whether a log has records that cannot be removed yet, but that consumers or expiry will remove later.
+fn is_temporary(log: &Log) -> bool {
+    let expires = || log.start_offset() < log.end_offset().min(log.first_dead_job());
+    has_jobs(log) || MaxAge::length_ms(log).is_some() && expires()
 }
 
 /// Whether waiting can help a refused write, if nothing leaves the topics that are `stuck`.
@@ -125,13 +101,12 @@ fn can_free_space(
     stuck: &[&str],
 ) -> bool {
     if !writes.context.is_store_refusal(refusal) && refusal.kind() == ErrorKind::LogFull {
-        // A topic's own limit has refused the write. A plain send leaves a sixteenth of a queue's limit to its consumers.
+        // A topic's own limit has refused the write.
         let mut full = targets.iter().filter(|target| {
-            target
-                .topic
-                .config()
-                .retention_bytes
-                .is_some_and(|limit| target.topic.bytes() + target.bytes() > limit - limit / 16)
+            target.topic.config().retention_bytes.is_some_and(|limit| {
+                target.topic.bytes() + target.bytes()
+                    > WriteKind::Adds.topic_ceiling(TopicKind::Queue, limit)
+            })
         });
         return full.all(|Target { topic, .. }| {
             let is_kept = matches!(topic.kind(), Some(TopicKind::History | TopicKind::Table));
@@ -143,7 +118,8 @@ fn can_free_space(
     let gap = writes
         .context
         .manager()
-        .usage()
+        .space()
+        .refusing(&request, 0)
         .map_or(0, |usage| usage.shortfall(&request));
     let temporary: u64 = writes
         .context
@@ -154,31 +130,6 @@ fn can_free_space(
         .map(|log| log.size_bytes())
         .sum();
     temporary >= gap.max(1)
-}
-
-/// Postpones the worker's jobs if another job should run first, such as the oldest of a partition, which keeps its segment from being
-/// deleted. Returns whether it has.
-fn give_way(acks: &mut [Acks<'_>]) -> Result<bool> {
-    for Acks {
-        stored,
-        group,
-        finishing,
-    } in acks
-    {
-        let Some(queue) = group.queue() else { continue };
-        let mut own = Vec::new();
-        for (index, offsets) in finishing.by_log() {
-            own.extend(
-                offsets
-                    .iter()
-                    .map(|offset| queue.jobs().source(index).job(*offset)),
-            );
-        }
-        if queue.give_way(*stored, &own)? {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 /// Fails a handler's refused send if only the queues on which its session works could free space, and they have stalled.
@@ -205,15 +156,7 @@ fn end_stall(
         }
     }
     let names: Vec<_> = own.iter().map(|(topic, _)| topic.name()).collect();
-    if own.is_empty()
-        || can_free_space(writes, refusal, targets, &names)
-        || compact_for_consumer(
-            writes,
-            refusal,
-            targets,
-            own.iter().map(|(topic, _)| *topic),
-        )?
-    {
+    if own.is_empty() || can_free_space(writes, refusal, targets, &names) {
         return Ok(());
     }
     let now = writes.context.monotonic();

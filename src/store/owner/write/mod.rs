@@ -5,6 +5,7 @@
 //!
 //! A *receipt* records the offsets of a remote caller's write, so that a call that is repeated after a lost reply is not stored twice.
 
+mod effect;
 mod full;
 mod plan;
 
@@ -121,7 +122,15 @@ impl Writes {
                 receipts::witness(writer, targets.iter().map(Target::plan).collect())
             }),
             targets,
+            timers: timers
+                .as_ref()
+                .map(|timers| timers.effect)
+                .unwrap_or_default(),
         };
-        plan.execute()
+        let reply = plan.execute();
+        if let Some(timers) = timers {
+            timers.finish();
+        }
+        reply
     }
 }

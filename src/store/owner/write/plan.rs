@@ -4,8 +4,7 @@
 //! - A worker's transaction joins those of the other workers of its group, and shares their sync.
 //! - Anything else is one atomic write of the manager, under the locks of the groups whose records it acknowledges.
 //!
-//! The *session* is the caller's store handle. A *token* names one delivery of a record, which the write acknowledges. A *claim* sets
-//! space aside under a topic's size limit.
+//! The *session* is the caller's store handle. A *token* names one delivery of a record, which the write acknowledges.
 //!
 //! An I/O error can lose the unsynced end of a log, and other records then reuse those offsets. A *view* identifies the records that the
 //! caller has seen in a log, so that a condition or an acknowledgement fails after such a replacement.
@@ -13,8 +12,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Writes;
 use super::full::should_wait;
+use super::{Writes, effect};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Stopwatch;
 use crate::log::{Witness, WriteDurability};
@@ -24,10 +23,11 @@ use crate::store::owner::groups::{self, Finishing, Group, GroupHandle, group_of,
 use crate::store::owner::lookup;
 use crate::store::owner::queue::TokenState;
 use crate::store::owner::sends::{
-    Chunk, Target, chunks_of, leave_space_for_consumers, unless_stored,
+    Admission, Chunk, Target, admit, admit_at_once, chunks_of, unless_stored,
 };
 use crate::store::owner::sessions::Session;
-use crate::store::owner::topics::{Claim, Share, Topic};
+use crate::store::owner::space::{Effect, WriteKind};
+use crate::store::owner::topics::Topic;
 use crate::store::owner::views;
 use crate::store::protocol::{Call, Condition, Reader, Reply, View, Write, outcome_unknown};
 use crate::store::{Position, Token};
@@ -59,6 +59,8 @@ pub(super) struct Plan<'a> {
     pub(super) durability: WriteDurability,
     /// The batches for each topic.
     pub(super) targets: Vec<Target<'a>>,
+    /// What it does to the timers' topic.
+    pub(super) timers: Effect,
     /// Records the offsets of a remote caller's write just before the append, so that a repeated call is not stored twice.
     pub(super) witness: Option<Arc<dyn Witness>>,
 }
@@ -80,11 +82,11 @@ impl Plan<'_> {
         let Some(worker) = groups::only_worker(self.write) else {
             return Ok(None);
         };
-        let prepared = self
-            .claim_space()
-            .and_then(|claims| Ok((claims, self.new_batch()?)));
-        // `store_alone` meets the same error again, and decides whether to wait.
-        let Ok((_claims, batch)) = prepared else {
+        let Some(_admission) = self.admit_at_once() else {
+            return Ok(None);
+        };
+        // `store_alone` meets the same error again.
+        let Ok(batch) = self.new_batch() else {
             return Ok(None);
         };
         let witness = self.witness.clone();
@@ -118,10 +120,7 @@ impl Plan<'_> {
     /// Stores the write under the locks of its groups. Replies `Stored` or `Full`.
     fn store_alone(&self) -> Result<Reply> {
         let Self {
-            writes,
-            session,
-            call,
-            ..
+            writes, session, ..
         } = *self;
         let by_group = self.tokens_by_group()?;
         let handles = by_group
@@ -152,7 +151,8 @@ impl Plan<'_> {
         }
         let version = writes.upkeep.space_version();
         let stopwatch = Stopwatch::start();
-        match self.store(&acks).map_err(|e| writes.sends.at_limit(e)) {
+        let (kind, stored) = self.admit_and_store(&acks);
+        match stored.map_err(|e| writes.sends.at_limit(e)) {
             Ok(positions) => {
                 for acks in &mut acks {
                     acks.group.complete(acks.stored, &acks.finishing);
@@ -160,14 +160,7 @@ impl Plan<'_> {
                 Ok(Reply::Stored(positions))
             }
             Err(e) if e.lacks_space() => {
-                if !should_wait(
-                    writes,
-                    session,
-                    &e,
-                    &self.targets,
-                    &mut acks,
-                    call.is_in_handler,
-                )? {
+                if !should_wait(writes, session, &e, &self.targets, &mut acks, kind)? {
                     return Err(e);
                 }
                 writes
@@ -214,16 +207,57 @@ impl Plan<'_> {
         }
     }
 
-    fn store(&self, acks: &[Acks<'_>]) -> Result<Vec<Position>> {
-        let _claims = self.claim_space()?;
+    /// The kind of the write if it frees nothing.
+    fn kind_by_caller(&self) -> WriteKind {
+        match self.write.acks[..] {
+            [] if self.call.is_in_handler => WriteKind::HandlerSend,
+            [] => WriteKind::Adds,
+            _ => WriteKind::HandlerTransaction,
+        }
+    }
+
+    fn admit_at_once(&self) -> Option<Admission<'_>> {
+        admit_at_once(
+            self.writes.context.manager(),
+            &self.targets,
+            self.kind_by_caller(),
+        )
+    }
+
+    /// Returns the kind of the write in the store, and its outcome. What it frees is examined only if space is short.
+    fn admit_and_store(&self, acks: &[Acks<'_>]) -> (WriteKind, Result<Vec<Position>>) {
+        let by_caller = self.kind_by_caller();
+        match self
+            .admit_at_once()
+            .map(|admission| self.store(acks, &admission))
+        {
+            // Another write has taken the space meanwhile.
+            Some(Err(e)) if e.lacks_space() => {}
+            Some(stored) => return (by_caller, stored),
+            None => {}
+        }
+        let manager = self.writes.context.manager();
+        let kinds = effect::kinds(manager, &self.targets, acks, self.timers, by_caller);
+        let admission = admit(manager, &self.targets, &kinds);
+        (
+            kinds.in_store,
+            admission.and_then(|admission| self.store(acks, &admission)),
+        )
+    }
+
+    fn store(&self, acks: &[Acks<'_>], admission: &Admission<'_>) -> Result<Vec<Position>> {
         if let Some((topic, chunk)) = self.only_batch() {
-            let first =
-                self.writes
-                    .sends
-                    .append(topic, chunk, self.durability, self.witness.as_deref())?;
+            let first = self.writes.sends.append(
+                topic,
+                chunk,
+                self.durability,
+                self.witness.as_deref(),
+                admission,
+            )?;
             return Ok(self.positions(|_| first));
         }
         let mut batch = self.new_batch()?;
+        batch.set_rank(admission.rank);
         for acks in acks {
             acks.group
                 .prepare(acks.stored, &acks.finishing, &mut batch)?;
@@ -245,28 +279,6 @@ impl Plan<'_> {
             self.writes.contention.note_conflict(self.write, condition);
         }
         Err(unless_stored(error))
-    }
-
-    fn claim_space(&self) -> Result<Vec<Claim<'_>>> {
-        let mut claims = Vec::new();
-        for target in &self.targets {
-            // The more a write helps to free space, the more of the limit it may use.
-            let share = match self.write.acks[..] {
-                _ if target.only_deletes => Share::Unlimited,
-                [] if self.call.is_in_handler => Share::Handler,
-                [] => Share::Plain,
-                _ => Share::Consumer,
-            };
-            if matches!(share, Share::Plain | Share::Handler) {
-                leave_space_for_consumers(target, share)?;
-            }
-            claims.push(target.topic.claim_space(
-                self.writes.context.manager(),
-                target.bytes(),
-                share,
-            )?);
-        }
-        Ok(claims)
     }
 
     /// An atomic write whose items are the batches, and then the conditions.

@@ -10,8 +10,9 @@ use klog::{Patience, Result, Store, TopicKind};
 
 use super::gather::ROWS_MAX;
 use super::html::{Table, Text, bar, cell, section};
+use crate::attention::Attention;
 use crate::output::units;
-use crate::{attention, store};
+use crate::store;
 
 const ERRORS_SHOWN: usize = 20;
 /// Further different errors are not counted.
@@ -36,6 +37,7 @@ struct Occurrences {
 pub(crate) struct StoreFacts {
     status: Status,
     attention: Vec<String>,
+    full_ratio: Option<f64>,
     /// By topic.
     scheduled: BTreeMap<String, u64>,
     /// The first ones, each with its topic.
@@ -48,8 +50,13 @@ impl StoreFacts {
     pub(crate) fn read(dir: &Path, now_ms: i64) -> Result<Self> {
         let store = store::open_read_only(dir)?;
         let status = store.status(&Patience::ENDLESS)?;
+        let Attention {
+            full_ratio,
+            findings,
+        } = Attention::of(dir, &store, &status, now_ms);
         let mut facts = Self {
-            attention: attention::findings(dir, &store, &status, now_ms),
+            attention: findings,
+            full_ratio,
             ..Self::default()
         };
         for topic in status.topics.iter().filter(|topic| topic.error.is_none()) {
@@ -158,22 +165,31 @@ impl StoreFacts {
                 bar(topic.bytes, total, "one"),
             ]);
         }
-        // The status of a read-only store counts only these and the topics.
-        let timer_bytes = status.bytes.saturating_sub(total);
-        if timer_bytes > 0 {
+        let rest = status.bytes.saturating_sub(total);
+        if rest > 0 {
+            // Only a limit counts more than the records.
+            let files = if status.max_bytes.is_some() {
+                " and the other files"
+            } else {
+                ""
+            };
             table.rest(&format!(
-                "The scheduled sends take {}.",
-                units::bytes(timer_bytes)
+                "The scheduled sends{files} take {}.",
+                units::bytes(rest)
             ));
         }
         let used = units::bytes(status.bytes);
-        let text = match status.max_bytes {
+        let mut text = match status.max_bytes {
             Some(limit) => format!(
                 "The store uses {used} of its limit of {}.",
                 units::bytes(limit)
             ),
             None => format!("The store has {used} of records, and no size limit."),
         };
+        text.extend(
+            self.full_ratio
+                .map(|ratio| format!(" It is {:.0}% full.", 100.0 * ratio)),
+        );
         section("topics", "Space by topic", &text, table, topics.len())
     }
 

@@ -200,11 +200,6 @@ impl Jobs {
         self.state_of(id.source).error_of(id.offset)
     }
 
-    /// Whether finishing the job would advance the committed offset of its log.
-    pub(crate) fn is_first_of_source(&self, id: JobId) -> bool {
-        self.state_of(id.source).first_unfinished() == id.offset
-    }
-
     /// How long it is until the next delay or time limit ends.
     pub(crate) fn next_deadline_ms(&self, now: Now) -> Option<i64> {
         self.deadlines.next_ms(now)
@@ -220,8 +215,8 @@ impl Jobs {
         std::mem::take(&mut self.unreported)
     }
 
-    /// Derives the space for error texts from the store's size `limit`. They are stored as notes, which must fit in the part of that limit
-    /// that is reserved for commits.
+    /// Derives the space for error texts from the store's size `limit`, or from its size on a full disk. They are stored as notes, which
+    /// must fit in the headroom for commits.
     pub(crate) fn set_size_limit(&mut self, limit: Option<u64>) {
         let share = limit.map_or(u64::MAX, |limit| limit / LIMIT_PER_ERROR_BYTE);
         self.error_bytes_max = to_usize(share.min(ERROR_BYTES_MAX)) / self.sources.len();
@@ -262,11 +257,6 @@ impl Jobs {
     /// The job that starts next in a session.
     pub(crate) fn choose(&mut self, session: u64) -> Option<Candidate> {
         self.selection.choose(session)
-    }
-
-    /// The sources take turns in supplying jobs. This gives the next turn to the source with this number.
-    pub(crate) fn continue_at(&mut self, source: usize) {
-        self.selection.continue_at(source);
     }
 
     /// Starts an attempt for the member's request with this `serial`, and returns the number of the attempt.

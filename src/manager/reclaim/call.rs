@@ -1,0 +1,130 @@
+//! One call for space: the bound that it has met, the logs that may give up space for it, and when it has enough.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::error::Error;
+use crate::io::{Bound, Budget, Request, Usage};
+use crate::log::{Log, Need};
+use crate::manager::dirs::LogDir;
+use crate::types::TopicPartition;
+
+/// A write that does not fit under the limit of a store's topic.
+#[derive(Clone, Copy)]
+pub(crate) struct TopicNeed<'a> {
+    /// The partitions. There is at least one.
+    pub(crate) logs: &'a [Arc<Log>],
+    pub(crate) limit: u64,
+    /// How far this write may fill the topic.
+    pub(crate) ceiling: u64,
+    /// Its bytes include those of the other writes that are running.
+    pub(crate) request: Request,
+}
+
+impl TopicNeed<'_> {
+    fn usage(&self) -> Usage {
+        // The last write to a segment may take it beyond the size at which it rolls.
+        let segment_bytes = 2 * u64::from(self.logs[0].config().roll_bytes());
+        let budget = Budget {
+            bound: Bound::Topic { segment_bytes },
+            limit: self.limit,
+            block: 1,
+        };
+        Usage::of(
+            budget,
+            self.ceiling,
+            self.logs.iter().map(|log| log.size_bytes()).sum(),
+        )
+    }
+}
+
+/// What a change has met.
+#[derive(Clone, Copy)]
+pub(super) enum Shortage<'a> {
+    /// `klog.dir.max.bytes` or the disk of a store, before it wrote anything.
+    Limit(&'a LogDir),
+    /// `klog.dir.max.bytes`, with a file whose size was not known beforehand.
+    Headroom(&'a LogDir),
+    Topic(TopicNeed<'a>),
+    /// A `retention.bytes` that refuses appends.
+    OwnLimit(&'a Log),
+    /// A disk that has failed a write. Log directories may share it, so all of them give up space.
+    Disk,
+}
+
+/// The progress of one call.
+pub(super) struct Call<'a> {
+    pub(super) shortage: Shortage<'a>,
+    pub(super) need: Need<'a>,
+    /// That of the bound at the last survey. A store may first meet its limit, and then its disk.
+    pub(super) budget: Option<Budget>,
+    pub(super) has_acted: bool,
+    pub(super) has_tried_futures: bool,
+    pub(super) idle_steps: BTreeMap<TopicPartition, u32>,
+    pub(super) failures: BTreeMap<TopicPartition, Error>,
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn new(shortage: Shortage<'a>, need: Need<'a>) -> Self {
+        Self {
+            shortage,
+            need,
+            budget: None,
+            has_acted: false,
+            has_tried_futures: false,
+            idle_steps: BTreeMap::new(),
+            failures: BTreeMap::new(),
+        }
+    }
+
+    /// The directory at its bound.
+    pub(super) fn dir(&self) -> Option<&'a LogDir> {
+        match self.shortage {
+            Shortage::Limit(dir) | Shortage::Headroom(dir) => Some(dir),
+            Shortage::Topic(_) | Shortage::OwnLimit(_) | Shortage::Disk => None,
+        }
+    }
+
+    /// Whether the bound ignores all files but the segments.
+    pub(super) fn counts_only_records(&self) -> bool {
+        matches!(self.shortage, Shortage::Topic(_) | Shortage::OwnLimit(_))
+    }
+
+    pub(super) fn covers(&self, log: &Log) -> bool {
+        match self.shortage {
+            Shortage::OwnLimit(own) => std::ptr::eq(own, log),
+            Shortage::Topic(topic) => log.partition().topic == topic.logs[0].partition().topic,
+            _ => log.is_online() && self.dir().is_none_or(|dir| dir.holds(log)),
+        }
+    }
+
+    /// The usage under the bound that refuses the change, without the bytes that this call withholds from other writers.
+    pub(super) fn usage(&self) -> Option<Usage> {
+        let request = &self.need.request;
+        match self.shortage {
+            Shortage::Limit(dir) => dir.health().space().refusing(request, request.bytes),
+            Shortage::Headroom(dir) => dir.health().space().usage().map(|usage| Usage {
+                taken: usage.taken - request.bytes,
+                ..usage
+            }),
+            Shortage::Topic(topic) => {
+                Some(topic.usage()).filter(|usage| usage.shortfall(request) > 0)
+            }
+            Shortage::OwnLimit(_) | Shortage::Disk => None,
+        }
+    }
+
+    pub(super) fn is_met(&self) -> bool {
+        self.is_met_at(self.usage())
+    }
+
+    /// `usage` is the result of [`Self::usage`].
+    pub(super) fn is_met_at(&self, usage: Option<Usage>) -> bool {
+        match self.shortage {
+            Shortage::Limit(_) | Shortage::Topic(_) => usage.is_none(),
+            Shortage::OwnLimit(log) => log.check_own_limit(self.need.request.bytes).is_ok(),
+            // Only the next attempt can tell.
+            Shortage::Headroom(_) | Shortage::Disk => self.has_acted,
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! How full a store is: the one figure that its metrics, the command and the report show.
+//!
+//! It is 0 for an empty store, and reaches 1 when a send to the largest queue finds no space under the size limit or on the disk.
+
+use std::sync::Arc;
+
+use crate::config::TopicKind;
+use crate::error::Result;
+use crate::format::timer;
+use crate::io::{Demand, Hold, Margin, Rank, Space, Usage, free_bytes};
+use crate::log::Log;
+use crate::manager::count_files;
+use crate::store::owner::context::Context;
+use crate::store::owner::space::queued_bytes;
+
+/// A small store on a large disk is measured against this much of it. Its own size says nothing about when other programs will have
+/// filled the disk, and neither does the size of the volume.
+const DISK_BYTES_MIN: u64 = 1 << 30;
+
+/// The files of a store, counted against its bounds.
+pub(crate) struct Fullness<'a> {
+    context: &'a Context,
+    space: Arc<Space>,
+    /// What the logs of a read-only store would demand.
+    _demand: Option<Hold>,
+}
+
+impl<'a> Fullness<'a> {
+    /// The owner keeps count. A read-only store counts the files now, against the stored `limit`. It does not know the space that the
+    /// owner holds for timers and for the state of jobs.
+    pub(crate) fn of(context: &'a Context, limit: Option<u64>) -> Result<Self> {
+        let manager = context.manager();
+        if !context.is_read_only() {
+            return Ok(Self {
+                context,
+                space: Arc::clone(manager.space()),
+                _demand: None,
+            });
+        }
+        let space = count_files(manager.disk(), context.dir(), limit)?;
+        let mut logs = manager.logs();
+        logs.retain(|log| {
+            matches!(
+                log.config().kind(),
+                Some(TopicKind::Queue | TopicKind::Table)
+            )
+        });
+        let mut demand = Hold::new(&space);
+        demand.set(Demand {
+            partitions: logs.len() as u64,
+            ..Demand::default()
+        });
+        Ok(Self {
+            context,
+            space,
+            _demand: Some(demand),
+        })
+    }
+
+    /// What counts against the size limit, if there is one.
+    pub(crate) fn used_bytes(&self) -> Option<u64> {
+        self.space.used()
+    }
+
+    /// Returns `None` if the store has no limit, and the free space of its disk is unknown.
+    pub(crate) fn ratio(&self) -> Option<f64> {
+        let logs = self.context.manager().logs();
+        let topics = logs.chunk_by(|a, b| a.partition().topic == b.partition().topic);
+        let share_of = |logs: &[Arc<Log>]| match &*logs[0].partition().topic {
+            timer::TOPIC => logs[0].size_bytes(),
+            _ => queued_bytes(logs),
+        };
+        let margin = Margin {
+            whole: topics.map(share_of).max().unwrap_or(0),
+            half: queued_bytes(&logs),
+        };
+        let limited = self.space.usage().map(|usage| {
+            // Under a limit, a ring gives up its records for any send.
+            let rings = logs.iter().filter(|log| log.config().deletes_when_full());
+            let taken = usage
+                .taken
+                .saturating_sub(rings.map(|log| log.size_bytes()).sum());
+            let ceiling = usage.ceiling(Rank::Plain, margin);
+            ratio(ceiling.saturating_sub(taken), ceiling)
+        });
+        let fs = self.context.fs();
+        let free = fs
+            .uses_descriptors()
+            .then(|| free_bytes(self.context.dir()))
+            .flatten();
+        let on_disk = free
+            .and_then(|free| self.space.whole_disk_usage(free))
+            .map(|usage| disk_ratio(usage, margin));
+        limited.into_iter().chain(on_disk).reduce(f64::max)
+    }
+}
+
+fn disk_ratio(usage: Usage, margin: Margin) -> f64 {
+    let ceiling = usage.ceiling(Rank::Plain, margin);
+    let left = ceiling.saturating_sub(usage.taken);
+    // The budget of a disk has the size of the volume, or the store's limit if that is lower.
+    let least = usage
+        .budget
+        .limit
+        .min(DISK_BYTES_MIN)
+        .saturating_sub(usage.capacity - ceiling);
+    ratio(left, ceiling.max(least))
+}
+
+/// The part of `all` that is not `left`.
+#[expect(clippy::cast_precision_loss, reason = "the figure has three digits")]
+fn ratio(left: u64, all: u64) -> f64 {
+    1.0 - left as f64 / all.max(1) as f64
+}

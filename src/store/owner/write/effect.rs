@@ -1,0 +1,119 @@
+//! Finds what a program's write adds and frees, and so its *kind*. That reads records, so it is done only in a nearly full store.
+//!
+//! A write frees the values that it replaces or deletes in tables, the timers that it replaces or cancels, and the records of queues
+//! that it acknowledges for their last group. A record that cannot be read counts as freeing nothing.
+
+use std::collections::BTreeSet;
+
+use super::plan::Acks;
+use crate::config::TopicKind;
+use crate::keys::Visible;
+use crate::manager::Manager;
+use crate::store::owner::groups::Mode;
+use crate::store::owner::sends::{Kinds, Target};
+use crate::store::owner::space::{
+    BATCH_OVERHEAD, Effect, Freed, WriteKind, added_bytes, freed_by_finishing,
+};
+use crate::store::owner::topics::Topic;
+
+/// `unless_settling` is the kind of the write if it adds data, and `timers` its effect on the timers' topic.
+pub(super) fn kinds(
+    manager: &Manager,
+    targets: &[Target<'_>],
+    acks: &[Acks<'_>],
+    timers: Effect,
+    unless_settling: WriteKind,
+) -> Kinds {
+    let finished: Vec<_> = acks
+        .iter()
+        .flat_map(|acks| finished_by(manager, acks))
+        .collect();
+    let mut total = Effect {
+        added: 0,
+        freed: finished.iter().map(|finished| finished.bytes).sum(),
+    };
+    let mut in_topics = Vec::new();
+    for target in targets {
+        let mut effect = if target.topic.is_for_timers() {
+            timers
+        } else {
+            effect_of(target)
+        };
+        total = total + effect;
+        let here = finished
+            .iter()
+            .filter(|finished| finished.topic == target.topic.name());
+        effect.freed += here.map(|finished| finished.bytes).sum::<u64>();
+        in_topics.push(unless_settling.with(effect));
+    }
+    Kinds {
+        in_store: unless_settling.with(total),
+        in_topics,
+    }
+}
+
+fn effect_of(target: &Target<'_>) -> Effect {
+    let mut effect = Effect::default();
+    let mut seen = BTreeSet::new();
+    for chunk in &target.chunks {
+        let mut added = 0;
+        for (_, record) in &chunk.records {
+            let replaced = match record.key.as_deref() {
+                Some(key) if seen.insert(key) => stored_value(&target.topic, key),
+                _ => None,
+            };
+            match (replaced, &record.value) {
+                // Deleting a key never counts as adding data, although a tombstone can be larger than a tiny value.
+                (Some(Freed(bytes)), None) => {
+                    effect.freed += bytes.saturating_sub(added_bytes(record));
+                }
+                (replaced, _) => {
+                    added += added_bytes(record);
+                    effect.freed += replaced.map_or(0, |Freed(bytes)| bytes);
+                }
+            }
+        }
+        effect.added += added + u64::from(added > 0) * BATCH_OVERHEAD;
+    }
+    effect
+}
+
+/// The present value of a key, if the topic is a table and has one.
+fn stored_value(topic: &Topic, key: &[u8]) -> Option<Freed> {
+    let index = topic
+        .keys_if_any()
+        .filter(|_| topic.kind() == Some(TopicKind::Table))?;
+    index
+        .get(key, Visible::ALL)
+        .map_or(Some(Freed(0)), |(found, _)| found)
+}
+
+/// What acknowledgements free in one log.
+struct Finished {
+    topic: String,
+    bytes: u64,
+}
+
+fn finished_by(manager: &Manager, acks: &Acks<'_>) -> Vec<Finished> {
+    let group = acks.stored.name();
+    let each = acks.finishing.by_log().map(|(index, offsets)| {
+        let (log, ranges) = match acks.group.mode() {
+            // An acknowledgement in order also finishes the earlier records.
+            Mode::Ordered(assignment) => {
+                let all = offsets
+                    .last()
+                    .map(|last| assignment.committed()[index]..last.next());
+                (&acks.stored.topic().logs()[index], Vec::from_iter(all))
+            }
+            Mode::Parallel(queue) => {
+                let each = offsets.iter().map(|offset| *offset..offset.next());
+                (queue.log(queue.jobs().source(index)), each.collect())
+            }
+        };
+        Finished {
+            topic: log.partition().topic.to_string(),
+            bytes: freed_by_finishing(manager, log, group, ranges.into_iter()).unwrap_or(0),
+        }
+    });
+    each.collect()
+}
