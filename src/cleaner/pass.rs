@@ -113,6 +113,17 @@ pub fn clean(
     options: &PassOptions,
     surroundings: Surroundings<'_>,
 ) -> Result<Cleaned> {
+    clean_and_release(log, examined.clone(), options, surroundings)
+}
+
+/// As [`clean`], and releases each segment as soon as it is replaced. A file that is still open keeps its space on the disk, which has
+/// headroom for only one group of segments.
+pub(crate) fn clean_and_release(
+    log: &Log,
+    examined: Examined,
+    options: &PassOptions,
+    surroundings: Surroundings<'_>,
+) -> Result<Cleaned> {
     let dirty = examined.cleanable;
     // compatibility.md D87: an empty round moves nothing.
     if dirty.first_dirty >= dirty.first_uncleanable {
@@ -124,7 +135,12 @@ pub fn clean(
     let config = log.config();
     let mut pass = Pass {
         log,
-        segments: Arc::clone(&examined.segments),
+        bases: examined
+            .segments
+            .iter()
+            .map(|segment| segment.base_offset())
+            .collect(),
+        segments: examined.segments,
         shape: examined.shape,
         end: examined.end,
         aborted: Vec::new(),
@@ -152,7 +168,10 @@ pub fn clean(
 
 struct Pass<'a> {
     log: &'a Log,
+    /// Empty once the copying begins.
     segments: Arc<SegmentList>,
+    /// Their base offsets.
+    bases: Vec<Offset>,
     shape: Shape,
     end: LogEnd,
     /// Of each segment that has any, the aborted transactions of its index.
@@ -205,11 +224,19 @@ impl Pass<'_> {
             ),
             legacy_horizon,
         };
-        for group in self.groups(&sources)? {
-            let group = sources.get(group).unwrap_or_default();
+        let own = |group| sources.get(group).unwrap_or_default();
+        let groups: Vec<Vec<_>> = self
+            .groups(&sources)?
+            .into_iter()
+            .map(own)
+            .map(<[_]>::to_vec)
+            .collect();
+        drop(sources);
+        self.segments = Arc::default();
+        for group in groups {
             let bytes = group.iter().map(|segment| segment.size_bytes()).sum();
             let log = self.log;
-            log.rewriting(bytes, || self.clean_group(group, &mut copy))?;
+            log.rewriting(bytes, || self.clean_group(&group, &mut copy))?;
         }
         Ok(end)
     }
@@ -228,7 +255,8 @@ impl Pass<'_> {
 
     /// The aborted transactions that a range may hold data of (cleaner.md 9.2): from the segment that holds `from` on.
     fn collect_aborted(&self, from: Offset, upper: Offset) -> Vec<AbortedTxn> {
-        let Some(floor) = self.segments.floor(from).map(|s| s.base_offset()) else {
+        let Some(&floor) = self.bases[..self.bases.partition_point(|base| *base <= from)].last()
+        else {
             return Vec::new();
         };
         let log_start = self.log.start_offset();
@@ -248,9 +276,10 @@ impl Pass<'_> {
 
     /// Where the next segment begins: below it lie the offsets of this one.
     fn upper_of(&self, segment: &Segment) -> Offset {
-        let from_here = self.segments.from_floor(segment.base_offset());
-        let next = from_here.get(1).map(|next| next.base_offset());
-        next.unwrap_or(self.end.offset)
+        let next = self
+            .bases
+            .partition_point(|base| *base <= segment.base_offset());
+        self.bases.get(next).copied().unwrap_or(self.end.offset)
     }
 
     /// How far a segment is read: what is appended to the active one during a dry run lies behind.

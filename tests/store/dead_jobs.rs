@@ -309,13 +309,21 @@ fn letters_after_deletion(has_other_group: bool) -> usize {
         queue.delete_group("z", NOW).unwrap();
     }
     queue.delete_group("w", NOW).unwrap();
+    // The backlog, and the job that is still running.
+    assert!(
+        read(&queue)
+            .iter()
+            .filter(|job| !(1..=40).contains(&job.offset.0))
+            .count()
+            == 81
+    );
     let mut topics = store.status(NOW).unwrap().topics.into_iter();
     let letters = topics.find(|topic| topic.name == "q.dead.w");
     letters.map_or(0, |topic| topic.records as usize)
 }
 
 #[test]
-fn dead_jobs_outlast_their_group_in_the_space_of_its_backlog() {
+fn dead_jobs_and_the_backlog_outlast_the_last_group() {
     assert_eq!(letters_after_deletion(false), 40);
 }
 

@@ -30,6 +30,7 @@ mod limits;
 mod processes;
 mod progress;
 mod protocol;
+mod reserve;
 mod roles;
 mod setup;
 mod simulation;

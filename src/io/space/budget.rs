@@ -31,6 +31,9 @@ const DISK_SHARE_MAX: u64 = 64 << 20;
 pub(crate) enum Rank {
     #[default]
     Plain,
+    /// A store's tombstones that are larger than the values that they delete, and are then retained. They must succeed for a full table to
+    /// be emptied, but no compaction returns their space before they expire. So they get only half of the ordinary relief reserve.
+    Retained,
     /// A store's write that stores values, and frees at least as much. That is an estimate, so it leaves a part of the relief
     /// reserve to the tombstones.
     Settle { loan: u64 },
@@ -45,7 +48,7 @@ impl Rank {
     pub(crate) fn loan(self) -> Option<u64> {
         match self {
             Self::Settle { loan } | Self::Relief { loan } => Some(loan),
-            Self::Plain | Self::Essential => None,
+            Self::Plain | Self::Retained | Self::Essential => None,
         }
     }
 
@@ -53,7 +56,7 @@ impl Rank {
         match self {
             Self::Settle { .. } => Self::Settle { loan },
             Self::Relief { .. } => Self::Relief { loan },
-            Self::Plain | Self::Essential => self,
+            Self::Plain | Self::Retained | Self::Essential => self,
         }
     }
 }
@@ -228,6 +231,7 @@ impl Budget {
         let reserve = small + partitions.min(self.limit / 8) + demand.relief;
         match rank {
             Rank::Plain => headroom + reserve,
+            Rank::Retained => headroom + reserve - small / 2,
             Rank::Settle { loan } => (headroom + small / 4).saturating_sub(loan),
             Rank::Relief { loan } => headroom.saturating_sub(loan),
             Rank::Essential => 0,

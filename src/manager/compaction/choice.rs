@@ -103,7 +103,7 @@ impl Compaction {
     ) -> Option<CleanedLog> {
         let outcome = match self.examine_for_choice(log, options, skipped).transpose()? {
             Ok((_, examined)) if !is_dirty_enough(log, &examined, options) => return None,
-            Ok((work, examined)) => self.run_pass(log, work, &examined, options, Store::Buffered),
+            Ok((work, examined)) => self.run_pass(log, work, examined, options, Store::Buffered),
             Err(e) => Err(e),
         };
         Some(CleanedLog::new(log.partition(), outcome))

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::thread::ThreadId;
 
 use super::Compaction;
-use crate::cleaner::examine::{Active, Examined};
+use crate::cleaner::examine::Active;
 use crate::cleaner::stats::Stats;
 use crate::manager::dirs::LogDir;
 use crate::types::TimestampMs;
@@ -65,7 +65,7 @@ pub struct Uncleanable {
 
 impl LastRuns {
     /// Records a pass that this thread has finished.
-    pub(super) fn record_pass(&mut self, elapsed_ns: u64, examined: &Examined, stats: &Stats) {
+    pub(super) fn record_pass(&mut self, elapsed_ns: u64, delay_ms: i64, stats: &Stats) {
         let own = std::thread::current().id();
         self.runs.retain(|(thread, _)| *thread != own);
         if self.runs.len() == THREADS_MAX {
@@ -73,7 +73,7 @@ impl LastRuns {
         }
         let run = Run {
             elapsed_ns,
-            delay_ms: examined.cleanable.delay_ms,
+            delay_ms,
             stats: *stats,
         };
         self.runs.push((own, run));

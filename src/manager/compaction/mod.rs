@@ -169,8 +169,7 @@ impl Compaction {
             work.end()?;
             return Ok(None);
         }
-        self.run_pass(log, work, &examined, options, store)
-            .map(Some)
+        self.run_pass(log, work, examined, options, store).map(Some)
     }
 
     pub(super) fn clean_logs(
@@ -295,7 +294,7 @@ impl Compaction {
         &self,
         log: &Arc<Log>,
         mut work: Work<'_>,
-        examined: &Examined,
+        examined: Examined,
         options: &CleanOptions<'_>,
         store: Store,
     ) -> Result<Cleaned> {
@@ -336,14 +335,15 @@ impl Compaction {
         let waited = |throttle: Option<&Throttle>| throttle.map_or(0, |t| t.waited().as_millis());
         let waited_before = waited(surroundings.throttle);
         let stopwatch = Stopwatch::start();
-        let mut outcome = pass::clean(log, examined, &pass_options, surroundings);
+        let cleanable = examined.cleanable;
+        let mut outcome = pass::clean_and_release(log, examined, &pass_options, surroundings);
         if let Ok(cleaned) = &mut outcome {
             let waited = waited(surroundings.throttle) - waited_before;
             cleaned.stats.throttled_ms = u64::try_from(waited).unwrap_or(u64::MAX);
             if !options.is_dry() {
                 let elapsed_ns = stopwatch.elapsed_ns();
                 let mut last_runs = self.last_runs.lock();
-                last_runs.record_pass(elapsed_ns, examined, &cleaned.stats);
+                last_runs.record_pass(elapsed_ns, cleanable.delay_ms, &cleaned.stats);
             }
         }
         let outcome = outcome.map_err(|e| match self.dirs.of(log) {
@@ -362,7 +362,7 @@ impl Compaction {
         let end = match &outcome {
             Ok(cleaned) => Some(cleaned.end),
             Err(e) if was_stopped(e) => None,
-            Err(_) => Some(examined.cleanable.first_dirty),
+            Err(_) => Some(cleanable.first_dirty),
         };
         // A thread that has aborted the pass is about to change the log. One that aborts later waits for the checkpoint.
         let stored = match end.filter(|_| !work.watch().is_aborted()) {

@@ -43,7 +43,8 @@ pub(super) struct LogMemory {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Progress {
     pub(super) spent_below: Offset,
-    pub(super) garbage_bytes: u64,
+    /// It is not measured while whole segments can be deleted.
+    pub(super) garbage_bytes: Option<u64>,
     /// The log end offset.
     pub(super) end: Offset,
 }
@@ -79,19 +80,21 @@ impl Memory {
 
 impl LogMemory {
     /// Returns for how many milliseconds the consumers are not known to have finished anything. `now` is on the monotonic clock.
-    pub(super) fn note_progress(&mut self, progress: Progress, now: TimestampMs) -> i64 {
+    pub(super) fn note_progress(&mut self, progress: Progress, now: TimestampMs) -> u64 {
         match self.progress.replace(progress) {
             // They have finished all that they had then, which says nothing about the records that have come since.
             Some(before) if progress.spent_below >= before.end => self.progressed_at = None,
             Some(before)
                 if progress.spent_below > before.spent_below
-                    || progress.garbage_bytes > before.garbage_bytes =>
+                    || before.garbage_bytes.is_some()
+                        && progress.garbage_bytes > before.garbage_bytes =>
             {
                 self.progressed_at = Some(now);
             }
             _ => {}
         }
-        self.progressed_at.map_or(i64::MAX, |at| now.0 - at.0)
+        self.progressed_at
+            .map_or(u64::MAX, |at| now.0.abs_diff(at.0))
     }
 
     pub(super) fn is_corrupt(&self, base: Offset) -> bool {

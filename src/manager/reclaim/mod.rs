@@ -285,14 +285,17 @@ impl Reclaim {
         }
         let mut state = survey.state;
         if log.config().kind() == Some(TopicKind::Queue) {
+            let garbage = state
+                .sparse
+                .iter()
+                .map(|sparse| sparse.finished + sparse.spent);
             let progress = Progress {
-                end: log.end_offset(),
                 spent_below: state.spent_below,
                 garbage_bytes: state
-                    .sparse
-                    .iter()
-                    .map(|sparse| sparse.finished + sparse.spent)
-                    .sum(),
+                    .below(state.spent_below)
+                    .is_empty()
+                    .then(|| garbage.sum()),
+                end: log.end_offset(),
             };
             state.idle_ms = Some(
                 memory

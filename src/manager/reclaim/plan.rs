@@ -18,9 +18,9 @@ const RESERVED_REWRITE_BYTES: u64 = 256 << 10;
 /// What a store's journal keeps when it shrinks.
 const JOURNAL_BYTES_MIN: u64 = 16 << 10;
 /// A queue whose consumers have finished nothing for this long is not about to free a whole segment.
-const QUEUE_IDLE_MS: i64 = 200;
-/// The same before a pass over a table for few new records, which costs far more than the rewrite of a segment.
-const TABLE_IDLE_MS: i64 = 10_000;
+const QUEUE_IDLE_MS: u64 = 200;
+/// The same before a pass over a table for few new records, which rewrites all of it: a second for each megabyte, up to this.
+const TABLE_IDLE_MS_MAX: u64 = 10_000;
 
 /// What to do with one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -179,20 +179,27 @@ struct Planner<'a> {
 
 impl Planner<'_> {
     fn explain(&self) -> String {
-        match self.budget.bound {
-            Bound::Limit => self.state.explain(self.usage.taken, RAISE_LIMIT),
-            Bound::Disk { .. } => self.state.explain(self.usage.taken, FREE_DISK),
-            Bound::Topic { .. } => self.state.explain(0, RAISE_LIMIT),
+        let (taken, more) = match self.budget.bound {
+            Bound::Limit => (self.usage.taken, RAISE_LIMIT),
+            Bound::Disk { .. } => (self.usage.taken, FREE_DISK),
+            Bound::Topic { .. } => (0, RAISE_LIMIT),
+        };
+        if self.request.rank == Rank::Retained {
+            return format!(
+                "these tombstones are larger than the values that they delete, and stay for delete.retention.ms; lower that key, wait until \
+                 the earlier ones expire, or {more}"
+            );
         }
+        self.state.explain(taken, more)
     }
 
     /// Whether the write is a producer's, and the consumers of `log` have finished a record within `idle_ms`. They will soon free a
     /// whole segment, so it is better refused for now than served by a costly step.
-    fn waits_for(&self, log: &LogState, idle_ms: i64) -> bool {
+    fn waits_for(&self, log: &LogState, idle_ms: u64) -> bool {
         self.request.margin.whole > 0 && log.idle_ms.is_some_and(|idle| idle < idle_ms)
     }
 
-    fn waits_for_any(&self, idle_ms: i64) -> bool {
+    fn waits_for_any(&self, idle_ms: u64) -> bool {
         self.state
             .logs
             .iter()
@@ -256,12 +263,14 @@ impl Planner<'_> {
     }
 
     fn compact_changed(&self) -> Option<Plan> {
-        let (at, ..) =
-            self.changed()
-                .max_by_key(|(_, dirty, _)| *dirty)
-                .filter(|(_, dirty, _)| {
-                    *dirty > self.budget.scale() / 32 || !self.waits_for_any(TABLE_IDLE_MS)
-                })?;
+        let is_worthwhile = |&(_, dirty, clean): &(usize, u64, u64)| {
+            dirty > self.budget.scale() / 32
+                || !self.waits_for_any(((dirty + clean) / 1000).min(TABLE_IDLE_MS_MAX))
+        };
+        let (at, ..) = self
+            .changed()
+            .filter(is_worthwhile)
+            .max_by_key(|(_, dirty, _)| *dirty)?;
         run([(at, Step::Compact)])
     }
 

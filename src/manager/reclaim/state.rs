@@ -43,7 +43,7 @@ pub(super) struct LogState {
     /// The segments of a queue that compaction would shrink. Not known while whole segments can be deleted.
     pub(super) sparse: Vec<Sparse>,
     /// For a store's queue, how long its consumers have finished nothing, as far as the planner has seen.
-    pub(super) idle_ms: Option<i64>,
+    pub(super) idle_ms: Option<u64>,
     pub(super) keeper: Keeper,
 }
 

@@ -126,18 +126,15 @@ impl Reclaim {
             self.compaction
                 .compact(log, if rolls { Roll::First } else { Roll::Leave }, None)?;
         let closed = end.min(log.ends().0.segment_base);
-        let segments = log.segments();
-        if cleaned.is_none()
-            && let Some(last) = segments
-                .iter()
-                .rfind(|segment| segment.base_offset() < closed && segment.size_bytes() > 0)
-        {
+        // The list of segments must not outlive this, or the pass could not free their space.
+        let last_base = (log.segments().iter())
+            .rfind(|segment| segment.base_offset() < closed && segment.size_bytes() > 0)
+            .map(|last| last.base_offset());
+        if let Some(base) = last_base.filter(|_| cleaned.is_none()) {
             // The cleaner skips a log without new records, although its tombstones may have expired.
-            cleaned = self.compaction.compact(
-                log,
-                Roll::Leave,
-                Some(last.base_offset().max(log.start_offset())),
-            )?;
+            cleaned =
+                self.compaction
+                    .compact(log, Roll::Leave, Some(base.max(log.start_offset())))?;
         }
         let (read, written) = cleaned.as_ref().map_or((0, 0), |done| {
             (done.stats.read_bytes, done.stats.written_bytes)

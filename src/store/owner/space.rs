@@ -32,6 +32,8 @@ pub(crate) const BATCH_OVERHEAD: u64 = HEADER_BYTES as u64;
 pub(crate) struct Effect {
     pub(crate) added: u64,
     pub(crate) freed: u64,
+    /// What its tombstones for present keys take until they expire.
+    pub(crate) retained: u64,
 }
 
 impl Add for Effect {
@@ -41,6 +43,7 @@ impl Add for Effect {
         Self {
             added: self.added + other.added,
             freed: self.freed + other.freed,
+            retained: self.retained + other.retained,
         }
     }
 }
@@ -53,14 +56,18 @@ pub(crate) enum WriteKind {
     HandlerSend,
     /// A transaction that acknowledges records, and adds more than it frees.
     HandlerTransaction,
+    /// It deletes values that are smaller than their tombstones, and so settles only once those have expired.
+    SettlesLater,
     Settles,
 }
 
 impl WriteKind {
     /// The kind of a write with this `effect`. `self` is what it would be if it freed nothing, which follows from who makes it.
     pub(crate) fn with(self, effect: Effect) -> Self {
-        if effect.freed >= effect.added {
+        if effect.freed >= effect.added + effect.retained {
             Self::Settles
+        } else if effect.freed >= effect.added {
+            Self::SettlesLater
         } else {
             self
         }
@@ -71,6 +78,7 @@ impl WriteKind {
         match self {
             Self::Settles if only_deletes => Rank::Relief { loan: 0 },
             Self::Settles => Rank::Settle { loan: 0 },
+            Self::SettlesLater => Rank::Retained,
             Self::Adds | Self::HandlerSend | Self::HandlerTransaction => Rank::Plain,
         }
     }
@@ -90,7 +98,7 @@ impl WriteKind {
                 whole: 0,
                 half: half(),
             },
-            Self::HandlerTransaction | Self::Settles => Margin::default(),
+            Self::HandlerTransaction | Self::SettlesLater | Self::Settles => Margin::default(),
         }
     }
 

@@ -21,7 +21,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::letters::restore_identity;
-use super::mover::LetterMover;
+use super::mover::{LetterMover, ROUND_REFUSALS_MAX};
 use super::operator::{Action, Operator, sync};
 use super::state::{Jobs, KeyHash, is_dead};
 use super::stored::StoredJobs;
@@ -317,13 +317,16 @@ impl DeadJobsMut<'_> {
 
     /// Must precede the deletion of the group, which only letters outlast. Never fails for lack of space.
     ///
-    /// The group's other records are finished first, because the letters may need their space. A job that still does not fit is dropped,
-    /// as deleting a group is a way out of a full store.
+    /// The letters may need the space of the records that only this group still holds, so those are finished first. The last group of a
+    /// queue finishes none, because a queue without a group keeps its records. A job that does not fit is no longer dead afterwards, as
+    /// deleting a group is a way out of a full store.
     pub(crate) fn prepare_deletion(&mut self) -> Result<()> {
         if !DeadJobs(self.stored).awaits_move() {
             return Ok(());
         }
-        for source in partitions(self.stored.jobs()) {
+        let groups = self.group.topic().config().retention_groups.clone();
+        let is_last = groups.iter().all(|group| group == self.group.name());
+        for source in partitions(self.stored.jobs()).filter(|_| !is_last) {
             let end = self.stored.end_of(source);
             unless_full(self.operator().skip_below(source, end))?;
         }
@@ -342,19 +345,24 @@ impl DeadJobsMut<'_> {
         Ok(())
     }
 
-    /// Each move can free the space for another, so this continues until a round moves nothing.
+    /// Each move can free the space for another, so this continues until each job has been refused since the last move.
     fn move_what_fits(&mut self) -> Result<()> {
-        loop {
+        let mut refusals = 0;
+        while refusals < self.stored.jobs().failed().len() {
             let before = self.stored.jobs().failed().len();
             self.mover.forget_refusal();
             unless_full(
                 self.mover
                     .move_all(self.group, self.stored, OnCorruption::Skip),
             )?;
-            if self.stored.jobs().failed().len() == before {
-                return Ok(());
-            }
+            let has_moved = self.stored.jobs().failed().len() < before;
+            refusals = if has_moved {
+                0
+            } else {
+                refusals + ROUND_REFUSALS_MAX
+            };
         }
+        Ok(())
     }
 }
 

@@ -251,6 +251,7 @@ impl Dispatcher {
                         KeyHash::of(record.key.as_deref()),
                     );
                 }
+                change.hold_state();
                 self.prefetch.add(source, read);
                 self.next_source = index + 1;
                 return Ok(true);

@@ -29,7 +29,7 @@ use crate::store::owner::topics::Topic;
 use crate::types::TimestampMs;
 
 /// A round of moves ends after so many refusals. The next one continues there, so that large letters hold up no others.
-const ROUND_REFUSALS_MAX: usize = 8;
+pub(super) const ROUND_REFUSALS_MAX: usize = 8;
 
 pub(super) struct LetterMover {
     cursors: Arc<Cursors>,

@@ -55,6 +55,11 @@ impl Change<'_> {
         &mut self.0.jobs
     }
 
+    /// Must follow the reading of new jobs, because one request can read many times before they are stored.
+    pub(super) fn hold_state(&mut self) {
+        self.0.held_state.update(self.0.jobs.unfinished());
+    }
+
     pub(super) fn add_missed(&mut self, count: u64) {
         self.0.missed += count;
     }

@@ -41,7 +41,7 @@ fn request_for(stored: &StoredJobs, added: usize) -> Option<Request> {
     let unfinished = stored.jobs().unfinished();
     let budget = stored.context().manager().space().any_budget()?;
     let is_small = (unfinished + added) as u64 <= budget.limit / BOUND_PER_JOB;
-    // The jobs that the running request has read are neither stored nor held yet. Their state needs space for both.
+    // The state needs its space twice: it is written, and as much stays held.
     let unheld = ((unfinished + added) as u64 * JOB_BYTES)
         .saturating_sub(stored.held_state().0.demand().relief);
     let margin = if is_small {

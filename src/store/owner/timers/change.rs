@@ -201,7 +201,8 @@ fn create(timers: &Timers) -> Result<TimerLog<'_>> {
     set.set("max.message.bytes", ANY_RECORD_BYTES)?;
     // Only the index reads tombstones, and it copes without them.
     set.set("delete.retention.ms", "0")?;
-    let topic = ensure_own_topic(&timers.catalog, TOPIC, TopicKind::Table, &set)?;
+    let is_vital = false;
+    let topic = ensure_own_topic(&timers.catalog, TOPIC, TopicKind::Table, &set, is_vital)?;
     timers.is_in_use.store(true, SeqCst);
     // This wakes the thread of the periodic work, which starts the thread that fires timers.
     timers.upkeep.ring();

@@ -12,10 +12,12 @@ use super::groups::GROUPS_KEY;
 use super::{Catalog, Topic, check_group, dead_letter_origin, dead_letters_of, is_internal};
 use crate::config::{ConfigSet, Declared, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::Request;
 use crate::log::Log;
 use crate::manager::CreateOptions;
 use crate::store::owner::context::Context;
 use crate::store::owner::sessions::Session;
+use crate::store::owner::space::WriteKind;
 use crate::store::owner::upkeep::Upkeep;
 use crate::store::{Setting, Start, TopicOptions};
 use crate::types::{Offset, TopicPartition};
@@ -293,15 +295,25 @@ pub(crate) fn ensure_dead_letters(
     }
     // It takes any record of its topic, with more headers.
     set.set("max.message.bytes", ANY_RECORD_BYTES)?;
-    ensure_own_topic(catalog, &name, TopicKind::Queue, &set)
+    let is_of_topic = |other: &String| {
+        dead_letter_origin(other).is_some_and(|(origin, _)| origin == topic.name())
+    };
+    let is_first = !catalog
+        .names()
+        .iter()
+        .any(|other| *other != name && is_of_topic(other));
+    ensure_own_topic(catalog, &name, TopicKind::Queue, &set, is_first)
 }
 
 /// Creates a topic of one partition that the store itself needs, if possible even when the store is full.
+///
+/// `is_vital` says that the store could not be emptied without it. Any other must leave the last of the reserve to the tombstones.
 pub(crate) fn ensure_own_topic(
     catalog: &Catalog,
     name: &str,
     kind: TopicKind,
     set: &ConfigSet,
+    is_vital: bool,
 ) -> Result<Arc<Topic>> {
     let manager = catalog.context.manager();
     let declared = Declared {
@@ -314,7 +326,11 @@ pub(crate) fn ensure_own_topic(
     let lacks_headroom = manager
         .usage()
         .is_some_and(|usage| usage.taken + 4 * usage.budget.roll_bytes() > usage.upkeep_ceiling());
-    if lacks_headroom {
+    let request = Request {
+        rank: WriteKind::Settles.rank(false),
+        ..manager.space().new_log()
+    };
+    if lacks_headroom || !is_vital && manager.space().refusing(&request, 0).is_some() {
         create()
     } else {
         manager.essential(create)

@@ -63,7 +63,8 @@ impl Drop for Claim<'_> {
 /// How far a write may fill a topic, if that is limited.
 fn ceiling_for(config: &LogConfig, write: TopicWrite) -> Option<u64> {
     // Deletes are how the user of a table frees space, and compacting it for each would rewrite it as often.
-    let is_exempt = write.only_deletes && write.kind == WriteKind::Settles;
+    let is_exempt =
+        write.only_deletes && matches!(write.kind, WriteKind::Settles | WriteKind::SettlesLater);
     let (limit, topic) = config
         .retention_bytes
         .zip(config.kind())

@@ -16,6 +16,9 @@ use crate::store::owner::space::{
 };
 use crate::store::owner::topics::Topic;
 
+/// By how much compaction enlarges a tombstone, whose timestamp it stores relative to the delete horizon.
+const DELETE_HORIZON_BYTES: u64 = 5;
+
 /// `unless_settling` is the kind of the write if it adds data, and `timers` its effect on the timers' topic.
 pub(super) fn kinds(
     manager: &Manager,
@@ -29,8 +32,8 @@ pub(super) fn kinds(
         .flat_map(|acks| finished_by(manager, acks))
         .collect();
     let mut total = Effect {
-        added: 0,
         freed: finished.iter().map(|finished| finished.bytes).sum(),
+        ..Effect::default()
     };
     let mut in_topics = Vec::new();
     for target in targets {
@@ -53,27 +56,31 @@ pub(super) fn kinds(
 }
 
 fn effect_of(target: &Target<'_>) -> Effect {
+    let keeps_tombstones = target.topic.config().delete_retention_ms > 0;
     let mut effect = Effect::default();
     let mut seen = BTreeSet::new();
     for chunk in &target.chunks {
-        let mut added = 0;
+        let (mut added, mut tombstones) = (0, 0);
         for (_, record) in &chunk.records {
             let replaced = match record.key.as_deref() {
                 Some(key) if seen.insert(key) => stored_value(&target.topic, key),
                 _ => None,
             };
-            match (replaced, &record.value) {
-                // Deleting a key never counts as adding data, although a tombstone can be larger than a tiny value.
-                (Some(Freed(bytes)), None) => {
-                    effect.freed += bytes.saturating_sub(added_bytes(record));
-                }
-                (replaced, _) => {
-                    added += added_bytes(record);
-                    effect.freed += replaced.map_or(0, |Freed(bytes)| bytes);
-                }
+            // A tombstone for an absent key is new data like any other record.
+            if replaced.is_some() && record.value.is_none() {
+                tombstones += added_bytes(record) + DELETE_HORIZON_BYTES;
+            } else {
+                added += added_bytes(record);
             }
+            effect.freed += replaced.map_or(0, |Freed(bytes)| bytes);
         }
-        effect.added += added + u64::from(added > 0) * BATCH_OVERHEAD;
+        if added > 0 {
+            added += BATCH_OVERHEAD;
+        } else {
+            tombstones += BATCH_OVERHEAD;
+        }
+        effect.added += added;
+        effect.retained += u64::from(keeps_tombstones) * tombstones;
     }
     effect
 }

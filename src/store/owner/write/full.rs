@@ -22,6 +22,8 @@ use crate::store::owner::sends::Target;
 use crate::store::owner::sessions::Session;
 use crate::store::owner::space::{WriteKind, has_jobs};
 
+const SMALL_WRITE_BYTES: u64 = 16 << 10;
+
 /// Whether a refused write is repeated, or fails with its refusal. `kind` is its kind in the store.
 pub(super) fn should_wait(
     writes: &Writes,
@@ -31,8 +33,7 @@ pub(super) fn should_wait(
     acks: &mut [Acks<'_>],
     kind: WriteKind,
 ) -> Result<bool> {
-    // Another program has taken the reserve, and may give it back.
-    if kind == WriteKind::Settles && refusal.is_no_space() {
+    if kind == WriteKind::Settles && refusal.is_no_space() && has_lost_reserve(writes) {
         return Ok(true);
     }
     if !can_free_space(writes, refusal, targets, &[]) {
@@ -47,6 +48,20 @@ pub(super) fn should_wait(
         }
     }
     Ok(true)
+}
+
+/// Whether the disk has no space even for a small write that settles. Another program has then taken the reserve, and may give it back.
+fn has_lost_reserve(writes: &Writes) -> bool {
+    let small = Request {
+        rank: WriteKind::Settles.rank(false),
+        ..Request::of(SMALL_WRITE_BYTES)
+    };
+    writes
+        .context
+        .manager()
+        .space()
+        .refusing(&small, 0)
+        .is_some()
 }
 
 /// Postpones the jobs of a worker's refused transaction if another job should be tried first. Returns whether it has.

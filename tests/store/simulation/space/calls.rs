@@ -180,9 +180,14 @@ impl Trial {
         self.rows.insert(name, bytes);
     }
 
-    /// Deletes up to `count` keys, all of which are present.
+    /// Deletes up to `count` keys, all of which are present. They are drawn at random, so that each segment keeps some of its values.
     pub(super) fn delete_keys(&mut self, count: usize) {
-        let rows = std::iter::from_fn(|| self.rows.pop_first()).take(count);
+        let mut draw = || {
+            let from = self.random.u64() % (self.last_name + 1);
+            let name = *self.rows.range(from..).chain(&self.rows).next()?.0;
+            self.rows.remove_entry(&name)
+        };
+        let rows = std::iter::from_fn(&mut draw).take(count);
         let tombstones: Vec<_> = rows
             .map(|(name, _)| Message::tombstone(row_key(name)))
             .collect();

@@ -1,0 +1,178 @@
+//! What may use the reserve of a full store, and what the reserve takes of a disk.
+
+use std::path::Path;
+use std::time::Duration;
+
+use klog::ErrorKind;
+use klog::TopicKind::{History, Queue, Table};
+use klog::io::Volume;
+use klog::store::{Message, SimProcess, When};
+
+use crate::limits::{fill, numbered};
+use crate::setup::*;
+
+const BYTES: u64 = 4 << 20;
+const DAY: When = When::After(Duration::from_hours(24));
+
+fn on_disk(bytes: u64) -> (Sim, SimProcess) {
+    let sim = Sim::new();
+    sim.fs.set_volume(Volume {
+        bytes,
+        block_bytes: 4096,
+    });
+    sim.fs.set_capacity(bytes);
+    let process = sim.start();
+    (sim, process)
+}
+
+/// Runs a test under a limit, and on a disk of that size.
+fn under_each_bound(test: impl Fn(&Sim, &klog::Store)) {
+    let sim = Sim::new();
+    test(&sim, sim.start_with(limited(BYTES)).store());
+    let (sim, process) = on_disk(BYTES);
+    test(&sim, process.store());
+}
+
+#[test]
+fn a_table_that_fills_the_store_is_emptied_in_any_order() {
+    under_each_bound(|_, store| {
+        let table = declare(store, "t", Table, |options| {
+            options.config = vec![("delete.retention.ms".into(), "0".into())];
+        })
+        .unwrap();
+        let key = |number: usize| number.to_string();
+        let put = |first: usize| {
+            let rows = (first..first + 20).map(|number| Message::new(key(number), [0; 300]));
+            table.send_all(rows.collect(), NOW)
+        };
+        let count = 20 * (0..).take_while(|step| put(20 * step).is_ok()).count();
+        // The prime visits each key once, and all segments in turn.
+        for step in 0..count / 2 {
+            let tombstone = Message::tombstone(key(step * 104_729 % count));
+            table.send_all(vec![tombstone], NOW).unwrap();
+        }
+        put(count).unwrap();
+    });
+}
+
+#[test]
+fn the_tombstones_of_tiny_values_leave_space_to_free_more() {
+    under_each_bound(|_, store| {
+        let (table, queue) = (
+            store.topic("t", Table).unwrap(),
+            store.topic("q", Queue).unwrap(),
+        );
+        let rows = (0..20_000).map(|number: u32| Message::new(number.to_be_bytes(), "v"));
+        table.send_all(rows.collect(), NOW).unwrap();
+        table.send("large", [0; 20_000]).unwrap();
+        queue
+            .send_later(Message::unkeyed("later"), DAY, Some("id"), NOW)
+            .unwrap();
+        fill(&store.topic("h", History).unwrap());
+        let delete = |key: &[u8]| table.send_all(vec![Message::tombstone(key)], NOW);
+        let deleted = (0..20_000_u32)
+            .take_while(|number| delete(&number.to_be_bytes()).is_ok())
+            .count();
+        assert!((300..19_999).contains(&deleted), "{deleted}");
+        assert!(
+            delete(&19_999_u32.to_be_bytes())
+                .unwrap_err()
+                .message()
+                .contains("delete.retention.ms")
+        );
+        assert!(delete(b"absent").is_err());
+        assert!(queue.cancel_send("id", NOW).unwrap());
+        delete(b"large").unwrap();
+    });
+}
+
+#[test]
+fn a_result_that_exceeds_the_reserve_makes_way_for_other_jobs() {
+    under_each_bound(|_, store| {
+        let (queue, results) = (
+            store.topic("q", Queue).unwrap(),
+            store.topic("h", History).unwrap(),
+        );
+        queue
+            .send_all(vec![Message::unkeyed(vec![0; 900_000])], NOW)
+            .unwrap();
+        let jobs = worker(&queue, &retries(1, 0));
+        fill(&queue);
+        let large = jobs.receive(NOW).unwrap();
+        let stored = store.update(NOW, |tx| {
+            tx.send_all(&results, vec![Message::unkeyed(vec![0; 800_000])])?;
+            tx.ack(large.token)
+        });
+        assert!(stored.is_err());
+        fails(store.ack(large.token, NOW), ErrorKind::NotHeld, "");
+        assert_eq!(text(&jobs.receive(NOW).unwrap()), "0");
+    });
+}
+
+#[test]
+fn further_groups_leave_space_to_cancel_a_timer() {
+    under_each_bound(|_, store| {
+        let queue = store.topic("q", Queue).unwrap();
+        queue
+            .send_later(Message::unkeyed("later"), DAY, Some("id"), NOW)
+            .unwrap();
+        fill(&store.topic("h", History).unwrap());
+        let subscribe = |number: &u32| {
+            queue
+                .subscribe_with(Some(&format!("g{number}")), &retries(1, 0), NOW)
+                .is_ok()
+        };
+        assert!((0..30).take_while(subscribe).count() > 0);
+        assert!(queue.cancel_send("id", NOW).unwrap());
+    });
+}
+
+#[test]
+fn the_reserve_grows_and_shrinks_with_the_store() {
+    let (sim, process) = on_disk(1 << 30);
+    let store = process.store();
+    let used = || sim.fs.bytes_used_below(Path::new("/"));
+    let queue = store.topic("q", Queue).unwrap();
+    let jobs = worker(&queue, &retries(1, 0));
+    assert!(used() < 1_000_000, "{}", used());
+    for number in 0..200 {
+        queue.send_all(numbered(number), NOW).unwrap();
+    }
+    assert!((8_000_000..10_000_000).contains(&used()), "{}", used());
+    for job in drain(&jobs) {
+        store.ack(job.token, NOW).unwrap();
+    }
+    for _ in 0..4 {
+        sim.clock.advance(1000);
+        process.tick();
+    }
+    assert!(used() < 1_000_000, "{}", used());
+}
+
+fn full_ratio(store: &klog::Store) -> f64 {
+    let metrics = store.metrics(NOW).unwrap();
+    let mut values = metrics
+        .lines()
+        .filter_map(|line| line.strip_prefix("klog_store_full_ratio "));
+    values.next().unwrap().parse().unwrap()
+}
+
+#[test]
+fn the_alert_fires_before_a_send_is_refused() {
+    for (kind, partitions) in [(Queue, 1), (Queue, 8), (History, 5)] {
+        let dir = tempfile::tempdir().unwrap();
+        let store = klog::Store::open_with(dir.path(), &limited(2 << 20), NOW).unwrap();
+        let topic = declare(&store, "q", kind, |options| {
+            options.partitions = Some(partitions)
+        })
+        .unwrap();
+        assert!(full_ratio(&store) < 0.4, "{kind}: {}", full_ratio(&store));
+        fill(&topic);
+        let options = with(|options: &mut klog::store::StoreOptions| options.read_only = true);
+        let reader = klog::Store::open_with(dir.path(), &options, NOW).unwrap();
+        for store in [&store, &reader] {
+            assert!(full_ratio(store) > 0.95, "{kind}: {}", full_ratio(store));
+            assert!(store.status(NOW).unwrap().bytes > 1 << 20);
+        }
+    }
+}
