@@ -45,7 +45,10 @@ fn a_table_that_fills_the_store_is_emptied_in_any_order() {
             let rows = (first..first + 20).map(|number| Message::new(key(number), [0; 300]));
             table.send_all(rows.collect(), NOW)
         };
-        let count = 20 * (0..).take_while(|step| put(20 * step).is_ok()).count();
+        let count = 20
+            * (0..10_000)
+                .take_while(|step| put(20 * step).is_ok())
+                .count();
         // The prime visits each key once, and all segments in turn.
         for step in 0..count / 2 {
             let tombstone = Message::tombstone(key(step * 104_729 % count));
@@ -64,7 +67,7 @@ fn the_tombstones_of_tiny_values_leave_space_to_free_more() {
         );
         let rows = (0..20_000).map(|number: u32| Message::new(number.to_be_bytes(), "v"));
         table.send_all(rows.collect(), NOW).unwrap();
-        table.send("large", [0; 20_000]).unwrap();
+        table.send("large", vec![0; 20_000]).unwrap();
         queue
             .send_later(Message::unkeyed("later"), DAY, Some("id"), NOW)
             .unwrap();
@@ -163,7 +166,7 @@ fn the_alert_fires_before_a_send_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         let store = klog::Store::open_with(dir.path(), &limited(2 << 20), NOW).unwrap();
         let topic = declare(&store, "q", kind, |options| {
-            options.partitions = Some(partitions)
+            options.partitions = Some(partitions);
         })
         .unwrap();
         assert!(full_ratio(&store) < 0.4, "{kind}: {}", full_ratio(&store));

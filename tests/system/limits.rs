@@ -360,6 +360,24 @@ fn an_append_on_a_full_disk_runs_retention_on_roll() {
 }
 
 #[test]
+fn keys_are_deleted_and_compacted_with_the_reserve_of_a_full_disk() {
+    let (home, disk) = (unlimited().set("cleanup.policy", "compact"), disk());
+    let manager = open(&home, &disk);
+    let t = t0(&manager);
+    let append = |key: u8, value: Option<&[u8]>| t.append_one(Some(&[key]), value).map(drop);
+    (0..50).for_each(|key| append(key, Some(&[0; 10_000])).unwrap());
+    fill_disk(&disk);
+    assert!(append(50, Some(&[0; 10_000])).is_err());
+    (1..50).for_each(|key| append(key, None).unwrap());
+    let options = klog::manager::CleanOptions {
+        roll: klog::manager::Roll::First,
+        ..Default::default()
+    };
+    manager.clean(&t, &options).unwrap();
+    append(50, Some(&[0; 10_000])).unwrap();
+}
+
+#[test]
 fn a_full_disk_deletes_no_unread_record() {
     let (home, disk) = (limited().set(ON_FULL, "delete"), disk());
     let manager = open(&home, &disk);

@@ -6,8 +6,8 @@
 //! | Write | Under a limit, and on the disk of a store | On the full disk of another directory |
 //! |---|---|---|
 //! | Appends and new logs | Leave all headroom and the relief reserve | Fail until the reserve is whole again |
-//! | Writes that free at least what they add | Leave all headroom | The same |
-//! | Upkeep: rolls, checkpoints, compaction | Leave the headroom for commits | Fail |
+//! | Writes that free at least what they add | Leave all headroom | Tombstones [borrow](Space::borrowing) half of the reserve |
+//! | Upkeep: rolls, checkpoints, compaction | Leave the headroom for commits | Compaction borrows that half too; the others fail |
 //! | [Essential](Spaces::essential): commits, markers, configuration, truncation, the roll of a deletion | May take all | Shrink the reserve |
 
 mod budget;
@@ -23,6 +23,7 @@ use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
+use std::thread::LocalKey;
 
 use super::{DirEntry, FileSystem};
 use crate::error::{Error, ErrorKind, Result};
@@ -48,6 +49,7 @@ const JOURNAL_BYTES: u64 = 8 << 20;
 
 thread_local! {
     static IS_ESSENTIAL: Cell<bool> = const { Cell::new(false) };
+    static IS_BORROWING: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Whether this thread is inside [`Spaces::essential`].
@@ -55,15 +57,24 @@ pub(crate) fn is_essential() -> bool {
     IS_ESSENTIAL.get()
 }
 
-fn with_essential<T>(is_essential: bool, work: impl FnOnce() -> T) -> T {
-    struct Restore(bool);
+/// Whether this thread is inside [`Space::borrowing`].
+pub(crate) fn is_borrowing() -> bool {
+    IS_BORROWING.get()
+}
+
+fn with_flag<T>(flag: &'static LocalKey<Cell<bool>>, value: bool, work: impl FnOnce() -> T) -> T {
+    struct Restore(&'static LocalKey<Cell<bool>>, bool);
     impl Drop for Restore {
         fn drop(&mut self) {
-            IS_ESSENTIAL.set(self.0);
+            self.0.set(self.1);
         }
     }
-    let _restore = Restore(IS_ESSENTIAL.replace(is_essential));
+    let _restore = Restore(flag, flag.replace(value));
     work()
+}
+
+fn with_essential<T>(is_essential: bool, work: impl FnOnce() -> T) -> T {
+    with_flag(&IS_ESSENTIAL, is_essential, work)
 }
 
 /// XFS wants far more free blocks for a new file than it then uses.
@@ -376,13 +387,23 @@ impl Space {
         self.roll_bytes[usize::from(deletes)].store(bytes, SeqCst);
     }
 
+    /// Runs a deletion of keys or a step of compaction. On a full disk it may use half of a reserve of fixed size, and leaves the rest
+    /// to the commits. A store's reserve has its own rules.
+    pub(crate) fn borrowing<T>(&self, work: impl FnOnce() -> T) -> T {
+        let outcome = with_flag(&IS_BORROWING, true, work);
+        if !is_essential() && self.reserve.get().is_some_and(Reserve::is_short) {
+            let _ = self.refill();
+        }
+        outcome
+    }
+
     /// Runs a rewrite that takes `bytes`. It may exceed the limit if its segments were not written under that limit.
     pub(crate) fn rewriting<T>(&self, bytes: u64, rewrite: impl FnOnce() -> T) -> T {
         let Some(ledger) = self.ledger.get() else {
-            return rewrite();
+            return self.borrowing(rewrite);
         };
         let overdraft = ledger.begin_rewrite(bytes);
-        let outcome = rewrite();
+        let outcome = self.borrowing(rewrite);
         ledger.end_rewrite(overdraft);
         outcome
     }
@@ -421,11 +442,12 @@ impl Space {
 
     #[cold]
     fn refill_before_append(&self, reserve: &Reserve) -> Result<()> {
-        if is_essential() && reserve.is_short() {
+        let may_draw = is_essential() || is_borrowing();
+        if may_draw && reserve.is_short() {
             return Ok(());
         }
         self.refill()
-            .or_else(|e| if is_essential() { Ok(()) } else { Err(e) })
+            .or_else(|e| if may_draw { Ok(()) } else { Err(e) })
     }
 
     #[cold]
@@ -500,7 +522,7 @@ impl Space {
     /// essential write.
     pub(crate) fn if_spare<T>(&self, bytes: u64, write: impl FnOnce() -> T) -> Option<T> {
         // The check would refill the reserve with what the essential write has drawn.
-        if is_essential() && self.uses_reserve() {
+        if is_borrowing() || is_essential() && self.uses_reserve() {
             return None;
         }
         with_essential(false, || {
@@ -608,13 +630,14 @@ impl Space {
         reserve::is_disk_full(error)
             && match self.store_reserve() {
                 Some(reserve) => reserve.draw(bytes),
-                None => {
-                    is_essential()
-                        && self
-                            .reserve
-                            .get()
-                            .is_some_and(|reserve| reserve.draw(bytes))
-                }
+                None => self.reserve.get().is_some_and(|reserve| {
+                    let floor = if is_essential() {
+                        0
+                    } else {
+                        reserve.bytes() / 2
+                    };
+                    (is_essential() || is_borrowing()) && reserve.lock().draw(bytes, floor)
+                }),
             }
     }
 }

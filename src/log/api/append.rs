@@ -357,6 +357,19 @@ impl Log {
                 Err(error) => Err(self.flusher.sync_rollback(error)),
             };
             if let Err(error) = prepared.or_else(|e| self.retry_if_resumed(e)) {
+                if self.should_borrow(&error, &incoming) {
+                    let again = || {
+                        self.append_incoming(
+                            incoming,
+                            log_append_time,
+                            config,
+                            options,
+                            caller,
+                            precondition,
+                        )
+                    };
+                    return self.dir_health().space().borrowing(again);
+                }
                 rank = self.retry_append(error, &incoming, rank, caller.rank)?;
             }
         };

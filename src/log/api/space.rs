@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::Batch;
 use crate::format::decoder::RecordDecoder;
-use crate::io::{Budget, Rank, Request, Waiters};
+use crate::io::{Budget, Rank, Request, Waiters, is_borrowing};
 use crate::log::Log;
 use crate::log::writer::{Incoming, Slack, request_for};
 use crate::types::Offset;
@@ -65,6 +65,14 @@ impl Log {
             error,
             request_for(bytes.len() as u64, batches, &self.config(), rank),
         )
+    }
+
+    /// Whether an append that has failed with `error` only deletes keys, and should borrow from the reserve of a full disk.
+    #[cold]
+    pub(super) fn should_borrow(&self, error: &Error, incoming: &Incoming<'_>) -> bool {
+        let (bytes, batches) = incoming.batches();
+        let is_disk_full = error.is_no_space() && error.is_io() && !self.has_relief_for(error);
+        is_disk_full && !is_borrowing() && batches == 1 && self.only_deletes(bytes)
     }
 
     /// Whether `error` comes from a bound that has a relief reserve.

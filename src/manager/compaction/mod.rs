@@ -153,7 +153,9 @@ impl Compaction {
         }
         check_compacted(log)?;
         if options.roll == Roll::First && !options.is_dry() {
-            log.roll_for_upkeep()?;
+            log.dir_health()
+                .space()
+                .borrowing(|| log.roll_for_upkeep())?;
             self.on_roll.retain(log);
         }
         let Some(mut work) = self.cleaning.begin(partition)? else {
