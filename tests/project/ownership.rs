@@ -111,7 +111,7 @@ const OWNERS: [Owner; 3] = [
             ("gate", "Gate", "context upkeep"),
             ("read", "Cursors", "sessions"),
             ("continuation", "", ""),
-            ("space", "", ""),
+            ("space", "", "read"),
             ("fullness", "Fullness", "context space"),
             (
                 "topics",

@@ -6,10 +6,11 @@ use std::time::Duration;
 use klog::ErrorKind;
 use klog::TopicKind::{History, Queue, Table};
 use klog::io::Volume;
-use klog::store::{Message, SimProcess, When};
+use klog::store::{Message, Nack, Setting, SimProcess, When};
 
 use crate::limits::{fill, numbered};
 use crate::setup::*;
+use crate::support::random::Random;
 
 const BYTES: u64 = 4 << 20;
 const DAY: When = When::After(Duration::from_hours(24));
@@ -110,6 +111,67 @@ fn a_result_that_exceeds_the_reserve_makes_way_for_other_jobs() {
         fails(store.ack(large.token, NOW), ErrorKind::NotHeld, "");
         assert_eq!(text(&jobs.receive(NOW).unwrap()), "0");
     });
+}
+
+#[test]
+fn a_dead_job_does_not_keep_a_full_history_from_expiring() {
+    under_each_bound(|sim, store| {
+        let history = declare(store, "h", History, |options| {
+            options.max_age_ms = Setting::Limit(60_000)
+        })
+        .unwrap();
+        let jobs = worker(&history, &retries(1, 0));
+        let count = fill(&history);
+        let held = drain(&jobs);
+        store
+            .nack(held[0].token, Nack::Reject("bad".into()), NOW)
+            .unwrap();
+        store
+            .ack_many(held[1..].iter().map(|job| job.token), NOW)
+            .unwrap();
+        sim.clock.advance(120_000);
+        assert!(
+            history
+                .send_all(numbered(0), NOW)
+                .unwrap_err()
+                .message()
+                .contains("the dead job at offset 0")
+        );
+        assert_eq!(drain(&jobs), []);
+        assert!(fill(&history) > count * 9 / 10);
+        assert_eq!(texts(&read(&history.dead_letters("w"))), "0");
+    });
+}
+
+#[test]
+fn a_smaller_value_replaces_a_larger_one_in_a_compressed_table() {
+    under_each_bound(|_, store| {
+        let table = declare(store, "t", Table, |options| {
+            options.config = vec![("compression.type".into(), "lz4".into())];
+        })
+        .unwrap();
+        let mut random = Random::new(1);
+        // Each value compresses to a quarter.
+        let mut put = |key: usize, bytes: usize| {
+            let part: Vec<_> = (0..bytes / 4).map(|_| random.u64() as u8).collect();
+            table.send_all(vec![Message::new(key.to_string(), part.repeat(4))], NOW)
+        };
+        let count = (0..10_000)
+            .take_while(|key| put(*key, 20_000).is_ok())
+            .count();
+        fill_with_small_records(store);
+        put(count / 2, 8000).unwrap();
+    });
+}
+
+fn fill_with_small_records(store: &klog::Store) {
+    let table = store.named("t");
+    let put = |key: &u32| {
+        table
+            .send_all(vec![Message::new(key.to_be_bytes(), "")], NOW)
+            .is_ok()
+    };
+    assert!((0..1000).take_while(put).count() < 1000);
 }
 
 #[test]

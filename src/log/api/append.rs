@@ -142,6 +142,17 @@ impl Log {
         Ok(done)
     }
 
+    /// The size that the batch of these records would have in this log, after any compression.
+    pub(crate) fn encoded_bytes(&self, builder: &mut BatchBuilder) -> Result<u64> {
+        let (bytes, ..) = self.encode(
+            builder,
+            &AppendOptions::default(),
+            &self.config(),
+            self.now(),
+        )?;
+        Ok(bytes.len() as u64)
+    }
+
     /// Validates and encodes records. Returns their batch, its header and its log append time.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "it is on the path of every append")]

@@ -78,6 +78,8 @@ pub(super) enum Keeper {
     Queue(Option<(Offset, String)>),
     History,
     DeadLetters,
+    /// The offset of a job that is dead in place, in a topic with a maximum age.
+    DeadJob(Offset),
     Timers,
     LatestValues,
     /// With `delete.retention.ms`.
@@ -114,6 +116,8 @@ impl Keeper {
             Self::Queue(Some((position, group))) => write!(f, "group {group} has not acknowledged the records from offset {position}; consume them, discard or requeue any dead jobs among them, or delete the group"),
             Self::Queue(None) => f.write_str("a queue without a group keeps all records; subscribe with a group and consume them"),
             Self::DeadLetters => f.write_str("dead letters stay; requeue them, or delete that topic"),
+            Self::DeadJob(offset) => write!(f, "the dead job at offset {offset} has no letter yet, and keeps the later records from expiring; run a worker of its \
+                 group, or discard the job"),
             Self::Timers => write!(f, "sends for later stay until they are due; cancel some, or {more}"),
             Self::History => write!(f, "a history keeps all records; {more}, or declare a maximum age"),
             Self::LatestValues => write!(f, "compaction keeps the latest value of each key; delete keys, a few at a time, or {more}"),

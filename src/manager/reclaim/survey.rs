@@ -36,6 +36,12 @@ impl<'a> Survey<'a> {
                 can_split: false,
                 times: (i64::MIN, i64::MIN),
             });
+        let has_max_age = config.kind().and(config.retention_ms).is_some();
+        let dead_job = if has_max_age {
+            log.first_dead_job()
+        } else {
+            Offset::MAX
+        };
         let keeper = match &group {
             _ if availability == Availability::Paused => Keeper::Paused,
             _ if log.high_watermark() < end => Keeper::HighWatermark,
@@ -43,6 +49,7 @@ impl<'a> Survey<'a> {
             _ if config.kind().is_some() && log.partition().topic.contains(DEAD_LETTERS) => {
                 Keeper::DeadLetters
             }
+            _ if dead_job < end => Keeper::DeadJob(dead_job),
             _ if config.kind() == Some(TopicKind::History) => Keeper::History,
             _ if config.kind() == Some(TopicKind::Queue)
                 && group.as_ref().is_none_or(|(position, _)| *position < end) =>
@@ -183,12 +190,11 @@ impl<'a> Survey<'a> {
             if let Some(ms) = self.config.retention_ms.filter(|_| {
                 rules.age.is_none() && (self.hold.is_none() || self.config.declared.is_some())
             }) {
-                below = below.max(
-                    self.first_younger(ms)?
-                        .map(|young| young.min(self.log.first_dead_job()))
-                        .filter(|young| *young < first.end)
-                        .unwrap_or(below),
-                );
+                let young = self.first_younger(ms)?.unwrap_or(Offset::MAX);
+                let kept_from = young.min(self.log.first_dead_job());
+                if kept_from < first.end {
+                    below = below.max(kept_from);
+                }
             }
             let kept = self
                 .config

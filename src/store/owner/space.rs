@@ -21,6 +21,7 @@ use crate::keys::Found;
 use crate::log::{CursorOptions, Log};
 use crate::manager::Manager;
 use crate::store::Message;
+use crate::store::owner::read::MaxAge;
 use crate::types::Offset;
 
 /// What the smallest record takes beside its key, value and headers.
@@ -183,6 +184,24 @@ impl Found for Freed {
     fn bytes(&self) -> usize {
         0
     }
+}
+
+/// What retention frees of the records at the start of `offsets`, as far as they have expired. Counting stops at `enough`.
+pub(crate) fn freed_by_expiry(log: &Arc<Log>, offsets: Range<Offset>, enough: u64) -> Result<u64> {
+    let max_age = MaxAge::of(log);
+    let mut cursor = log.cursor(offsets.start, CursorOptions::default());
+    let mut freed = 0;
+    while freed < enough {
+        let records = cursor.next_records(1)?;
+        let is_freed = |record: &Record<'_>| {
+            record.offset < offsets.end && max_age.has_passed(Some(record.timestamp.0))
+        };
+        let Some(record) = records.get(0).filter(is_freed) else {
+            break;
+        };
+        freed += Freed::of(&record, records.batch_of(0)).0;
+    }
+    Ok(freed)
 }
 
 /// What it frees if `group` finishes the records of a log in these `ranges`. Only the last group of a queue frees a record.

@@ -21,12 +21,12 @@ use crate::log::Log;
 use crate::manager::WriteBatch;
 use crate::store::Message;
 use crate::store::owner::commits::{RECHECK, StoredGroup};
-use crate::store::owner::read::{Cursors, OnCorruption};
+use crate::store::owner::read::{Cursors, MaxAge, OnCorruption};
 use crate::store::owner::space::{
-    BATCH_OVERHEAD, WriteKind, added_bytes, freed_by_finishing, queued_bytes,
+    BATCH_OVERHEAD, WriteKind, added_bytes, freed_by_expiry, freed_by_finishing, queued_bytes,
 };
 use crate::store::owner::topics::Topic;
-use crate::types::TimestampMs;
+use crate::types::{Offset, TimestampMs};
 
 /// A round of moves ends after so many refusals. The next one continues there, so that large letters hold up no others.
 pub(super) const ROUND_REFUSALS_MAX: usize = 8;
@@ -173,14 +173,30 @@ fn admit(group: StoredGroup<'_>, stored: &StoredJobs, id: JobId, letter: &Messag
         return Ok(Rank::Plain);
     }
     let record = std::iter::once(id.offset..id.offset.next());
-    let freed = freed_by_finishing(manager, log, group.name(), record).unwrap_or(0);
+    let mut freed = freed_by_finishing(manager, log, group.name(), record).unwrap_or(0);
+    // The first dead job of a log holds back all retention by time. Its move frees the expired records up to the next one.
+    if MaxAge::length_ms(log).is_some() && log.first_dead_job() == id.offset {
+        let mut later = stored
+            .jobs()
+            .failed()
+            .range(id..)
+            .skip(1)
+            .map(|(next, _)| next);
+        let end = later
+            .next()
+            .filter(|next| next.source == id.source)
+            .map_or(Offset::MAX, |next| next.offset);
+        freed = freed.max(freed_by_expiry(log, id.offset..end, added).unwrap_or(0));
+    }
     let kind = if freed > 0 {
         WriteKind::Settles
     } else {
         WriteKind::Adds
     };
     let margin = kind.margin(manager, queued_bytes(group.topic().logs()));
-    log.free_dir_space(Request::of(added.saturating_sub(freed)).leaving(margin))?;
+    if added > freed {
+        log.free_dir_space(Request::of(added - freed).leaving(margin))?;
+    }
     Ok(kind.rank(false))
 }
 

@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 
 use super::plan::Acks;
 use crate::config::TopicKind;
+use crate::format::builder::BatchBuilder;
 use crate::keys::Visible;
 use crate::manager::Manager;
 use crate::store::owner::groups::Mode;
-use crate::store::owner::sends::{Kinds, Target};
+use crate::store::owner::sends::{Chunk, Kinds, Target};
 use crate::store::owner::space::{
     BATCH_OVERHEAD, Effect, Freed, WriteKind, added_bytes, freed_by_finishing,
 };
@@ -75,7 +76,8 @@ fn effect_of(target: &Target<'_>) -> Effect {
             effect.freed += replaced.map_or(0, |Freed(bytes)| bytes);
         }
         if added > 0 {
-            added += BATCH_OVERHEAD;
+            added =
+                (added + BATCH_OVERHEAD).min(compressed_bytes(target, chunk).unwrap_or(u64::MAX));
         } else {
             tombstones += BATCH_OVERHEAD;
         }
@@ -83,6 +85,14 @@ fn effect_of(target: &Target<'_>) -> Effect {
         effect.retained += u64::from(keeps_tombstones) * tombstones;
     }
     effect
+}
+
+/// The size of a batch, if its topic compresses it. What it replaces counts compressed too.
+fn compressed_bytes(target: &Target<'_>, chunk: &Chunk<'_>) -> Option<u64> {
+    let log = Some(target.topic.first_log()).filter(|log| log.compresses())?;
+    let mut builder = BatchBuilder::default();
+    chunk.fill(&mut builder, log.now()).ok()?;
+    log.encoded_bytes(&mut builder).ok()
 }
 
 /// The present value of a key, if the topic is a table and has one.
