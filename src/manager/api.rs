@@ -246,6 +246,7 @@ impl Manager {
         self.reclaim.before_close();
         self.sweep().after(());
         if self.context.check_writable().is_ok() {
+            self.context.shared().spaces().refill();
             // The first call only forgets how large the store has been.
             (0..2).for_each(|_| self.context.shared().spaces().trim());
         }

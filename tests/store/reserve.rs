@@ -6,13 +6,15 @@ use std::time::Duration;
 use klog::ErrorKind;
 use klog::TopicKind::{History, Queue, Table};
 use klog::io::Volume;
-use klog::store::{Message, Nack, Setting, SimProcess, When};
+use klog::io::sim::OpKind;
+use klog::store::{Delivery, JobFilter, JobState, Message, Nack, Setting, SimProcess, Topic, When};
 
 use crate::limits::{fill, numbered};
 use crate::setup::*;
 use crate::support::random::Random;
 
 const BYTES: u64 = 4 << 20;
+const JOB_BYTES: usize = 2000;
 const DAY: When = When::After(Duration::from_hours(24));
 
 fn on_disk(bytes: u64) -> (Sim, SimProcess) {
@@ -56,6 +58,61 @@ fn a_table_that_fills_the_store_is_emptied_in_any_order() {
             table.send_all(vec![tombstone], NOW).unwrap();
         }
         put(count).unwrap();
+    });
+}
+
+#[test]
+fn updates_of_a_full_table_leave_space_to_shrink_it() {
+    under_each_bound(|_, store| {
+        let table = store.topic("t", Table).unwrap();
+        let put = |key: usize, bytes: usize| {
+            table.send_all(vec![Message::new(key.to_string(), vec![0; bytes])], NOW)
+        };
+        let count = (0..10_000)
+            .take_while(|key| put(*key, 8000).is_ok())
+            .count();
+        let mut random = Random::new(1);
+        let updated = (0..200)
+            .take_while(|_| put(random.below(count), 8000).is_ok())
+            .count();
+        assert!(updated > 0);
+        (0..count / 4).for_each(|key| drop(put(4 * key, 1).unwrap()));
+        put(count, 8000).unwrap();
+    });
+}
+
+#[test]
+fn the_letters_of_expired_jobs_leave_space_to_fire_a_timer() {
+    under_each_bound(|sim, store| {
+        let queue = store.topic("q", Queue).unwrap();
+        queue
+            .send_later(numbered(0).remove(0), DAY, None, NOW)
+            .unwrap();
+        let history = declare(store, "h", History, |options| {
+            options.max_age_ms = Setting::Limit(60_000)
+        })
+        .unwrap();
+        let groups = ["a", "b", "c", "d"].map(|group| {
+            history
+                .subscribe_with(Some(group), &retries(1, 0), NOW)
+                .unwrap()
+        });
+        fill(&history);
+        for job in groups.iter().flat_map(drain) {
+            if job.offset.0 % 3 == 0 {
+                store
+                    .nack(job.token, Nack::Reject("bad".into()), NOW)
+                    .unwrap();
+            } else {
+                store.ack(job.token, NOW).unwrap();
+            }
+        }
+        for _ in 0..20 {
+            sim.clock.advance(60_000);
+            assert_eq!(groups.iter().flat_map(drain).count(), 0);
+        }
+        let scheduled = with(|filter: &mut JobFilter| filter.state = Some(JobState::Scheduled));
+        assert_eq!(queue.retry_jobs(&scheduled, NOW).unwrap(), 1);
     });
 }
 
@@ -239,5 +296,65 @@ fn the_alert_fires_before_a_send_is_refused() {
             assert!(full_ratio(store) > 0.95, "{kind}: {}", full_ratio(store));
             assert!(store.status(NOW).unwrap().bytes > 1 << 20);
         }
+    }
+}
+
+/// Sends `count` jobs, ten at a time, and lets `answer` handle the queue after each step. A refused send waits for a second.
+fn flow(sim: &Sim, queue: &Topic, count: usize, mut answer: impl FnMut()) {
+    for _ in 0..count / 10 {
+        let send = || queue.send_all(vec![Message::unkeyed([0; JOB_BYTES]); 10], NOW);
+        if send().is_err() {
+            sim.clock.advance(1000);
+            send().unwrap();
+        }
+        answer();
+    }
+}
+
+#[test]
+fn with_a_fifth_free_a_flow_of_jobs_rewrites_less_than_twice_its_bytes() {
+    // One job in so many stays as the backlog. With 1 that is in order, and moves. Otherwise it waits among the finished jobs.
+    for period in [1, 2, 5] {
+        under_each_bound(|sim, store| {
+            let queue = store.topic("q", Queue).unwrap();
+            let jobs = worker(&queue, &retries(1, 0));
+            let ack = |job: &Delivery| store.ack(job.token, NOW).unwrap();
+            let fits = |_: &usize| {
+                queue
+                    .send_all(vec![Message::unkeyed([0; JOB_BYTES]); 10], NOW)
+                    .is_ok()
+            };
+            let backlog = 10 * (0..1000).take_while(fits).count() / 5 * 4;
+            drain(&jobs).iter().for_each(ack);
+            flow(sim, &queue, backlog * period, || {
+                for job in if period == 1 {
+                    Vec::new()
+                } else {
+                    drain(&jobs)
+                } {
+                    if (job.offset.0 as usize).is_multiple_of(period) {
+                        store
+                            .nack(job.token, Nack::Postpone(Duration::from_hours(24)), NOW)
+                            .unwrap();
+                    } else {
+                        ack(&job);
+                    }
+                }
+            });
+            sim.fs.start_trace();
+            flow(sim, &queue, 2 * backlog, || {
+                jobs.receive_many(10, NOW).unwrap().iter().for_each(ack)
+            });
+            let mut writes = sim.fs.trace();
+            writes.retain(|op| {
+                op.kind == OpKind::Write && op.path.extension().is_some_and(|it| it == "cleaned")
+            });
+            let (rewritten, sent) = (
+                writes.iter().map(|op| op.bytes).sum::<usize>(),
+                2 * backlog * JOB_BYTES,
+            );
+            println!("period {period}: {rewritten} bytes rewritten for {sent} sent");
+            assert!(rewritten <= 2 * sent);
+        });
     }
 }

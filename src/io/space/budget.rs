@@ -31,8 +31,8 @@ const DISK_SHARE_MAX: u64 = 64 << 20;
 pub(crate) enum Rank {
     #[default]
     Plain,
-    /// A store's tombstones that are larger than the values that they delete, and are then retained. They must succeed for a full table to
-    /// be emptied, but no compaction returns their space before they expire. So they get only half of the ordinary relief reserve.
+    /// A store's write that adds no live data, but whose space the next compaction may not return, such as a tombstone that is larger
+    /// than its value. It gets only half of the ordinary relief reserve.
     Retained,
     /// A store's write that stores values, and frees at least as much. That is an estimate, so it leaves a part of the relief
     /// reserve to the tombstones.

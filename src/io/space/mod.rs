@@ -6,8 +6,8 @@
 //! | Write | Under a limit, and on the disk of a store | On the full disk of another directory |
 //! |---|---|---|
 //! | Appends and new logs | Leave all headroom and the relief reserve | Fail until the reserve is whole again |
-//! | Writes that free at least what they add | Leave all headroom | Tombstones [borrow](Space::borrowing) half of the reserve |
-//! | Upkeep: rolls, checkpoints, compaction | Leave the headroom for commits | Compaction borrows that half too; the others fail |
+//! | Writes that free at least what they add | Leave all headroom | Tombstones [borrow](Space::borrowing) a quarter of the reserve |
+//! | Upkeep: rolls, checkpoints, compaction | Leave the headroom for commits | Compaction borrows up to half; the others fail |
 //! | [Essential](Spaces::essential): commits, markers, configuration, truncation, the roll of a deletion | May take all | Shrink the reserve |
 
 mod budget;
@@ -47,9 +47,17 @@ const LIMIT_BLOCKS_MIN: u64 = 256;
 /// The size of the journal, unless that is more than a sixteenth of the volume or the limit.
 const JOURNAL_BYTES: u64 = 8 << 20;
 
+/// What may use a part of a reserve of fixed size, apart from essential writes.
+#[derive(Clone, Copy)]
+pub(crate) enum Borrower {
+    /// They get a quarter, so that their compaction finds the next.
+    Tombstones,
+    Compaction,
+}
+
 thread_local! {
     static IS_ESSENTIAL: Cell<bool> = const { Cell::new(false) };
-    static IS_BORROWING: Cell<bool> = const { Cell::new(false) };
+    static BORROWER: Cell<Option<Borrower>> = const { Cell::new(None) };
 }
 
 /// Whether this thread is inside [`Spaces::essential`].
@@ -59,12 +67,16 @@ pub(crate) fn is_essential() -> bool {
 
 /// Whether this thread is inside [`Space::borrowing`].
 pub(crate) fn is_borrowing() -> bool {
-    IS_BORROWING.get()
+    BORROWER.get().is_some()
 }
 
-fn with_flag<T>(flag: &'static LocalKey<Cell<bool>>, value: bool, work: impl FnOnce() -> T) -> T {
-    struct Restore(&'static LocalKey<Cell<bool>>, bool);
-    impl Drop for Restore {
+fn with_flag<F: Copy, T>(
+    flag: &'static LocalKey<Cell<F>>,
+    value: F,
+    work: impl FnOnce() -> T,
+) -> T {
+    struct Restore<F: Copy + 'static>(&'static LocalKey<Cell<F>>, F);
+    impl<F: Copy> Drop for Restore<F> {
         fn drop(&mut self) {
             self.0.set(self.1);
         }
@@ -387,10 +399,10 @@ impl Space {
         self.roll_bytes[usize::from(deletes)].store(bytes, SeqCst);
     }
 
-    /// Runs a deletion of keys or a step of compaction. On a full disk it may use half of a reserve of fixed size, and leaves the rest
+    /// Runs a deletion of keys or a step of compaction. On a full disk it may use a part of a reserve of fixed size, and leaves the rest
     /// to the commits. A store's reserve has its own rules.
-    pub(crate) fn borrowing<T>(&self, work: impl FnOnce() -> T) -> T {
-        let outcome = with_flag(&IS_BORROWING, true, work);
+    pub(crate) fn borrowing<T>(&self, borrower: Borrower, work: impl FnOnce() -> T) -> T {
+        let outcome = with_flag(&BORROWER, Some(borrower), work);
         if !is_essential() && self.reserve.get().is_some_and(Reserve::is_short) {
             let _ = self.refill();
         }
@@ -400,10 +412,10 @@ impl Space {
     /// Runs a rewrite that takes `bytes`. It may exceed the limit if its segments were not written under that limit.
     pub(crate) fn rewriting<T>(&self, bytes: u64, rewrite: impl FnOnce() -> T) -> T {
         let Some(ledger) = self.ledger.get() else {
-            return self.borrowing(rewrite);
+            return self.borrowing(Borrower::Compaction, rewrite);
         };
         let overdraft = ledger.begin_rewrite(bytes);
-        let outcome = self.borrowing(rewrite);
+        let outcome = self.borrowing(Borrower::Compaction, rewrite);
         ledger.end_rewrite(overdraft);
         outcome
     }
@@ -631,12 +643,14 @@ impl Space {
             && match self.store_reserve() {
                 Some(reserve) => reserve.draw(bytes),
                 None => self.reserve.get().is_some_and(|reserve| {
-                    let floor = if is_essential() {
-                        0
-                    } else {
-                        reserve.bytes() / 2
+                    let floor = match BORROWER.get() {
+                        _ if is_essential() => 0,
+                        Some(Borrower::Tombstones) => reserve.bytes() / 4 * 3,
+                        // Another process creates its group file only while over half is left.
+                        Some(Borrower::Compaction) => reserve.bytes() / 2 + BLOCK_BYTES,
+                        None => return false,
                     };
-                    (is_essential() || is_borrowing()) && reserve.lock().draw(bytes, floor)
+                    reserve.lock().draw(bytes, floor)
                 }),
             }
     }

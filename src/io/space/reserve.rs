@@ -285,6 +285,8 @@ impl LockedReserve<'_> {
             Err(e) if matches!(e.os_errno(), Some(libc::EIO | libc::ENOMEM)) => {
                 return Growth::Failed;
             }
+            // The size of files may be limited.
+            Err(_) if least < most => return self.grow(least, least),
             Err(_) => return Growth::Impossible,
         }
         reserve.state.store(SHORT, SeqCst);

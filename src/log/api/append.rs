@@ -6,7 +6,7 @@ use crate::format::batch::{Batch, BatchHeader};
 use crate::format::builder::{BatchBuilder, BatchOptions};
 use crate::format::codec::Codec;
 use crate::format::control;
-use crate::io::{Rank, Request};
+use crate::io::{Borrower, Rank, Request};
 use crate::log::validation::{self, Origin};
 use crate::log::writer::{Attempt, Incoming, RollStep, Witness, check_expected_end};
 use crate::log::{AppendOptions, AppendResult, Log, ProducerStamp, TxnMarker, WriteDurability};
@@ -379,7 +379,10 @@ impl Log {
                             precondition,
                         )
                     };
-                    return self.dir_health().space().borrowing(again);
+                    return self
+                        .dir_health()
+                        .space()
+                        .borrowing(Borrower::Tombstones, again);
                 }
                 rank = self.retry_append(error, &incoming, rank, caller.rank)?;
             }

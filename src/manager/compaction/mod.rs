@@ -27,7 +27,7 @@ use crate::cleaner::throttle::Throttle;
 use crate::cleaner::watch::CancelCheck;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::offset_commit::OFFSETS_TOPIC;
-use crate::io::Stopwatch;
+use crate::io::{Borrower, Stopwatch};
 use crate::log::{EventKind, Log};
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TopicPartition};
 
@@ -155,7 +155,7 @@ impl Compaction {
         if options.roll == Roll::First && !options.is_dry() {
             log.dir_health()
                 .space()
-                .borrowing(|| log.roll_for_upkeep())?;
+                .borrowing(Borrower::Compaction, || log.roll_for_upkeep())?;
             self.on_roll.retain(log);
         }
         let Some(mut work) = self.cleaning.begin(partition)? else {

@@ -184,13 +184,13 @@ impl Planner<'_> {
             Bound::Disk { .. } => (self.usage.taken, FREE_DISK),
             Bound::Topic { .. } => (0, RAISE_LIMIT),
         };
-        if self.request.rank == Rank::Retained {
-            return format!(
-                "these tombstones are larger than the values that they delete, and stay for delete.retention.ms; lower that key, wait until \
-                 the earlier ones expire, or {more}"
-            );
+        let holders = self.state.explain(taken, more);
+        if self.request.rank != Rank::Retained {
+            return holders;
         }
-        self.state.explain(taken, more)
+        format!(
+            "{holders}. This write frees too little to use the last reserve; a tombstone stays for delete.retention.ms, so delete or shrink larger values first"
+        )
     }
 
     /// Whether the write is a producer's, and the consumers of `log` have finished a record within `idle_ms`. They will soon free a

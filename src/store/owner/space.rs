@@ -33,7 +33,7 @@ pub(crate) const BATCH_OVERHEAD: u64 = HEADER_BYTES as u64;
 pub(crate) struct Effect {
     pub(crate) added: u64,
     pub(crate) freed: u64,
-    /// What its tombstones for present keys take until they expire.
+    /// What stays for a time although it is not live: its tombstones for present keys, and the files of further segments.
     pub(crate) retained: u64,
 }
 
@@ -57,7 +57,8 @@ pub(crate) enum WriteKind {
     HandlerSend,
     /// A transaction that acknowledges records, and adds more than it frees.
     HandlerTransaction,
-    /// It deletes values that are smaller than their tombstones, and so settles only once those have expired.
+    /// It frees the live data that it adds, but not what it retains: it deletes values that are smaller than their tombstones, or
+    /// replaces values by equally large ones.
     SettlesLater,
     Settles,
 }

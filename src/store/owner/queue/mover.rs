@@ -12,9 +12,9 @@
 
 use std::sync::Arc;
 
-use super::JobId;
 use super::letters::dead_letter;
 use super::stored::StoredJobs;
+use super::{JobId, Source};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Rank, Request};
 use crate::log::Log;
@@ -84,13 +84,28 @@ impl LetterMover {
         if self.refusal.is_none() {
             let first = self.resume_at.take().unwrap_or(JobId::before_source(0));
             let failed = stored.jobs().failed();
-            let round: Vec<_> = failed
+            let mut round: Vec<_> = failed
                 .range(first..)
                 .chain(failed.range(..first))
                 .map(|(id, _)| *id)
                 .collect();
+            // The first dead job of a log may hold back its expiry, and with that the space for all others. So each round tries those.
+            let is_expiring = |source: &Source| MaxAge::length_ms(stored.log(*source)).is_some();
+            let first_of = |source: Source| {
+                let (id, _) = failed
+                    .range(JobId::before_source(source.index())..)
+                    .next()?;
+                (id.source == source).then_some(*id)
+            };
+            let firsts: Vec<_> = stored
+                .jobs()
+                .sources()
+                .filter(is_expiring)
+                .filter_map(first_of)
+                .collect();
+            round.retain(|id| !firsts.contains(id));
             let mut refusals = 0;
-            for id in round {
+            for id in firsts.iter().copied().chain(round) {
                 if refusals == ROUND_REFUSALS_MAX {
                     self.resume_at = Some(id);
                     break;
@@ -100,7 +115,7 @@ impl LetterMover {
                         if error.lacks_space() || error.kind() == ErrorKind::RecordListTooLarge =>
                     {
                         self.refusal = Some(Refusal { error, at: now });
-                        refusals += 1;
+                        refusals += usize::from(!firsts.contains(&id));
                     }
                     outcome => outcome?,
                 }
@@ -194,9 +209,15 @@ fn admit(group: StoredGroup<'_>, stored: &StoredJobs, id: JobId, letter: &Messag
         WriteKind::Adds
     };
     let margin = kind.margin(manager, queued_bytes(group.topic().logs()));
-    if added > freed {
-        log.free_dir_space(Request::of(added - freed).leaving(margin))?;
-    }
+    log.free_dir_space(if added > freed {
+        Request::of(added - freed).leaving(margin)
+    } else {
+        // Another group may have the same job dead, and then nothing has expired yet. So such moves must return their space one by one.
+        Request {
+            rank: WriteKind::SettlesLater.rank(false),
+            ..Request::default()
+        }
+    })?;
     Ok(kind.rank(false))
 }
 

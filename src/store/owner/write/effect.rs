@@ -19,6 +19,8 @@ use crate::store::owner::topics::Topic;
 
 /// By how much compaction enlarges a tombstone, whose timestamp it stores relative to the delete horizon.
 const DELETE_HORIZON_BYTES: u64 = 5;
+/// The two indexes of a segment, and the rest of its last block.
+const SEGMENT_OVERHEAD_BYTES: u64 = 12 << 10;
 
 /// `unless_settling` is the kind of the write if it adds data, and `timers` its effect on the timers' topic.
 pub(super) fn kinds(
@@ -44,6 +46,9 @@ pub(super) fn kinds(
             effect_of(target)
         };
         total = total + effect;
+        if acks.is_empty() {
+            total.retained += segment_overhead(&target.topic, effect.added);
+        }
         let here = finished
             .iter()
             .filter(|finished| finished.topic == target.topic.name());
@@ -85,6 +90,14 @@ fn effect_of(target: &Target<'_>) -> Effect {
         effect.retained += u64::from(keeps_tombstones) * tombstones;
     }
     effect
+}
+
+/// What the index files of the segments for `added` bytes of a table take. Compaction merges only segments that fit together, so a table
+/// whose values are replaced again and again keeps more of them. A transaction is not charged, because its job must be able to finish.
+fn segment_overhead(topic: &Topic, added: u64) -> u64 {
+    let is_table = topic.kind() == Some(TopicKind::Table) && !topic.is_for_timers();
+    u64::from(is_table)
+        * (added * SEGMENT_OVERHEAD_BYTES).div_ceil(topic.config().roll_bytes().into())
 }
 
 /// The size of a batch, if its topic compresses it. What it replaces counts compressed too.
