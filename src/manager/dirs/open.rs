@@ -12,7 +12,7 @@ use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
 use crate::format::{journal, marker, meta_properties, store_file};
 use crate::io::{
     DirEntry, EntryKind, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, Space, SpaceOptions,
-    Spaces, Volume, borrowing_reserve, create_dir_all, read_parsed, sync_name,
+    Spaces, Volume, borrowing_reserve, create_dir_all, exists, read_parsed, sync_name,
 };
 use crate::log::FindingKind;
 use crate::manager::context::Context;
@@ -143,8 +143,13 @@ fn open_spaces(
             }
         }
         let volume = context.disk().volume(&dir.path);
-        let is_store = options.config.broker.is_for_store
-            || options.fs.stat(&dir.path.join(store_file::FILE)).is_ok();
+        let is_store = match exists(&*options.fs, &dir.path.join(store_file::FILE)) {
+            Ok(is_marked) => is_marked || options.config.broker.is_for_store,
+            Err(e) => {
+                dir.fail(e, report);
+                continue;
+            }
+        };
         if let Some(bytes) = volume.filter(|_| is_store).and_then(Volume::as_limit) {
             let broker = &mut Arc::make_mut(&mut options.config).broker;
             broker.store_volume_bytes = Some(bytes.min(broker.store_volume_bytes.unwrap_or(bytes)));
@@ -219,7 +224,7 @@ pub(crate) fn count_files(
     limit: Option<u64>,
 ) -> Result<Arc<Space>> {
     let space = Spaces::default().add(dir);
-    let is_store = fs.stat(&dir.join(store_file::FILE)).is_ok();
+    let is_store = exists(&**fs, &dir.join(store_file::FILE))?;
     space.open(fs, SpaceOptions { limit, is_store }, |entry| {
         is_stored_by_klog(entry) || entry.name == journal::FILE
     })?;

@@ -11,6 +11,7 @@
 //! the record, the move adds data like a send. So dead jobs never take the space that is needed to finish the others.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::letters::dead_letter;
 use super::stored::StoredJobs;
@@ -31,6 +32,11 @@ use crate::types::{Offset, TimestampMs};
 /// A round of moves ends after so many refusals. The next one continues there, so that large letters hold up no others.
 pub(super) const ROUND_REFUSALS_MAX: usize = 8;
 
+/// A refusal can cost a survey of all logs, and the group's lock is held meanwhile. So the pause after a round with refusals is this
+/// multiple of their cost, within `RECHECK` and a maximum. The workers' answers then get most of the time.
+const PAUSE_PER_REFUSAL_COST: u32 = 20;
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
 pub(super) struct LetterMover {
     cursors: Arc<Cursors>,
     dead_letters: Arc<Topic>,
@@ -42,8 +48,8 @@ pub(super) struct LetterMover {
 /// The last move that was refused, because the store was full or the letter was too large.
 struct Refusal {
     error: Error,
-    /// On the monotonic clock.
-    at: TimestampMs,
+    /// When the next round may start, on the monotonic clock.
+    retry_at: TimestampMs,
 }
 
 impl LetterMover {
@@ -77,53 +83,53 @@ impl LetterMover {
             self.refusal = None;
             return Ok(());
         }
-        // A write to a full store can trigger a compaction, so after a refusal no move is tried until `RECHECK` has passed.
         let now = stored.context().monotonic();
-        self.refusal
-            .take_if(|refusal| u128::from(now.0.abs_diff(refusal.at.0)) >= RECHECK.as_millis());
+        self.refusal.take_if(|refusal| now >= refusal.retry_at);
         if self.refusal.is_none() {
-            let first = self.resume_at.take().unwrap_or(JobId::before_source(0));
-            let failed = stored.jobs().failed();
-            let mut round: Vec<_> = failed
-                .range(first..)
-                .chain(failed.range(..first))
-                .map(|(id, _)| *id)
-                .collect();
-            // The first dead job of a log may hold back its expiry, and with that the space for all others. So each round tries those.
-            let is_expiring = |source: &Source| MaxAge::length_ms(stored.log(*source)).is_some();
-            let first_of = |source: Source| {
-                let (id, _) = failed
-                    .range(JobId::before_source(source.index())..)
-                    .next()?;
-                (id.source == source).then_some(*id)
-            };
-            let firsts: Vec<_> = stored
-                .jobs()
-                .sources()
-                .filter(is_expiring)
-                .filter_map(first_of)
-                .collect();
-            round.retain(|id| !firsts.contains(id));
-            let mut refusals = 0;
-            for id in firsts.iter().copied().chain(round) {
-                if refusals == ROUND_REFUSALS_MAX {
-                    self.resume_at = Some(id);
-                    break;
-                }
-                match self.move_one(group, stored, id, on_corruption) {
-                    Err(error)
-                        if error.lacks_space() || error.kind() == ErrorKind::RecordListTooLarge =>
-                    {
-                        self.refusal = Some(Refusal { error, at: now });
-                        refusals += usize::from(!firsts.contains(&id));
-                    }
-                    outcome => outcome?,
-                }
-            }
+            self.run_round(group, stored, on_corruption)?;
         }
         // Only a worker's request moves jobs, so an idle one is woken for the next attempt.
-        if self.refusal.is_some() {
-            group.wake_within(RECHECK * 2);
+        if let Some(refusal) = &self.refusal {
+            group.wake_within(between(now, refusal.retry_at) + RECHECK);
+        }
+        Ok(())
+    }
+
+    fn run_round(
+        &mut self,
+        group: StoredGroup<'_>,
+        stored: &mut StoredJobs,
+        on_corruption: OnCorruption,
+    ) -> Result<()> {
+        let firsts = holding_back_expiry(stored);
+        let start = self.resume_at.take().unwrap_or(JobId::before_source(0));
+        let failed = stored.jobs().failed();
+        let others = failed
+            .range(start..)
+            .chain(failed.range(..start))
+            .map(|(id, _)| *id);
+        let others: Vec<_> = others.filter(|id| !firsts.contains(id)).collect();
+        let (mut refusals, mut cost) = (0, Duration::ZERO);
+        for id in firsts.iter().copied().chain(others) {
+            if refusals == ROUND_REFUSALS_MAX {
+                self.resume_at = Some(id);
+                break;
+            }
+            let began = stored.context().monotonic();
+            match self.move_one(group, stored, id, on_corruption) {
+                Err(error)
+                    if error.lacks_space() || error.kind() == ErrorKind::RecordListTooLarge =>
+                {
+                    let now = stored.context().monotonic();
+                    cost += between(began, now);
+                    let pause = (cost * PAUSE_PER_REFUSAL_COST).clamp(RECHECK, PAUSE_MAX);
+                    let retry_at =
+                        TimestampMs(now.0 + i64::try_from(pause.as_millis()).unwrap_or(0));
+                    self.refusal = Some(Refusal { error, retry_at });
+                    refusals += usize::from(!firsts.contains(&id));
+                }
+                outcome => outcome?,
+            }
         }
         Ok(())
     }
@@ -177,6 +183,23 @@ impl LetterMover {
         group.note_commit();
         Ok(())
     }
+}
+
+fn between(earlier: TimestampMs, later: TimestampMs) -> Duration {
+    Duration::from_millis(later.0.abs_diff(earlier.0))
+}
+
+/// The first dead job of each log that has a maximum age. It may hold back the space for all others, so each round tries it.
+fn holding_back_expiry(stored: &StoredJobs) -> Vec<JobId> {
+    let jobs = stored.jobs();
+    let first_of = |source: Source| {
+        let (id, _) = jobs
+            .failed()
+            .range(JobId::before_source(source.index())..)
+            .next()?;
+        (id.source == source && MaxAge::length_ms(stored.log(source)).is_some()).then_some(*id)
+    };
+    jobs.sources().filter_map(first_of).collect()
 }
 
 /// Frees the space for the move of a job, and returns the rank of its write. Fails if the move must wait.
