@@ -89,7 +89,7 @@ fn the_letters_of_expired_jobs_leave_space_to_fire_a_timer() {
             .send_later(numbered(0).remove(0), DAY, None, NOW)
             .unwrap();
         let history = declare(store, "h", History, |options| {
-            options.max_age_ms = Setting::Limit(60_000)
+            options.max_age_ms = Setting::Limit(60_000);
         })
         .unwrap();
         let groups = ["a", "b", "c", "d"].map(|group| {
@@ -174,7 +174,7 @@ fn a_result_that_exceeds_the_reserve_makes_way_for_other_jobs() {
 fn a_dead_job_does_not_keep_a_full_history_from_expiring() {
     under_each_bound(|sim, store| {
         let history = declare(store, "h", History, |options| {
-            options.max_age_ms = Setting::Limit(60_000)
+            options.max_age_ms = Setting::Limit(60_000);
         })
         .unwrap();
         let jobs = worker(&history, &retries(1, 0));
@@ -343,7 +343,7 @@ fn with_a_fifth_free_a_flow_of_jobs_rewrites_less_than_twice_its_bytes() {
             });
             sim.fs.start_trace();
             flow(sim, &queue, 2 * backlog, || {
-                jobs.receive_many(10, NOW).unwrap().iter().for_each(ack)
+                jobs.receive_many(10, NOW).unwrap().iter().for_each(ack);
             });
             let mut writes = sim.fs.trace();
             writes.retain(|op| {
