@@ -73,6 +73,7 @@ pub use lifecycle::{Adopted, CreateOptions};
 use on_roll::OnRoll;
 pub use opening::{DirOpening, LogOpening, OpenProgress};
 use queues::Queues;
+pub(crate) use queues::SEGMENT_OVERHEAD;
 use reclaim::Reclaim;
 pub(crate) use reclaim::{TopicNeed, keeper_of};
 use registry::Registry;

@@ -22,7 +22,7 @@ use crate::segment::{BatchScan, Segment};
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, TopicPartition};
 
 /// What the files of a segment take besides its records, roughly.
-pub(super) const SEGMENT_OVERHEAD: u64 = 16 << 10;
+pub(crate) const SEGMENT_OVERHEAD: u64 = 16 << 10;
 /// The background looks at a queue after this time, or once it has this many more segments.
 const LOOK_INTERVAL_MS: i64 = 10_000;
 const LOOK_SEGMENTS: usize = 2;

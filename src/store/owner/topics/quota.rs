@@ -11,11 +11,8 @@ use crate::config::LogConfig;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Margin, Request};
 use crate::log::Log;
-use crate::manager::{Manager, TopicNeed};
+use crate::manager::{Manager, SEGMENT_OVERHEAD, TopicNeed};
 use crate::store::owner::space::WriteKind;
-
-/// The garbage that a partition can hold before its compaction gains anything. Settling writes may exceed the limit by that.
-const PARTITION_GARBAGE_BYTES: u64 = 16 << 10;
 
 #[derive(Default)]
 pub(super) struct Quota(Mutex<State>);
@@ -128,8 +125,9 @@ impl Quota {
             if let Err(refusal) =
                 manager.free_topic_space(Error::new(ErrorKind::LogFull, text), need)
             {
-                // What a settling write frees becomes garbage only once it is stored.
-                let tolerated = limit + logs.len() as u64 * PARTITION_GARBAGE_BYTES;
+                // What a settling write frees becomes garbage only once it is stored. A partition can also hold as much
+                // garbage as a new segment takes, before its compaction gains anything.
+                let tolerated = limit + logs.len() as u64 * SEGMENT_OVERHEAD;
                 if write.kind != WriteKind::Settles
                     || !refusal.lacks_space()
                     || !state.fits(logs, 0, tolerated)
