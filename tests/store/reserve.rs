@@ -271,6 +271,22 @@ fn the_reserve_grows_and_shrinks_with_the_store() {
     assert!(used() < 1_000_000, "{}", used());
 }
 
+#[test]
+fn the_reserve_leaves_a_part_of_the_limit_to_the_file_system() {
+    let sim = Sim::new();
+    let process = sim.start_with(limited(BYTES));
+    let queue = process.store().topic("q", Queue).unwrap();
+    let jobs = worker(&queue, &retries(1, 0));
+    fill(&queue);
+    // The letters fill what the sends have left, and the reserve file has the rest.
+    for job in drain(&jobs) {
+        let nack = Nack::Reject("failed".into());
+        process.store().nack(job.token, nack, NOW).unwrap();
+        let used = sim.fs.disk_usage(Path::new("/"), 4096);
+        assert!(used <= BYTES - BYTES / 128, "{used}");
+    }
+}
+
 fn full_ratio(store: &klog::Store) -> f64 {
     let metrics = store.metrics(NOW).unwrap();
     let mut values = metrics

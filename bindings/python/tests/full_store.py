@@ -4,7 +4,7 @@ Fills a store on a small file system with random calls, removes everything, and 
 working directory, so it needs a mount namespace of its own. tests/store/simulation/space has the same property on a simulated disk.
 
 FILE_SYSTEM   tmpfs, ext4 or xfs
-BOUND         limit, disk, or neighbour: a disk that another program fills
+BOUND         limit, disk, or neighbour: a disk that another program fills, which some seeds also do under a limit
 ROLE          owner, client, or survivor: a client whose owners are killed
 """
 
@@ -208,6 +208,8 @@ class Trial:
                 refusals += 1
                 if refusals == 1:
                     self.check_alert()
+                if refusals == 20 and self.bound == "limit" and self.random.random() < 0.5:
+                    take_space("neighbour", 0)
                 if refusals == 40:
                     return
 

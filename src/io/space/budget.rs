@@ -21,6 +21,8 @@ const CHECKPOINT_BLOCKS: u64 = 8;
 const ROLL_BLOCKS: u64 = 4;
 /// What the files of a new log take.
 const NEW_LOG_BLOCKS: u64 = 10;
+/// See [`Budget::extent_bytes`].
+const EXTENT_BLOCKS_MAX: u64 = 256;
 /// On a disk, a smaller store keeps the headroom of a limit of this size.
 const DISK_SCALE_MIN: u64 = 4 << 20;
 /// The largest share of the handlers on a disk, where it takes real space even while the disk is far from full.
@@ -196,6 +198,11 @@ impl Budget {
     /// How many obsolete commits the headroom has space for.
     pub(crate) fn obsolete_commit_bytes(self) -> u64 {
         (self.scale() / 128).min(8 << 20)
+    }
+
+    /// What a store's reserve file leaves of the headroom. ext4 takes a block for the extents of a fragmented file, which `du` counts.
+    pub(super) fn extent_bytes(self) -> u64 {
+        (self.limit / 128).min(EXTENT_BLOCKS_MAX * self.block)
     }
 
     /// Whether headroom is kept to rewrite a segment of this size. A larger one is older than the limit.

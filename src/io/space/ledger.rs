@@ -234,7 +234,7 @@ impl Ledger {
 
     fn reserve_max_of(&self, state: &State) -> u64 {
         self.limit.map_or(u64::MAX, |budget| {
-            let free = budget.limit.saturating_sub(state.used);
+            let free = (budget.limit - budget.extent_bytes()).saturating_sub(state.used);
             self.fixed - self.block + free - free % self.block
         })
     }
