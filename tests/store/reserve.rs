@@ -274,17 +274,18 @@ fn the_reserve_grows_and_shrinks_with_the_store() {
 #[test]
 fn the_reserve_leaves_a_part_of_the_limit_to_the_file_system() {
     let sim = Sim::new();
+    sim.fs.set_volume(Volume {
+        bytes: 1 << 30,
+        block_bytes: 4096,
+    });
     let process = sim.start_with(limited(BYTES));
-    let queue = process.store().topic("q", Queue).unwrap();
-    let jobs = worker(&queue, &retries(1, 0));
-    fill(&queue);
-    // The letters fill what the sends have left, and the reserve file has the rest.
-    for job in drain(&jobs) {
-        let nack = Nack::Reject("failed".into());
-        process.store().nack(job.token, nack, NOW).unwrap();
-        let used = sim.fs.disk_usage(Path::new("/"), 4096);
-        assert!(used <= BYTES - BYTES / 128, "{used}");
-    }
+    // A history leaves no share for handlers, so the reserve file gets all that it may have.
+    fill(&process.store().topic("h", History).unwrap());
+    sim.clock.advance(1000);
+    process.tick();
+    let used = sim.fs.disk_usage(Path::new("/"), 4096);
+    assert!(used > BYTES - BYTES / 16, "{used}");
+    assert!(used <= BYTES - BYTES / 128, "{used}");
 }
 
 fn full_ratio(store: &klog::Store) -> f64 {
