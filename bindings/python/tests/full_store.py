@@ -1,7 +1,8 @@
 """Usage: full_store.py SEED FILE_SYSTEM BOUND ROLE
 
-Fills a store on a small file system with random calls, removes everything, and fills it again. It mounts that file system in the
-working directory, so it needs a mount namespace of its own. tests/store/simulation/space has the same property on a simulated disk.
+Fills a store on a small file system with random calls, removes everything, and fills it again. It mounts that file
+system in the working directory, so it needs a mount namespace of its own. tests/store/simulation/space has the same
+property on a simulated disk.
 
 FILE_SYSTEM   tmpfs, ext4 or xfs
 BOUND         limit, disk, or neighbour: a disk that another program fills, which some seeds also do under a limit
@@ -87,7 +88,7 @@ class Trial:
         self.close()
         limit = CAPACITY if self.bound == "limit" else None
         if self.role != "owner":
-            code = f"import klog, sys; store = klog.open('{STORE}', max_bytes={limit}); print(flush=True); sys.stdin.read()"
+            code = f"import klog, os; store = klog.open('{STORE}', max_bytes={limit}); print(flush=True); os.read(0, 1)"
             pipes = dict.fromkeys(["stdin", "stdout", "stderr"], subprocess.PIPE)
             self.owner = subprocess.Popen([sys.executable, "-c", code], **pipes)
             assert self.owner.stdout.readline(), self.owner.stderr.read()
@@ -120,11 +121,13 @@ class Trial:
         return name, name + self.random.randbytes(self.random.randrange(self.value_bytes))
 
     def try_to_add(self, write, names, *places):
-        """Returns whether the store took new data, and notes its names in `places`."""
+        """Notes the names of new data in `places` if the store takes it. Returns False only if the store is full."""
         try:
             write()
-        except (klog.FullError, klog.TimedOutError):
+        except klog.FullError:
             return False
+        except klog.TimedOutError:
+            return None
         except klog.OutcomeUnknownError:
             self.uncertain.update(names)
         for place in places:
@@ -148,18 +151,32 @@ class Trial:
         key = self.random.choice([name, name, min(self.keys, default=name)])
         return self.try_to_add(lambda: self.table.send(value, key=key, timeout=0), [key], self.keys)
 
+    def repeat(self, call, *names):
+        """Makes a call until its outcome is known. An owner that dies on a full disk may leave no receipt."""
+        while True:
+            try:
+                return call()
+            except klog.OutcomeUnknownError:
+                if self.role != "survivor":
+                    raise
+                self.uncertain.update(names)
+
     def cancel_timer(self):
         if self.timers:
             name = max(self.timers)
-            assert self.queue.cancel_send(name.decode(), timeout=PATIENCE) or name in self.uncertain
+            was_pending = self.repeat(lambda: self.queue.cancel_send(name.decode(), timeout=PATIENCE), name)
+            assert was_pending or name in self.uncertain
             self.timers.remove(name)
 
     def delete_key(self):
-        if self.keys:
-            key = max(self.keys)
+        def delete():
             # A tombstone for an absent key is new data.
             if key not in self.uncertain or self.table.get(key, timeout=PATIENCE):
                 self.table.send(None, key=key, timeout=PATIENCE)
+
+        if self.keys:
+            key = max(self.keys)
+            self.repeat(delete, key)
             self.keys.remove(key)
 
     def receive(self, group, most):
@@ -183,8 +200,11 @@ class Trial:
             else:
                 getattr(job, answer)(NEVER if answer == "postpone" else f"no route for {job.offset}", timeout=PATIENCE)
 
-    def requeue(self):
-        self.queue.requeue(self.random.choice(self.groups), timeout=PATIENCE)
+    def requeue(self, group=None):
+        self.repeat(lambda: self.queue.requeue(group or self.random.choice(self.groups), timeout=PATIENCE))
+
+    def make_due(self, state, group=None):
+        self.repeat(lambda: self.queue.retry_jobs(group, state=state, timeout=PATIENCE))
 
     def check_alert(self):
         [line] = [line for line in self.store.metrics().splitlines() if line.startswith("klog_store_full_ratio ")]
@@ -223,8 +243,8 @@ class Trial:
             if jobs:
                 deadline = time.monotonic() + PATIENCE
                 continue
-            self.queue.requeue(group, timeout=PATIENCE)
-            self.queue.retry_jobs(group, state="delayed", timeout=PATIENCE)
+            self.requeue(group)
+            self.make_due("delayed", group)
             left = self.queue.list_jobs(group, limit=1, timeout=PATIENCE).jobs
             if not left:
                 break
@@ -232,9 +252,9 @@ class Trial:
         assert self.unfinished[group] <= self.uncertain, f"{group} has lost jobs"
 
     def empty(self):
-        assert self.queue.cancel_send("tick", timeout=PATIENCE)
+        self.repeat(lambda: self.queue.cancel_send("tick", timeout=PATIENCE))
         if self.random.random() < 0.5:
-            self.queue.retry_jobs(state="scheduled", timeout=PATIENCE)
+            self.make_due("scheduled")
             for unfinished in self.unfinished.values():
                 unfinished.update(self.timers)
             self.timers.clear()
@@ -251,7 +271,8 @@ class Trial:
         count = 0
         with contextlib.suppress(klog.FullError):
             while True:
-                self.queue.send(self.random.randbytes(40_000), timeout=0.5)
+                with contextlib.suppress(klog.OutcomeUnknownError):
+                    self.queue.send(self.random.randbytes(40_000), timeout=1)
                 count += 1
         for group in self.groups:
             self.queue.discard_jobs(group, state="waiting", timeout=PATIENCE)
@@ -268,10 +289,12 @@ def main(seed, file_system, bound, role):
         new_capacity = trial.measure_capacity()
         trial.close()
         run("rm", "-r", STORE)
+        # XFS creates no file on a full disk.
+        (MOUNT / "neighbour").touch()
         trial.open()
         trial.fill()
         trial.empty()
-        (MOUNT / "neighbour").unlink(missing_ok=True)
+        (MOUNT / "neighbour").unlink()
         capacity = trial.measure_capacity()
         assert capacity >= 0.9 * new_capacity > 50, f"the store takes {capacity} jobs, and a new one {new_capacity}"
     finally:

@@ -1,4 +1,7 @@
-"""A full store can be emptied on real file systems. KLOG_SEED sets the first seed, and KLOG_SEEDS the seeds per case."""
+"""A full store can be emptied on real file systems.
+
+KLOG_SEED sets the first seed, and KLOG_SEEDS the number of seeds for each case.
+"""
 
 import os
 import subprocess
