@@ -626,7 +626,7 @@ inline Struct klog_init() {
 #define KLOG_WHEN_EVERY 2
 
 /**
- * klog_when: a schedule with a cron expression.
+ * klog_when: a schedule with a cron expression, in which Sunday is 0 or 7.
  */
 #define KLOG_WHEN_CRON 3
 

@@ -21,7 +21,7 @@ public:
     }
     /** A schedule that sends first after the interval, and then each time that it has passed again. */
     static When every(std::chrono::milliseconds interval) { return When(KLOG_WHEN_EVERY, interval); }
-    /** A schedule by an expression such as "30 7 * * MON-FRI", in an IANA time zone. */
+    /** A schedule by an expression such as "30 7 * * MON-FRI", in an IANA time zone. Sunday is 0 or 7. */
     static When cron(std::string expression, std::string zone = "UTC") {
         When when(KLOG_WHEN_CRON, {});
         when.cron_ = std::move(expression);

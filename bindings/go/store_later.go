@@ -29,6 +29,7 @@ func At(t time.Time) When {
 func Every(interval time.Duration) When { return When{kind: C.KLOG_WHEN_EVERY, ms: millis(interval)} }
 
 // Cron is a schedule by an expression such as "30 7 * * MON-FRI", in an IANA time zone. The zone "" is UTC.
+// Sunday is 0 or 7.
 func Cron(expression, zone string) When {
 	return When{kind: C.KLOG_WHEN_CRON, cron: expression, zone: zone}
 }

@@ -235,7 +235,7 @@ pub const KLOG_WHEN_AFTER: u32 = 0;
 pub const KLOG_WHEN_AT: u32 = 1;
 /// klog_when: a schedule with an interval. Its first send follows after one interval.
 pub const KLOG_WHEN_EVERY: u32 = 2;
-/// klog_when: a schedule with a cron expression.
+/// klog_when: a schedule with a cron expression, in which Sunday is 0 or 7.
 pub const KLOG_WHEN_CRON: u32 = 3;
 /// Job state: any.
 pub const KLOG_JOBS_ANY: u32 = 0;

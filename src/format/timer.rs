@@ -20,6 +20,7 @@ pub enum When {
     /// A schedule: first after this interval, and then each time that it has passed again.
     Every(Duration),
     /// A schedule: at the times of a cron expression, such as `30 7 * * MON-FRI`, in a time zone, such as `Europe/Berlin`.
+    /// Sunday is 0 or 7.
     Cron(String, String),
 }
 

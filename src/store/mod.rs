@@ -21,6 +21,8 @@
 
 mod api;
 mod backoff;
+mod calendar;
+mod cron;
 mod job_list;
 mod node;
 mod options;

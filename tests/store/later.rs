@@ -239,6 +239,33 @@ fn a_schedule_fires_once_however_many_declare_it_and_once_after_downtime() {
 }
 
 #[test]
+fn a_doubtful_cron_expression_is_accepted_with_a_warning_in_the_callers_process() {
+    let sim = Sim::new();
+    let _owner = sim.start();
+    let client = sim.start_with(recording());
+    let queue = client.store().topic("q", Queue).unwrap();
+    let cron = |expression: &str| When::Cron(expression.into(), "Asia/Tokyo".into());
+    set(&queue, "x", cron("5/15 * * * *"), Some("s"));
+    let [job] = &scheduled(&queue)[..] else {
+        panic!("one schedule is pending");
+    };
+    // The simulated clock starts on the hour. Earlier releases read this form.
+    assert_eq!(job.due_ms, Some(sim.now().0 + 5 * 60_000));
+    assert_eq!(job.schedule.as_deref(), Some("5-59/15 * * * * Asia/Tokyo"));
+    assert!(warnings_about("Asia/Tokyo").is_empty());
+
+    set(&queue, "x", cron("*/90 * * * *"), Some("s"));
+    let [warning] = &warnings_about("Asia/Tokyo")[..] else {
+        panic!("one warning is logged");
+    };
+    let times = "Fri 2027-01-15 18:00:00, Fri 2027-01-15 19:00:00, Fri 2027-01-15 20:00:00";
+    assert!(
+        warning.contains("every 90 minutes") && warning.ends_with(times),
+        "{warning}"
+    );
+}
+
+#[test]
 fn a_small_step_back_repeats_nothing_and_a_large_one_restarts_delays_and_schedules() {
     let sim = Sim::new();
     let start = sim.now().0;

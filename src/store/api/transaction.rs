@@ -10,12 +10,13 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::timer::whole_ms;
 use crate::keys::{Page, PageSize};
 use crate::service::Patience;
+use crate::store::calendar::Calendar;
 use crate::store::node::Node;
 use crate::store::protocol::{
     Call, Condition, Contender, JobsRequest, KeysRequest, Reply, Request, TimerAction, TimerChange,
     View, Write, unexpected_reply,
 };
-use crate::store::{Delivery, Message, Position, Token, When};
+use crate::store::{Delivery, Message, Position, Token, When, cron};
 use crate::types::Offset;
 
 const OWN_CONFLICTS_MAX: u32 = 100;
@@ -271,9 +272,29 @@ impl Transaction {
         let when = match when {
             When::After(delay) => When::After(rounded(delay)),
             When::Every(interval) => When::Every(rounded(interval)),
+            When::Cron(expression, zone) => {
+                let doubt = cron::doubt(&expression);
+                let expression = cron::with_explicit_ranges(expression);
+                if let Some(doubt) = doubt {
+                    self.warn_of_cron(&expression, &zone, &doubt);
+                }
+                When::Cron(expression, zone)
+            }
             other => other,
         };
         self.change_timer(topic, id, TimerAction::Set(when, record), patience)
+    }
+
+    /// Says nothing about an invalid expression or zone, for which the commit fails.
+    fn warn_of_cron(&self, expression: &str, zone: &str, doubt: &str) {
+        let node = self.store.node();
+        let now_ms = node.host.clock.now().0;
+        if let Ok(times) = Calendar::default().preview(expression, zone, now_ms) {
+            let text = format!(
+                "the cron expression {expression:?} may not be what you mean: {doubt}. Its next times in {zone} are {times}"
+            );
+            node.inbox.warn_throttled("cron", &text);
+        }
     }
 
     /// Adds a cancellation, as for [`Topic::cancel_send`]. If the send is made before the commit, the transaction runs again.

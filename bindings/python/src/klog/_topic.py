@@ -83,7 +83,7 @@ class Topic:
         Pass one of these:
         delay, at: send once. A naive datetime is in local time.
         every: a schedule with this interval.
-        cron: a schedule such as "30 7 * * MON-FRI", in the IANA time `zone` [default: UTC].
+        cron: a schedule such as "30 7 * * MON-FRI", in the IANA time `zone` [default: UTC]. Sunday is 0 or 7.
 
         id: replace the pending send of this id; the result tells whether there was one. A schedule needs an id.
             Declare it at each start: it keeps its next time unless its rule has changed.

@@ -10,7 +10,7 @@
 //!
 //! | File | Job |
 //! |---|---|
-//! | `pending`, `calendar` | A timer's record, and when it is due |
+//! | `pending` | A timer's record |
 //! | `index`, `due` | The index, and how it follows the log |
 //! | `claims` | The locks on ids |
 //! | `largest` | The space that is kept to fire them |
@@ -18,7 +18,6 @@
 //! | `fire`, `thread` | Making the sends that are due |
 //! | `manage`, `erase` | Listing, sending early and discarding, for an operator |
 
-mod calendar;
 mod change;
 mod claims;
 mod due;
@@ -39,12 +38,12 @@ use siphasher::sip128::SipHasher13;
 use crate::error::Result;
 use crate::format::timer::TOPIC;
 use crate::format::uuid::Uuid;
+use crate::store::calendar::Calendar;
 use crate::store::owner::context::Context;
 use crate::store::owner::sends::Sends;
 use crate::store::owner::topics::{Catalog, Topic};
 use crate::store::owner::upkeep::Upkeep;
 
-use calendar::Calendar;
 use claims::Claims;
 use due::TimerHash;
 pub(crate) use erase::erase_timers;

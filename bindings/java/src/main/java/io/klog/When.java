@@ -51,7 +51,7 @@ public final class When {
     /**
      * A schedule by a cron expression.
      *
-     * @param expression such as {@code 30 7 * * MON-FRI}
+     * @param expression such as {@code 30 7 * * MON-FRI}; Sunday is 0 or 7
      * @param zone an IANA name, such as {@code Europe/Berlin}; null for UTC
      * @return the rule
      */

@@ -4,7 +4,7 @@
 
 use croner::parser::{CronParser, FixedTimeRule, Year};
 use jiff::Timestamp;
-use jiff::tz::TimeZoneDatabase;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
 use once_cell::sync::OnceCell;
 
 use crate::error::{Error, Result};
@@ -63,19 +63,36 @@ impl Calendar {
             .fixed_time_rule(FixedTimeRule::NoWildcard)
             .build();
         let cron = parser.parse(expression).map_err(|e| invalid(&e))?;
-        let found = self.0.get_or_init(TimeZoneDatabase::from_env).get(zone);
-        let zone = found
-            .ok()
-            .filter(|found| !found.is_unknown())
-            .ok_or_else(|| {
-                Error::invalid_argument(format!(
-                    "unknown time zone {zone:.80?}; use an IANA name, such as Europe/Berlin or UTC"
-                ))
-            })?;
+        let zone = self.zone(zone)?;
         let now = Timestamp::from_second(now_ms.div_euclid(1000)).map_err(|e| invalid(&e))?;
         let next = cron.find_next_occurrence(&now.to_zoned_datetime(zone), false);
         let next = next.map_err(|_| invalid(&"no time matches it"))?;
         Ok(next.timestamp().as_millisecond())
+    }
+
+    /// The system's zone comes first, because the system gets updates. It may have only a few, so the bundled ones fill the gaps.
+    fn zone(&self, name: &str) -> Result<TimeZone> {
+        let of_system = self.0.get_or_init(TimeZoneDatabase::from_env).get(name);
+        let found = of_system.or_else(|_| TimeZoneDatabase::bundled().get(name));
+        found.ok().filter(|zone| !zone.is_unknown()).ok_or_else(|| {
+            Error::invalid_argument(format!(
+                "unknown time zone {name:.80?}; use an IANA name, such as Europe/Berlin or UTC"
+            ))
+        })
+    }
+
+    /// The next three times of a cron expression, for people.
+    pub(super) fn preview(&self, expression: &str, zone: &str, now_ms: i64) -> Result<String> {
+        let mut times = Vec::new();
+        let mut time_ms = now_ms;
+        for _ in 0..3 {
+            time_ms = self.next_of_cron(expression, zone, time_ms)?;
+            let time = Timestamp::from_millisecond(time_ms)
+                .map_err(|e| Error::invalid_argument(e.to_string()))?;
+            let local = time.to_zoned_datetime(self.zone(zone)?);
+            times.push(local.strftime("%a %Y-%m-%d %H:%M:%S").to_string());
+        }
+        Ok(times.join(", "))
     }
 }
 
@@ -114,6 +131,15 @@ mod tests {
         assert_eq!(spring, ["03-28T00:30", "03-28T01:30", "03-28T02:30"]);
         let autumn = times("30 * * * *", "2027-10-31T00:00Z", 3);
         assert_eq!(autumn, ["10-31T00:30", "10-31T01:30", "10-31T02:30"]);
+    }
+
+    #[test]
+    fn a_zone_that_the_system_lacks_comes_from_the_bundled_ones() {
+        let calendar = Calendar(TimeZoneDatabase::none().into());
+        assert_eq!(
+            calendar.preview("0 9 * * MON", "Asia/Tokyo", 0).unwrap(),
+            "Mon 1970-01-05 09:00:00, Mon 1970-01-12 09:00:00, Mon 1970-01-19 09:00:00"
+        );
     }
 
     #[test]
