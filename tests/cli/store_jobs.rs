@@ -74,6 +74,30 @@ fn a_newcomer_finds_a_stuck_job_and_retries_or_discards_it() {
 }
 
 #[test]
+fn a_printed_command_can_be_pasted_whatever_the_directory_is_called() {
+    for name in ["shop data", "it's $HOME;*", "-d"] {
+        let root = crate::support::tree::scratch();
+        let store = klog::Store::open(root.path().join(name)).unwrap();
+        let jobs = store.topic("jobs", klog::TopicKind::Queue).unwrap();
+        jobs.send("k", "undeliverable").unwrap();
+        let mail = worker(&store, "jobs");
+        let reject = Nack::Reject("invalid".into());
+        store.nack(next(&mail).token, reject, ENDLESS).unwrap();
+        let run = |line: &str| {
+            let output = std::process::Command::new("sh")
+                .args(["-c", &line.replacen("klog", "\"$0\"", 1)])
+                .args([crate::support::command::binary(), name])
+                .current_dir(root.path())
+                .output();
+            String::from_utf8(output.unwrap().stdout).unwrap()
+        };
+        let status = run("klog status -- \"$1\"");
+        let printed = status.split('`').find(|part| part.starts_with("klog jobs"));
+        assert!(run(printed.unwrap()).contains("undeliverable"), "{status}");
+    }
+}
+
+#[test]
 fn a_listing_continues_and_mistakes_are_named() {
     open_and_stopped(|site| {
         remind(site, "ada", "r1");

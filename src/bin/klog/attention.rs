@@ -6,6 +6,7 @@ use klog::io::free_bytes;
 use klog::store::{JobFilter, Status, TopicStatus};
 use klog::{Patience, Store};
 
+use crate::output::terminal::shell_word;
 use crate::output::units;
 
 /// A scheduled send that is this late is reported.
@@ -64,7 +65,7 @@ fn nearly_full(dir: &Path, status: &Status, ratio: f64) -> String {
             "the store uses {} of its {}, so senders may soon wait; it is {percent:.0}% full, and `klog config {} --max-bytes` raises the limit",
             units::bytes(status.bytes),
             units::bytes(limit),
-            dir.display()
+            shell_word(dir)
         ),
         None => format!(
             "the disk has {} free, so senders may soon wait; the store is {percent:.0}% full; finish its jobs, delete data, or free space on the disk",
@@ -74,7 +75,7 @@ fn nearly_full(dir: &Path, status: &Status, ratio: f64) -> String {
 }
 
 fn of_topics(dir: &Path, store: &Store, status: &Status, now_ms: i64) -> Vec<String> {
-    let dir = dir.display();
+    let dir = shell_word(dir);
     let mut found = Vec::new();
     for topic in &status.topics {
         let name = &topic.name;

@@ -406,6 +406,39 @@ fn input_without_end_is_refused() {
     }
 }
 
+#[test]
+fn a_json_line_of_many_small_values_takes_bounded_memory() {
+    let many = |item: &str| item.repeat(15_000_000 / item.len());
+    for (line, cause) in [
+        (
+            format!(r#"{{"value":[{}1]}}"#, many(r#"{"n":1},"#)),
+            "has to be text",
+        ),
+        (
+            format!(r#"{{"headers":[{}1]}}"#, many(r#"{"n":1},"#)),
+            "1000000 values",
+        ),
+        (
+            format!(r#"{{{}"value":"v"}}"#, many(r#""n":1,"#)),
+            "1000000 values",
+        ),
+    ] {
+        let home = small();
+        let input = home.dir.with_extension("json");
+        std::fs::write(&input, line).unwrap();
+        let script = r#"ulimit -d 200000; "$0" append "$1" t-0 --format=json <"$2""#;
+        let output = Command::new("bash")
+            .args(["-c", script])
+            .args([binary().into(), home.dir.clone(), input])
+            .env("MALLOC_ARENA_MAX", "1")
+            .output()
+            .unwrap();
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{said}");
+        assert!(said.contains(cause), "{said}");
+    }
+}
+
 /// The first byte is read, and then no more.
 #[test]
 fn every_command_ends_quietly_when_its_reader_leaves() {

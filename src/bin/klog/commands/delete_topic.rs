@@ -6,6 +6,7 @@ use klog::store::admin::{TIMERS_TOPIC, dead_letter_source};
 
 use crate::options::args::DirArgs;
 use crate::output::Exit;
+use crate::output::terminal::shell_word;
 use crate::plan::upkeep::Invocation;
 use crate::plan::{broker_topic, carry_out, note_deleted, remove_deleted};
 use crate::select::{self, Name};
@@ -71,7 +72,7 @@ fn delete_topic(args: &DeleteTopicArgs) -> Exit {
         if has_timers {
             notes.push(format!(
                 "a topic is deleted with its scheduled sends; `klog jobs {} {topic} --state scheduled` lists them",
-                args.dir.dir.display()
+                shell_word(&args.dir.dir)
             ));
         }
         let line = |info: klog::log::LogInfo, partition| {
@@ -114,7 +115,7 @@ fn check_no_broker(run: &Invocation<'_>, topic: &str) -> Result<()> {
         "topic {topic} {why}, whose metadata would bring it back empty. Start the broker and run \
          `kafka-topics.sh --bootstrap-server HOST:PORT --delete --topic {topic}`. To free its space now, run \
          `klog delete-records {} {topic} --before end`",
-        run.args.dir.display()
+        shell_word(&run.args.dir)
     );
     Err(Error::new(ErrorKind::Unsupported, text))
 }

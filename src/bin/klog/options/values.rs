@@ -36,6 +36,7 @@ pub(crate) fn time(text: &str) -> Result<i64, String> {
     let text = text.strip_prefix('@').unwrap_or(text).trim();
     if let Ok(ms) = text.parse() {
         warn_if_seconds(ms);
+        warn_if_date(ms);
         return Ok(ms);
     }
     relative_time(text).or_else(|| calendar_time(text)).ok_or_else(|| {
@@ -88,6 +89,20 @@ pub(crate) fn warn_if_seconds(ms: i64) {
             "epoch seconds",
             format_args!(
                 "{ms} looks like epoch seconds but is read as milliseconds ({read}); for {meant}, write {ms}000"
+            ),
+        );
+    }
+}
+
+/// Warns about a number such as 20250301. Released scripts may rely on its meaning as milliseconds, so that stays.
+fn warn_if_date(ms: i64) {
+    let date = format!("{}-{:02}-{:02}", ms / 10_000, ms / 100 % 100, ms % 100);
+    if (19_700_101..21_000_000).contains(&ms) && date.parse::<jiff::civil::Date>().is_ok() {
+        let read = units::date(ms);
+        warn_once(
+            "date without hyphens",
+            format_args!(
+                "{ms} looks like a date but is read as milliseconds since 1970 ({read}); for the date, write {date}"
             ),
         );
     }

@@ -7,10 +7,10 @@ use base64::engine::general_purpose::STANDARD;
 use klog::error::{Error, Result};
 use klog::format::codec::Codec;
 use klog::types::LeaderEpoch;
-use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use super::Incoming;
 use super::escape::OwnHeaders;
+use super::json_tree::{self, Node};
 use crate::output::terminal::warn_once;
 
 const CONTENT: [&str; 7] = [
@@ -43,14 +43,9 @@ pub(super) fn read(line: &[u8], number: u64) -> Result<Incoming> {
     // kcat copies binary data into its strings. Reading each byte as one character preserves it.
     let text = std::str::from_utf8(line);
     let parsed = match text {
-        Ok(text) => serde_json::from_str(text),
-        Err(_) => serde_json::from_str(&line.iter().copied().map(char::from).collect::<String>()),
-    };
-    let parsed = parsed.map_err(|e| {
-        Error::invalid_argument(format!(
-            "this is not JSON: {e}; expected one object per line, as `jq -c` prints"
-        ))
-    })?;
+        Ok(text) => json_tree::parse(text),
+        Err(_) => json_tree::parse(&line.iter().copied().map(char::from).collect::<String>()),
+    }?;
     let Node::Object(fields) = &parsed else {
         return Err(wrong("the line", &format!("a JSON object; {VERBATIM}")));
     };
@@ -259,71 +254,4 @@ fn not_utf8() -> Error {
     Error::invalid_argument(
         "the line is not valid UTF-8; convert the file with iconv, or put binary data in value_base64",
     )
-}
-
-/// A JSON value. Unlike `serde_json::Value` it keeps repeated fields and their order, which headers need.
-#[derive(PartialEq)]
-enum Node {
-    Null,
-    Integer(i64),
-    Text(String),
-    Array(Vec<Node>),
-    Object(Vec<(String, Node)>),
-    Other,
-}
-
-type Parsed<E> = std::result::Result<Node, E>;
-
-impl<'de> Deserialize<'de> for Node {
-    fn deserialize<D: Deserializer<'de>>(input: D) -> Parsed<D::Error> {
-        input.deserialize_any(NodeVisitor)
-    }
-}
-
-struct NodeVisitor;
-
-impl<'de> Visitor<'de> for NodeVisitor {
-    type Value = Node;
-
-    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("a JSON value")
-    }
-
-    fn visit_unit<E>(self) -> Parsed<E> {
-        Ok(Node::Null)
-    }
-
-    fn visit_bool<E>(self, _: bool) -> Parsed<E> {
-        Ok(Node::Other)
-    }
-
-    fn visit_f64<E>(self, _: f64) -> Parsed<E> {
-        Ok(Node::Other)
-    }
-
-    fn visit_i64<E>(self, number: i64) -> Parsed<E> {
-        Ok(Node::Integer(number))
-    }
-
-    fn visit_u64<E>(self, number: u64) -> Parsed<E> {
-        Ok(i64::try_from(number).map_or(Node::Other, Node::Integer))
-    }
-
-    fn visit_str<E>(self, text: &str) -> Parsed<E> {
-        Ok(Node::Text(text.to_owned()))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut input: A) -> Parsed<A::Error> {
-        let items = std::iter::from_fn(|| input.next_element::<Node>().transpose());
-        items
-            .collect::<std::result::Result<_, _>>()
-            .map(Node::Array)
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut input: A) -> Parsed<A::Error> {
-        let fields = std::iter::from_fn(|| input.next_entry::<String, Node>().transpose());
-        fields
-            .collect::<std::result::Result<_, _>>()
-            .map(Node::Object)
-    }
 }

@@ -5,6 +5,7 @@
 mod escape;
 mod json;
 mod json_input;
+mod json_tree;
 mod lines;
 mod template;
 mod text;
