@@ -326,8 +326,20 @@ impl Trial {
         } else if is_stored || self.groups[at].reading == Reading::InOrder {
             // A group in order cannot postpone, so it does without the output.
             self.ack(at, &[job]);
-        } else {
+        } else if is_plain {
             self.nack(&job, Call::Postpone);
+        } else {
+            self.machine.must("postpone", || {
+                match self
+                    .machine
+                    .store()
+                    .nack(job.token, Nack::Postpone(DELAY), NOW)
+                {
+                    // The store itself postpones a job whose transaction has waited for space.
+                    Err(e) if e.kind() == klog::ErrorKind::NotHeld => Ok(()),
+                    outcome => outcome,
+                }
+            });
         }
     }
 
