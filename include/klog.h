@@ -606,6 +606,18 @@ inline Struct klog_init() {
 #define KLOG_NACK_ABANDON 3
 
 /**
+ * Nack: as KLOG_NACK_RETRY, for a failure after the program has begun to stop. A last attempt then does not count, so the record
+ * becomes no dead letter.
+ */
+#define KLOG_NACK_IN_SHUTDOWN 4
+
+/**
+ * Nack: the program has begun to stop, and the attempt continues. If it is the last, it no longer counts, so that its time limit
+ * makes no dead letter.
+ */
+#define KLOG_NACK_SPARE 5
+
+/**
  * Commit: store nothing, and only check the gets. Use it before reporting a failure that may rest on outdated values.
  */
 #define KLOG_TXN_DISCARD 1
@@ -1180,7 +1192,7 @@ inline Struct klog_init() {
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 7857309505499781522
+#define KLOG_LAYOUT_HASH 1638985359907575020
 
 /**
  * The result of a call: KLOG_OK or a KLOG_ERR_ constant.
@@ -3478,6 +3490,20 @@ klog_status klog_store_nack(klog_store store,
                             size_t reason_len,
                             const klog_call *call,
                             klog_error *err);
+
+/**
+ * Asks whether a job was taken from its worker, as by klog_store_retry_jobs or klog_store_discard_jobs, so that a long
+ * handler can stop. revoked receives 1 or 0. It is 0 once the worker has answered the job, from a second before its time
+ * limit on, and if the owner runs klog 0.5.0 or earlier.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). delivery is required; call, revoked and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_is_revoked(klog_store store,
+                                  const klog_delivery *delivery,
+                                  const klog_call *call,
+                                  uint32_t *revoked,
+                                  klog_error *err);
 
 /**
  * Begins a transaction: gets, sends and acknowledgements that klog_txn_commit stores as one atomic write. It holds no

@@ -227,6 +227,12 @@ pub const KLOG_NACK_POSTPONE: u32 = 2;
 /// Nack: an exception has left the loop of the subscription that received the record. If that still holds exactly one record,
 /// whichever it is, its attempt has failed. Otherwise nothing changes.
 pub const KLOG_NACK_ABANDON: u32 = 3;
+/// Nack: as KLOG_NACK_RETRY, for a failure after the program has begun to stop. A last attempt then does not count, so the record
+/// becomes no dead letter.
+pub const KLOG_NACK_IN_SHUTDOWN: u32 = 4;
+/// Nack: the program has begun to stop, and the attempt continues. If it is the last, it no longer counts, so that its time limit
+/// makes no dead letter.
+pub const KLOG_NACK_SPARE: u32 = 5;
 /// Commit: store nothing, and only check the gets. Use it before reporting a failure that may rest on outdated values.
 pub const KLOG_TXN_DISCARD: u32 = 1;
 /// klog_when: once, after a delay.

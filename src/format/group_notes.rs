@@ -12,6 +12,8 @@ use crate::types::Offset;
 const VERSION: u8 = 1;
 /// klog 0.4.0 takes a note of this version for an absent [`Active`] member.
 const EXTRAS_VERSION: u8 = 2;
+/// [`Extras`] with a [`ProvisionalStart`]. klog 0.5.0 ignores them.
+const PROVISIONAL_VERSION: u8 = 3;
 
 /// The number of the [`Head`]. It is valid only directly after the group's latest commit.
 pub(crate) const HEAD: u32 = 0;
@@ -25,6 +27,8 @@ pub(crate) const FIRST_ERROR_PAGE: u32 = 1 << 16;
 pub(crate) const FIRST_ERROR: u32 = 2 << 16;
 /// The number of a group's [`Marks`], in its first partition. A reset keeps this note.
 pub(crate) const MARKS: u32 = 3 << 16;
+/// The number of a group's [`Membership`], in its first partition. A reset keeps this note too.
+pub(crate) const MEMBERSHIP: u32 = MARKS + 1;
 /// The most jobs in one page.
 pub(crate) const PAGE_JOBS: usize = 16;
 
@@ -39,9 +43,22 @@ pub(crate) const REQUEUED: ErrorId = ErrorId::MAX;
 /// A subscription.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct MemberId {
-    /// The random id of its store handle.
+    /// The random id of its store handle. The handles of one process share the upper half, except with klog 0.5.0 and earlier.
     pub(crate) session: u64,
     pub(crate) number: u32,
+}
+
+/// A process that has the store open. Unlike a pid, it means the same in every container.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ProcessId(u64);
+
+/// Who consumes in a group, and how.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Membership {
+    /// Whether its latest member read in order, although it has had workers.
+    pub(crate) has_left_work: bool,
+    /// They may have left or died since.
+    pub(crate) members: Vec<MemberId>,
 }
 
 /// The member that receives the records of an ordered group.
@@ -59,6 +76,14 @@ pub(crate) struct Extras {
     pub(crate) missed: u64,
     /// The log indexes and offsets of the jobs whose process has died once.
     pub(crate) died: Vec<(usize, Offset)>,
+    pub(crate) provisional: Option<ProvisionalStart>,
+}
+
+/// A second start for the delays that began at `original_ms` or later. It counts while the clock shows less than that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ProvisionalStart {
+    pub(crate) original_ms: i64,
+    pub(crate) start_ms: i64,
 }
 
 /// What an operator has done to a group.
@@ -121,6 +146,31 @@ pub(crate) enum Phase {
 pub(crate) struct Countdown {
     pub(crate) due_ms: i64,
     pub(crate) length_ms: i64,
+}
+
+impl MemberId {
+    pub(crate) fn process(self) -> ProcessId {
+        ProcessId::of_session(self.session)
+    }
+}
+
+impl ProcessId {
+    const MASK: u64 = u64::MAX << 32;
+
+    pub(crate) fn of_session(session: u64) -> Self {
+        Self(session & Self::MASK)
+    }
+
+    /// The id of one of its sessions. With 0 it is the lowest.
+    pub(crate) fn session(self, random: u64) -> u64 {
+        self.0 | random & !Self::MASK
+    }
+}
+
+impl Countdown {
+    pub(crate) fn start_ms(self) -> i64 {
+        self.due_ms.saturating_sub(self.length_ms)
+    }
 }
 
 pub(crate) fn digest(offset: Offset) -> u64 {
@@ -196,10 +246,41 @@ impl Active {
     }
 }
 
+impl Membership {
+    /// Returns `None` if there is nothing to store.
+    pub(crate) fn write(&self) -> Option<Vec<u8>> {
+        let mut out = begin(&[self.has_left_work.into()]);
+        for member in &self.members {
+            put(
+                &mut out,
+                &[member.session.cast_signed(), member.number.into()],
+            );
+        }
+        (*self != Self::default()).then_some(out)
+    }
+
+    pub(crate) fn parse(value: &[u8]) -> Option<Self> {
+        let mut fields = Reader::new(value)?;
+        let has_left_work = fields.long()? != 0;
+        let mut members = Vec::new();
+        while !fields.0.is_empty() {
+            members.push(fields.member()?);
+        }
+        Some(Self {
+            has_left_work,
+            members,
+        })
+    }
+}
+
 impl Extras {
     /// Returns `None` if there is nothing to store.
     pub(crate) fn write(&self) -> Option<Vec<u8>> {
         let mut out = vec![EXTRAS_VERSION];
+        if let Some(provisional) = self.provisional {
+            out = vec![PROVISIONAL_VERSION];
+            put(&mut out, &[provisional.original_ms, provisional.start_ms]);
+        }
         put(&mut out, &[self.missed.cast_signed()]);
         for (log_index, offset) in &self.died {
             put(
@@ -211,13 +292,26 @@ impl Extras {
     }
 
     pub(crate) fn parse(value: &[u8]) -> Option<Self> {
-        let mut fields = Reader(value.strip_prefix(&[EXTRAS_VERSION])?);
+        let (version, rest) = value.split_first()?;
+        let mut fields = Reader(rest);
+        let provisional = match *version {
+            EXTRAS_VERSION => None,
+            PROVISIONAL_VERSION => Some(ProvisionalStart {
+                original_ms: fields.long()?,
+                start_ms: fields.long()?,
+            }),
+            _ => return None,
+        };
         let missed = fields.long()?.try_into().ok()?;
         let mut died = Vec::new();
         while !fields.0.is_empty() {
             died.push((fields.long()?.try_into().ok()?, Offset(fields.long()?)));
         }
-        Some(Self { missed, died })
+        Some(Self {
+            missed,
+            died,
+            provisional,
+        })
     }
 }
 
@@ -460,6 +554,7 @@ mod tests {
         let extras = Extras {
             missed: 5,
             died: vec![(1, Offset(64))],
+            provisional: None,
         };
         let bytes = [2, 10, 2, 0x80, 1];
         assert_eq!(extras.write().as_deref(), Some(&bytes[..]));
@@ -468,6 +563,29 @@ mod tests {
             (Some(extras), None)
         );
         assert_eq!(Extras::parse(&bytes[..4]), None);
+    }
+
+    #[test]
+    fn a_provisional_start_and_a_membership_keep_their_bytes() {
+        let extras = Extras {
+            provisional: Some(ProvisionalStart {
+                original_ms: 5,
+                start_ms: 1,
+            }),
+            ..Extras::default()
+        };
+        assert_eq!(extras.write().unwrap(), [3, 10, 2, 0]);
+        assert_eq!(Extras::parse(&[3, 10, 2, 0]), Some(extras));
+        let membership = Membership {
+            has_left_work: true,
+            members: vec![MemberId {
+                session: 4,
+                number: 3,
+            }],
+        };
+        assert_eq!(membership.write().unwrap(), [1, 2, 8, 6]);
+        assert_eq!(Membership::parse(&[1, 2, 8, 6]), Some(membership));
+        assert_eq!(Membership::parse(&[1, 2, 8]), None);
     }
 
     #[test]

@@ -8,6 +8,8 @@ use crate::types::TimestampMs;
 
 pub(crate) const TOPIC: &str = "__klog_timers";
 const VERSION: u8 = 1;
+/// Only a timer with a [`Provisional`] time has this version, which klog 0.5.0 cannot read.
+const PROVISIONAL_VERSION: u8 = 2;
 
 /// When a store makes a send. Times follow the wall clock, in whole milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,9 +36,18 @@ impl When {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Timer<'a> {
     pub(crate) due_ms: i64,
+    pub(crate) provisional: Option<Provisional>,
     pub(crate) when: When,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
+}
+
+/// A second due time, which counts while the clock shows less than it did when the first was computed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Provisional {
+    /// When the first due time was computed.
+    pub(crate) original_ms: i64,
+    pub(crate) due_ms: i64,
 }
 
 pub(crate) fn write_key(topic: &str, id: &str) -> Vec<u8> {
@@ -84,8 +95,23 @@ impl<'a> Fields<'a> {
         str::from_utf8(self.bytes()??).ok().map(str::to_owned)
     }
 
+    fn time(&mut self) -> Option<i64> {
+        self.long().filter(|time_ms| *time_ms >= 0)
+    }
+
+    fn timer_with_provisional(&mut self) -> Option<Timer<'a>> {
+        let provisional = Some(Provisional {
+            original_ms: self.time()?,
+            due_ms: self.time()?,
+        });
+        self.timer().map(|timer| Timer {
+            provisional,
+            ..timer
+        })
+    }
+
     fn timer(&mut self) -> Option<Timer<'a>> {
-        let due_ms = self.long().filter(|due_ms| *due_ms >= 0)?;
+        let due_ms = self.time()?;
         let when = match self.long()? {
             0 => When::At(TimestampMs(due_ms)),
             1 => When::After(self.length()?),
@@ -95,6 +121,7 @@ impl<'a> Fields<'a> {
         };
         let timer = Timer {
             due_ms,
+            provisional: None,
             when,
             key: self.bytes()?,
             value: self.bytes()?,
@@ -106,6 +133,11 @@ impl<'a> Fields<'a> {
 impl<'a> Timer<'a> {
     pub(crate) fn write(&self) -> Vec<u8> {
         let mut out = vec![VERSION];
+        if let Some(provisional) = self.provisional {
+            out = vec![PROVISIONAL_VERSION];
+            write_varlong(&mut out, provisional.original_ms);
+            write_varlong(&mut out, provisional.due_ms);
+        }
         write_varlong(&mut out, self.due_ms);
         match &self.when {
             When::At(_) => write_varlong(&mut out, 0),
@@ -132,7 +164,8 @@ impl<'a> Timer<'a> {
     pub(crate) fn parse(value: &'a [u8]) -> Result<Self> {
         match value {
             [VERSION, rest @ ..] => Fields(rest).timer(),
-            [later @ 2..=u8::MAX, ..] => {
+            [PROVISIONAL_VERSION, rest @ ..] => Fields(rest).timer_with_provisional(),
+            [later @ 3..=u8::MAX, ..] => {
                 let text = format!("it has version {later}; use the release of klog that wrote it");
                 return Err(Error::new(ErrorKind::Unsupported, text));
             }
@@ -147,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timers_of_version_1_keep_their_bytes() {
+    fn timers_keep_their_bytes() {
         let cases: [(When, &[u8]); 4] = [
             (When::At(TimestampMs(64)), b"\x00"),
             (When::After(Duration::from_millis(3)), b"\x02\x06"),
@@ -160,6 +193,7 @@ mod tests {
         for (when, rule) in cases {
             let timer = Timer {
                 due_ms: 64,
+                provisional: None,
                 when,
                 key: None,
                 value: Some(b"v"),
@@ -167,12 +201,23 @@ mod tests {
             let bytes = [b"\x01\x80\x01", rule, b"\x01\x02v"].concat();
             assert_eq!(timer.write(), bytes);
             assert_eq!(Timer::parse(&bytes).unwrap(), timer);
+            let provisional = Some(Provisional {
+                original_ms: 5,
+                due_ms: 1,
+            });
+            let timer = Timer {
+                provisional,
+                ..timer
+            };
+            let longer = [b"\x02\x0a\x02", &bytes[1..]].concat();
+            assert_eq!(timer.write(), longer);
+            assert_eq!(Timer::parse(&longer).unwrap(), timer);
             for torn in 0..bytes.len() {
                 let error = Timer::parse(&bytes[..torn]).unwrap_err();
                 assert_eq!(error.kind(), ErrorKind::CorruptState);
             }
         }
-        let later = Timer::parse(&[2]).unwrap_err();
+        let later = Timer::parse(&[3]).unwrap_err();
         assert_eq!(later.kind(), ErrorKind::Unsupported);
         assert_eq!(parse_key(&write_key("jobs", "a/b")), Some(("jobs", "a/b")));
     }

@@ -75,6 +75,13 @@ impl Manager {
         })
     }
 
+    /// If the caller has seen a record of an atomic write, all its records are visible when this returns. It waits for no I/O.
+    pub(crate) fn await_publishing(&self) {
+        for dir in self.dirs.all() {
+            dir.health().await_publishing();
+        }
+    }
+
     /// Runs what a stored write has made due. The caller holds no lock of the manager.
     fn finish_write(&self, items: &mut [Item]) {
         if items.iter().any(|item| item.commit.is_some()) {

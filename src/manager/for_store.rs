@@ -11,7 +11,7 @@ use super::reclaim::TopicNeed;
 use super::{CreateOptions, Manager, Pass};
 use crate::cleaner::erase::{Choice, Erased};
 use crate::cleaner::queue::Needed;
-use crate::config::{Declared, TopicOverrides};
+use crate::config::{Declared, TopicKind, TopicOverrides};
 use crate::error::{Error, Result};
 use crate::format::group_notes::Note;
 use crate::format::store_file;
@@ -132,7 +132,18 @@ impl Manager {
         pass: Pass,
         batch_bytes_max: Option<usize>,
     ) -> Result<Erased> {
-        self.compaction.erase(log, is_erased, pass, batch_bytes_max)
+        let erased = self
+            .compaction
+            .erase(log, is_erased, pass, batch_bytes_max)?;
+        // A store must no longer count the erased offsets as records.
+        let has_counts = log
+            .config()
+            .kind()
+            .is_some_and(|kind| kind != TopicKind::Table);
+        if has_counts && erased.records > 0 && pass != Pass::DryRun {
+            self.note_gaps(log)?;
+        }
+        Ok(erased)
     }
 
     /// Compacts all records of a log at full speed.

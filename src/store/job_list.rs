@@ -4,7 +4,9 @@ use std::fmt::{self, Write};
 use std::time::Duration;
 
 use super::When;
+use crate::error::Error;
 use crate::log::escape;
+use crate::types::Offset;
 
 /// What a job is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,6 +91,16 @@ impl JobFilter {
     }
 }
 
+/// The error of a retry or a discard that has changed `count` jobs before it failed.
+pub(super) fn after_partial_change(error: Error, count: u64) -> Error {
+    if count == 0 {
+        return error;
+    }
+    error.context(format_args!(
+        "the call has changed {count} of the selected jobs, and has failed for the others"
+    ))
+}
+
 /// One job at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -130,6 +142,12 @@ impl JobInfo {
             schedule: None,
         }
     }
+}
+
+/// The partition and the offset in the id of a group's job.
+pub(super) fn parse_job_id(id: &str) -> Option<(i32, Offset)> {
+    let (partition, offset) = id.split_once(':')?;
+    Some((partition.parse().ok()?, Offset(offset.parse().ok()?)))
 }
 
 /// What [`JobInfo::schedule`] says.

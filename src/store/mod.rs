@@ -23,6 +23,7 @@ mod api;
 mod backoff;
 mod calendar;
 mod cron;
+pub(crate) mod for_command;
 mod job_list;
 mod node;
 mod options;

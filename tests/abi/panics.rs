@@ -342,6 +342,7 @@ fn call_store_by_name(name: &str, e: *mut klog_error) -> klog_status {
         "klog_subscription_close" => klog_subscription_close(subscription),
         "klog_store_ack" => klog_store_ack(store, null(), null(), e),
         "klog_store_ack_many" => klog_store_ack_many(store, null(), 0, null(), e),
+        "klog_store_is_revoked" => klog_store_is_revoked(store, null(), null(), null_mut(), e),
         "klog_store_nack" => klog_store_nack(store, null(), 0, 0, null(), 0, null(), e),
         "klog_txn_begin" => klog_txn_begin(store, null_mut(), e),
         "klog_txn_get" => klog_txn_get(txn, null(), 0, null(), 0, null(), null_mut(), e),

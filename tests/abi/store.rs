@@ -164,6 +164,38 @@ fn a_record_is_announced_and_outlasts_a_small_buffer() {
 }
 
 #[test]
+fn a_job_is_revoked_by_an_operator_and_not_by_its_own_answer() {
+    with_worker(|store, worker| {
+        let is_revoked = |job: &klog_delivery| {
+            let mut revoked = 9;
+            ok(|e| klog_store_is_revoked(store, job, null(), &raw mut revoked, e));
+            revoked
+        };
+        send(store, JOBS, b"v");
+        let job = receive(worker);
+        assert_eq!(is_revoked(&job), 0);
+        let mut filter = init!(klog_job_filter);
+        (filter.group, filter.state) = (MAIL, KLOG_JOBS_RUNNING);
+        ok(|e| klog_store_retry_jobs(store, JOBS, NTS, &raw const filter, null(), null_mut(), e));
+        assert_eq!(is_revoked(&job), 1);
+        let job = receive(worker);
+        ok(|e| {
+            klog_store_nack(
+                store,
+                &raw const job,
+                KLOG_NACK_IN_SHUTDOWN,
+                0,
+                MAIL,
+                NTS,
+                null(),
+                e,
+            )
+        });
+        assert_eq!(is_revoked(&job), 0);
+    });
+}
+
+#[test]
 fn invalid_values_are_named_and_leave_the_job_held() {
     with_worker(|store, worker| {
         send(store, JOBS, b"v");

@@ -37,6 +37,7 @@ mod stat;
 mod status;
 mod store;
 mod store_jobs;
+mod store_rules;
 mod topic_config;
 mod topics;
 mod verify;

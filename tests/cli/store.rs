@@ -40,7 +40,7 @@ impl Site {
         Store::open(self.path("d")).unwrap()
     }
 
-    fn spawn(&self, line: &str, input: &str) -> Child {
+    pub(crate) fn spawn(&self, line: &str, input: &str) -> Child {
         let mut command = Command::new(binary());
         command
             .args(line.split(' '))

@@ -213,6 +213,42 @@ void hung_handlers_are_replaced_up_to_a_bound(const klog::Store &store) {
     CHECK(started >= 32 && started < 48);
 }
 
+void the_handler_of_a_discarded_job_is_replaced(const klog::Store &store) {
+    auto jobs = queue(store, "revoked", {"hangs", "next"});
+    std::promise<void> next_has_run;
+    const auto handler = [&](const klog::Message &job) {
+        if (job.value_text() == "next") return next_has_run.set_value();
+        std::thread([&] { CHECK(must(jobs.discard_jobs({"g", KLOG_JOBS_RUNNING})) == 1); }).join();
+        CHECK(next_has_run.get_future().wait_for(60s) == std::future_status::ready);
+    };
+    must(jobs.work("g", 1, handler, {KLOG_SUBSCRIBE_STOP_AT_END}));
+}
+
+void a_failure_after_the_stop_makes_no_dead_letter(const klog::Store &store) {
+    auto jobs = queue(store, "closing", {"v"});
+    auto cancel = must(klog::Cancel::create());
+    const auto handler = [&](const klog::Message &) -> klog::Result<void> {
+        cancel.fire();
+        return fail(KLOG_ERR_BUSY);
+    };
+    must(jobs.work("g", 1, handler, {0, KLOG_START_EARLIEST, 0, 1}, &cancel));
+    const auto group = must(store.status()).topics.at("closing").groups.at("g");
+    CHECK(group.dead == 0 && group.waiting == 1);
+}
+
+void the_stop_spares_a_last_attempt_that_has_a_time_limit(const klog::Store &store) {
+    auto jobs = queue(store, "spared", {"v"});
+    auto cancel = must(klog::Cancel::create());
+    const auto handler = [&](const klog::Message &) {
+        cancel.fire();
+        for (int round = 0; must(jobs.list_jobs({"g"})).jobs.at(0).attempts > 0; ++round) {
+            CHECK(round < 6000);
+            std::this_thread::sleep_for(10ms);
+        }
+    };
+    must(jobs.work("g", 1, handler, {0, KLOG_START_EARLIEST, 0, 1, {0ms}, 1h}, &cancel));
+}
+
 void cancelled_work_finishes_its_running_jobs(const klog::Store &store) {
     auto jobs = queue(store, "stopped", {"finish", "abort", "later"});
     auto cancel = must(klog::Cancel::create());
@@ -400,6 +436,9 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
 #if defined(__cpp_exceptions)
     an_exception_that_leaves_a_receive_loop_costs_an_attempt(store);
 #endif
+    the_handler_of_a_discarded_job_is_replaced(store);
+    a_failure_after_the_stop_makes_no_dead_letter(store);
+    the_stop_spares_a_last_attempt_that_has_a_time_limit(store);
     cancelled_work_finishes_its_running_jobs(store);
     a_second_process_wakes_an_event_loop(store, argv[0], dir);
     a_close_ends_the_waiting_workers(store);

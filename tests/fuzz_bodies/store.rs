@@ -80,10 +80,11 @@ pub(super) fn file_seeds() -> Vec<Vec<u8>> {
         .into()
 }
 
-/// The highest 16 numbers stand for pages of errors and for their texts.
+/// The highest 17 numbers stand for the membership, for pages of errors and for their texts.
 fn note_key(number: u8) -> Vec<u8> {
     let (key_type, number): (&[u8], &[u8]) = match number {
-        ..0xf0 => (b"kl", &[0, number]),
+        ..0xef => (b"kl", &[0, number]),
+        0xef => (b"km", &[0, 3, 0, 1]),
         0xf0..0xf8 => (b"km", &[0, 1, 0, number - 0xf0]),
         0xf8.. => (b"km", &[0, 2, 0, number - 0xf8]),
     };
@@ -129,7 +130,9 @@ pub(super) fn note(data: &[u8]) {
 }
 
 pub(super) fn note_seeds() -> Vec<Vec<u8>> {
-    let seeds: [&[u8]; 8] = [
+    let seeds: [&[u8]; 10] = [
+        &[0xef, 1, 2, 8, 6],
+        &[1, 3, 10, 2, 0],
         &[0xf0, 1, 0, 2, 4, 2],
         b"\xf9\x01down",
         b"\0\x01\x06\0\0klog1 - - -",
@@ -183,9 +186,10 @@ pub(super) fn timer_seeds() -> Vec<Vec<u8>> {
         b"\x06\x0c@daily\x06UTC",
         b"\x06\x161 */2 L * *\x14Asia/Dhaka",
     ];
-    rules
-        .map(|rule| [b"\x01\x80\x01", rule, b"\x02k\x02v"].concat())
-        .into()
+    let versions: [&[u8]; 2] = [b"\x01", b"\x02\x0a\x02"];
+    let with_rules =
+        |version| rules.map(|rule| [version, b"\x80\x01", rule, b"\x02k\x02v"].concat());
+    versions.into_iter().flat_map(with_rules).collect()
 }
 
 /// Input: frames without their headers, each after a byte with its length.

@@ -145,7 +145,7 @@ fn the_libraries_have_their_names_their_symbols_and_nothing_else() {
         "klog_log.hpp",
         "klog_message.hpp",
         "klog_status.hpp",
-        "klog_runner.hpp",
+        "klog_running_job.hpp",
         "klog_store.hpp",
         "klog_table.hpp",
         "klog_workers.hpp",

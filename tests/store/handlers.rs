@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Mutex, RwLock};
+use std::sync::{Barrier, Mutex, RwLock};
 use std::time::Duration;
 use std::{fmt, thread};
 
 use klog::TopicKind::Queue;
-use klog::store::{Message, Nack, SubscribeOptions};
+use klog::store::{JobFilter, JobState, Message, Nack, SubscribeOptions};
 use klog::{CancelToken, Error, ErrorKind, Store};
 
 use crate::setup::*;
@@ -140,4 +140,101 @@ fn a_panic_that_leaves_a_receive_loop_costs_an_attempt() {
         assert_eq!(catch_unwind(run).is_err(), panics);
     }
     assert_eq!(attempts, [1, 1, 2, 3]);
+}
+
+#[test]
+fn a_failure_after_the_stop_makes_no_dead_letter_but_a_rejection_does() {
+    let process = Sim::new().start();
+    let queue = process.store().topic("q", Queue).unwrap();
+    send(&queue, "fail reject");
+    let (stop, both_run) = (CancelToken::default(), Barrier::new(2));
+    let worked = queue.work("w", 2, &retries(1, 0), &stop, |job| {
+        both_run.wait();
+        stop.fire();
+        if text(job) == "reject" {
+            process
+                .store()
+                .nack(job.token, Nack::Reject(String::new()), NOW)?;
+        }
+        Err("the connection pool is closed".into())
+    });
+    worked.unwrap();
+    assert_eq!(texts(&read(&queue.dead_letters("w"))), "reject");
+    assert_eq!(texts(&drain(&worker(&queue, &retries(1, 0)))), "fail");
+}
+
+#[test]
+fn a_time_limit_that_passes_after_the_stop_makes_no_dead_letter() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let queue = process.store().topic("q", Queue).unwrap();
+    send(&queue, "a");
+    let mut options = retries(1, 0);
+    options.work.as_mut().unwrap().time_limit = Some(Duration::from_hours(1));
+    let stop = CancelToken::default();
+    let attempts = || queue.list_jobs(&running_jobs(), None, 1, NOW).unwrap().jobs[0].attempts;
+    let worked = queue.work("w", 1, &options, &stop, |_| {
+        stop.fire();
+        eventually(|| attempts() == 0);
+        sim.clock.advance(3_600_000);
+        Ok(())
+    });
+    worked.unwrap();
+    assert_eq!(worker(&queue, &options).receive(NOW).unwrap().attempt, 1);
+}
+
+fn running_jobs() -> JobFilter {
+    with(|filter: &mut JobFilter| {
+        (filter.group, filter.state) = (Some("w".into()), Some(JobState::Running));
+    })
+}
+
+#[test]
+fn the_handler_of_a_discarded_or_retried_job_is_replaced() {
+    both(|store, _| {
+        let queue = store.topic("q", Queue).unwrap();
+        send(&queue, "a b");
+        let (gate, stop) = (RwLock::new(()), CancelToken::default());
+        let closed = gate.write().unwrap();
+        let started = Mutex::new(String::new());
+        thread::scope(|threads| {
+            let work = threads.spawn(|| {
+                queue.work("w", 1, &retries(5, 0), &stop, |job| {
+                    started.lock().unwrap().push_str(text(job));
+                    drop(gate.read());
+                    Ok(())
+                })
+            });
+            eventually(|| *started.lock().unwrap() == "a");
+            assert_eq!(queue.discard_jobs(&running_jobs(), &soon()).unwrap(), 1);
+            eventually(|| *started.lock().unwrap() == "ab");
+            assert_eq!(queue.retry_jobs(&running_jobs(), &soon()).unwrap(), 1);
+            eventually(|| *started.lock().unwrap() == "abb");
+            stop.fire();
+            drop(closed);
+            work.join().unwrap().unwrap();
+        });
+        assert_eq!(group_status(store).lag, 0);
+    });
+}
+
+#[test]
+fn a_handler_that_discards_its_own_job_keeps_its_worker() {
+    let process = Sim::new().start();
+    let queue = process.store().topic("q", Queue).unwrap();
+    send(&queue, "a b");
+    let mut options = retries(1, 0);
+    options.stop_at_end = true;
+    let ended = Mutex::new(String::new());
+    let worked = queue.work("w", 1, &options, &CancelToken::default(), |job| {
+        if text(job) == "a" {
+            queue.discard_jobs(&running_jobs(), NOW)?;
+            // Longer than a replacement takes.
+            thread::sleep(Duration::from_millis(2500));
+        }
+        ended.lock().unwrap().push_str(text(job));
+        Ok(())
+    });
+    worked.unwrap();
+    assert_eq!(ended.into_inner().unwrap(), "ab");
 }

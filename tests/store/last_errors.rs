@@ -21,7 +21,7 @@ fn list(queue: &Topic) -> Vec<Delivery> {
     letters
 }
 
-/// The bytes of the latest values of the notes that klog 0.4.0 ignores.
+/// The bytes of the latest values of the notes about errors, whose numbers start with 1 or 2.
 fn stored_error_bytes(sim: &Sim) -> usize {
     let manager = sim.manager(Access::ReadOnly, &[]);
     let mut latest = std::collections::BTreeMap::new();
@@ -29,7 +29,8 @@ fn stored_error_bytes(sim: &Sim) -> usize {
     for log in logs.filter(|log| &*log.partition().topic == "__consumer_offsets") {
         let mut cursor = log.cursor(log.start_offset(), CursorOptions::default());
         while let Some(record) = cursor.next_records(1).unwrap().get(0) {
-            if let Some(key) = record.key.filter(|key| key.starts_with(b"km")) {
+            let is_error = |key: &&[u8]| key.starts_with(b"km") && matches!(key, [.., 1 | 2, _, _]);
+            if let Some(key) = record.key.filter(is_error) {
                 latest.insert(key.to_vec(), record.value.map_or(0, <[u8]>::len));
             }
         }

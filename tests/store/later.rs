@@ -272,7 +272,7 @@ fn a_small_step_back_repeats_nothing_and_a_large_one_restarts_delays_and_schedul
     let process = sim.start();
     let queue = process.store().topic("q", Queue).unwrap();
     let at = |ms| {
-        sim.clock.set(TimestampMs(start + ms));
+        sim.clock.set_error(ms);
         process.tick();
         texts(&read(&queue))
     };
@@ -600,4 +600,44 @@ fn a_backup_beside_firings_and_compactions_holds_each_timer_or_its_send() {
         is_done.store(true, SeqCst);
         outcome.unwrap();
     });
+}
+
+#[test]
+fn after_downtime_all_sends_of_a_topic_keep_the_order_of_their_due_times() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let queue = process.store().topic("q", Queue).unwrap();
+    set(&queue, "c", after(3 * HOUR_MS), None);
+    set(&queue, "b", every(2 * HOUR_MS), Some("b"));
+    set(&queue, "a", after(HOUR_MS), Some("z"));
+    process.kill();
+    sim.clock.advance(7 * HOUR_MS / 2);
+    let process = sim.start();
+    process.tick();
+    assert_eq!(texts(&read(&process.store().named("q"))), "a b c");
+}
+
+#[test]
+fn a_schedule_that_a_transaction_cancels_and_sets_starts_again() {
+    let sim = Sim::new();
+    let (owner, client) = (sim.start(), sim.start());
+    let queue = client.store().topic("q", Queue).unwrap();
+    set(&queue, "s", every(HOUR_MS), Some("s"));
+    sim.clock.advance(HOUR_MS / 2);
+    let restarted = client.store().update(NOW, |tx| {
+        tx.cancel_send(&queue, "s", NOW)?;
+        tx.send_later(
+            &queue,
+            Message::unkeyed("s"),
+            every(HOUR_MS),
+            Some("s"),
+            NOW,
+        )
+    });
+    restarted.unwrap();
+    for expected in ["", "s"] {
+        sim.clock.advance(HOUR_MS / 2);
+        owner.tick();
+        assert_eq!(texts(&read(&queue)), expected);
+    }
 }

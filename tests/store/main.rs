@@ -22,6 +22,7 @@ mod gate;
 mod handler_sends;
 mod handlers;
 mod healing;
+mod job_changes;
 mod key_index;
 mod keys;
 mod last_errors;

@@ -1,14 +1,12 @@
 //! One dead process, dead job or deleted record holds up no other job, and no failure is silent.
 
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
 use std::time::Duration;
 
 use klog::TopicKind::Queue;
 use klog::io::{FileSystem, OpenMode, Volume};
-use klog::store::{Message, Nack, Position, Retries, SimMachine, SubscribeOptions, admin};
-use klog::{Clock, ErrorKind, Offset, SimFs, TimestampMs};
+use klog::store::{Message, Nack, Position, Retries, SubscribeOptions, admin};
+use klog::{ErrorKind, Offset};
 
 use crate::setup::*;
 
@@ -88,36 +86,19 @@ fn a_death_makes_no_dead_letter_of_a_neighbour_whose_time_limit_has_passed() {
     assert_eq!(texts(&read(&queue.dead_letters("w"))), "poison");
 }
 
-#[derive(Debug, Default)]
-struct SteppedClock {
-    monotonic_ms: AtomicI64,
-    step_ms: AtomicI64,
-}
-
-impl Clock for SteppedClock {
-    fn now(&self) -> TimestampMs {
-        TimestampMs(50 * YEAR_MS + self.monotonic().0 + self.step_ms.load(SeqCst))
-    }
-
-    fn monotonic(&self) -> TimestampMs {
-        TimestampMs(self.monotonic_ms.load(SeqCst))
-    }
-}
-
 #[test]
 fn a_step_of_the_clock_does_not_change_a_time_limit() {
     for step_ms in [-3_600_000, 3_600_000] {
-        let clock = Arc::new(SteppedClock::default());
-        let machine = SimMachine::new(Arc::new(SimFs::new()), clock.clone(), "/data");
-        let process = machine.start(&recording()).unwrap();
+        let sim = Sim::new();
+        let process = sim.start();
         let queue = process.store().topic("q", Queue).unwrap();
         send(&queue, "a");
         let jobs = worker(&queue, &limited_to(5, 5));
         jobs.receive(NOW).unwrap();
-        clock.step_ms.store(step_ms, SeqCst);
-        clock.monotonic_ms.store(4999, SeqCst);
+        sim.clock.set_error(step_ms);
+        sim.clock.advance(4999);
         assert_eq!(drain(&jobs), []);
-        clock.monotonic_ms.store(5000, SeqCst);
+        sim.clock.advance(1);
         assert_eq!(jobs.receive(NOW).unwrap().attempt, 2);
     }
 }
@@ -290,6 +271,46 @@ fn a_new_group_is_warned_of_the_records_that_others_have_finished() {
             && warnings[0].contains("mailer of topic renamed starts with 2 records"),
         "{warnings:?}"
     );
+}
+
+#[test]
+fn a_new_group_is_warned_although_an_earlier_job_still_waits() {
+    let process = Sim::new().start_with(recording());
+    let queue = process.store().topic("overtaken", Queue).unwrap();
+    send(&queue, "a b c");
+    let old = worker(&queue, &retries(5, 0));
+    for job in &drain(&old)[1..] {
+        process.store().ack(job.token, NOW).unwrap();
+    }
+    queue.subscribe("mailer").unwrap();
+    assert_eq!(
+        warnings_about("topic overtaken starts with 2 records").len(),
+        1
+    );
+}
+
+#[test]
+fn only_jobs_that_are_due_count_as_waiting_too_long() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let queue = process.store().topic("q", Queue).unwrap();
+    let jobs = worker(&queue, &retries(5, 60_000));
+    let after = |ms| {
+        sim.clock.advance(ms);
+        let metrics = process.store().metrics(NOW).unwrap();
+        let name = "klog_store_oldest_due_ms{topic=\"q\",group=\"w\"} ";
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name));
+        value.unwrap().parse::<u64>().unwrap()
+    };
+    send(&queue, "a");
+    assert_eq!(after(500), 500);
+    let job = jobs.receive(NOW).unwrap();
+    assert_eq!(after(500), 0);
+    process
+        .store()
+        .nack(job.token, Nack::Retry(String::new()), NOW)
+        .unwrap();
+    assert_eq!([after(59_000), after(4000)], [0, 3000]);
 }
 
 #[test]

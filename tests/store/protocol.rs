@@ -69,6 +69,18 @@ fn bad_requests_are_refused_at_once() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_reply_that_cannot_be_sent_ends_the_connection() {
+    let dir = tempfile::tempdir().unwrap();
+    let _store = Store::open(&dir).unwrap();
+    let mut stream = connect(dir.path(), 1);
+    stream.shutdown(std::net::Shutdown::Read).unwrap();
+    stream.write_all(&frame(&[2, 16])).unwrap();
+    // An empty write gives the owner nothing to wake up for.
+    eventually(|| stream.write(&[]).is_err());
+}
+
+#[test]
 fn an_owner_of_another_version_fails_the_open() {
     let dir = tempfile::tempdir().unwrap();
     let listener = UnixListener::bind(dir.path().join("klog.socket")).unwrap();

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -12,8 +13,8 @@ use klog::store::{
     SubscribeOptions, Subscription, Topic, TopicOptions, TopicStatus,
 };
 use klog::{
-    ConfigSet, ErrorKind, Manager, ManagerOptions, ManualClock, MissingDir, Patience, SimFs, Store,
-    TimestampMs, TopicKind,
+    Clock, ConfigSet, ErrorKind, Manager, ManagerOptions, ManualClock, MissingDir, Patience, SimFs,
+    Store, TimestampMs, TopicKind,
 };
 
 use crate::gate::SyncGate;
@@ -209,10 +210,42 @@ pub(crate) fn eventually(mut holds: impl FnMut() -> bool) {
     }
 }
 
+/// The clocks of a simulated machine. The wall clock shows the true time, unless it has been given an error.
+#[derive(Debug)]
+pub(crate) struct SimClock {
+    true_time: ManualClock,
+    error_ms: AtomicI64,
+}
+
+impl SimClock {
+    pub(crate) fn advance(&self, ms: i64) {
+        self.true_time.advance(ms);
+    }
+
+    /// Steps the wall clock, so that it is this far ahead of the true time.
+    pub(crate) fn set_error(&self, error_ms: i64) {
+        self.error_ms.store(error_ms, SeqCst);
+    }
+
+    pub(crate) fn error_ms(&self) -> i64 {
+        self.error_ms.load(SeqCst)
+    }
+}
+
+impl Clock for SimClock {
+    fn now(&self) -> TimestampMs {
+        TimestampMs(self.true_time.now().0 + self.error_ms())
+    }
+
+    fn monotonic(&self) -> TimestampMs {
+        self.true_time.now()
+    }
+}
+
 /// A simulated machine.
 pub(crate) struct Sim {
     pub(crate) fs: SimFs,
-    pub(crate) clock: Arc<ManualClock>,
+    pub(crate) clock: Arc<SimClock>,
     pub(crate) dir: String,
     pub(crate) machine: SimMachine,
     pub(crate) gate: Arc<SyncGate>,
@@ -229,7 +262,10 @@ impl Sim {
     }
 
     pub(crate) fn on(fs: SimFs, dir: &str, now: TimestampMs) -> Self {
-        let clock = Arc::new(ManualClock::new(now));
+        let clock = Arc::new(SimClock {
+            true_time: ManualClock::new(now),
+            error_ms: AtomicI64::new(0),
+        });
         let gate = Arc::new(SyncGate::default());
         let gated = WatchedFs::new(Arc::new(fs.clone()), gate.clone());
         Self {
@@ -241,12 +277,15 @@ impl Sim {
         }
     }
 
+    /// The true time.
     pub(crate) fn now(&self) -> TimestampMs {
-        klog::Clock::now(&*self.clock)
+        self.clock.monotonic()
     }
 
     pub(crate) fn with_disk(&self, fs: SimFs) -> Self {
-        Self::on(fs, &self.dir, self.now())
+        let other = Self::on(fs, &self.dir, self.now());
+        other.clock.set_error(self.clock.error_ms());
+        other
     }
 
     pub(crate) fn start(&self) -> SimProcess {

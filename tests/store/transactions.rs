@@ -1,10 +1,11 @@
 //! Transactions: conditions, own sends and acknowledgements.
 
 use klog::TopicKind::{History, Queue, Table};
-use klog::store::Message;
+use klog::store::{Message, Topic};
 use klog::{Error, ErrorKind};
 
 use crate::setup::*;
+use crate::support::random::Random;
 
 #[test]
 fn concurrent_increments_all_count() {
@@ -139,5 +140,39 @@ fn a_get_from_a_table_that_was_created_again_is_stale() {
             })
             .unwrap();
         assert_eq!(texts(&read(&table)), "5 6");
+    });
+}
+
+#[test]
+fn the_records_of_a_transaction_become_visible_together() {
+    const WRITES: u32 = 150;
+    both(|store, _| {
+        let tables: Vec<_> = (0..12)
+            .map(|number| store.topic(&format!("t{number}"), Table).unwrap())
+            .collect();
+        let version_in = |table: &Topic| {
+            let found = table.get("k", &soon()).unwrap();
+            found.map_or(0, |found| text(&found).parse().unwrap())
+        };
+        std::thread::scope(|threads| {
+            let writer = threads.spawn(|| {
+                for version in 1..=WRITES {
+                    let record = Message::new("k", version.to_string());
+                    let written = store.update(&soon(), |tx| {
+                        tables
+                            .iter()
+                            .try_for_each(|table| tx.send_all(table, vec![record.clone()]))
+                    });
+                    written.unwrap();
+                }
+            });
+            let mut random = Random::new(1);
+            let mut latest = 0;
+            while !writer.is_finished() {
+                let version: u32 = version_in(random.pick(&tables));
+                assert!(version >= latest, "{version} after {latest}");
+                latest = version;
+            }
+        });
     });
 }

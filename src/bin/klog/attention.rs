@@ -39,7 +39,7 @@ impl Attention {
         attention
     }
 
-    pub(crate) fn is_nearly_full(&self) -> bool {
+    fn is_nearly_full(&self) -> bool {
         self.full_ratio.is_some_and(|ratio| ratio > NEARLY_FULL)
     }
 }

@@ -8,6 +8,7 @@ use klog::io::{FileLock, FileSystem, Holder, RealFs};
 use klog::log::escape;
 use klog::store::admin::{self, Found};
 use klog::store::{GroupStatus, JobFilter, JobInfo, Status, StoreOptions, Topic};
+use klog::unstable::{metrics_of_owner, status_of_owner};
 use klog::{Error, ErrorKind, Log, Patience, Result, Store, TopicKind};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -135,8 +136,14 @@ pub(crate) fn open_read_only(dir: &Path) -> Result<Store> {
     admin::open_alone(memory::files(), dir, options)
 }
 
+/// The status that an application would get. The files stand in for an owner that is not running or does not answer.
 pub(crate) fn status(dir: &Path) -> Result<Status> {
-    open_read_only(dir)?.status(&Patience::ENDLESS)
+    status_of_owner(dir).map_or_else(|| open_read_only(dir)?.status(&Patience::ENDLESS), Ok)
+}
+
+/// As [`status`], for a caller that has opened the `files` already.
+pub(crate) fn status_with(dir: &Path, files: &Store) -> Result<Status> {
+    status_of_owner(dir).map_or_else(|| files.status(&Patience::ENDLESS), Ok)
 }
 
 /// Passes all jobs that match to `visit`, page by page.
@@ -158,7 +165,8 @@ pub(crate) fn each_job(
 
 /// The store's own metrics as OpenMetrics text. Those of its logs count what the owner has done, which the files do not tell.
 pub(crate) fn metrics(dir: &Path) -> Result<String> {
-    let all = open_read_only(dir)?.metrics(&Patience::ENDLESS)?;
+    let all = metrics_of_owner(dir)
+        .map_or_else(|| open_read_only(dir)?.metrics(&Patience::ENDLESS), Ok)?;
     let is_own = |line: &&str| {
         let name = ["# TYPE ", "# HELP ", "# UNIT "]
             .iter()

@@ -89,7 +89,7 @@ fn only(mut records: Vec<Message>) -> Result<Message> {
 }
 
 /// Runs `work`, and writes its result to a nullable pointer.
-fn give<T: Copy, R: Into<T>>(
+pub(super) fn give<T: Copy, R: Into<T>>(
     out: *mut T,
     name: &str,
     work: impl FnOnce() -> Result<R>,

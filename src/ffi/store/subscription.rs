@@ -3,6 +3,7 @@
 use std::ffi::{c_char, c_void};
 use std::time::Duration;
 
+use super::jobs::give;
 use super::{records, waiting, with_store};
 use crate::error::{Error, Result};
 use crate::ffi::args;
@@ -271,6 +272,12 @@ pub extern "C" fn klog_store_nack(
                 (KLOG_NACK_ABANDON, 0) => {
                     return store.abandon(records::token(delivery)?.member(), reason, patience);
                 }
+                (KLOG_NACK_IN_SHUTDOWN, 0) => {
+                    return store.retry_in_shutdown(records::token(delivery)?, reason, patience);
+                }
+                (KLOG_NACK_SPARE, 0) => {
+                    return store.spare_attempt(records::token(delivery)?, patience);
+                }
                 (KLOG_NACK_POSTPONE, _) => Nack::Postpone(duration(delay_ms, "the delay")?),
                 _ => {
                     return Err(Error::invalid_argument(format!(
@@ -279,6 +286,29 @@ pub extern "C" fn klog_store_nack(
                 }
             };
             store.nack(records::token(delivery)?, nack, patience)
+        })
+    })
+}
+
+/// Asks whether a job was taken from its worker, as by klog_store_retry_jobs or klog_store_discard_jobs, so that a long
+/// handler can stop. revoked receives 1 or 0. It is 0 once the worker has answered the job, from a second before its time
+/// limit on, and if the owner runs klog 0.5.0 or earlier.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). delivery is required; call, revoked and err are nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_store_is_revoked(
+    store: klog_store,
+    delivery: *const klog_delivery,
+    call: *const klog_call,
+    revoked: *mut u32,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_store_is_revoked", err, |_| {
+        with_store(store, call, |store, patience| {
+            give(revoked, "revoked", || {
+                store.is_revoked(records::token(delivery)?, patience)
+            })
         })
     })
 }

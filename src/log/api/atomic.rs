@@ -515,10 +515,12 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
             health.fail(Error::new(ErrorKind::KafkaStorage, text))
         })?;
     }
-    for share in shares {
-        let end = share.end();
-        share.writer.publish_journaled(&share.headers, end);
-    }
+    health.publishing(|| {
+        for share in shares {
+            let end = share.end();
+            share.writer.publish_journaled(&share.headers, end);
+        }
+    });
     journal.trim();
     Ok(())
 }

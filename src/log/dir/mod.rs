@@ -131,6 +131,8 @@ pub struct DirHealth {
     space: Arc<Space>,
     /// `None` until the first atomic write.
     journal: Mutex<Option<journal::JournalFile>>,
+    /// Held while an atomic write shows its records, log by log. That needs no I/O.
+    publishing: Mutex<()>,
 }
 
 /// The sequence number of a new partition directory whose entry in the log directory is not synced yet.
@@ -176,7 +178,24 @@ impl DirHealth {
             full_at: Mutex::default(),
             checkpoints: CheckpointFiles::default(),
             journal: Mutex::default(),
+            publishing: Mutex::default(),
         }
+    }
+
+    /// Runs `publish`, which shows the records of one atomic write to the readers of all its logs.
+    pub(super) fn publishing(&self, publish: impl FnOnce()) {
+        let _publishing = self.publishing.lock();
+        publish();
+    }
+
+    /// Waits for a running [`Self::publishing`]. If the caller has seen a record of an atomic write, any reader then sees all of them.
+    pub(crate) fn await_publishing(&self) {
+        // The check must not be moved before the caller's reads.
+        std::sync::atomic::fence(Ordering::SeqCst);
+        if self.publishing.is_locked() {
+            drop(self.publishing.lock());
+        }
+        std::sync::atomic::fence(Ordering::Acquire);
     }
 
     /// Records the directory's lock, which the caller keeps.

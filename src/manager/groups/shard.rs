@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::format::builder::{BatchBuilder, BatchOptions};
 use crate::format::commit_identity::CommitIdentity;
 use crate::format::control;
-use crate::format::group_notes::{ACTIVE, MARKS, Note};
+use crate::format::group_notes::{ACTIVE, MARKS, MEMBERSHIP, Note};
 use crate::format::offset_commit::{self, Commit, Metadata};
 use crate::format::record::{Header, Record};
 use crate::log::{AppendOptions, ControlRecords, CursorOptions, Log};
@@ -163,7 +163,7 @@ impl Shard {
                 (Change::Delete, self.notes.tombstones(partition, &group));
             if let (Some((consumed, _)), Some(offset)) = (&mut limit, offset) {
                 // An active member has started from the corrected position already.
-                notes.retain(|(number, _)| ![ACTIVE, MARKS].contains(number));
+                notes.retain(|(number, _)| ![ACTIVE, MARKS, MEMBERSHIP].contains(number));
                 change = self.change_to(consumed, offset, log)?;
             }
             self.append(log, partition, &group, change, &notes)?;
@@ -360,7 +360,7 @@ impl Shard {
         }
     }
 
-    /// Appends a commit, or a tombstone for `None`, without syncing it. Deletes the group's notes, but a commit keeps its marks.
+    /// Appends a commit, or a tombstone for `None`, without syncing it. Deletes the group's notes, but a commit keeps its marks and members.
     pub(super) fn write(
         &mut self,
         log: &Log,
@@ -369,7 +369,7 @@ impl Shard {
         position: Option<(&mut Consumed<'_>, Offset)>,
     ) -> Result<()> {
         let mut notes = self.notes.tombstones(partition, group);
-        notes.retain(|(number, _)| *number != MARKS || position.is_none());
+        notes.retain(|(number, _)| ![MARKS, MEMBERSHIP].contains(number) || position.is_none());
         let change = position.map_or(Ok(Change::Delete), |(consumed, offset)| {
             self.change_to(consumed, offset, log)
         })?;

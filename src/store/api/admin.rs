@@ -42,16 +42,20 @@ pub fn is_held(dir: &Path) -> Result<bool> {
     RealFs.is_locked(&dir.join(OWNER_LOCK))
 }
 
-/// Opens a store without threads, retention or a socket. Unless it is `read_only`, the caller holds the lock from [`find`].
-pub fn open_alone(fs: Arc<dyn FileSystem>, dir: &Path, mut options: StoreOptions) -> Result<Store> {
-    let host = Host {
+pub(in crate::store) fn host_without_threads(fs: Arc<dyn FileSystem>, dir: &Path) -> Result<Host> {
+    Ok(Host {
         dir: absolute(dir)?,
         fs,
         clock: Arc::new(SystemClock),
         has_threads: false,
         bell: Arc::default(),
         index_tail_bytes: crate::keys::TAIL_BYTES,
-    };
+    })
+}
+
+/// Opens a store without threads, retention or a socket. Unless it is `read_only`, the caller holds the lock from [`find`].
+pub fn open_alone(fs: Arc<dyn FileSystem>, dir: &Path, mut options: StoreOptions) -> Result<Store> {
+    let host = host_without_threads(fs, dir)?;
     options.is_for_command = true;
     Node::open(host, Box::new(Sockets), &options, &Patience::ENDLESS).map(Store::of)
 }

@@ -4,47 +4,116 @@
 //! as that lives, so the worker tells each new owner which records it still holds. That is unnecessary with a time limit.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use crate::format::group_notes::MemberId;
-use crate::store::Token;
+use crate::io::Stopwatch;
+use crate::store::{Delivery, Retries, Token};
 use crate::types::Offset;
 
 /// A worker with a time limit need not answer, so only this many of its records are remembered.
 const LIMITED_MAX: usize = 1024;
+/// The owner starts a time limit before the worker has the record, so it may end that much earlier than the worker expects.
+const LIMIT_MARGIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Holdings {
     state: Mutex<State>,
-    has_time_limit: bool,
+    time_limit: Option<Duration>,
+    attempts: u32,
+}
+
+#[derive(Debug)]
+struct Held {
+    /// That of its token.
+    serial: u64,
+    attempt: u32,
+    /// Only with a time limit.
+    since: Option<Stopwatch>,
+    /// How many calls are answering it.
+    answers: u32,
+}
+
+/// A call that answers a record, until this is dropped.
+pub(super) struct Answering<'a>(&'a Holdings, Token);
+
+impl Drop for Answering<'_> {
+    fn drop(&mut self) {
+        self.0
+            .with(self.1, |held| held.answers = held.answers.saturating_sub(1));
+    }
 }
 
 #[derive(Debug)]
 struct State {
-    /// The serial of each record's token, by log index and offset.
-    records: BTreeMap<(u32, Offset), u64>,
+    /// By log index and offset.
+    records: BTreeMap<(u32, Offset), Held>,
     /// The link whose owner knows them, as [`Node::links`](crate::store::node::Node::links) counts.
     told: Option<u64>,
 }
 
 impl Holdings {
-    pub(super) fn new(link: u64, has_time_limit: bool) -> Self {
+    pub(super) fn new(link: u64, policy: &Retries) -> Self {
         let state = State {
             records: BTreeMap::new(),
             told: Some(link),
         };
         Self {
             state: Mutex::new(state),
-            has_time_limit,
+            time_limit: policy.time_limit,
+            attempts: policy.attempts,
         }
     }
 
-    pub(super) fn add(&self, tokens: impl Iterator<Item = Token>) {
-        let entries = tokens.map(|token| ((token.log_index, Offset(token.offset)), token.serial));
+    fn with<T>(&self, token: Token, then: impl FnOnce(&mut Held) -> T) -> Option<T> {
+        let records = &mut self.state.lock().records;
+        let held = records.get_mut(&(token.log_index, Offset(token.offset)))?;
+        (held.serial == token.serial).then(|| then(held))
+    }
+
+    pub(super) fn answering(&self, token: Token) -> Answering<'_> {
+        self.with(token, |held| held.answers += 1);
+        Answering(self, token)
+    }
+
+    /// Whether neither an answer nor the time limit can have ended the attempt.
+    pub(super) fn should_be_held(&self, token: Token) -> bool {
+        let is_open = |held: &mut Held| {
+            let mut limits = held.since.zip(self.time_limit).into_iter();
+            held.answers == 0 && limits.all(|(since, limit)| since.elapsed() + LIMIT_MARGIN < limit)
+        };
+        self.with(token, is_open) == Some(true)
+    }
+
+    pub(super) fn has_further_attempt(&self, token: Token) -> bool {
+        self.with(token, |held| held.attempt < self.attempts) == Some(true)
+    }
+
+    /// Whether the worker has the record, and its attempt is the last.
+    pub(super) fn is_in_last_attempt(&self, token: Token) -> bool {
+        self.with(token, |held| held.attempt >= self.attempts) == Some(true)
+    }
+
+    /// The owner no longer counts the attempt as the last.
+    pub(super) fn note_spared(&self, token: Token) {
+        self.with(token, |held| held.attempt = self.attempts.saturating_sub(1));
+    }
+
+    pub(super) fn add(&self, jobs: &[Delivery]) {
+        let entries = jobs.iter().map(|job| {
+            let held = Held {
+                serial: job.token.serial,
+                attempt: job.attempt,
+                since: self.time_limit.map(|_| Stopwatch::start()),
+                answers: 0,
+            };
+            ((job.token.log_index, Offset(job.token.offset)), held)
+        });
         let records = &mut self.state.lock().records;
         records.extend(entries);
-        while self.has_time_limit && records.len() > LIMITED_MAX {
+        while self.time_limit.is_some() && records.len() > LIMITED_MAX {
             records.pop_first();
         }
     }
@@ -52,7 +121,7 @@ impl Holdings {
     /// The token of the record, if the member holds exactly one.
     pub(super) fn only(&self, member: MemberId) -> Option<Token> {
         let records = &self.state.lock().records;
-        let (&(log_index, offset), &serial) = records.first_key_value()?;
+        let (&(log_index, offset), &Held { serial, .. }) = records.first_key_value()?;
         (records.len() == 1).then_some(Token {
             member,
             log_index,
@@ -64,20 +133,23 @@ impl Holdings {
     pub(super) fn remove(&self, token: Token) {
         let records = &mut self.state.lock().records;
         let place = (token.log_index, Offset(token.offset));
-        if records.get(&place) == Some(&token.serial) {
+        if records
+            .get(&place)
+            .is_some_and(|held| held.serial == token.serial)
+        {
             records.remove(&place);
         }
     }
 
     pub(super) fn is_told(&self, link: u64) -> bool {
-        self.has_time_limit || self.state.lock().told == Some(link)
+        self.time_limit.is_some() || self.state.lock().told == Some(link)
     }
 
     /// Returns the records if the owner behind `link` has not been told. The caller tells it, or calls [`Self::tell_again`].
     pub(super) fn take_untold(&self, link: u64) -> Option<Vec<(u32, Offset)>> {
         let mut state = self.state.lock();
         let is_untold = state.told.replace(link) != Some(link);
-        (is_untold && !self.has_time_limit).then(|| state.records.keys().copied().collect())
+        (is_untold && self.time_limit.is_none()).then(|| state.records.keys().copied().collect())
     }
 
     pub(super) fn tell_again(&self) {

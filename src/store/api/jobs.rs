@@ -1,5 +1,6 @@
 //! The calls of a topic that send later, look at single jobs, and change them or their group.
 
+use super::crew::sparing_own_job;
 use super::{Topic, Transaction};
 use crate::error::{ErrorKind, Result};
 use crate::service::Patience;
@@ -75,13 +76,13 @@ impl Topic {
     /// Durably makes the selected jobs due now, and returns their number. A scheduled send is made, a delayed job stops waiting,
     /// and a dead one gets new attempts. The filter needs a state, a key or an id; see [`JobFilter::retries`].
     pub fn retry_jobs(&self, filter: &JobFilter, patience: &Patience<'_>) -> Result<u64> {
-        self.count(JobsRequest::Retry(filter.clone()), patience)
+        sparing_own_job(|| self.count(JobsRequest::Retry(filter.clone()), patience))
     }
 
     /// Durably finishes the selected jobs without running them, and returns their number. The filter needs a state, a key or an id;
     /// see [`JobFilter::discards`].
     pub fn discard_jobs(&self, filter: &JobFilter, patience: &Patience<'_>) -> Result<u64> {
-        self.count(JobsRequest::Discard(filter.clone()), patience)
+        sparing_own_job(|| self.count(JobsRequest::Discard(filter.clone()), patience))
     }
 
     /// Durably stops the deliveries to a group. Its members can still answer the records that they have.

@@ -1,6 +1,7 @@
 //! The handles of the Rust API. They turn calls into requests, and wait.
 
 pub mod admin;
+mod crew;
 mod holdings;
 mod jobs;
 mod keys;

@@ -105,7 +105,7 @@ impl Store {
         let node = self.node();
         let call = Call {
             wants_view: node.defers_sync(),
-            is_in_handler: patience.is_in_handler() || super::work::is_in_handler(),
+            is_in_handler: patience.is_in_handler() || super::crew::is_in_handler(),
             ..call
         };
         node.inbox.wait(SPACE, None, patience, || {
@@ -212,7 +212,49 @@ impl Store {
 
     /// Ends a worker's attempt without acknowledging the record. Fails with NOT_HELD if it has already ended.
     pub fn nack(&self, token: Token, nack: Nack, patience: &Patience<'_>) -> Result<()> {
-        self.answer(token, Some(nack), patience)
+        match nack {
+            Nack::Retry(reason) if super::crew::is_stopping() => {
+                self.retry_in_shutdown(token, reason, patience)
+            }
+            nack => self.answer(token, Some(nack), patience),
+        }
+    }
+
+    /// Fails an attempt, unless it is the last. The shutdown may have caused the failure, which then must not make a dead letter.
+    pub(crate) fn retry_in_shutdown(
+        &self,
+        token: Token,
+        reason: String,
+        patience: &Patience<'_>,
+    ) -> Result<()> {
+        let member = self.node().member(token.member)?;
+        if member.has_further_attempt(token) {
+            return self.answer(token, Some(Nack::Retry(reason)), patience);
+        }
+        self.answer(token, Some(Nack::Postpone(Duration::ZERO)), patience)?;
+        let text = format!(
+            "the last attempt of a job of topic {} failed during a shutdown, so it does not count: {reason:.512}",
+            member.reader.topic
+        );
+        self.node().inbox.warn_throttled("failed-attempt", &text);
+        Ok(())
+    }
+
+    /// Makes sure that a running attempt is not the last, so that its time limit makes no dead letter during a shutdown. Only the first
+    /// call for a last attempt reaches the owner.
+    pub(crate) fn spare_attempt(&self, token: Token, patience: &Patience<'_>) -> Result<()> {
+        self.node()
+            .member(token.member)?
+            .spare_attempt(self.node(), token, patience)
+    }
+
+    /// Whether a job was taken from its worker, as by [`Topic::retry_jobs`] or [`Topic::discard_jobs`], so that its handler can stop.
+    /// It is false once the worker has answered, from a second before its time limit on, and if the owner runs klog 0.5.0 or earlier.
+    pub(crate) fn is_revoked(&self, token: Token, patience: &Patience<'_>) -> Result<bool> {
+        patience.check()?;
+        self.node()
+            .member(token.member)?
+            .is_revoked(self.node(), token, patience)
     }
 
     /// Fails the attempt of a member's job after an exception. If it holds several, none is known to be at fault, and all are spared.

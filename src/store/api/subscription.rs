@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::holdings::Holdings;
+use super::holdings::{Answering, Holdings};
 use super::{Store, Topic};
 use crate::error::{Error, ErrorKind, Result};
 use crate::service::{Patience, TokenWatch, WaitLine};
@@ -55,6 +55,8 @@ struct State {
     take: Take,
     /// That of the topic when `ready` was fetched.
     max_age_ms: Option<i64>,
+    /// How many skips the owner had reported before `ready` was fetched.
+    skips: u64,
 }
 
 impl State {
@@ -106,6 +108,13 @@ impl Member {
             return Err(Error::new(ErrorKind::Closed, "the subscription is closed"));
         }
         state.unread_if_expired(node, max);
+        let skips = node.inbox.skips();
+        if std::mem::replace(&mut state.skips, skips) != skips
+            && self.reader.group.is_some()
+            && self.holdings.is_none()
+        {
+            state.unread(|record| record.token.log_index);
+        }
         while state.ready.is_empty() {
             self.tell_holdings(node, patience)?;
             (state.take.serial, state.take.max) =
@@ -153,7 +162,7 @@ impl Member {
             };
             *self.view.lock() = view;
             if let Some(holdings) = &self.holdings {
-                holdings.add(records.iter().map(|record| record.token));
+                holdings.add(&records);
             }
             state.ready = records.into();
             state.progress = progress;
@@ -187,6 +196,58 @@ impl Member {
         self.holdings.as_ref().inspect(|held| held.remove(token));
     }
 
+    /// Must cover each call that may end the attempt, up to [`Self::note_answered`].
+    pub(super) fn answering(&self, token: Token) -> Option<Answering<'_>> {
+        Some(self.holdings.as_ref()?.answering(token))
+    }
+
+    /// A subscription in order has no last attempt.
+    pub(super) fn has_further_attempt(&self, token: Token) -> bool {
+        self.holdings
+            .as_ref()
+            .is_none_or(|held| held.has_further_attempt(token))
+    }
+
+    pub(super) fn spare_attempt(
+        &self,
+        node: &Node,
+        token: Token,
+        patience: &Patience<'_>,
+    ) -> Result<()> {
+        let holdings = self.holdings.as_ref();
+        let Some(holdings) = holdings.filter(|held| held.is_in_last_attempt(token)) else {
+            return Ok(());
+        };
+        let reader = Arc::clone(&self.reader);
+        node.call(&Request::SpareAttempt { reader, token }, patience)?;
+        holdings.note_spared(token);
+        Ok(())
+    }
+
+    pub(super) fn is_revoked(
+        &self,
+        node: &Node,
+        token: Token,
+        patience: &Patience<'_>,
+    ) -> Result<bool> {
+        let should_be_held = || {
+            self.holdings
+                .as_ref()
+                .is_some_and(|held| held.should_be_held(token))
+        };
+        if !should_be_held() {
+            return Ok(false);
+        }
+        let reader = Arc::clone(&self.reader);
+        match node.call(&Request::IsHeld { reader, token }, patience) {
+            // The worker may have answered meanwhile.
+            Ok(Reply::Count(count)) => Ok(count == 0 && should_be_held()),
+            Ok(_) => Err(unexpected_reply()),
+            Err(e) if e.kind() == ErrorKind::Unsupported => Ok(false),
+            Err(e) => Err(e),
+        }
+    }
+
     pub(super) fn only_job(&self) -> Option<Token> {
         self.holdings.as_ref()?.only(self.reader.id)
     }
@@ -212,6 +273,7 @@ impl Member {
             ..Call::of(&request)
         };
         let link = node.links();
+        let _answering = self.answering(token);
         let reply = node.call_for(call, Some(self), patience);
         let is_not_held = reply
             .as_ref()
@@ -297,7 +359,7 @@ impl Subscription {
         let policy = options.work.as_ref();
         let link = store.node().links();
         let member = Arc::new(Member {
-            holdings: policy.map(|policy| Holdings::new(link, policy.time_limit.is_some())),
+            holdings: policy.map(|policy| Holdings::new(link, policy)),
             reader,
             is_closed: AtomicBool::new(false),
             can_expire: AtomicBool::new(false),

@@ -326,8 +326,18 @@ impl Transaction {
             let is_same =
                 |other: &&mut TimerChange| other.id == change.id && other.topic == change.topic;
             if let Some(earlier) = self.write.timers.iter_mut().find(is_same) {
-                let replaced = std::mem::replace(&mut earlier.action, change.action);
-                return Ok(matches!(replaced, TimerAction::Set(..)));
+                let was_pending = earlier.action.send().is_some();
+                let was_cancelled = matches!(
+                    earlier.action,
+                    TimerAction::Cancel | TimerAction::Restart(..)
+                );
+                earlier.action = match change.action {
+                    TimerAction::Set(when, record) if was_cancelled && when.is_schedule() => {
+                        TimerAction::Restart(when, record)
+                    }
+                    action => action,
+                };
+                return Ok(was_pending);
             }
             let count = topic.count(JobsRequest::IsPending { id: id.to_owned() }, patience)?;
             change.was_pending = Some(count > 0);
@@ -347,7 +357,14 @@ impl Transaction {
 
     /// Empties the transaction, unless the error is WOULD_BLOCK.
     pub(crate) fn commit(&mut self, patience: &Patience<'_>) -> Result<()> {
-        let request = Request::Write(std::mem::take(&mut self.write));
+        let member_of =
+            |(_, token): &(_, Token)| Some((self.store.node().member(token.member).ok()?, *token));
+        let acked: Vec<_> = self.write.acks.iter().filter_map(member_of).collect();
+        let _answering: Vec<_> = acked
+            .iter()
+            .map(|(member, token)| member.answering(*token))
+            .collect();
+        let mut request = Request::Write(std::mem::take(&mut self.write));
         let known = std::mem::take(&mut self.known);
         let send_order = std::mem::take(&mut self.send_order);
         self.positions.clear();
@@ -357,12 +374,22 @@ impl Transaction {
             number: self.number,
             may_wait: false,
         };
-        let call = Call {
-            views: &views,
-            contender: Some(contender),
-            ..Call::of(&request)
+        let write = |request: &Request| {
+            let call = Call {
+                views: &views,
+                contender: Some(contender),
+                ..Call::of(request)
+            };
+            self.store.write(call, patience)
         };
-        let outcome = self.store.write(call, patience);
+        let mut outcome = write(&request);
+        if outcome
+            .as_ref()
+            .is_err_and(|e| e.kind() == ErrorKind::Unsupported)
+            && omit_restarts(&mut request)
+        {
+            outcome = write(&request);
+        }
         self.check_own_conflict(outcome.as_ref().err(), &known)?;
         match (outcome.as_ref().map_err(Error::kind), request) {
             (Err(ErrorKind::WouldBlock), Request::Write(write)) => {
@@ -372,20 +399,15 @@ impl Transaction {
                 self.send_order = send_order;
                 self.write = write;
             }
-            (Err(ErrorKind::NotHeld), Request::Write(write)) => {
-                for (_, token) in write.acks {
-                    let _ = self
-                        .store
-                        .node()
-                        .member(token.member)
-                        .inspect(|member| member.drop_read_ahead(token));
+            (Err(ErrorKind::NotHeld), _) => {
+                for (member, token) in &acked {
+                    member.drop_read_ahead(*token);
                 }
             }
             (Ok(by_topic), Request::Write(write)) => {
                 self.positions = in_send_order(&write, by_topic, &send_order);
-                for (_, token) in write.acks {
-                    let member = self.store.node().member(token.member);
-                    drop(member.map(|member| member.note_answered(token)));
+                for (member, token) in &acked {
+                    member.note_answered(*token);
                 }
             }
             _ => {}
@@ -432,6 +454,21 @@ impl Transaction {
         self.ack_views.clear();
         self.commit(patience)
     }
+}
+
+/// Prepares a write for an owner that runs klog 0.5.0, under which a schedule keeps its next time. Returns whether that has changed it.
+fn omit_restarts(request: &mut Request) -> bool {
+    let Request::Write(write) = request else {
+        return false;
+    };
+    let has_restarts = write.restarts_schedule();
+    for timer in &mut write.timers {
+        timer.action = match std::mem::replace(&mut timer.action, TimerAction::Keep) {
+            TimerAction::Restart(when, record) => TimerAction::Set(when, record),
+            action => action,
+        };
+    }
+    has_restarts
 }
 
 /// Sorts the positions of a write, which are grouped by topic, into the order of [`Transaction::send_order`].

@@ -299,7 +299,12 @@ impl Client {
                     check().inspect_err(|_| self.socket.shut_down())?,
                 ),
                 Some(len) => written += len,
-                None => return Ok(false),
+                None => {
+                    if written > 0 {
+                        self.socket.shut_down();
+                    }
+                    return Ok(false);
+                }
             }
         }
         Ok(true)

@@ -76,7 +76,11 @@ impl Outgoing {
             match socket.write(self.bytes.as_slices().0) {
                 Some(0) => return,
                 Some(len) => drop(self.bytes.drain(..len)),
-                None => self.is_broken = true,
+                // The other side would wait for ever for the rest. After the end of the connection it repeats its calls.
+                None => {
+                    self.is_broken = true;
+                    socket.shut_down();
+                }
             }
         }
         self.bytes.clear();

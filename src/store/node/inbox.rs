@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io::Write;
 use std::os::fd::RawFd;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -16,7 +16,7 @@ use crate::log::escape;
 use crate::service::{Ending, Look, Patience, Sleepers, WaitLine, wait_for};
 use crate::store::StoreOptions;
 use crate::store::owner::Peer;
-use crate::store::protocol::{REPLACED, SPACE, TURN, WARNING, turn_channel};
+use crate::store::protocol::{REPLACED, SKIPPED, SPACE, TURN, WARNING, turn_channel};
 
 /// Further warnings are dropped while this many events wait.
 const EVENTS_MAX: usize = 1000;
@@ -48,6 +48,8 @@ pub(in crate::store) struct Inbox {
     throttle: Mutex<Throttle>,
     /// Whether an owner has reported that the directory was replaced.
     is_replaced: AtomicBool,
+    /// How often an owner has reported that records were skipped.
+    skips: AtomicU64,
 }
 
 /// The calls that wait for one topic, or for space.
@@ -83,6 +85,10 @@ impl Peer for Inbox {
     fn wake(&self, name: &str) {
         if name == REPLACED {
             return self.is_replaced.store(true, SeqCst);
+        }
+        if name == SKIPPED {
+            self.skips.fetch_add(1, SeqCst);
+            return;
         }
         if let Some((kind, text)) = name
             .strip_prefix(WARNING)
@@ -134,6 +140,7 @@ impl Inbox {
             quiet_until: Mutex::new(Deadline::AT_ONCE),
             throttle: Mutex::default(),
             is_replaced: AtomicBool::new(false),
+            skips: AtomicU64::new(0),
         }))
     }
 
@@ -185,6 +192,11 @@ impl Inbox {
                 "a subscription without a timeout keeps waiting: {why}"
             ));
         }
+    }
+
+    /// Rises when an operator has skipped records. A subscription in order must then drop what it has read ahead.
+    pub(in crate::store) fn skips(&self) -> u64 {
+        self.skips.load(SeqCst)
     }
 
     pub(super) fn is_replaced(&self) -> bool {

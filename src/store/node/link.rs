@@ -1,16 +1,18 @@
 //! The way from a handle to the owner's engine, and how long a call waits on it.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use super::client::Client;
 use super::server::Server;
 use super::{Inbox, Node};
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::group_notes::ProcessId;
+use crate::io::fork::PerProcess;
 use crate::io::{Deadline, FileLock};
 use crate::service::Patience;
 use crate::store::owner::{Engine, Host};
-use crate::store::protocol::{Call, Hello, REVISION, Reply, Request, unexpected_reply};
+use crate::store::protocol::{Call, Hello, REVISION, Reply, Request, random_id, unexpected_reply};
 
 /// How often a handle checks its session file, and the owner also its socket and its logs.
 pub(super) const INSPECTION: Duration = Duration::from_secs(1);
@@ -67,6 +69,10 @@ pub(in crate::store) trait Listener: Send {
 
 /// How processes reach each other: by sockets, or in a simulation.
 pub(in crate::store) trait Transport: Send + Sync {
+    /// The id of a new handle. By default each handle counts as a process of its own.
+    fn new_session(&self) -> Result<u64> {
+        random_id()
+    }
     /// Returns `None` if the owner has gone meanwhile. Fails with ENOENT or ECONNREFUSED if none listens.
     fn connect(
         &self,
@@ -81,6 +87,13 @@ pub(in crate::store) trait Transport: Send + Sync {
 pub(in crate::store) struct Sockets;
 
 impl Transport for Sockets {
+    fn new_session(&self) -> Result<u64> {
+        static PROCESS: PerProcess<OnceLock<ProcessId>> = PerProcess::new();
+        let random = random_id()?;
+        let process = PROCESS.get_or_init(|| ProcessId::of_session(random));
+        Ok(process.session(random))
+    }
+
     fn connect(
         &self,
         host: &Host,

@@ -5,6 +5,7 @@ mod client;
 mod connection;
 mod election;
 mod inbox;
+mod inquiry;
 mod link;
 mod owner;
 mod presence;
@@ -25,7 +26,7 @@ use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
 
 use super::api::Member;
 use super::owner::{Host, Warnings, is_brokers};
-use super::protocol::{Hello, Reply, Request, VERSION, random_id};
+use super::protocol::{Hello, Reply, Request, VERSION};
 use super::{Setting, StoreOptions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
@@ -39,6 +40,7 @@ use crate::service::Patience;
 
 pub(super) use election::{Election, Vote};
 pub(super) use inbox::{Attempt, Inbox};
+pub(super) use inquiry::ask_owner;
 use link::{Limit, Link};
 pub(super) use link::{Sockets, Transport};
 use presence::Presence;
@@ -114,7 +116,7 @@ impl Node {
         }
         let inbox = Inbox::new(&options, &host.bell)?;
         let receiver = Arc::clone(&inbox);
-        let session = random_id()?;
+        let session = transport.new_session()?;
         let disk = Arc::clone(&host.fs);
         let presence = Presence::new(&disk, &host.clock, &host.dir, session);
         if !options.read_only {

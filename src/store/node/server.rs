@@ -113,7 +113,7 @@ impl Line {
         // The end of a backlog lets the polling thread take the requests that it has left waiting.
         let had_backlog = outgoing.bytes() > 0;
         outgoing.send(&self.socket, value);
-        if had_backlog || outgoing.bytes() > 0 {
+        if had_backlog || outgoing.bytes() > 0 || outgoing.is_broken() {
             self.event.set();
         }
     }
@@ -448,6 +448,7 @@ fn shed(all: &mut [Connection]) {
         };
         if largest.line.unsent() > largest.incoming.bytes() {
             largest.line.outgoing.lock().abort();
+            largest.line.socket.shut_down();
         }
         largest.end();
     }

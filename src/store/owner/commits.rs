@@ -1,13 +1,13 @@
 //! What a group has on disk: for each log a committed offset, and *notes* beside it in `__consumer_offsets`.
 //!
 //! The notes are small numbered values that only klog reads. They hold what Kafka's offset cannot: the state of unfinished jobs, the
-//! member that reads in order, and the group's *marks*, which say that it is paused or being renamed.
+//! members, which of them reads in order, and the group's *marks*, which say that it is paused or being renamed.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::group_notes::{MARKS, Marks, Note, Renaming};
+use crate::format::group_notes::{MARKS, MEMBERSHIP, Marks, Membership, Note, Renaming};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::log::Log;
 use crate::manager::Noted;
@@ -155,6 +155,13 @@ impl<'a> StoredGroup<'a> {
         );
         Error::new(ErrorKind::Closed, text)
     }
+}
+
+/// As [`marks_in`], for the members.
+pub(crate) fn membership_in(noted: &Noted) -> Membership {
+    let note = noted.notes.get(&MEMBERSHIP);
+    note.and_then(|note| Membership::parse(note))
+        .unwrap_or_default()
 }
 
 /// The marks belong to the whole group, and are among the notes of its first partition.

@@ -10,6 +10,7 @@
 //! index, the manager's locks.
 
 mod admin;
+mod clock;
 mod close;
 mod commits;
 mod context;
@@ -48,13 +49,14 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Deadline, Stopwatch};
 use crate::service::Background;
 
+pub(super) use commits::marks_in;
 use context::Context;
 pub(super) use context::{Host, Warnings};
 use gate::Gate;
 use lookup::Indexer;
 pub(super) use open::is_brokers;
 pub(super) use queue::finished_ahead;
-pub use queue::{Requeued, backlog_start};
+pub use queue::{Requeued, backlog_start, requeued_count};
 pub(super) use read::MaxAge;
 use recovery::Recovery;
 use requests::Requests;
@@ -63,7 +65,7 @@ pub(super) use sessions::{Peer, Session};
 use timers::TimerThread;
 pub(super) use timers::erase_timers;
 use topics::Catalog;
-pub(super) use topics::{dead_letter_origin, dead_letters_of};
+pub(super) use topics::{dead_letter_origin, dead_letters_of, is_own_dead_letters};
 pub use transfer::{Declaration, GroupProgress, LogSnapshot, Restore, Snapshot, Unfinished};
 use upkeep::Upkeep;
 

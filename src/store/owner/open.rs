@@ -143,7 +143,7 @@ impl Engine {
             subscriptions: Subscriptions::new(
                 &context, &sessions, &upkeep, &cursors, &catalog, &groups, &timers,
             ),
-            jobs: JobRequests::new(&context, &sessions, &cursors, &catalog, &groups, &timers),
+            jobs: JobRequests::new(&sessions, &cursors, &catalog, &groups, &timers),
             admin: Administration::new(&context, &upkeep, &cursors, &catalog, &groups, &timers),
             reports: Reports::new(&context, &cursors, &catalog, &groups, &timers),
             repeats: Repeats::new(&context, &catalog, &groups),

@@ -9,19 +9,29 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::error::Result;
+use crate::format::group_notes::{MemberId, Phase};
 use crate::format::timer;
 use crate::log::Log;
 use crate::manager::{GroupOffset, read_stored_limit};
+use crate::service::metrics::escaped;
 use crate::store::owner::context::Context;
 use crate::store::owner::fullness::Fullness;
 use crate::store::owner::groups::{Group, GroupHandle, Groups, Mode};
 use crate::store::owner::jobs::job_state;
-use crate::store::owner::queue::PAUSED;
-use crate::store::owner::read::{Cursors, OnCorruption, count_records};
+use crate::store::owner::queue::{PAUSED, WorkQueue};
+use crate::store::owner::read::{Cursors, OnCorruption, count_records, live_start};
 use crate::store::owner::timers::Timers;
 use crate::store::owner::topics::{Catalog, is_own_dead_letters};
 use crate::store::{GroupStatus, JobState, Status, TopicStatus};
 use crate::types::Offset;
+
+/// A group's status, and a figure that only the metrics have.
+#[derive(Default)]
+struct Described {
+    status: GroupStatus,
+    /// How long the oldest job that is due has waited.
+    oldest_due_ms: u64,
+}
 
 pub(crate) struct Reports {
     context: Arc<Context>,
@@ -52,7 +62,16 @@ impl Reports {
     pub(crate) fn metrics(&self) -> Result<String> {
         let mut text = String::new();
         // Writing to a string cannot fail.
-        let _ = self.status()?.write_metrics(&mut text);
+        let mut due = "# TYPE klog_store_oldest_due_ms gauge\n# HELP klog_store_oldest_due_ms How long the oldest waiting record has been due.\n".to_owned();
+        let status = self.gather(&mut |topic, group| {
+            let (name, age) = (escaped(&group.status.name), group.oldest_due_ms);
+            let _ = writeln!(
+                due,
+                "klog_store_oldest_due_ms{{topic=\"{topic}\",group=\"{name}\"}} {age}"
+            );
+        })?;
+        let _ = status.write_metrics(&mut text);
+        text += &due;
         text += "# TYPE klog_store_full_ratio gauge\n# HELP klog_store_full_ratio How full the store is. At 1 its limit or its disk refuses sends.\n";
         if let Some(ratio) = Fullness::of(&self.context, self.limit())
             .ok()
@@ -65,6 +84,11 @@ impl Reports {
     }
 
     pub(crate) fn status(&self) -> Result<Status> {
+        self.gather(&mut |_, _| {})
+    }
+
+    /// Also passes each group to `visit`, with the name of its topic.
+    fn gather(&self, visit: &mut dyn FnMut(&str, &Described)) -> Result<Status> {
         self.catalog.refresh()?;
         // A failure here, like any of one topic, is shown with the topics. The status is needed most when something is broken.
         let offsets = self.context.manager().group_offsets(None);
@@ -75,7 +99,7 @@ impl Reports {
                 ..TopicStatus::default()
             };
             topic.error = self
-                .describe_topic(&offsets, &mut topic)
+                .describe_topic(&offsets, &mut topic, visit)
                 .err()
                 .map(|error| error.to_string());
             if topic.partitions > 0 || topic.error.is_some() {
@@ -118,6 +142,7 @@ impl Reports {
         &self,
         offsets: &Result<Vec<GroupOffset>>,
         status: &mut TopicStatus,
+        visit: &mut dyn FnMut(&str, &Described),
     ) -> Result<()> {
         let Some(topic) = self.catalog.find(&status.name)? else {
             return Ok(());
@@ -128,7 +153,7 @@ impl Reports {
         status.records = topic
             .logs()
             .iter()
-            .map(|log| self.count(log, log.start_offset()..log.end_offset()))
+            .map(|log| self.count(log, live_start(log)..log.end_offset()))
             .sum();
         // Only a topic with a *kind*, such as queue or table, has the store's limits. Any other has Kafka's retention.
         if status.kind.is_some() {
@@ -157,21 +182,22 @@ impl Reports {
                 .in_memory()
                 .map(|group| self.describe_group(&handle, group));
             // A stored group is read without its lock, so that a large one does not hold up a worker that joins.
-            status.groups.push(match in_memory {
+            let described = match in_memory {
                 Some(described) => described,
                 None => self.describe_group(&handle, &handle.read_stored()?),
-            });
+            };
+            visit(topic.name(), &described);
+            status.groups.push(described.status);
         }
         Ok(())
     }
 
-    fn describe_group(&self, handle: &GroupHandle<'_>, group: &Group) -> GroupStatus {
+    fn describe_group(&self, handle: &GroupHandle<'_>, group: &Group) -> Described {
         let members = handle.live_members(group);
-        let mut status = GroupStatus {
-            name: handle.stored().name().to_owned(),
-            members: members.len() as u64,
-            ..GroupStatus::default()
-        };
+        let mut described = Described::default();
+        let status = &mut described.status;
+        handle.stored().name().clone_into(&mut status.name);
+        status.members = members.len() as u64;
         match group.mode() {
             Mode::Ordered(assignment) => {
                 for (log, committed) in handle
@@ -181,56 +207,80 @@ impl Reports {
                     .iter()
                     .zip(assignment.committed())
                 {
-                    self.add_lag(&mut status, log, *committed..log.end_offset());
+                    let unread = live_start(log).max(*committed)..log.end_offset();
+                    status.oldest_age_ms = status
+                        .oldest_age_ms
+                        .max(self.age_of_first(log, unread.clone()));
+                    status.lag += self.count(log, unread);
                 }
                 status.waiting = status.lag;
                 status.blocked = group.is_paused().then(|| PAUSED.to_owned());
+                described.oldest_due_ms = status.oldest_age_ms.unwrap_or(0);
             }
             Mode::Parallel(queue) => {
-                // The partitions, and the dead letters that were put back.
-                for source in queue.jobs().sources() {
-                    let state = queue.jobs().state_of(source);
-                    let log = queue.log(source);
-                    let end = queue.end_of(source);
-                    let lag = queue.dead().lag_of(source);
-                    status.lag += lag.records;
-                    if let Some(first) = lag.first {
-                        self.note_age(&mut status, log, first);
-                    }
-                    status.waiting += self.count(log, state.next().max(log.start_offset())..end);
-                    let now_ms = log.now().0;
-                    for job in state.jobs() {
-                        match job_state(&job, &members, now_ms) {
-                            JobState::Running => status.running += 1,
-                            JobState::Delayed => status.delayed += 1,
-                            JobState::Dead => {}
-                            JobState::Waiting | JobState::Scheduled => status.waiting += 1,
+                status.dead = queue.dead().count();
+                status.blocked = queue.blocker(group.is_paused());
+                self.add_jobs(&mut described, queue, &members);
+            }
+        }
+        described
+    }
+
+    /// Adds the jobs in the partitions, and the dead letters that were put back.
+    fn add_jobs(&self, described: &mut Described, queue: &WorkQueue, members: &BTreeSet<MemberId>) {
+        let status = &mut described.status;
+        for source in queue.jobs().sources() {
+            let log = queue.log(source);
+            let lag = queue.dead().lag_of(source);
+            let unread = queue.dead().live_unread(source);
+            status.lag += lag.records;
+            status.waiting += self.count(log, unread.clone());
+            let age = lag
+                .first
+                .and_then(|first| self.age_of_first(log, first..unread.end.max(first.next())));
+            status.oldest_age_ms = status.oldest_age_ms.max(age);
+            let now_ms = log.now().0;
+            // A job that has had no delay is due since its record was sent.
+            let mut first_undelayed = unread.start;
+            let mut due_ms = now_ms;
+            for job in queue.dead().live_jobs(source) {
+                match job_state(queue, &job, members, now_ms) {
+                    JobState::Running => status.running += 1,
+                    JobState::Delayed => status.delayed += 1,
+                    JobState::Dead => {}
+                    JobState::Waiting | JobState::Scheduled => {
+                        status.waiting += 1;
+                        match job.phase {
+                            Phase::Delayed(delay) => {
+                                due_ms = due_ms.min(queue.jobs().listed_ms(delay, now_ms));
+                            }
+                            _ => first_undelayed = first_undelayed.min(job.offset),
                         }
                     }
                 }
-                status.dead = queue.dead().count();
-                status.blocked = queue.blocker(group.is_paused());
             }
-        }
-        status
-    }
-
-    /// Adds the records in `offsets`, which start at a group's first unfinished record, to its lag. Notes the age of the first.
-    fn add_lag(&self, status: &mut GroupStatus, log: &Arc<Log>, offsets: Range<Offset>) {
-        let first = offsets.start.max(log.start_offset());
-        status.lag += self.count(log, first..offsets.end);
-        if first < offsets.end {
-            self.note_age(status, log, first);
+            let undelayed_ms = match lag.first {
+                Some(first) if first == first_undelayed => age,
+                _ => self.age_of_first(log, first_undelayed..unread.end),
+            };
+            let waited_ms = now_ms.abs_diff(due_ms).max(undelayed_ms.unwrap_or(0));
+            described.oldest_due_ms = described.oldest_due_ms.max(waited_ms);
         }
     }
 
-    fn note_age(&self, status: &mut GroupStatus, log: &Arc<Log>, unfinished: Offset) {
-        if let Ok(Some(record)) = self.cursors.read_one(log, unfinished, OnCorruption::Skip) {
-            let age = record
-                .timestamp
-                .map(|time| log.now().0.saturating_sub(time).max(0).unsigned_abs());
-            status.oldest_age_ms = status.oldest_age_ms.max(age);
-        }
+    /// The age of the first record at `offsets`. The first offset may have none, after an erasure or a compaction.
+    fn age_of_first(&self, log: &Arc<Log>, offsets: Range<Offset>) -> Option<u64> {
+        let record = self
+            .cursors
+            .read_first(log, offsets, OnCorruption::Skip)
+            .ok()??;
+        Some(
+            log.now()
+                .0
+                .saturating_sub(record.timestamp?)
+                .max(0)
+                .unsigned_abs(),
+        )
     }
 
     fn count(&self, log: &Log, offsets: Range<Offset>) -> u64 {

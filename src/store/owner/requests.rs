@@ -56,7 +56,10 @@ impl Requests {
         }
         // A local call needs no receipt, because its caller dies together with this process.
         if call.request.is_repeatable() || !session.peer().is_remote() {
-            return self.dispatch(session, call, None);
+            let reply = self.dispatch(session, call, None);
+            // The reply may show a part of a transaction. The caller's next call must see the rest.
+            self.context.await_publishing();
+            return reply;
         }
         // On a full disk the receipt may not fit. The client may then repeat the call without a ticket.
         let Ok(place) = place.transpose() else {
@@ -127,6 +130,12 @@ impl Requests {
             Request::Holds { reader, held } => {
                 subscriptions.keep_only(session, reader, held).map(done)
             }
+            Request::IsHeld { reader, token } => Ok(Reply::Count(
+                subscriptions.is_held(session, reader, *token)?.into(),
+            )),
+            Request::SpareAttempt { reader, token } => subscriptions
+                .spare_attempt(session, reader, *token)
+                .map(done),
             Request::Leave(reader) => subscriptions.leave(session, reader).map(done),
             Request::Status => {
                 self.recovery.check_recovered()?;

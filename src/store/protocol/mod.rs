@@ -27,9 +27,9 @@ pub(super) use call::{Call, Contender, DeferredSends, OwnedCall, Stretch, Ticket
 
 /// Processes of two versions refuse each other, so it never changes. Additions raise [`REVISION`].
 pub(super) const VERSION: u32 = 1;
-/// The additions to the protocol that this release knows. klog 0.4.0 has revision 0. A connection uses the lower revision of its
+/// The additions to the protocol that this release knows. klog 0.4.0 has revision 0, and 0.5.0 has 1. A connection uses the lower revision of its
 /// two sides, and neither sends anything of a higher one.
-pub(super) const REVISION: u32 = 1;
+pub(super) const REVISION: u32 = 2;
 /// The most memory that one request may take.
 pub(super) const REQUEST_BYTES_MAX: usize = 32 << 20;
 /// What a session is woken with when space may be free. Otherwise it is woken with the name of a topic.
@@ -38,6 +38,8 @@ pub(super) const SPACE: &str = "";
 pub(super) const REPLACED: &str = "!replaced";
 /// What precedes the kind and the text of a warning for a session. A handle of revision 0 ignores both of these wake-ups.
 pub(super) const WARNING: &str = "!warning ";
+/// What a session is woken with after records were skipped, which its subscriptions in order may have read ahead.
+pub(super) const SKIPPED: &str = "!skipped";
 /// How long a transaction keeps the others from a contended key.
 pub(super) const TURN: Duration = Duration::from_millis(50);
 
@@ -148,7 +150,20 @@ pub(super) struct TimerChange {
 pub(super) enum TimerAction {
     Keep,
     Cancel,
+    /// A schedule whose rule is unchanged keeps its next time.
     Set(When, Message),
+    /// A cancellation and then a `Set`, so a schedule starts again.
+    Restart(When, Message),
+}
+
+impl TimerAction {
+    /// The send that it stores.
+    pub(super) fn send(&self) -> Option<(&When, &Message)> {
+        match self {
+            Self::Keep | Self::Cancel => None,
+            Self::Set(when, record) | Self::Restart(when, record) => Some((when, record)),
+        }
+    }
 }
 
 /// A request about the jobs of one topic.
@@ -298,6 +313,16 @@ pub(super) enum Request {
     EndOffsets {
         topic: String,
     },
+    /// The reply counts 1 if the worker still holds the record.
+    IsHeld {
+        reader: Arc<Reader>,
+        token: Token,
+    },
+    /// Takes back the count of a running attempt, so that it is not the job's last.
+    SpareAttempt {
+        reader: Arc<Reader>,
+        token: Token,
+    },
 }
 
 #[derive(Debug)]
@@ -365,6 +390,9 @@ impl Request {
                 change: Admin::Skip { .. },
                 ..
             } => Some((1, "skip jobs without repeating finished ones")),
+            Self::IsHeld { .. } => Some((2, "tell whether a job is still held")),
+            Self::SpareAttempt { .. } => Some((2, "spare the last attempt of a job")),
+            Self::Write(write) if write.restarts_schedule() => Some((2, "restart a schedule")),
             Self::Write(write) => (!write.timers.is_empty()).then_some((1, "send later")),
             Self::Jobs {
                 request: JobsRequest::IsPending { .. },
@@ -498,7 +526,9 @@ impl Request {
                 request: KeysRequest::Scan { .. } | KeysRequest::Count(_) | KeysRequest::Read { .. },
                 ..
             }
-            | Self::EndOffsets { .. } => true,
+            | Self::EndOffsets { .. }
+            | Self::IsHeld { .. }
+            | Self::SpareAttempt { .. } => true,
         }
     }
 
@@ -523,6 +553,7 @@ impl Request {
             Self::Get { .. }
             | Self::Keys { .. }
             | Self::EndOffsets { .. }
+            | Self::IsHeld { .. }
             | Self::Status
             | Self::Metrics
             | Self::Negotiate { .. }
@@ -536,16 +567,22 @@ impl Request {
 }
 
 impl Write {
+    pub(super) fn restarts_schedule(&self) -> bool {
+        let mut actions = self.timers.iter().map(|timer| &timer.action);
+        actions.any(|action| matches!(action, TimerAction::Restart(..)))
+    }
+
     /// Fails if the write could not cross a socket, so that it does not matter which process is the owner.
     pub(super) fn check_size(&self) -> Result<()> {
         let records = self
             .sends
             .iter()
             .flat_map(|(_, all)| all)
-            .chain(self.timers.iter().filter_map(|timer| match &timer.action {
-                TimerAction::Set(_, record) => Some(record),
-                _ => None,
-            }))
+            .chain(
+                self.timers
+                    .iter()
+                    .filter_map(|timer| Some(timer.action.send()?.1)),
+            )
             .map(|one| one.bytes() + size_of::<Message>() * (1 + one.headers.len()));
         let keys = self.conditions.iter().map(|condition| condition.key.len());
         let bytes = records.chain(keys).sum::<usize>()

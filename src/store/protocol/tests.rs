@@ -552,6 +552,25 @@ fn the_frames_about_jobs_keep_their_bytes() {
 }
 
 #[test]
+fn the_additions_of_revision_2_keep_their_bytes() {
+    let is_held = Request::IsHeld {
+        reader: reader(Start::Earliest),
+        token: TOKEN,
+    };
+    let spare = Request::SpareAttempt {
+        reader: reader(Start::Earliest),
+        token: TOKEN,
+    };
+    check(
+        "revision-2/request",
+        vec![("is-held", is_held), ("spare", spare)],
+    );
+    let every = When::Every(Duration::from_millis(95));
+    let restart = TimerAction::Restart(every, Message::unkeyed("value"));
+    check("revision-2/timer", vec![("restart", restart)]);
+}
+
+#[test]
 fn the_frames_about_keys_keep_their_bytes() {
     let range = KeyRange {
         prefix: b"p".into(),

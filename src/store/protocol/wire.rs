@@ -418,6 +418,8 @@ enums! {
         19 Jobs { topic, request },
         20 Keys { topic, request },
         21 EndOffsets { topic },
+        22 IsHeld { reader, token },
+        23 SpareAttempt { reader, token },
     }
     Reply {
         0 Done,
@@ -441,7 +443,7 @@ enums! {
         18 Positions(a),
     }
     When { 0 At(a), 1 After(a), 2 Every(a), 3 Cron(a, b) }
-    TimerAction { 0 Keep, 1 Cancel, 2 Set(a, b) }
+    TimerAction { 0 Keep, 1 Cancel, 2 Set(a, b), 3 Restart(a, b) }
     JobState { 1 Scheduled, 2 Waiting, 3 Running, 4 Delayed, 5 Dead }
     JobsRequest {
         0 IsPending { id },

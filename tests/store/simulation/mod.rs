@@ -1,12 +1,14 @@
 //! Three processes use a queue, a ring, a history and a table at random, through kills, changes of the owner, delayed requests,
-//! timeouts, I/O errors, full disks, power cuts, truncations, resets, restores, changes of the limit, and the [`situations`]. No
+//! timeouts, I/O errors, full disks, power cuts, truncations, resets, restores, changes of the limit, steps of the clock, and the [`situations`]. No
 //! worker may be idle beside a due job. Lookups of [`keys`] must agree with sorted maps. Two thirds of the runs also have [`timers`]. After the faults, the same processes must finish all work.
 //!
 //! `KLOG_SEED` is the first seed, and `KLOG_SEEDS` their number. `KLOG_SECONDS` runs seeds for that long instead. The test stops
-//! at the fifth failing seed, unless `KLOG_KEEP_GOING` is set. The test of a full store in [`space`] obeys the same variables.
+//! at the fifth failing seed, unless `KLOG_KEEP_GOING` is set. The tests in [`space`], [`clocks`] and [`suspects`] obey the same variables.
 
 mod backlog;
 mod calls;
+mod clocks;
+mod command;
 mod faults;
 mod keys;
 mod model;
@@ -14,6 +16,7 @@ mod operator;
 mod situations;
 mod snapshots;
 mod space;
+mod suspects;
 mod syncs;
 mod timers;
 mod world;
@@ -49,7 +52,7 @@ struct Run {
     seed: u64,
     world: World,
     random: Random,
-    /// For the faults of the key index.
+    /// For the faults of the key index and of the clock.
     aside: Random,
     next_id: i64,
     backups: Vec<(String, Model)>,
@@ -339,6 +342,9 @@ impl Run {
         if self.aside.once_in(25) {
             self.damage_index(at);
         }
+        if self.aside.once_in(100) {
+            self.set_clock_back_and_return(at);
+        }
         match self.random.below(100) {
             0..7 | 29..33 => self.operate(at),
             7..12 => self.kill_inside(at),
@@ -461,6 +467,10 @@ fn every_rule_of_the_store_holds() {
         "pause",
         "rename and back",
         "damaged key index",
+        "wrong clock",
+        "restart with a wrong clock",
+        "comparison of the command with the owner",
+        "comparison of the command with the next owner",
     ];
     for what in faults.chain(others.map(String::from)) {
         assert!(

@@ -396,7 +396,7 @@ impl Model {
             })
         };
         let outcome = |id: &JobId, job: &Job| {
-            if !is_skip {
+            if !is_skip && id.0 != DEAD {
                 // A reset keeps a job that was requeued before it had a letter.
                 let may_stay = id.0 == 0 && id.1 < target && job.may_be_unmoved;
                 return may_stay.then_some(Finished::Maybe);
@@ -407,8 +407,17 @@ impl Model {
             // The offset of an original that a truncation has removed is unknown.
             let mut numbers = self.partitions.keys().map(|name| name.1);
             let is_known = numbers.any(|number| has_record(number, i64::MAX, job));
-            let is_skipped = has_record(0, target, job);
-            (is_skipped.then_some(Finished::Yes)).or((!is_known).then_some(Finished::Maybe))
+            let is_below = has_record(0, target, job);
+            // After a reset the original runs instead.
+            let is_finished = if is_skip {
+                is_below
+            } else {
+                !is_below && has_record(0, i64::MAX, job)
+            };
+            if is_finished && !is_skip && self.may_lack_original(job) {
+                return Some(Finished::Maybe);
+            }
+            (is_finished.then_some(Finished::Yes)).or((!is_known).then_some(Finished::Maybe))
         };
         let open = self
             .jobs
@@ -416,6 +425,16 @@ impl Model {
             .filter(|(_, job)| job.finished < Finished::Yes);
         open.filter_map(|(id, job)| Some((*id, outcome(id, job)?)))
             .collect()
+    }
+
+    /// Whether the first partition may no longer have the record of a requeued job.
+    fn may_lack_original(&self, job: &Job) -> bool {
+        let partition = &self.partitions[&("q", 0)];
+        let mut records = (0..).zip(&partition.records);
+        records.any(|(offset, record)| {
+            record.id == job.id
+                && (offset < partition.purged_below || partition.removed.contains(&offset))
+        })
     }
 
     /// The store has put `count` jobs back.

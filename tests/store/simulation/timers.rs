@@ -12,7 +12,7 @@ use super::model::DELAY_MS;
 use super::world::World;
 use crate::setup::*;
 
-const TOPIC: &str = "l";
+pub(super) const TOPIC: &str = "l";
 const SCHEDULE: &str = "schedule";
 const INTERVAL_MS: i64 = 2 * DELAY_MS;
 const FILL_BYTES: usize = 9000;

@@ -380,6 +380,7 @@ impl World {
         let key = model.table.len() % self.shape.keys;
         self.check_keys(&store, key as u8).unwrap();
         self.check_snapshot(&manager);
+        self.check_command(&store, &manager, key as u8);
     }
 
     /// Receives in order. Returns how many records came.
@@ -500,6 +501,13 @@ impl World {
         !unanswered.is_empty()
     }
 
+    /// In a full store such jobs stay where they are, until they are requeued or discarded.
+    fn has_dead_jobs_without_letter(&mut self) -> bool {
+        self.find_letters();
+        let dead = topic_status(&self.any_store(), "q").groups[1].dead;
+        self.may_be_full(0) && self.model.find_unmoved(dead) > 0
+    }
+
     /// Consumes everything without a restart of any process, and checks that nothing was skipped or is stuck.
     pub(super) fn finish(&mut self) {
         while self.sim.machine.delayed() > 0 {
@@ -507,7 +515,7 @@ impl World {
             self.model.blur();
         }
         self.sim.clock.advance(LONG_DELAY_MS);
-        let mut idle_rounds = 0;
+        let (mut idle_rounds, mut requeues) = (0, 0);
         while idle_rounds < 4 {
             self.sim.clock.advance(DELAY_MS);
             let mut is_idle = true;
@@ -520,6 +528,10 @@ impl World {
                 self.tick();
             }
             idle_rounds += usize::from(is_idle);
+            if idle_rounds == 4 && requeues < ATTEMPTS && self.has_dead_jobs_without_letter() {
+                self.requeue(0);
+                (idle_rounds, requeues) = (0, requeues + 1);
+            }
         }
         assert!(
             self.model

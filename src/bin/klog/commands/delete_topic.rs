@@ -2,7 +2,8 @@
 
 use klog::error::{Error, ErrorKind, Result};
 use klog::manager::{BrokerTopic, stored_log_id};
-use klog::store::admin::{TIMERS_TOPIC, dead_letter_source};
+use klog::store::admin::TIMERS_TOPIC;
+use klog::unstable::{home_topic, is_dead_letter_queue};
 
 use crate::options::args::DirArgs;
 use crate::output::Exit;
@@ -58,16 +59,14 @@ fn delete_topic(args: &DeleteTopicArgs) -> Exit {
     if is_store {
         let mut dead = select::partitions(&run.selection.dirs)?;
         has_timers = dead.iter().any(|log| *log.topic == *TIMERS_TOPIC);
-        dead.retain(|log| dead_letter_source(&log.topic).is_some_and(|(of, _)| of == topic));
+        dead.retain(|log| *log.topic != *topic && home_topic(&log.topic) == topic);
         run.selection.only.extend(dead);
     }
     carry_out(&run, |manager, notes| {
         let mut logs = run.logs(manager)?;
         logs.retain(|log| *log.partition().topic == *topic || log.config().kind().is_some());
-        if let Some((_, group)) = dead_letter_source(topic).filter(|_| is_store) {
-            notes.push(format!(
-                "while group {group} exists, its dead-letter queue is only emptied"
-            ));
+        if is_store && is_dead_letter_queue(topic) {
+            notes.push("while its group exists, a dead-letter queue is only emptied".to_owned());
         }
         if has_timers {
             notes.push(format!(

@@ -12,6 +12,7 @@ use klog::io::{FileSystem, RealFs};
 use klog::log::{AppendOptions, Log};
 use klog::manager::{Manager, Pass};
 use klog::store::admin;
+use klog::unstable::{home_topic, is_dead_letter_queue};
 use klog::{Erased, TopicPartition};
 
 use crate::options::args::TopicArgs;
@@ -179,9 +180,11 @@ fn with_copies(dirs: &[PathBuf], named: &[TopicPartition]) -> Result<Vec<TopicPa
     let mut logs = named.to_vec();
     if store::dir_of(dirs).is_some() {
         let is_copy = |log: &TopicPartition| {
-            let source = admin::dead_letter_source(&log.topic);
             *log.topic == *admin::TIMERS_TOPIC
-                || source.is_some_and(|(topic, _)| named.iter().any(|named| *named.topic == *topic))
+                || is_dead_letter_queue(&log.topic)
+                    && named
+                        .iter()
+                        .any(|named| *named.topic == *home_topic(&log.topic))
         };
         logs.extend(select::partitions(dirs)?.into_iter().filter(is_copy));
         logs.sort();

@@ -8,7 +8,8 @@ use std::process::ExitCode;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use klog::store::KeyRange;
-use klog::{Error, ErrorKind, KeyReader, Offset, Table, TableRecord, TopicPartition};
+use klog::unstable::{expired_times, key_reader};
+use klog::{Error, ErrorKind, Offset, Table, TableRecord, TopicPartition};
 
 use crate::options::args::{FormatArgs, TopicArgs};
 use crate::options::{config_args, values};
@@ -21,7 +22,8 @@ use crate::{memory, select};
 const MANUAL: &str = "\
 Partitions:
 Every partition of the topic in DIR is read, so the producer's partitioner does not matter. If several have the key, the record \
-with the highest timestamp is used. Records of open and aborted transactions are ignored.
+with the highest timestamp is used. Records of open and aborted transactions are ignored, and so are those that \
+have passed the max_age of a store's topic.
 
 Exit status:
   0  The result was printed. A listing may be empty.
@@ -192,7 +194,9 @@ fn get(args: &GetArgs) -> Exit {
     let (is_topic, partitions) = (name.is_topic(&selection), selection.only.clone());
     let opened = Followed::open(selection, None, &config, false)?;
     let logs = || opened.logs().cloned().collect::<Vec<_>>();
-    let index = KeyReader::new(&logs(), args.max_batch_bytes);
+    let index = key_reader(&logs(), args.max_batch_bytes);
+    let expired = expired_times(&logs()[0]);
+    let is_live = |found: &TableRecord| !expired.contains(&found.record().timestamp.0);
     let advise = |e: Error| match e.kind() {
         ErrorKind::TooLarge => e.context(format_args!(
             "{}: raise --max-batch-bytes to read it",
@@ -231,7 +235,8 @@ fn get(args: &GetArgs) -> Exit {
     }
     if args.all {
         let mut cursor = Table::scan_all(logs(), args.max_batch_bytes).map_err(advise)?;
-        return print(&mut std::iter::from_fn(|| cursor.next_record().transpose()));
+        let all = std::iter::from_fn(|| cursor.next_record().transpose());
+        return print(&mut all.filter(|found| found.as_ref().map_or(true, is_live)));
     }
     let start = Offset(args.from.unwrap_or(0));
     let find = |key: &[u8]| {
@@ -240,7 +245,7 @@ fn get(args: &GetArgs) -> Exit {
         } else if index.has_files() {
             index.get(key)
         } else {
-            Table::scan_for(logs(), key, args.max_batch_bytes)
+            Table::scan_for(logs(), key, args.max_batch_bytes).map(|found| found.filter(is_live))
         }
         .map_err(advise)
     };

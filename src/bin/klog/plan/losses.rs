@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use klog::inspect::Selection;
 use klog::log::escape;
-use klog::store::admin;
+use klog::unstable::has_dead_letters_of;
 use klog::{FindingKind, Manager, Offset, Resolved, Result, TopicPartition};
 
 use crate::memory;
@@ -83,8 +83,9 @@ pub(crate) fn noting_unread<T>(
             ));
         }
         // A group has no offset in its own dead letters until some are put back.
-        let has_own_letters = admin::dead_letter_source(&partition.topic)
-            .is_some_and(|(_, own)| own == position.group);
+        let has_own_letters = manager
+            .log(partition)
+            .is_ok_and(|log| has_dead_letters_of(&log, &position.group));
         if position.committed.is_none() && start < end && !has_own_letters {
             notes.push(keeps_everything(partition, &position.group));
         }

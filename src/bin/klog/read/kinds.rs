@@ -2,7 +2,7 @@
 
 use klog::TopicKind;
 use klog::log::Log;
-use klog::store::admin::dead_letter_source;
+use klog::unstable::is_dead_letter_queue;
 
 use crate::output::units;
 
@@ -91,7 +91,7 @@ pub(crate) fn compare(
             deleting(max_age_ms).map(|limit| loss(&format!("deletes records {limit}")))
         }
         // Dead letters wait for a person.
-        _ if deleting(None).is_some() || dead_letter_source(topic).is_some() => None,
+        _ if deleting(None).is_some() || is_dead_letter_queue(topic) => None,
         _ => Some(Difference {
             text: format!(
                 "{topic} is a {kind}, but Kafka's topic {target} has no retention limit, and will keep all its records for ever. Kafka deletes by age or size, whether or not a record is finished"

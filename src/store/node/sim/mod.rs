@@ -271,6 +271,8 @@ impl SimProcess {
         | Request::Take { reader, .. }
         | Request::Answer { reader, .. }
         | Request::Holds { reader, .. }
+        | Request::IsHeld { reader, .. }
+        | Request::SpareAttempt { reader, .. }
         | Request::Leave(reader) = &mut call.request
             && let Some(member) = self.store.node().members().get(reader.id.number as usize)
         {

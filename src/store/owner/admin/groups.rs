@@ -9,6 +9,7 @@ use super::Administration;
 use crate::error::Result;
 use crate::format::group_notes::Marks;
 use crate::log::{Log, WriteDurability};
+use crate::store::Position;
 use crate::store::owner::groups::{Group, GroupHandle};
 use crate::store::owner::receipts::{Receipt, record_intent};
 use crate::store::owner::topics::{Topic, check_group, is_own_dead_letters};
@@ -42,7 +43,7 @@ impl Administration {
     }
 
     /// Sets committed offsets by partition, or deletes them for `None`. That drops the state of the group's jobs in those partitions,
-    /// apart from the dead and requeued ones. A group without any offset is deleted.
+    /// apart from the dead ones, and the requeued ones that do not run again anyway. A group without any offset is deleted.
     pub(super) fn reset(
         &self,
         handle: &GroupHandle<'_>,
@@ -52,6 +53,10 @@ impl Administration {
         let (topic, group) = (stored.topic(), stored.name());
         let manager = self.context.manager();
         let mut locked = handle.lock();
+        // An unknown partition must fail before any change.
+        for (partition, _) in offsets {
+            self.log_of(topic.name(), *partition)?;
+        }
         let _no_change = self.catalog.block_changes();
         // Its members load it again with their next request, and continue from the new offsets.
         locked.unload();
@@ -76,6 +81,9 @@ impl Administration {
             )
         };
         let is_deleted = topic.logs().iter().all(loses_offset);
+        if is_deleted {
+            locked.forget();
+        }
         if let Some(queue) = queue.take_if(|_| is_deleted) {
             queue.dead_mut(stored).prepare_deletion()?;
         }
@@ -97,6 +105,15 @@ impl Administration {
                 }
                 None => manager.delete_offset(&log, group)?,
             }
+        }
+        if let Some(queue) = queue {
+            let from = offsets.iter().map(|&(partition, offset)| Position {
+                partition,
+                offset: offset.unwrap_or_default(),
+            });
+            queue
+                .dead_mut(stored)
+                .finish_replayed(&from.collect::<Vec<_>>())?;
         }
         // The *marks* say whether the group is paused or being renamed. They are deleted with the offset of the first partition, but
         // belong to the whole group, so they are stored again.

@@ -221,6 +221,6 @@ fn stop(handle: &GroupHandle<'_>, locked: &mut LockedGroup<'_>) -> Result<()> {
     if let Some(queue) = group.queue() {
         queue.store(stored)?;
     }
-    locked.unload();
+    locked.forget();
     Ok(())
 }

@@ -108,6 +108,11 @@ impl Context {
         refusal.path() == Some(&self.dir)
     }
 
+    /// Waits while a transaction is becoming visible, which takes microseconds. Its sync has ended by then.
+    pub(crate) fn await_publishing(&self) {
+        self.manager.await_publishing();
+    }
+
     /// Syncs the logs with deferred sends or acknowledgements.
     pub(crate) fn sync_all(&self) -> Result<()> {
         let mut logs = self.manager.logs();

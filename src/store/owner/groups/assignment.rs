@@ -18,6 +18,8 @@ pub(crate) struct Assignment {
     active: Option<Active>,
     /// The committed offset in each partition, or its log start offset if there is no commit.
     committed: Vec<Offset>,
+    /// For each partition, the offset below which an operator has skipped records.
+    skipped_below: Vec<Offset>,
 }
 
 impl Assignment {
@@ -37,6 +39,7 @@ impl Assignment {
             committed: (noted.iter().zip(logs))
                 .map(|(noted, log)| noted.position.unwrap_or(log.start_offset()))
                 .collect(),
+            skipped_below: vec![Offset::ZERO; logs.len()],
         }
     }
 
@@ -66,7 +69,7 @@ impl Assignment {
     }
 
     /// Returns whether the member is the active one, which it becomes if there is none. `progress` has the member's read position in each
-    /// partition, and is reset to the committed offsets if it belongs to another epoch.
+    /// partition, and is reset to the committed offsets if it belongs to another epoch, or is below them.
     pub(crate) fn claim(
         &mut self,
         group: StoredGroup<'_>,
@@ -79,12 +82,13 @@ impl Assignment {
         let Some(active) = self.active.filter(|active| active.member == member) else {
             return Ok(false);
         };
-        if std::mem::replace(&mut progress.epoch, active.epoch) != active.epoch {
-            for place in &mut progress.places {
-                let committed = self.committed.get(place.log_index as usize);
-                // A position in a partition that the topic lacks is moved to its end, so that nothing is read there. `missed` counts the
-                // records that were deleted before the old position reached them, and no longer applies.
-                place.offset = committed.copied().unwrap_or(place.end);
+        let is_new_epoch = std::mem::replace(&mut progress.epoch, active.epoch) != active.epoch;
+        for place in &mut progress.places {
+            // A position in a partition that the topic lacks is moved to its end, so that nothing is read there.
+            let committed = self.committed.get(place.log_index as usize).copied();
+            if is_new_epoch || committed > Some(place.offset) {
+                place.offset = committed.unwrap_or(place.end);
+                // It counts the records that were deleted before the old position reached them, and no longer applies.
                 place.missed = 0;
             }
         }
@@ -106,8 +110,32 @@ impl Assignment {
         Ok(())
     }
 
+    /// Raises a committed offset for an operator. The epoch stays, so the member keeps its other records.
+    pub(super) fn skip_below(
+        &mut self,
+        group: StoredGroup<'_>,
+        log_index: usize,
+        end: Offset,
+    ) -> Result<()> {
+        if end > self.committed[log_index] {
+            let log = &group.topic().logs()[log_index];
+            // A commit must not refer to records that a power cut can still undo.
+            log.flush_appended(end)?;
+            group.store(log, Some(end), &[])?;
+            self.committed[log_index] = end;
+            self.skipped_below[log_index] = end;
+        }
+        Ok(())
+    }
+
+    /// Whether the records that were read ahead together with a finished one may have been skipped.
+    pub(crate) fn has_skipped(&self, token: Token) -> bool {
+        let skipped_below = self.skipped_below.get(token.log_index as usize);
+        !self.is_current(token) || skipped_below.is_some_and(|end| token.offset < end.0)
+    }
+
     /// Whether a token is of the present epoch.
-    pub(crate) fn is_current(&self, token: Token) -> bool {
+    fn is_current(&self, token: Token) -> bool {
         self.active
             == Some(Active {
                 member: token.member,

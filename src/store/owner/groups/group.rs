@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Assignment, Finishing};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::group_notes::MemberId;
+use crate::format::group_notes::{MEMBERSHIP, MemberId, Membership};
 use crate::manager::WriteBatch;
 use crate::store::owner::commits::{RECHECK, StoredGroup};
 use crate::store::owner::queue::{TokenState, WorkQueue};
@@ -20,6 +20,9 @@ use crate::store::owner::views;
 use crate::store::protocol::View;
 use crate::store::{Retries, Token};
 use crate::types::Offset;
+
+/// The most members that are stored. Each join rewrites them all, and any one that is alive keeps the group from changing its mode.
+const STORED_MEMBERS_MAX: usize = 64;
 
 /// How a group consumes. That can change only while it has no members.
 pub(crate) enum Mode {
@@ -37,31 +40,78 @@ pub(crate) struct Group {
     /// The value of `Sessions::version` when all members were last found connected. That counter rises whenever a connected member may have
     /// left, so no check is needed while it is unchanged.
     checked_version: Option<u64>,
+    /// As it was last stored.
+    membership: Membership,
+    /// Whether `members` has changed since.
+    has_new_members: bool,
 }
 
 impl Group {
-    /// Creates a group from its loaded state. Its first members are those that the state names as reading in order or holding jobs. They
-    /// may have been connected only to an earlier owner.
-    pub(super) fn new(mode: Mode, is_paused: bool) -> Self {
-        let members = match &mode {
-            Mode::Ordered(assignment) => assignment
-                .member()
-                .into_iter()
-                .map(|member| (member, None))
-                .collect(),
-            Mode::Parallel(queue) => queue
-                .jobs()
-                .selection()
-                .holders()
-                .map(|member| (member, None))
-                .collect(),
-        };
+    /// Creates a group from its loaded state. Its first members are those that the state names, and may have been connected only to an
+    /// earlier owner.
+    pub(super) fn new(mode: Mode, is_paused: bool, membership: Membership) -> Self {
+        let mut members = membership.members.clone();
+        match &mode {
+            Mode::Ordered(assignment) => members.extend(assignment.member()),
+            Mode::Parallel(queue) => members.extend(queue.jobs().selection().holders()),
+        }
         Self {
             mode,
             is_paused,
-            members,
+            members: members.into_iter().map(|member| (member, None)).collect(),
             checked_version: None,
+            membership,
+            has_new_members: false,
         }
+    }
+
+    /// The group has no members.
+    pub(super) fn change_mode(&mut self, mode: Mode) {
+        let stored = std::mem::take(&mut self.membership);
+        *self = Self::new(mode, self.is_paused, Membership::default());
+        self.membership = stored;
+        self.has_new_members = true;
+    }
+
+    /// Whether its latest member has read in order, or it has had no worker. Without members such a group may still be loaded with its
+    /// jobs, so that its dead letters can be listed and changed.
+    pub(crate) fn reads_in_order(&self) -> bool {
+        matches!(self.mode, Mode::Ordered(_)) || self.membership.has_left_work
+    }
+
+    /// Stores the members if they have changed, so that the next owner knows them before their first request.
+    pub(super) fn store_members(&mut self, stored: StoredGroup<'_>) -> Result<()> {
+        if !self.has_new_members {
+            return Ok(());
+        }
+        let has_left_work = match self.mode {
+            _ if self.members.is_empty() => self.membership.has_left_work,
+            Mode::Ordered(_) => stored.dead_letters()?.is_some(),
+            Mode::Parallel(_) => false,
+        };
+        let members = self
+            .members
+            .keys()
+            .copied()
+            .take(STORED_MEMBERS_MAX)
+            .collect();
+        let membership = Membership {
+            has_left_work,
+            members,
+        };
+        if membership != self.membership {
+            match stored.store(
+                stored.topic().first_log(),
+                None,
+                &[(MEMBERSHIP, membership.write())],
+            ) {
+                // A full disk must not keep consumers out. The next change of the members tries again.
+                Err(e) if !e.lacks_space() => return Err(e),
+                _ => self.membership = membership,
+            }
+        }
+        self.has_new_members = false;
+        Ok(())
     }
 
     pub(crate) fn mode(&self) -> &Mode {
@@ -100,19 +150,18 @@ impl Group {
         self.members.entry(member).or_insert_with(|| {
             // The new member may already have left, before the version that was last checked. So the next request must check again.
             self.checked_version = None;
+            self.has_new_members = true;
             None
         });
     }
 
     /// The members whose subscriptions are open.
     pub(super) fn live_members(&self, sessions: &Sessions) -> BTreeSet<MemberId> {
-        let lives = |member: &MemberId| {
-            matches!(
-                sessions.liveness(*member),
-                Liveness::Attached | Liveness::Detached
-            )
-        };
-        self.members.keys().copied().filter(lives).collect()
+        self.members
+            .keys()
+            .copied()
+            .filter(|member| sessions.is_alive(*member))
+            .collect()
     }
 
     /// Records that a member has sent the request for work numbered `serial`. Returns the highest number that it had sent before.
@@ -171,6 +220,7 @@ impl Group {
                 (_, Mode::Parallel(queue), _) => queue.take_back(member, 0),
             }
             self.members.remove(&member);
+            self.has_new_members = true;
             stored.wake();
             if liveness == Liveness::Dead {
                 sessions.remove_stale_locks();

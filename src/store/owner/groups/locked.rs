@@ -4,40 +4,38 @@
 //! *workers*, which take single records as *jobs*. Beside its committed offsets, a group stores *notes* with its jobs or its reading
 //! member, and *marks*, which say that it is paused or being renamed.
 //!
-//! The mode itself is not stored. A group's first worker creates its dead-letter queue. So a group is loaded with workers if that queue
-//! exists and the notes name no member that reads in order. Otherwise it reads in order.
+//! A group's first worker creates its dead-letter queue. A group that has one is loaded with its jobs, unless the notes name a member
+//! that reads in order. Only a member changes the mode, and only once those of the other mode have gone.
 
 use std::sync::Arc;
 
-use parking_lot::MutexGuard;
+use parking_lot::{Mutex, MutexGuard};
 
-use super::{Assignment, Group, Groups, Mode};
+use super::{Assignment, Group, GroupSlot, Groups, Mode};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::group_notes::Marks;
-use crate::log::{Log, WriteDurability};
+use crate::format::group_notes::{Marks, MemberId};
+use crate::log::Log;
 use crate::manager::Noted;
-use crate::store::owner::commits::{StoredGroup, marks_in};
-use crate::store::owner::queue::{Purpose, WorkQueue};
+use crate::store::Position;
+use crate::store::owner::commits::{StoredGroup, marks_in, membership_in};
+use crate::store::owner::queue::{Purpose, SeenDelays, WorkQueue};
 use crate::store::owner::topics::{Topic, ensure_dead_letters};
-use crate::store::protocol::Reader;
-use crate::store::{Position, Retries};
+use crate::store::protocol::{Reader, SKIPPED};
 
 pub(crate) struct LockedGroup<'a> {
     groups: &'a Groups,
     stored: StoredGroup<'a>,
     group: MutexGuard<'a, Option<Group>>,
+    seen_delays: &'a Mutex<Option<SeenDelays>>,
 }
 
 impl<'a> LockedGroup<'a> {
-    pub(super) fn new(
-        groups: &'a Groups,
-        stored: StoredGroup<'a>,
-        group: MutexGuard<'a, Option<Group>>,
-    ) -> Self {
+    pub(super) fn new(groups: &'a Groups, stored: StoredGroup<'a>, slot: &'a GroupSlot) -> Self {
         Self {
             groups,
             stored,
-            group,
+            group: slot.group.lock(),
+            seen_delays: &slot.seen_delays,
         }
     }
 
@@ -49,54 +47,66 @@ impl<'a> LockedGroup<'a> {
     pub(crate) fn load(&mut self) -> Result<&mut Group> {
         match &mut *self.group {
             Some(group) => Ok(group),
-            empty => Ok(empty.insert(load(self.groups, self.stored, Purpose::Run)?)),
+            empty => {
+                let group = empty.insert(load(self.groups, self.stored, Purpose::Run)?);
+                if let Some((queue, earlier)) = group.queue().zip(self.seen_delays.lock().take()) {
+                    queue.restore_seen_delays(earlier);
+                }
+                Ok(group)
+            }
         }
+    }
+
+    /// The group, if it is in memory or has a stored member that is alive. One that cannot be loaded counts as unused.
+    pub(crate) fn load_if_used(&mut self) -> Option<&mut Group> {
+        if self.group.is_none() {
+            let first = self.stored.read_in(self.stored.topic().first_log()).ok()?;
+            let members = membership_in(&first).members;
+            members
+                .into_iter()
+                .find(|member| self.groups.sessions.is_alive(*member))?;
+        }
+        self.load().ok()
     }
 
     /// Drops the group from memory. What it has not stored is lost.
     pub(crate) fn unload(&mut self) {
-        *self.group = None;
+        if let Some(mut group) = self.group.take() {
+            *self.seen_delays.lock() = group.queue().and_then(WorkQueue::take_seen_delays);
+        }
     }
 
-    /// Loads the group, removes the members that have left or died, and ends the deadlines that have passed. With a worker's retry `policy`
-    /// the group has workers afterwards, and without one it reads in order. Fails if it still has members in the other mode.
-    pub(crate) fn open(&mut self, policy: Option<&Retries>) -> Result<&mut Group> {
+    /// As [`Self::unload`], for a group that no longer exists.
+    pub(crate) fn forget(&mut self) {
+        *self.group = None;
+        *self.seen_delays.lock() = None;
+    }
+
+    /// Loads the group in the mode of the subscription `reader`, removes the members that have left or died, ends the deadlines that have
+    /// passed, and adds `reader` as a member. Each of its requests does this.
+    pub(crate) fn enter(&mut self, reader: &Reader) -> Result<&mut Group> {
         let (groups, stored) = (self.groups, self.stored);
+        let policy = reader.options.work.as_ref();
         let group = self.load()?;
         if policy.is_some() != group.queue().is_some() {
-            // Members that have died must not prevent the change of mode. Their retry policy is unknown, so the default is used.
-            group.update(&groups.sessions, stored, Some(&Retries::default()))?;
-            if group.has_members() {
-                let how = if policy.is_some() {
-                    "a subscription in order"
-                } else {
-                    "workers"
-                };
-                let text = format!(
-                    "group {} of topic {} has {how}; close that first, or use another group",
-                    stored.name(),
-                    stored.topic().name()
-                );
-                return Err(Error::new(ErrorKind::Busy, text));
-            }
-            let noted = stored.read()?;
-            let mode = if policy.is_some() {
-                let dead = ensure_dead_letters(&groups.catalog, stored.topic(), stored.name())?;
-                Mode::Parallel(load_queue(groups, stored, noted, dead, Purpose::Run)?)
-            } else {
-                Mode::Ordered(Assignment::load(stored, &noted))
-            };
-            *group = Group::new(mode, group.is_paused());
+            change_mode(groups, stored, group, reader)?;
         }
         group.update(&groups.sessions, stored, policy)?;
+        group.add_member(reader.id);
+        group.store_members(stored)?;
         Ok(group)
     }
 
-    /// As [`Self::open`], and adds the subscription `reader` as a member. Each of its requests does this, so a process that takes over the
-    /// store needs no list of members.
-    pub(crate) fn enter(&mut self, reader: &Reader) -> Result<&mut Group> {
-        let group = self.open(reader.options.work.as_ref())?;
-        group.add_member(reader.id);
+    /// Takes back the records of a subscription that its session has removed.
+    pub(crate) fn leave(&mut self, reader: &Reader) -> Result<&mut Group> {
+        let (groups, stored) = (self.groups, self.stored);
+        let policy = reader.options.work.as_ref();
+        let group = self.load()?;
+        // Otherwise the subscription was refused, and has never been a member.
+        if policy.is_some() == group.queue().is_some() {
+            group.update(&groups.sessions, stored, policy)?;
+            group.store_members(stored)?;
+        }
         Ok(group)
     }
 
@@ -125,15 +135,24 @@ impl<'a> LockedGroup<'a> {
         Ok(offsets_log)
     }
 
-    /// Durably marks the records before the positions in `below` as finished, even requeued ones. Later records and dead jobs are
-    /// unchanged. It lowers no committed offset, so it can safely be repeated.
+    /// As [`Self::finish_below`], and also finishes the requeued letters of those records.
     pub(crate) fn skip_below(&mut self, below: &[Position]) -> Result<()> {
-        let (stored, manager) = (self.stored, self.groups.context.manager());
+        self.finish_below(below)?;
+        let Some(dead_letters) = self.stored.dead_letters()? else {
+            return Ok(());
+        };
+        // A group that is still in memory reads in order, and does not use its dead-letter queue.
+        self.read_stored_queue(dead_letters)?
+            .dead_mut(self.stored)
+            .skip_requeued(below)
+    }
+
+    /// Durably marks the records before the positions in `below` as finished. Later records and dead jobs are unchanged. It lowers no
+    /// committed offset, so it can safely be repeated.
+    pub(crate) fn finish_below(&mut self, below: &[Position]) -> Result<()> {
+        let stored = self.stored;
         let logs = stored.topic().logs();
-        // The change is made to the stored state, which the members then load again.
-        self.unload();
-        stored.wake();
-        let mut group = read_stored(self.groups, stored)?;
+        let mut ends = Vec::new();
         for &Position { partition, offset } in below {
             let index = logs
                 .iter()
@@ -145,22 +164,72 @@ impl<'a> LockedGroup<'a> {
                 );
                 return Err(Error::new(ErrorKind::OffsetOutOfRange, text));
             };
-            if let Some(queue) = group.queue() {
-                queue.skip_below(stored, queue.jobs().source(index), offset)?;
-            } else if manager.committed_offset(&logs[index], stored.name())? < Some(offset) {
-                manager.commit_offset(
-                    &logs[index],
-                    stored.name(),
-                    offset,
-                    WriteDurability::Synced,
-                )?;
-            }
+            ends.push((index, offset));
         }
-        match group.queue() {
-            Some(queue) => queue.dead_mut(stored).skip_requeued(below),
-            None => Ok(()),
+        if ends.is_empty() {
+            return Ok(());
         }
+        // For workers the change is made to the stored state, which they then load again.
+        self.group.take_if(|group| group.queue().is_some());
+        stored.wake();
+        let group = match &mut *self.group {
+            Some(group) => group,
+            None => &mut read_stored(self.groups, stored)?,
+        };
+        for (done, (index, end)) in ends.into_iter().enumerate() {
+            let skipped = match group.queue() {
+                Some(queue) => queue.skip_below(stored, queue.jobs().source(index), end),
+                None => group.assignment().map_or(Ok(()), |assignment| {
+                    assignment.skip_below(stored, index, end)
+                }),
+            };
+            self.groups.sessions.wake_all(SKIPPED);
+            skipped.map_err(|error| match done {
+                0 => error,
+                _ => error.context(format_args!(
+                    "the records of the first {done} partitions were skipped"
+                )),
+            })?;
+        }
+        stored.sync_all()
     }
+}
+
+/// Gives the group the mode of `reader`. Fails, and changes nothing, if it still has members in the other mode.
+fn change_mode(
+    groups: &Groups,
+    stored: StoredGroup<'_>,
+    group: &mut Group,
+    reader: &Reader,
+) -> Result<()> {
+    let is_for_work = reader.options.work.is_some();
+    if group
+        .live_members(&groups.sessions)
+        .iter()
+        .any(|member| *member != reader.id)
+    {
+        let how = if is_for_work {
+            "a subscription in order"
+        } else {
+            "workers"
+        };
+        let text = format!(
+            "group {} of topic {} has {how}; close that first, or use another group",
+            stored.name(),
+            stored.topic().name()
+        );
+        return Err(Error::new(ErrorKind::Busy, text));
+    }
+    // The retry policy of workers that have died is unknown, so their jobs are charged nothing.
+    group.update(&groups.sessions, stored, None)?;
+    let noted = stored.read()?;
+    group.change_mode(if is_for_work {
+        let dead = ensure_dead_letters(&groups.catalog, stored.topic(), stored.name())?;
+        Mode::Parallel(load_queue(groups, stored, noted, dead, Purpose::Run)?)
+    } else {
+        Mode::Ordered(Assignment::load(stored, &noted))
+    });
+    Ok(())
 }
 
 pub(super) fn read_stored(groups: &Groups, stored: StoredGroup<'_>) -> Result<Group> {
@@ -186,13 +255,17 @@ fn load(groups: &Groups, stored: StoredGroup<'_>, purpose: Purpose) -> Result<Gr
         }
     }
     let assignment = Assignment::load(stored, &noted);
+    let membership = membership_in(&noted[0]);
+    let is_alive = |member: &MemberId| groups.sessions.is_alive(*member);
+    let has_ordered_member = assignment.member().is_some()
+        || membership.has_left_work && membership.members.iter().any(is_alive);
     let mode = match stored.dead_letters()? {
-        Some(dead) if assignment.member().is_none() => {
+        Some(dead) if !has_ordered_member => {
             Mode::Parallel(load_queue(groups, stored, noted, dead, purpose)?)
         }
         _ => Mode::Ordered(assignment),
     };
-    Ok(Group::new(mode, marks.is_paused))
+    Ok(Group::new(mode, marks.is_paused, membership))
 }
 
 fn load_queue(

@@ -21,10 +21,10 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
 use crate::store::owner::commits::{Commits, StoredGroup};
 use crate::store::owner::context::Context;
-use crate::store::owner::queue::WorkQueue;
+use crate::store::owner::queue::{SeenDelays, WorkQueue};
 use crate::store::owner::read::Cursors;
 use crate::store::owner::sessions::{Session, Sessions};
-use crate::store::owner::topics::{Catalog, Topic};
+use crate::store::owner::topics::{Catalog, Topic, is_own_dead_letters};
 use crate::store::protocol::Reader;
 
 pub(crate) use assignment::Assignment;
@@ -50,6 +50,8 @@ struct Slots(Mutex<BTreeMap<String, Arc<GroupSlot>>>);
 pub(crate) struct GroupSlot {
     /// `None` while the group is not in memory.
     group: Mutex<Option<Group>>,
+    /// Only while the group is not in memory, and under its lock. A delay must go on elapsing while the workers come and go.
+    seen_delays: Mutex<Option<SeenDelays>>,
     /// The workers' transactions that wait to be stored together. They queue here without the group's lock.
     transactions: TransactionQueue,
 }
@@ -84,7 +86,9 @@ impl Groups {
         let slot = slots.get(name).cloned().unwrap_or_else(|| {
             // Empty slots that nobody uses are dropped here, so that short-lived groups leave nothing behind.
             slots.retain(|_, slot| {
-                Arc::get_mut(slot).is_none_or(|unused| unused.group.get_mut().is_some())
+                Arc::get_mut(slot).is_none_or(|unused| {
+                    unused.group.get_mut().is_some() || unused.seen_delays.get_mut().is_some()
+                })
             });
             Arc::clone(slots.entry(name.to_owned()).or_default())
         });
@@ -103,6 +107,31 @@ impl Groups {
     ) -> Result<GroupHandle<'a>> {
         self.catalog.groups().check_exists(topic.name(), name)?;
         Ok(self.named(topic, name))
+    }
+
+    /// Passes each group that has workers to `visit`, under its lock. The caller holds none. A topic that has failed to load is left out.
+    pub(crate) fn each_with_workers(
+        &self,
+        mut visit: impl FnMut(StoredGroup<'_>, &WorkQueue),
+    ) -> Result<()> {
+        let offsets = self.context.manager().group_offsets(None)?;
+        let names: BTreeSet<_> = offsets
+            .iter()
+            .map(|at| (&*at.partition.topic, &*at.group))
+            .collect();
+        for (topic, group) in names
+            .into_iter()
+            .filter(|(topic, group)| !is_own_dead_letters(topic, group))
+        {
+            let Ok(topic) = self.catalog.topic(topic) else {
+                continue;
+            };
+            let handle = self.named(&topic, group);
+            if let Some(queue) = handle.lock().load_if_used().and_then(Group::queue) {
+                visit(handle.stored(), queue);
+            }
+        }
+        Ok(())
     }
 
     /// The group of a subscription. Fails as [`group_of`] does.
@@ -143,7 +172,7 @@ impl<'a> GroupHandle<'a> {
     }
 
     pub(crate) fn lock(&self) -> LockedGroup<'_> {
-        LockedGroup::new(self.groups, self.stored, self.slot.group.lock())
+        LockedGroup::new(self.groups, self.stored, &self.slot)
     }
 
     /// Runs `look` on the locked group, or on its stored state if it is not in memory.

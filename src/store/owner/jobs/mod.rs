@@ -12,8 +12,7 @@ mod scan;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::error::{Error, Result};
-use crate::store::owner::context::Context;
+use crate::error::{Error, ErrorKind, Result};
 use crate::store::owner::continuation::Continuation;
 use crate::store::owner::groups::{GroupHandle, Groups};
 use crate::store::owner::queue::Action;
@@ -23,7 +22,7 @@ use crate::store::owner::sessions::Sessions;
 use crate::store::owner::timers::Timers;
 use crate::store::owner::topics::{Catalog, Topic};
 use crate::store::protocol::receipt::Intent;
-use crate::store::{JobFilter, JobPage, JobState, Retries};
+use crate::store::{JobFilter, JobPage, JobState};
 
 use scan::Scan;
 pub(crate) use scan::job_state;
@@ -35,7 +34,6 @@ const PAGE_BYTES: usize = 4 << 20;
 const LISTING: char = 'g';
 
 pub(crate) struct JobRequests {
-    context: Arc<Context>,
     sessions: Arc<Sessions>,
     cursors: Arc<Cursors>,
     catalog: Arc<Catalog>,
@@ -45,7 +43,6 @@ pub(crate) struct JobRequests {
 
 impl JobRequests {
     pub(crate) fn new(
-        context: &Arc<Context>,
         sessions: &Arc<Sessions>,
         cursors: &Arc<Cursors>,
         catalog: &Arc<Catalog>,
@@ -53,7 +50,6 @@ impl JobRequests {
         timers: &Arc<Timers>,
     ) -> Self {
         Self {
-            context: Arc::clone(context),
             sessions: Arc::clone(sessions),
             cursors: Arc::clone(cursors),
             catalog: Arc::clone(catalog),
@@ -104,15 +100,23 @@ impl JobRequests {
         let topic = self.catalog.topic(topic)?;
         let handle = self.groups.existing(&topic, group)?;
         let mut locked = handle.lock();
-        if handle.stored().dead_letters()?.is_none() {
+        let Some(dead_letters) = handle.stored().dead_letters()? else {
             return Ok(0);
-        }
-        // Opening a group applies a retry policy, and only its workers know theirs. So the default is used only if it has no queue.
-        if locked.load()?.queue().is_none() {
-            locked.open(Some(&Retries::default()))?;
-        }
-        let Some(queue) = locked.load()?.queue() else {
-            return Ok(0);
+        };
+        let group = locked.load()?;
+        let queue = if let Some(queue) = group.queue() {
+            queue
+        } else if handle.live_members(group).is_empty() {
+            // Its last member read in order and has died. The jobs run once it has workers again.
+            locked.unload();
+            &mut *locked.read_stored_queue(dead_letters)?
+        } else {
+            let text = format!(
+                "group {} of topic {} has a subscription in order; close that first, or use another group",
+                handle.stored().name(),
+                topic.name()
+            );
+            return Err(Error::new(ErrorKind::Busy, text));
         };
         let letters = queue.dead().unread_letters();
         let count = queue.dead().count();

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use crate::error::{Error, Result};
 use crate::format::group_notes::{Job, MemberId, Phase};
 use crate::log::Log;
+use crate::store::job_list::parse_job_id;
 use crate::store::owner::groups::{Group, GroupHandle, Mode};
 use crate::store::owner::queue::{JobId, Source, WorkQueue, last_failure, restore_identity};
 use crate::store::owner::read::{Cursors, MaxAge, OnCorruption};
@@ -56,11 +57,7 @@ pub(super) struct Scan<'a> {
 }
 
 fn parse_id(id: &str) -> Result<(i32, Offset)> {
-    let parse = || {
-        let (partition, offset) = id.split_once(':')?;
-        Some((partition.parse().ok()?, Offset(offset.parse().ok()?)))
-    };
-    parse().ok_or_else(|| {
+    parse_job_id(id).ok_or_else(|| {
         Error::invalid_argument(format!(
             "invalid job id {id:.80?}: a group's jobs have ids such as 0:17, and a scheduled send belongs to no group"
         ))
@@ -156,7 +153,7 @@ impl<'a> Scan<'a> {
         let mut found = Vec::new();
         let mut read_count = 0;
         for job in jobs.take_while(|job| job.offset < offsets.end) {
-            let state = job_state(&job, &members, now_ms);
+            let state = job_state(queue, &job, &members, now_ms);
             if !self.filter.allows_state(state) {
                 continue;
             }
@@ -169,7 +166,7 @@ impl<'a> Scan<'a> {
             if let Some(mut one) =
                 record.and_then(|record| self.matching(source, max_age, record, state))
             {
-                add_progress(&mut one, &job, queue);
+                add_progress(&mut one, &job, queue, now_ms);
                 found.push(one);
             }
         }
@@ -236,20 +233,29 @@ impl<'a> Scan<'a> {
 }
 
 /// A job whose worker is gone, or whose delay has passed, counts as waiting even before the group has noticed.
-pub(crate) fn job_state(job: &Job, live_members: &BTreeSet<MemberId>, now_ms: i64) -> JobState {
+pub(crate) fn job_state(
+    queue: &WorkQueue,
+    job: &Job,
+    live_members: &BTreeSet<MemberId>,
+    now_ms: i64,
+) -> JobState {
     match job.phase {
         Phase::Held { member, .. } if live_members.contains(&member) => JobState::Running,
-        Phase::Delayed(delay) if delay.due_ms > now_ms => JobState::Delayed,
+        Phase::Delayed(delay) if queue.jobs().listed_ms(delay, now_ms) > now_ms => {
+            JobState::Delayed
+        }
         Phase::Failed | Phase::Letter => JobState::Dead,
         _ => JobState::Waiting,
     }
 }
 
-fn add_progress(found: &mut Found, job: &Job, queue: &WorkQueue) {
+fn add_progress(found: &mut Found, job: &Job, queue: &WorkQueue, now_ms: i64) {
     let info = &mut found.info;
     queue.dead().add_last_failure(found.id, job, info);
     match (job.phase, info.state) {
-        (Phase::Delayed(delay), JobState::Delayed) => info.due_ms = Some(delay.due_ms),
+        (Phase::Delayed(delay), JobState::Delayed) => {
+            info.due_ms = Some(queue.jobs().listed_ms(delay, now_ms));
+        }
         (Phase::Held { member, limit, .. }, JobState::Running) => {
             info.due_ms = limit.map(|limit| limit.due_ms);
             found.session = Some(member.session);

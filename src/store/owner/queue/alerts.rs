@@ -86,6 +86,9 @@ pub(super) fn blocker(stored: &StoredJobs, mover: &LetterMover, is_paused: bool)
             .as_ref()
             .and_then(|_| unmoved_letter(stored, mover)),
         suspect(stored),
+        stored.waits().held_back_by().map(|other| {
+            format!("a job of group {} of topic {} must run alone in its process, because its worker died", other.group, other.topic)
+        }),
         full_window,
         // The workers' writes have waited for space that only finishing their own jobs can free.
         stored.waits().stall().reason(stored.context().monotonic()),

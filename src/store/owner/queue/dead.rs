@@ -12,7 +12,9 @@
 //! |---|---|---|
 //! | The topic's `max_age` | Stays | Stays |
 //! | A skip past it | Stays | Is finished |
-//! | A reset to an offset after it | Stays | Stays |
+//! | A rewind to an offset after it | Stays | Stays |
+//! | A rewind that replays its record | Stays, if it is a letter | Is finished, so that it runs once |
+//! | The deletion of the group | Stays, if it is a letter | Is finished |
 //! | The group's lag | Does not count | Counts as one record |
 //!
 //! [`DeadJobs`] reads them, and [`DeadJobsMut`] changes them.
@@ -30,9 +32,10 @@ use super::{JobId, Source};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{Job, Phase};
 use crate::log::Log;
+use crate::store::job_list::after_partial_change;
 use crate::store::owner::commits::StoredGroup;
-use crate::store::owner::read::{Cursors, MaxAge, OnCorruption, count_records};
-use crate::store::{JobInfo, Position};
+use crate::store::owner::read::{Cursors, MaxAge, OnCorruption, count_records, live_start};
+use crate::store::{Delivery, JobInfo, Position};
 use crate::types::{Offset, to_usize};
 
 #[derive(Clone, Copy)]
@@ -46,10 +49,50 @@ pub(crate) struct Lag {
 }
 
 impl<'a> DeadJobs<'a> {
+    /// Without those whose records are deleted or expired.
     pub(crate) fn count(self) -> u64 {
-        let log = self.letter_log();
-        let unread = count_records(self.0.context().manager(), log, self.unread_letters());
-        unread + self.count_tracked() as u64
+        let (jobs, log) = (self.0.jobs(), self.letter_log());
+        let unread = self.unread_letters();
+        let unread = count_records(
+            self.0.context().manager(),
+            log,
+            unread.start.max(live_start(log))..unread.end,
+        );
+        let gone = jobs.sources().map(|source| {
+            let log = self.0.log(source);
+            let start = if source.is_dead_letters() {
+                live_start(log)
+            } else {
+                log.start_offset()
+            };
+            let before = jobs
+                .state_of(source)
+                .jobs()
+                .take_while(|job| job.offset < start);
+            before.filter(|job| is_dead(*job)).count()
+        });
+        unread + (self.count_tracked() - gone.sum::<usize>()) as u64
+    }
+
+    /// The jobs of a source that have a record which can still be delivered, in the form of [`super::SourceState::jobs_as_stored`].
+    /// A running job counts until its attempt ends.
+    pub(crate) fn live_jobs(self, source: Source) -> impl Iterator<Item = Job> + 'a {
+        let (state, log) = (self.0.jobs().state_of(source), self.0.log(source));
+        let (start, unexpired) = (log.start_offset(), live_start(log));
+        state.jobs_as_stored().filter(move |job| {
+            let outlasts_max_age = !source.is_dead_letters() && state.is_set_aside(job);
+            job.offset >= if outlasts_max_age { start } else { unexpired }
+                || matches!(job.phase, Phase::Held { .. })
+        })
+    }
+
+    /// The offsets of a source that the group has yet to read, without the expired records at their start.
+    pub(crate) fn live_unread(self, source: Source) -> Range<Offset> {
+        self.0
+            .jobs()
+            .state_of(source)
+            .next()
+            .max(live_start(self.0.log(source)))..self.0.end_of(source)
     }
 
     /// How many of the jobs that the group has in memory are dead.
@@ -100,7 +143,11 @@ impl<'a> DeadJobs<'a> {
     pub(crate) fn lag_of(self, source: Source) -> Lag {
         let state = self.0.jobs().state_of(source);
         let log = self.0.log(source);
-        let backlog = state.backlog_start().max(log.start_offset())..self.0.end_of(source);
+        let unread = self.live_unread(source);
+        let first = self.live_jobs(source).find(|job| !state.is_set_aside(job));
+        let backlog = first
+            .map_or(unread.start, |job| job.offset)
+            .max(log.start_offset())..unread.end;
         // The group has only passed over these letters, to reach a later one.
         let passed = state.jobs_from(backlog.start);
         let passed = passed.filter(|job| job.phase == Phase::Letter).count();
@@ -135,11 +182,15 @@ impl DeadJobsMut<'_> {
     /// Gives all dead jobs new attempts or finishes them, and returns their number.
     pub(crate) fn apply(&mut self, action: Action) -> Result<u64> {
         let count = DeadJobs(self.stored).count();
-        match action {
-            Action::Retry => self.requeue()?,
-            Action::Discard => self.discard()?,
-        }
-        Ok(count)
+        self.stored.set_time();
+        let outcome = match action {
+            Action::Retry => self.requeue(),
+            Action::Discard => self.discard(),
+        };
+        let left = || DeadJobs(self.stored).count();
+        outcome
+            .map(|()| count)
+            .map_err(|error| after_partial_change(error, count.saturating_sub(left())))
     }
 
     fn requeue(&mut self) -> Result<()> {
@@ -154,6 +205,7 @@ impl DeadJobsMut<'_> {
 
     /// The dead-letter queue is stored last, so its new state proves after a crash that the whole change was made.
     fn discard(&mut self) -> Result<()> {
+        self.check_can_pass_requeued()?;
         self.mover.forget_refusal();
         let mut offsets_log = None;
         for source in partitions(self.stored.jobs()) {
@@ -167,7 +219,24 @@ impl DeadJobsMut<'_> {
 
     /// Discards only the dead jobs in the dead-letter queue. This is for a group that now reads in order, and owns its other offsets.
     pub(crate) fn discard_letters(&mut self) -> Result<()> {
+        self.check_can_pass_requeued()?;
         sync(self.finish_letters()?)
+    }
+
+    /// The requeued letters before the unread dead ones become jobs when those are discarded.
+    fn check_can_pass_requeued(&self) -> Result<()> {
+        let jobs = self.stored.jobs();
+        let state = jobs.state_of(jobs.dead_letter_source());
+        let dead = DeadJobs(self.stored);
+        let requeued = count_records(
+            self.stored.context().manager(),
+            dead.letter_log(),
+            state.next()..state.requeued(),
+        );
+        if requeued == 0 || dead.unread_letters().is_empty() {
+            return Ok(());
+        }
+        check_capacity(self.group, jobs.unfinished() + to_usize(requeued))
     }
 
     /// Returns the offsets log if the caller must sync it.
@@ -192,7 +261,6 @@ impl DeadJobsMut<'_> {
                 if unread.is_empty() {
                     break;
                 }
-                check_capacity(group, jobs.unfinished())?;
                 let read = cursors.read_range(&log, unread.clone(), OnCorruption::Skip)?;
                 for letter in &read {
                     let key = KeyHash::of(letter.key.as_deref());
@@ -226,6 +294,38 @@ impl DeadJobsMut<'_> {
 impl DeadJobsMut<'_> {
     /// Durably finishes the requeued letters whose originals were before the positions in `below`.
     pub(crate) fn skip_requeued(&mut self, below: &[Position]) -> Result<()> {
+        self.finish_requeued(|letter| {
+            let is_before =
+                |end: &Position| end.partition == letter.partition && letter.offset < end.offset;
+            Ok(below.iter().any(is_before))
+        })
+    }
+
+    /// Must follow a rewind to the positions in `from`. Durably finishes the requeued letters whose originals now run again.
+    pub(crate) fn finish_replayed(&mut self, from: &[Position]) -> Result<()> {
+        let (cursors, logs) = (self.cursors, self.group.topic().logs());
+        self.finish_requeued(|letter| {
+            let is_after = |start: &Position| {
+                start.partition == letter.partition && letter.offset >= start.offset
+            };
+            let log = logs
+                .iter()
+                .find(|log| log.partition().partition == letter.partition);
+            let Some(log) = log.filter(|_| from.iter().any(is_after)) else {
+                return Ok(false);
+            };
+            // The original may be deleted or expired, and after a truncation its offset may have another record.
+            let original = cursors.read_one(log, letter.offset, OnCorruption::Skip)?;
+            Ok(original.is_some_and(|original| {
+                (&original.key, &original.value, original.timestamp)
+                    == (&letter.key, &letter.value, letter.timestamp)
+                    && !MaxAge::of(log).has_passed(original.timestamp)
+            }))
+        })
+    }
+
+    /// Durably finishes the requeued letters that are chosen. `is_chosen` sees each with the partition and offset of its original.
+    fn finish_requeued(&mut self, is_chosen: impl Fn(&Delivery) -> Result<bool>) -> Result<()> {
         let jobs = self.stored.jobs();
         let source = jobs.dead_letter_source();
         let state = jobs.state_of(source);
@@ -240,10 +340,7 @@ impl DeadJobsMut<'_> {
             for mut letter in letters {
                 let offset = letter.offset;
                 restore_identity(&mut letter);
-                let is_before = |end: &Position| {
-                    end.partition == letter.partition && letter.offset < end.offset
-                };
-                if !below.iter().any(is_before) {
+                if !is_chosen(&letter)? {
                     continue;
                 }
                 if offset >= state.next() {
@@ -321,6 +418,7 @@ impl DeadJobsMut<'_> {
     /// queue finishes none, because a queue without a group keeps its records. A job that does not fit is no longer dead afterwards, as
     /// deleting a group is a way out of a full store.
     pub(crate) fn prepare_deletion(&mut self) -> Result<()> {
+        unless_full(self.finish_requeued(|_| Ok(true)))?;
         if !DeadJobs(self.stored).awaits_move() {
             return Ok(());
         }
@@ -364,25 +462,6 @@ impl DeadJobsMut<'_> {
         }
         Ok(())
     }
-}
-
-/// Finishes the dead jobs whose records the command `klog erase` has removed. Any other job without a record ends at its delivery, but
-/// these are not delivered. That command runs only on a stopped store, so a check during loading is enough.
-pub(super) fn drop_erased(cursors: &Cursors, jobs: &mut Jobs, logs: &[Arc<Log>]) -> Result<()> {
-    for id in jobs.dead() {
-        let log = &logs[id.source.index()];
-        // A record before the start of a partition was deleted, which the next delivery reports as missed.
-        if !id.source.is_dead_letters() && id.offset < log.start_offset() {
-            continue;
-        }
-        match cursors.read_one(log, id.offset, OnCorruption::Fail) {
-            Ok(None) => jobs.finish(id),
-            Err(e) if !e.is_corrupt_data() => return Err(e),
-            // A corrupt record is left to a repair.
-            _ => {}
-        }
-    }
-    Ok(())
 }
 
 fn partitions(jobs: &Jobs) -> impl Iterator<Item = Source> + use<> {

@@ -5,7 +5,7 @@
 //! which take turns. So a long backlog costs no memory. The *window* limits how many jobs the group may have.
 //!
 //! A *session* is the store handle through which a worker has subscribed. A *suspect* is a job that may have killed its worker's process.
-//! It runs alone in its session, so that another crash proves its fault.
+//! It runs alone in that process, so that another crash proves its fault.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::error::Result;
 use crate::format::group_notes::{MemberId, PAGE_JOBS};
 use crate::store::owner::commits::{RECHECK, StoredGroup};
 use crate::store::owner::read::{Bounds, Cursors, MaxAge, OnCorruption, visible_end};
-use crate::store::owner::sessions::Session;
+use crate::store::owner::sessions::{Admission, Isolations, Session, Suspect};
 use crate::store::protocol::{Place, Take};
 use crate::store::{Delivery, Retries, Token};
 
@@ -35,10 +35,45 @@ const REPLY_BYTES: usize = 1 << 20;
 #[derive(Clone, Copy)]
 pub(crate) struct Worker<'a> {
     pub(crate) session: &'a Session,
+    pub(crate) isolations: &'a Isolations,
     /// The worker's subscription, of which a session may have several.
     pub(crate) member: MemberId,
     pub(crate) policy: &'a Retries,
     pub(crate) on_corruption: OnCorruption,
+}
+
+/// Whether the other groups in the worker's process let a job start.
+fn admit(
+    group: StoredGroup<'_>,
+    change: &mut Change<'_>,
+    worker: Worker<'_>,
+    job: Candidate,
+) -> bool {
+    let suspect = job.is_suspect.then(|| {
+        let attempts = change.jobs().get(job.id).map_or(0, |job| job.attempts);
+        Suspect {
+            log_index: job.id.source.index(),
+            offset: job.id.offset,
+            extra_attempts: attempts.saturating_sub(worker.policy.attempts),
+        }
+    });
+    let now_ms = || change.context().monotonic().0;
+    let process = worker.member.process();
+    match worker
+        .isolations
+        .admit(process, group.topic().name(), group.name(), suspect, now_ms)
+    {
+        Admission::Start => true,
+        Admission::StartShared => {
+            change.jobs_mut().share_process(job.id);
+            true
+        }
+        Admission::Wait => false,
+        Admission::HeldBack(other) => {
+            change.waits_mut().set_held_back_by(Some(other));
+            false
+        }
+    }
 }
 
 pub(super) struct Dispatcher {
@@ -108,16 +143,17 @@ impl Dispatcher {
         change: &mut Change<'_>,
         worker: Worker<'_>,
     ) -> Result<Option<(JobId, Delivery)>> {
-        let session = worker.session;
+        let (session, process) = (worker.session, worker.member.process());
+        change.waits_mut().set_held_back_by(None);
         // Jobs are stored in pages of `PAGE_JOBS`. The first read fills one page, which is usually enough.
         let mut records = PAGE_JOBS;
         loop {
-            let Some(Candidate { id, is_suspect }) = change.jobs_mut().choose(session.id()) else {
-                // More jobs would not help a session that waits for a job which must run alone.
+            let Some(Candidate { id, is_suspect }) = change.jobs_mut().choose(process) else {
+                // More jobs would not help a process that waits for a job which must run alone.
                 if change
                     .jobs()
                     .selection()
-                    .suspect_holding_up(session.id())
+                    .suspect_holding_up(process)
                     .is_some()
                 {
                     change.waits_mut().note_idle_worker();
@@ -144,14 +180,10 @@ impl Dispatcher {
                 self.finish_gone(change)?;
                 continue;
             };
-            if is_suspect {
-                // A session runs one suspect at a time across all groups. The end of another group's suspect wakes no worker here, so this
-                // worker polls.
-                let Some(isolation) = session.isolate(change.context().monotonic()) else {
-                    group.wake_within(RECHECK);
-                    return Ok(None);
-                };
-                change.waits_mut().add_isolated(id, isolation);
+            if !admit(group, change, worker, Candidate { id, is_suspect }) {
+                // The end of another group's job wakes no worker here, so this one polls.
+                group.wake_within(RECHECK);
+                return Ok(None);
             }
             return Ok(Some((id, record)));
         }

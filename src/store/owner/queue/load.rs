@@ -3,19 +3,22 @@
 //! A *job* is a record that the group has read and not finished. The group's logs, its *sources*, are the partitions and its dead-letter
 //! queue. For each, the *head* note says how far the group has read, and other notes list the jobs' offsets, attempts and phases. The notes
 //! have no keys, which the group needs to run the jobs of one key in order. So the keys are read from the records.
+//!
+//! That also reveals the jobs whose records `klog erase` or a repair has removed. Both need a stopped store, so a check here is enough.
 
 use std::sync::Arc;
 
-use super::dead::drop_erased;
-use super::state::{Jobs, KeyHash, Now, SOURCES_MAX, SourceState};
-use super::stored::StoredJobs;
+use super::Source;
+use super::state::{Jobs, KeyHash, SOURCES_MAX, SourceState, is_dead};
+use super::stored::{StoredJobs, counts_as_missed};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::group_notes::{ACTIVE, Extras, HEAD};
+use crate::format::group_notes::{ACTIVE, Extras, HEAD, Job, Phase};
 use crate::log::{CursorOptions, Log};
 use crate::manager::Noted;
+use crate::store::owner::clock::Now;
 use crate::store::owner::commits::StoredGroup;
 use crate::store::owner::context::Context;
-use crate::store::owner::read::Cursors;
+use crate::store::owner::read::{count_records, distance};
 use crate::store::owner::views::identity;
 use crate::types::Offset;
 
@@ -31,7 +34,6 @@ pub(crate) enum Purpose {
 /// `noted` has what the group has stored in each partition.
 pub(super) fn load(
     context: &Arc<Context>,
-    cursors: &Cursors,
     group: StoredGroup<'_>,
     mut noted: Vec<Noted>,
     dead_letters: &Arc<Log>,
@@ -52,14 +54,14 @@ pub(super) fn load(
         );
         return Err(Error::new(ErrorKind::InvalidPartitions, text));
     }
-    // A group of workers uses the note `ACTIVE` of its first partition for two extras: how many records were deleted before their delivery,
-    // and the jobs whose worker's process has died once.
+    // A group of workers uses the note `ACTIVE` of its first partition for its extras.
     let extras = noted[0]
         .notes
         .get(&ACTIVE)
         .and_then(|note| Extras::parse(note));
     let extras = extras.unwrap_or_default();
     let mut sources = Vec::new();
+    let mut erased = Vec::new();
     for (log, Noted { position, notes }) in logs.iter().zip(noted) {
         let committed = position.unwrap_or(log.start_offset());
         let state = SourceState::load(committed, &notes, &*identity(log)?, log.end_offset());
@@ -73,20 +75,45 @@ pub(super) fn load(
         }
         // The committed offset is that of the first unfinished record. Starting there repeats jobs, but loses none.
         let state = state.unwrap_or_else(|| SourceState::new(committed, &notes));
-        let keys = match purpose {
-            Purpose::Run => read_keys(log, state.offsets())?,
-            Purpose::Inspect => state.offsets().map(|_| KeyHash::default()).collect(),
-        };
+        let source = Source::numbered(sources.len(), logs.len() - 1);
+        let read = state.first_unfinished().max(log.start_offset())..state.next();
+        let reads_all = purpose == Purpose::Run
+            || count_records(context.manager(), log, read.clone()) < distance(read.start, read.end);
+        // A table does not count its gaps, and no delivery would notice that the record of a dead job is gone.
+        let is_read = |job: &Job| reads_all || is_dead(*job);
+        let mut found =
+            read_keys(log, state.jobs().filter(is_read).map(|job| job.offset))?.into_iter();
+        let mut keys = Vec::new();
+        for job in state.jobs() {
+            let key = is_read(&job).then(|| found.next()).flatten();
+            // A running job is left to its worker, and a deleted start of a partition to the next delivery, which reports it.
+            let is_deleted = job.offset < log.start_offset() && !source.is_dead_letters();
+            if matches!(key, Some(None)) && !is_deleted && !matches!(job.phase, Phase::Held { .. })
+            {
+                erased.push((
+                    source.job(job.offset),
+                    !is_dead(job) && counts_as_missed(source, log),
+                ));
+            }
+            keys.push(key.flatten().unwrap_or_default());
+        }
         sources.push((state, keys));
     }
-    let mut jobs = Jobs::new(sources, &extras.died, Now::of(&**context.manager().clock()));
-    drop_erased(cursors, &mut jobs, &logs)?;
-    Ok(StoredJobs::new(context, jobs, logs, extras))
+    let mut jobs = Jobs::new(sources, &extras, Now::of(&**context.manager().clock()));
+    let mut missed = 0;
+    for (id, is_missed) in erased {
+        jobs.finish(id);
+        missed += u64::from(is_missed);
+    }
+    Ok(StoredJobs::new(context, jobs, logs, extras, missed))
 }
 
-/// Reads the keys of the records at ascending `offsets`, in one forward scan. A missing or corrupt record is treated as having no key, and
-/// is dealt with when its job is delivered.
-fn read_keys(log: &Arc<Log>, offsets: impl Iterator<Item = Offset>) -> Result<Vec<KeyHash>> {
+/// Reads the keys of the records at ascending `offsets`, in one forward scan. `None` stands for a missing record. A corrupt one is treated
+/// as having no key, and is dealt with when its job is delivered.
+fn read_keys(
+    log: &Arc<Log>,
+    offsets: impl Iterator<Item = Offset>,
+) -> Result<Vec<Option<KeyHash>>> {
     let mut offsets = offsets.peekable();
     let mut keys = Vec::new();
     let mut cursor = log.cursor(log.start_offset(), CursorOptions::default());
@@ -98,11 +125,14 @@ fn read_keys(log: &Arc<Log>, offsets: impl Iterator<Item = Offset>) -> Result<Ve
         }
         let position = cursor.position();
         let unreadable_below = match cursor.next_records(1024) {
-            Ok(records) if records.is_empty() => Offset::MAX,
+            Ok(records) if records.is_empty() => {
+                keys.extend(offsets.by_ref().map(|_| None));
+                break;
+            }
             Ok(records) => {
                 for record in records.iter() {
                     while let Some(offset) = offsets.next_if(|offset| *offset <= record.offset) {
-                        keys.push(KeyHash::of(record.key.filter(|_| offset == record.offset)));
+                        keys.push((offset == record.offset).then(|| KeyHash::of(record.key)));
                     }
                 }
                 continue;
@@ -116,11 +146,8 @@ fn read_keys(log: &Arc<Log>, offsets: impl Iterator<Item = Offset>) -> Result<Ve
                 _ => return Err(e),
             },
         };
-        while offsets
-            .next_if(|offset| *offset < unreadable_below)
-            .is_some()
-        {
-            keys.push(KeyHash::default());
+        while let Some(offset) = offsets.next_if(|offset| *offset < unreadable_below) {
+            keys.push((offset >= log.start_offset()).then(KeyHash::default));
         }
     }
     Ok(keys)

@@ -14,7 +14,7 @@
 //!
 //! The *owner* is the process that has the store's logs open and executes all requests. When it exits, another process takes over. A
 //! *session* is one open store handle, and a *member* is one of its subscriptions to the group, here a worker. A *suspect* is a job that
-//! may have killed its worker's process. It runs alone in its session, so that another crash proves its fault.
+//! may have killed its worker's process. It runs alone in a process, so that another crash proves its fault.
 //!
 //! Other modules can read the jobs, but change them only through [`WorkQueue`], which stores each change.
 //!
@@ -27,11 +27,12 @@
 //! | `expiry` | When a job ends because its record was deleted or is too old |
 //! | `mover`, `letters` | How a dead job becomes a letter |
 //! | `dead` | The rules for a dead job, which are the same before and after that |
-//! | `operator`, `copy` | Retry, discard, skip and rename |
+//! | `operator`, `chosen`, `copy` | Retry, discard, skip and rename |
 //! | `alerts`, `waits` | The warnings and why a group is blocked. What waits for a job to end |
 //! | `stall` | When the handlers in a full store have waited too long |
 
 mod alerts;
+mod chosen;
 mod copy;
 mod dead;
 mod dispatch;
@@ -53,7 +54,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::error::Result;
-use crate::format::group_notes::MemberId;
+use crate::format::group_notes::{MemberId, ProcessId};
 use crate::log::Log;
 use crate::manager::{Noted, WriteBatch};
 use crate::store::owner::commits::StoredGroup;
@@ -67,6 +68,7 @@ use crate::types::Offset;
 
 use alerts::BlockageAlert;
 pub(crate) use alerts::PAUSED;
+pub(crate) use chosen::Chosen;
 use dead::{DeadJobs, DeadJobsMut};
 use dispatch::Dispatcher;
 pub(crate) use dispatch::Worker;
@@ -77,10 +79,10 @@ use mover::LetterMover;
 pub(crate) use operator::Action;
 use operator::Operator;
 pub(crate) use progress::finished_ahead;
-pub use progress::{Requeued, backlog_start};
+pub use progress::{Requeued, backlog_start, requeued_count};
 use stall::Stall;
 pub(crate) use stall::{STALLED, TRANSACTIONS_WAIT};
-pub(crate) use state::{Jobs, SourceState};
+pub(crate) use state::{Jobs, SeenDelays, SourceState};
 use stored::StoredJobs;
 
 /// The current state of the delivery that a token names.
@@ -116,14 +118,7 @@ impl WorkQueue {
         dead_letters: Arc<Topic>,
         purpose: Purpose,
     ) -> Result<Box<Self>> {
-        let stored = load::load(
-            context,
-            cursors,
-            group,
-            noted,
-            dead_letters.first_log(),
-            purpose,
-        )?;
+        let stored = load::load(context, group, noted, dead_letters.first_log(), purpose)?;
         Ok(Box::new(Self {
             cursors: Arc::clone(cursors),
             dispatcher: Dispatcher::new(cursors, stored.logs().len()),
@@ -187,6 +182,14 @@ impl WorkQueue {
         self.stored.set_time();
     }
 
+    pub(crate) fn take_seen_delays(&mut self) -> Option<SeenDelays> {
+        self.stored.take_seen_delays()
+    }
+
+    pub(crate) fn restore_seen_delays(&mut self, earlier: SeenDelays) {
+        self.stored.restore_seen_delays(earlier);
+    }
+
     /// Ends the delays and time limits that have passed. Must follow [`Self::note_death`], or the jobs of a dead
     /// process would fail for their time limits.
     pub(crate) fn run_deadlines(&mut self, policy: &Retries) {
@@ -224,8 +227,6 @@ impl WorkQueue {
         let started = self.stored.change(group, |change| {
             self.dispatcher.finish_gone(change)?;
             self.mover.move_all(group, change, worker.on_corruption)?;
-            // A suspect may have passed its time limit, which frees its session to run the next suspect.
-            change.release_isolations();
             let mut started = self.dispatcher.start_jobs(group, change, worker, take)?;
             if let Some(first) = started.first_mut() {
                 missed = change.take_missed();
@@ -282,6 +283,34 @@ impl WorkQueue {
             Ok(())
         });
         moved.and(stored)
+    }
+
+    /// Stores that the running attempt of a job is not its last.
+    pub(crate) fn spare_attempt(
+        &mut self,
+        group: StoredGroup<'_>,
+        id: JobId,
+        policy: &Retries,
+    ) -> Result<()> {
+        self.stored.change(group, |change| {
+            change.jobs_mut().spare_attempt(id, policy);
+            Ok(())
+        })
+    }
+
+    /// Stores that the suspect which runs in a process is no longer alone there. Must precede the start of another group's job.
+    pub(crate) fn share_process(
+        &mut self,
+        group: StoredGroup<'_>,
+        process: ProcessId,
+    ) -> Result<()> {
+        self.stored.change(group, |change| {
+            if let Some(id) = change.jobs().selection().suspect_running_in(process) {
+                change.jobs_mut().share_process(id);
+                group.wake();
+            }
+            Ok(())
+        })
     }
 
     /// Takes back, without counting their attempts, the jobs that a member holds apart from `kept`.
@@ -380,16 +409,14 @@ impl WorkQueue {
         self.operator(group).skip_below(source, end)
     }
 
-    /// Retries or discards the records of a source at the sorted `offsets`. Either all of them must be jobs, or all must be unread. In the
-    /// second case the group first reads up to them.
+    /// Retries or discards the chosen records, and returns their number. An error says how many it has changed before.
     pub(crate) fn apply(
         &mut self,
         group: StoredGroup<'_>,
-        source: Source,
-        offsets: &[Offset],
+        chosen: &Chosen,
         action: Action,
-    ) -> Result<()> {
-        self.operator(group).apply(source, offsets, action)
+    ) -> Result<u64> {
+        self.operator(group).apply(chosen, action)
     }
 
     /// Appends the dead letters that the group still needs to `target`, the dead-letter queue for its new name. Returns the group's state

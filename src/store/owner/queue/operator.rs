@@ -10,13 +10,15 @@
 
 use std::sync::Arc;
 
+use super::chosen::{Chosen, Part};
 use super::state::{KeyHash, is_dead};
 use super::stored::StoredJobs;
 use super::{Source, alerts, window};
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::Log;
+use crate::store::job_list::after_partial_change;
 use crate::store::owner::commits::StoredGroup;
-use crate::store::owner::read::{Cursors, OnCorruption, count_records};
+use crate::store::owner::read::{Cursors, MaxAge, OnCorruption, count_records, live_start};
 use crate::types::{Offset, to_usize};
 
 /// What happens to selected jobs.
@@ -62,18 +64,36 @@ impl Operator<'_> {
         )
     }
 
-    /// Retries or discards records of one log. The `offsets` are sorted, and the group has read either all of them or none.
-    pub(super) fn apply(
-        mut self,
-        source: Source,
-        offsets: &[Offset],
-        action: Action,
-    ) -> Result<()> {
+    /// Retries or discards the chosen records, and returns their number. It changes none unless the window has space for all.
+    pub(super) fn apply(mut self, chosen: &Chosen, action: Action) -> Result<u64> {
         self.stored.set_time();
-        if offsets[0] >= self.stored.jobs().state_of(source).next() {
-            self.check_window(source, offsets, action)?;
-            return self.read_through(source, offsets, action);
+        self.check_window(chosen, action)?;
+        let mut count = 0;
+        for part in chosen.parts() {
+            let offsets: Vec<_> = part.offsets().collect();
+            let was_read = self.has_read(part.source, offsets[0]);
+            let outcome = if was_read {
+                self.apply_to_jobs(part.source, &offsets, action)
+            } else {
+                self.read_through(part.source, &offsets, action)
+            };
+            // A change in memory is stored with the next write if this one has failed. Only the end of a job is stored first.
+            if outcome.is_ok() || !was_read || action == Action::Retry {
+                count += offsets
+                    .iter()
+                    .filter(|offset| self.has_read(part.source, **offset))
+                    .count() as u64;
+            }
+            outcome.map_err(|error| after_partial_change(error, count))?;
         }
+        Ok(count)
+    }
+
+    fn has_read(&self, source: Source, offset: Offset) -> bool {
+        offset < self.stored.jobs().state_of(source).next()
+    }
+
+    fn apply_to_jobs(&mut self, source: Source, offsets: &[Offset], action: Action) -> Result<()> {
         let stored = match action {
             Action::Discard => self.stored.finish(self.group, source, offsets),
             Action::Retry => self
@@ -97,27 +117,48 @@ impl Operator<'_> {
         }
     }
 
-    /// Fails if reading up to the `selected` records would leave the group with more unfinished jobs than it may have.
-    fn check_window(&self, source: Source, selected: &[Offset], action: Action) -> Result<()> {
-        let manager = self.stored.context().manager();
-        let jobs = self.stored.jobs();
-        let log = self.stored.log(source);
-        let end = end_of(selected);
-        let read = count_records(
-            manager,
-            log,
-            jobs.state_of(source).next().max(log.start_offset())..end,
-        );
-        let passed = to_usize(read).saturating_sub(selected.len());
+    /// Fails if reading up to the chosen records would leave the group with more unfinished jobs than it may have.
+    fn check_window(&self, chosen: &Chosen, action: Action) -> Result<()> {
+        let mut passed = 0;
+        let mut selected = 0;
+        let mut furthest = None;
+        for of_source in chosen.parts().chunk_by(|a, b| a.source == b.source) {
+            let source = of_source[0].source;
+            let unread: Vec<&Part> = of_source
+                .iter()
+                .filter(|part| !self.has_read(source, part.span().start))
+                .collect();
+            let Some(end) = unread.last().map(|last| last.span().end) else {
+                continue;
+            };
+            let log = self.stored.log(source);
+            let start = self
+                .stored
+                .jobs()
+                .state_of(source)
+                .next()
+                .max(live_start(log));
+            let own = unread.iter().flat_map(|part| part.offsets()).count();
+            passed += to_usize(count_records(
+                self.stored.context().manager(),
+                log,
+                start..end,
+            ))
+            .saturating_sub(own);
+            selected += own;
+            furthest = Some(source.job(end + -1));
+        }
         let added = match action {
-            Action::Retry => passed + selected.len(),
+            Action::Retry => passed + selected,
             Action::Discard => passed,
         };
-        if added > 0 && !window::admits(self.stored, added) {
+        if let Some(furthest) =
+            furthest.filter(|_| added > 0 && !window::admits(self.stored, added))
+        {
             let text = format!(
                 "group {} cannot keep track of the {passed} records before the job at {}; first handle those, or free space in the store",
                 self.group.name(),
-                alerts::describe(self.stored, source.job(selected[0]))
+                alerts::describe(self.stored, furthest)
             );
             return Err(Error::new(ErrorKind::Busy, text));
         }
@@ -134,6 +175,7 @@ impl Operator<'_> {
         let log = Arc::clone(self.stored.log(source));
         let end = end_of(selected);
         let dead_from = self.dead_from(source);
+        let max_age = MaxAge::of(&log);
         // The stored state must not refer to records that a power cut can still undo.
         log.flush_appended(end)?;
         loop {
@@ -147,9 +189,13 @@ impl Operator<'_> {
             // Each read is stored by itself, which bounds the size of a write.
             self.stored
                 .change_source(self.group, source, &[], |change| {
-                    let jobs = change.jobs_mut();
                     for record in &records {
                         let id = source.job(record.offset);
+                        if max_age.has_passed(record.timestamp) {
+                            change.count_gone(id);
+                            continue;
+                        }
+                        let jobs = change.jobs_mut();
                         let key = KeyHash::of(record.key.as_deref());
                         match selected.binary_search(&record.offset) {
                             // A record that was read and has no job counts as finished.
@@ -158,7 +204,7 @@ impl Operator<'_> {
                             _ => jobs.admit(id, key),
                         }
                     }
-                    jobs.read_up_to(
+                    change.jobs_mut().read_up_to(
                         source,
                         records.last().map_or(end, |last| last.offset.next()),
                     );

@@ -76,6 +76,19 @@ pub fn backlog_start(manager: &Manager, log: &Log, group: &str) -> Result<Option
     })))
 }
 
+/// How many requeued jobs a group has in its dead-letter queue `log`. The manager must have loaded the committed offsets.
+pub fn requeued_count(manager: &Manager, log: &Log, group: &str) -> Result<u64> {
+    let noted = manager.noted(log, group)?;
+    let committed = noted.position.unwrap_or_default();
+    let Some(state) =
+        SourceState::load(committed, &noted.notes, &*identity(log)?, log.end_offset())
+    else {
+        return Ok(0);
+    };
+    let unread = manager.count_records(log, state.next()..state.requeued())?;
+    Ok(unread + state.jobs().filter(|job| !state.is_set_aside(job)).count() as u64)
+}
+
 /// How many of a log's records after its committed offset a group of workers has finished.
 pub(crate) fn finished_ahead(manager: &Manager, log: &Log, group: &str) -> Result<u64> {
     let noted = manager.noted(log, group)?;

@@ -10,14 +10,13 @@
 //! The few methods that change jobs without storing them are at the end. If this process exits first, the next process to own the store
 //! repeats those changes by itself.
 //!
-//! A *session* is one open store handle, and a *member* is one of its workers. A *suspect* is a job that may have killed its worker's
-//! process, and so must run alone in its session. The *offsets log* is the partition of `__consumer_offsets` that has the group's notes.
+//! A *member* is one worker's subscription. The *offsets log* is the partition of `__consumer_offsets` that has the group's notes.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::state::{Failure, Jobs, Now, SourceChanges};
+use super::state::{Failure, Jobs, SeenDelays, SourceChanges};
 use super::waits::Waits;
 use super::window::HeldState;
 use super::{JobId, Source};
@@ -26,6 +25,7 @@ use crate::format::group_notes::{ACTIVE, Extras, MemberId};
 use crate::log::Log;
 use crate::manager::WriteBatch;
 use crate::store::Retries;
+use crate::store::owner::clock::Now;
 use crate::store::owner::commits::StoredGroup;
 use crate::store::owner::context::Context;
 use crate::store::owner::views::identity;
@@ -41,7 +41,7 @@ pub(super) struct StoredJobs {
     logs: Vec<Arc<Log>>,
     /// How many records were deleted before a worker got them. The next delivery reports that.
     missed: u64,
-    /// The values that were last stored for `missed` and for the list of jobs whose worker's process has died once.
+    /// What was last stored of `missed`, of the jobs whose worker's process has died once, and of the provisional start of delays.
     stored_extras: Extras,
     waits: Waits,
     held_state: HeldState,
@@ -68,13 +68,16 @@ impl Change<'_> {
         std::mem::take(&mut self.0.missed)
     }
 
-    /// Counts a job whose record is deleted or expired as missed. Two cases are not a loss: in a topic that is only compacted, a newer
-    /// record has replaced it, and a dead letter is deleted only on request.
+    /// Counts a job whose record is deleted or expired as missed.
     pub(super) fn count_gone(&mut self, id: JobId) {
-        let is_lost =
-            self.log(id.source).config().cleanup_policy.delete && !id.source.is_dead_letters();
-        self.add_missed(is_lost.into());
+        self.add_missed(counts_as_missed(id.source, self.log(id.source)).into());
     }
+}
+
+/// Whether a job of a source is lost if its record is gone. In a topic that is only compacted, a newer record has replaced it, and a dead
+/// letter is deleted only on request.
+pub(super) fn counts_as_missed(source: Source, log: &Log) -> bool {
+    log.config().cleanup_policy.delete && !source.is_dead_letters()
 }
 
 impl Deref for Change<'_> {
@@ -92,18 +95,20 @@ impl DerefMut for Change<'_> {
 }
 
 impl StoredJobs {
+    /// `erased` counts the jobs whose records were found to be gone during loading.
     pub(super) fn new(
         context: &Arc<Context>,
         jobs: Jobs,
         logs: Vec<Arc<Log>>,
         extras: Extras,
+        erased: u64,
     ) -> Self {
         Self {
             context: Arc::clone(context),
             held_state: HeldState::new(context.manager().space(), jobs.unfinished()),
             jobs,
             logs,
-            missed: extras.missed,
+            missed: extras.missed + erased,
             stored_extras: extras,
             waits: Waits::default(),
         }
@@ -189,10 +194,15 @@ impl StoredJobs {
             group.wake_within(Duration::from_millis(left_ms.unsigned_abs()));
         }
         let stored = &self.stored_extras;
-        if self.missed != stored.missed || !self.jobs.died().eq(stored.died.iter().copied()) {
+        let provisional = self.jobs.provisional_start();
+        if self.missed != stored.missed
+            || provisional != stored.provisional
+            || !self.jobs.died().eq(stored.died.iter().copied())
+        {
             let extras = Extras {
                 missed: self.missed,
                 died: self.jobs.died().collect(),
+                provisional,
             };
             // The note `ACTIVE` names the reading member of a group that reads in order. A group of workers has none, and reuses it.
             group.store(&self.logs[0], None, &[(ACTIVE, extras.write())])?;
@@ -251,7 +261,6 @@ impl StoredJobs {
     pub(super) fn complete(&mut self, group: StoredGroup<'_>, source: Source, offsets: &[Offset]) {
         self.jobs.mark_stored(source, offsets);
         self.held_state.update(self.jobs.unfinished());
-        self.release_isolations();
         if offsets.is_empty() {
             return;
         }
@@ -259,11 +268,6 @@ impl StoredJobs {
         if self.waits.note_finished() || self.jobs.selection().next_ready().is_some() {
             group.wake();
         }
-    }
-
-    /// A session runs one suspect at a time. This lets each session whose suspect has stopped running start the next.
-    pub(super) fn release_isolations(&mut self) {
-        self.waits.release_isolations(&self.jobs);
     }
 
     fn now(&self) -> Now {
@@ -279,6 +283,14 @@ impl StoredJobs {
         self.jobs.set_time(self.now());
         self.jobs
             .set_size_limit(self.context.manager().space().scale());
+    }
+
+    pub(super) fn take_seen_delays(&mut self) -> Option<SeenDelays> {
+        self.jobs.take_seen_delays()
+    }
+
+    pub(super) fn restore_seen_delays(&mut self, earlier: SeenDelays) {
+        self.jobs.restore_seen_delays(earlier);
     }
 
     pub(super) fn run_deadlines(&mut self, policy: &Retries) {

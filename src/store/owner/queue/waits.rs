@@ -2,17 +2,13 @@
 //!
 //! This state is kept only in memory.
 
-use super::JobId;
 use super::stall::Stall;
-use super::state::Jobs;
-use crate::format::group_notes::Phase;
-use crate::store::owner::sessions::Isolation;
+use crate::store::owner::sessions::GroupName;
 
 #[derive(Default)]
 pub(super) struct Waits {
-    /// The jobs that run alone because they may have killed a worker's process. Each has its `Isolation`, a guard that keeps the worker's
-    /// store handle from starting another such job until it is dropped.
-    isolated: Vec<(JobId, Isolation)>,
+    /// The other group whose job, by running alone in a process, has kept the latest request for work from starting one.
+    held_back_by: Option<GroupName>,
     /// How long the workers' writes have waited for space in a full store.
     stall: Stall,
     /// Whether a worker has found no job, for a reason that the end of any job may change.
@@ -20,17 +16,12 @@ pub(super) struct Waits {
 }
 
 impl Waits {
-    pub(super) fn add_isolated(&mut self, id: JobId, isolation: Isolation) {
-        self.isolated.push((id, isolation));
+    pub(super) fn held_back_by(&self) -> Option<&GroupName> {
+        self.held_back_by.as_ref()
     }
 
-    /// Drops the guards of the isolated jobs that no worker holds any more.
-    pub(super) fn release_isolations(&mut self, jobs: &Jobs) {
-        let is_running = |id| {
-            jobs.get(id)
-                .is_some_and(|job| matches!(job.phase, Phase::Held { .. }))
-        };
-        self.isolated.retain(|(id, _)| is_running(*id));
+    pub(super) fn set_held_back_by(&mut self, other: Option<GroupName>) {
+        self.held_back_by = other;
     }
 
     pub(super) fn note_idle_worker(&mut self) {

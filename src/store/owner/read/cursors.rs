@@ -134,8 +134,17 @@ impl Cursors {
         offset: Offset,
         on_corruption: OnCorruption,
     ) -> Result<Option<Delivery>> {
-        let mut found = self.read_range(log, offset..offset.saturating_next(), on_corruption)?;
-        Ok(found.pop())
+        self.read_first(log, offset..offset.saturating_next(), on_corruption)
+    }
+
+    /// The first record in a range. It may be expired.
+    pub(crate) fn read_first(
+        &self,
+        log: &Arc<Log>,
+        offsets: Range<Offset>,
+        on_corruption: OnCorruption,
+    ) -> Result<Option<Delivery>> {
+        Ok(self.read_some(log, offsets, 1, on_corruption)?.pop())
     }
 
     /// The first records in a range, as many as one read yields. They may be expired.
@@ -143,6 +152,16 @@ impl Cursors {
         &self,
         log: &Arc<Log>,
         offsets: Range<Offset>,
+        on_corruption: OnCorruption,
+    ) -> Result<Vec<Delivery>> {
+        self.read_some(log, offsets, usize::MAX, on_corruption)
+    }
+
+    fn read_some(
+        &self,
+        log: &Arc<Log>,
+        offsets: Range<Offset>,
+        records: usize,
         on_corruption: OnCorruption,
     ) -> Result<Vec<Delivery>> {
         let end = offsets.end.min(log.end_offset());
@@ -154,7 +173,7 @@ impl Cursors {
         };
         let bounds = Bounds {
             end,
-            records: usize::MAX,
+            records,
             on_corruption,
             max_age: MaxAge::default(),
         };

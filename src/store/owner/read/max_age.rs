@@ -3,6 +3,8 @@
 //! Retention deletes only whole segments, and only from time to time. So every read applies the topic's `max_age` itself, and a
 //! record is invisible from the moment at which it is too old.
 
+use std::ops::Range;
+
 use crate::log::Log;
 use crate::types::TimestampMs;
 
@@ -35,8 +37,12 @@ impl MaxAge {
         TimestampMs(self.oldest_ms)
     }
 
-    /// Whether a record with this timestamp has expired. A negative one stands for none, and never expires.
+    /// The timestamps that have expired. A negative one stands for none, and never expires.
+    pub(crate) fn expired(self) -> Range<i64> {
+        0..self.oldest_ms
+    }
+
     pub(crate) fn has_passed(self, timestamp: Option<i64>) -> bool {
-        timestamp.is_some_and(|time| (0..self.oldest_ms).contains(&time))
+        timestamp.is_some_and(|time| self.expired().contains(&time))
     }
 }

@@ -40,6 +40,17 @@ pub(crate) fn start_of(log: &Log, start: Start) -> Result<Offset> {
     })
 }
 
+/// The offset of the first record that is neither deleted nor expired. Counts start there.
+///
+/// It comes from the time index, so a record with an older timestamp than an earlier one counts until that one has expired too.
+pub(crate) fn live_start(log: &Log) -> Offset {
+    let unexpired = MaxAge::length_ms(log)
+        .map(|_| MaxAge::of(log).oldest())
+        .filter(|oldest| oldest.0 > 0)
+        .and_then(|oldest| start_of(log, Start::Time(oldest)).ok());
+    unexpired.unwrap_or_default().max(log.start_offset())
+}
+
 /// The number of offsets from one to the other, or 0 if they are in the wrong order.
 pub(crate) fn distance(from: Offset, to: Offset) -> u64 {
     u64::try_from(to.0.saturating_sub(from.0)).unwrap_or(0)

@@ -4,6 +4,7 @@
 //! *session*, and locks a file of its own in the store's directory. A lost connection proves nothing, because every client loses it
 //! when the owner changes. Only an unlocked file proves that a process has died.
 
+mod isolation;
 mod session;
 
 use std::collections::BTreeMap;
@@ -19,7 +20,8 @@ use crate::io::{FileSystem, Holder};
 use crate::store::owner::context::Host;
 use crate::store::protocol::Hello;
 
-pub(crate) use session::{Isolation, Peer, Session};
+pub(crate) use isolation::{Admission, GroupName, Isolations, Suspect, Task};
+pub(crate) use session::{Peer, Session};
 
 /// What has become of a subscription with a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +43,7 @@ pub(crate) struct Sessions {
     version: AtomicU64,
     /// The version as of the last search for the files of dead clients.
     swept_version: AtomicU64,
+    isolations: Isolations,
 }
 
 impl Sessions {
@@ -51,7 +54,12 @@ impl Sessions {
             attached: Mutex::default(),
             version: AtomicU64::new(0),
             swept_version: AtomicU64::new(0),
+            isolations: Isolations::default(),
         }
+    }
+
+    pub(crate) fn isolations(&self) -> &Isolations {
+        &self.isolations
     }
 
     /// Rises whenever an attached member may have gone. While it stays the same, a group need not check its members.
@@ -108,6 +116,14 @@ impl Sessions {
             // Without proof of its death, its records stay with it. Otherwise two workers could run one job.
             Ok(true) | Err(_) => Liveness::Detached,
         }
+    }
+
+    /// Whether a subscription is open, as far as this owner can know.
+    pub(crate) fn is_alive(&self, member: MemberId) -> bool {
+        matches!(
+            self.liveness(member),
+            Liveness::Attached | Liveness::Detached
+        )
     }
 
     /// The id of a session's process, if the owner is allowed to inspect that process.

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 
@@ -14,11 +14,8 @@ use crate::format::group_notes::MemberId;
 use crate::format::store_file::session_lock;
 use crate::io::{File, FileSystem, OpenMode};
 use crate::store::protocol::{Hello, WARNING};
-use crate::types::TimestampMs;
 
 const MEMBERS_MAX: usize = 4096;
-/// How long one [`Isolation`] keeps the next from starting. It is bounded because its job's handler may be waiting for that next job.
-const ISOLATION_MS: i64 = 10_000;
 
 /// The other end of a session.
 pub(crate) trait Peer: Send + Sync {
@@ -42,23 +39,8 @@ pub(crate) struct Session {
     peer: Arc<dyn Peer>,
     /// The numbers of its open subscriptions with a group.
     members: Mutex<BTreeSet<u32>>,
-    isolation: Mutex<LastIsolation>,
     /// Opened by the first call that needs a *receipt*: a record of a change, by which a repeated call avoids making it twice.
     file: Mutex<Option<SessionFile>>,
-}
-
-/// The right to run a job that is suspected of killing its process. A session runs one such job at a time, whatever its group, so
-/// that another death points to one job. Dropping this gives the right back.
-pub(crate) struct Isolation {
-    _token: Arc<()>,
-}
-
-#[derive(Default)]
-struct LastIsolation {
-    /// Alive while that [`Isolation`] exists.
-    token: Weak<()>,
-    /// On the monotonic clock.
-    since_ms: i64,
 }
 
 struct SessionFile {
@@ -73,7 +55,6 @@ impl Session {
             defers_sync: hello.defers_sync,
             peer,
             members: Mutex::new(hello.members.iter().copied().take(MEMBERS_MAX).collect()),
-            isolation: Mutex::default(),
             file: Mutex::default(),
         }
     }
@@ -118,20 +99,6 @@ impl Session {
 
     pub(super) fn has_members(&self) -> bool {
         !self.members.lock().is_empty()
-    }
-
-    /// Takes the right to run a suspected job. Returns `None` while another job has it, unless that has run for [`ISOLATION_MS`].
-    pub(crate) fn isolate(&self, now: TimestampMs) -> Option<Isolation> {
-        let mut last = self.isolation.lock();
-        if last.token.strong_count() > 0 && now.0 - last.since_ms <= ISOLATION_MS {
-            return None;
-        }
-        let token = Arc::default();
-        *last = LastIsolation {
-            token: Arc::downgrade(&token),
-            since_ms: now.0,
-        };
-        Some(Isolation { _token: token })
     }
 
     /// Its file in the store's directory, which takes the receipts of its calls. Fails unless the file has this inode: the client

@@ -17,17 +17,18 @@ use crate::store::protocol::{Progress, Reader, Reply, Take, View};
 use crate::store::{Nack, Token};
 use crate::types::Offset;
 
-/// Returns `None` if the subscription reads in order.
-fn worker_of<'a>(session: &'a Session, reader: &'a Reader) -> Option<Worker<'a>> {
-    Some(Worker {
-        session,
-        member: reader.id,
-        policy: reader.options.work.as_ref()?,
-        on_corruption: OnCorruption::of(&reader.options),
-    })
-}
-
 impl Subscriptions {
+    /// Returns `None` if the subscription reads in order.
+    fn worker_of<'a>(&'a self, session: &'a Session, reader: &'a Reader) -> Option<Worker<'a>> {
+        Some(Worker {
+            session,
+            isolations: self.sessions.isolations(),
+            member: reader.id,
+            policy: reader.options.work.as_ref()?,
+            on_corruption: OnCorruption::of(&reader.options),
+        })
+    }
+
     /// Gives a worker up to `take.max` jobs. `take.serial` numbers its requests, and `take.confirmed` is the last whose reply it has seen.
     pub(crate) fn take(
         &self,
@@ -35,6 +36,19 @@ impl Subscriptions {
         reader: &Reader,
         take: Take,
     ) -> Result<Reply> {
+        self.resume_isolations()?;
+        let mut reply = self.try_take(session, reader, take)?;
+        // The first step can end the isolation of another group's job, and the second begin one for this group.
+        for _ in 0..2 {
+            if !matches!(reply, Reply::Empty) || !self.advance_isolation(reader)? {
+                break;
+            }
+            reply = self.try_take(session, reader, take)?;
+        }
+        Ok(reply)
+    }
+
+    fn try_take(&self, session: &Arc<Session>, reader: &Reader, take: Take) -> Result<Reply> {
         let topic = self.catalog.topic_of(reader)?;
         let version = topic.signal().version();
         let handle = self.groups.of_member(session, &topic, reader)?;
@@ -46,7 +60,7 @@ impl Subscriptions {
         // A request that the worker has given up may arrive after its next one, and must start nothing.
         let is_outdated = latest > Some(take.serial);
         let (Some(queue), Some(worker), false) =
-            (group.queue(), worker_of(session, reader), is_outdated)
+            (group.queue(), self.worker_of(session, reader), is_outdated)
         else {
             return Err(Error::invalid_argument(
                 "the request for work is outdated, or not a worker's",
@@ -105,7 +119,7 @@ impl Subscriptions {
         }
         let state = group.token_state_in(stored, token, view)?;
         // A repeated acknowledgement finds its record finished, and succeeds.
-        if let Some((queue, worker)) = group.queue().zip(worker_of(session, reader)) {
+        if let Some((queue, worker)) = group.queue().zip(self.worker_of(session, reader)) {
             let id = queue.jobs().id_of(token);
             match (state, nack) {
                 (TokenState::Held, None) => queue.acknowledge(stored, id)?,
@@ -122,10 +136,39 @@ impl Subscriptions {
         };
         match state {
             TokenState::Held => assignment.acknowledge(stored, token).map(|()| Reply::Done),
-            TokenState::Finished if assignment.is_current(token) => Ok(Reply::Done),
-            // The group was reset past the record, so the member must drop what it has read ahead.
-            TokenState::Finished => Ok(Reply::Reset),
+            // An operator has moved the group past the record, so the member must drop what it has read ahead.
+            TokenState::Finished if assignment.has_skipped(token) => Ok(Reply::Reset),
+            TokenState::Finished => Ok(Reply::Done),
             TokenState::Lost => Err(not_held(stored, token, state)),
+        }
+    }
+
+    /// Whether a worker still holds a record. It ends no time limit, so that a caller can tell that from an operator's change.
+    pub(crate) fn is_held(&self, session: &Session, reader: &Reader, token: Token) -> Result<bool> {
+        let topic = self.catalog.topic_of(reader)?;
+        let handle = self.groups.of_member(session, &topic, reader)?;
+        let state = handle.lock().load()?.token_state(token);
+        Ok(state == TokenState::Held)
+    }
+
+    /// Makes sure that the attempt of a held record is not its last. The worker's program has begun to stop.
+    pub(crate) fn spare_attempt(
+        &self,
+        session: &Session,
+        reader: &Reader,
+        token: Token,
+    ) -> Result<()> {
+        let topic = self.catalog.topic_of(reader)?;
+        let handle = self.groups.of_member(session, &topic, reader)?;
+        let mut locked = handle.lock();
+        let group = locked.load()?;
+        let is_held = group.token_state(token) == TokenState::Held;
+        match group.queue().zip(reader.options.work.as_ref()) {
+            Some((queue, policy)) if is_held => {
+                let id = queue.jobs().id_of(token);
+                queue.spare_attempt(handle.stored(), id, policy)
+            }
+            _ => Ok(()),
         }
     }
 
@@ -157,8 +200,7 @@ impl Subscriptions {
             .groups
             .named(&topic, reader.group.as_deref().unwrap_or_default());
         let mut locked = handle.lock();
-        // This finds that the member has gone, and takes back its records.
-        let group = locked.open(reader.options.work.as_ref())?;
+        let group = locked.leave(reader)?;
         let mut is_needed = group.has_members();
         if let Some(queue) = group.queue() {
             queue.report_failures(handle.stored(), session);

@@ -6,8 +6,11 @@
 mod dead_letters;
 mod fetch;
 mod member;
+mod suspects;
 
 use std::sync::Arc;
+
+use once_cell::sync::OnceCell;
 
 use crate::error::{Error, Result};
 use crate::store::Start;
@@ -35,6 +38,7 @@ pub(crate) struct Subscriptions {
     catalog: Arc<Catalog>,
     groups: Arc<Groups>,
     timers: Arc<Timers>,
+    has_resumed_isolations: OnceCell<()>,
 }
 
 impl Subscriptions {
@@ -55,6 +59,7 @@ impl Subscriptions {
             catalog: Arc::clone(catalog),
             groups: Arc::clone(groups),
             timers: Arc::clone(timers),
+            has_resumed_isolations: OnceCell::new(),
         }
     }
 

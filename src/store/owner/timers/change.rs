@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use super::claims::Claim;
 use super::index::TimerReader;
 use super::largest::hold_for;
-use super::pending::{PendingTimer, is_misdated, timer_record};
+use super::pending::{PendingTimer, timer_record};
 use super::{LIMIT_PER_RECORD_BYTE, TimerLog, Timers};
 use crate::config::{ConfigSet, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
@@ -56,7 +56,7 @@ impl Timers {
         let mut sets_any = false;
         for change in changes {
             change.id.as_deref().map_or(Ok(()), check_id)?;
-            if let TimerAction::Set(when, record) = &change.action {
+            if let Some((when, record)) = change.action.send() {
                 check_send(self, change, when, record)?;
                 // An invalid time must fail before the topic is created.
                 self.calendar.first(when, now_ms)?;
@@ -91,9 +91,9 @@ impl Timers {
                 Some(id) => TimerReader::new(&timer_log).find(&change.topic, id)?,
                 None => None,
             };
-            let earlier_bytes = earlier
-                .as_ref()
-                .map_or(0, |timer| added_bytes(&timer.with_due_time(timer.due_ms)));
+            let earlier_bytes = earlier.as_ref().map_or(0, |timer| {
+                added_bytes(&timer.with_times(timer.timing.due_ms, None))
+            });
             if let Some(record) = record_for(&timer_log, change, key, earlier)? {
                 // The tombstone of a timer is not kept.
                 effect.added += record.value.as_ref().map_or(0, |_| added_bytes(&record));
@@ -126,17 +126,22 @@ fn record_for(
     let (when, record) = match &change.action {
         TimerAction::Keep => return Ok(None),
         TimerAction::Cancel => return Ok(earlier.map(|_| Message::tombstone(key))),
-        TimerAction::Set(when, record) => (when, record),
+        TimerAction::Set(when, record) | TimerAction::Restart(when, record) => (when, record),
     };
     // A program sets its schedules at each start. That must not move their next time, or frequent restarts would skip them all.
-    let has_same_rule = |earlier: &PendingTimer| when.is_schedule() && earlier.when == *when;
-    let due_ms = match earlier.filter(has_same_rule) {
-        Some(earlier) if earlier.record == *record => return Ok(None),
-        // A *misdated* timer got its due time from a clock that was far ahead, so that time is not kept.
-        Some(earlier) if !is_misdated(when, earlier.set_ms, timer_log.now_ms()) => earlier.due_ms,
-        _ => timer_log.timers.calendar.first(when, timer_log.now_ms())?,
-    };
-    Ok(Some(timer_record(key, when, due_ms, record)))
+    let continues = when.is_schedule() && matches!(change.action, TimerAction::Set(..));
+    let (calendar, now) = (&timer_log.timers.calendar, timer_log.now());
+    match earlier.filter(|earlier| continues && earlier.when == *when) {
+        Some(earlier) if earlier.record == *record => Ok(None),
+        Some(mut earlier) => {
+            earlier.record = record.clone();
+            earlier.stored_again(calendar, now).map(Some)
+        }
+        None => {
+            let due_ms = calendar.first(when, now.wall_ms)?;
+            Ok(Some(timer_record(key, when, due_ms, None, record)))
+        }
+    }
 }
 
 /// Fails if the transaction was told whether this id is pending, and that answer is no longer true.

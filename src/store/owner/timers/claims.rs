@@ -46,7 +46,7 @@ impl Claims {
         }
     }
 
-    /// Claims the ids that are free now. Firing uses this, so that a slow transaction delays only its own timers.
+    /// Claims the ids that are free now. Firing uses this, so that a slow transaction delays only the topics of its own timers.
     pub(super) fn any(&self, hashes: impl Iterator<Item = TimerHash>) -> Claim<'_> {
         let mut taken = self.taken.lock();
         Claim {

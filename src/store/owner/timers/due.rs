@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::store::owner::clock::FirstSeen;
 use crate::types::Offset;
 
 /// 96 bits of a keyed hash of a timer's topic and id.
@@ -12,16 +13,24 @@ pub(super) type TimerHash = [u8; 12];
 /// Where the index has a timer. Entries sort in the order of firing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct DueEntry {
-    /// When the store next looks at the timer. That is its due time, unless it has failed or the clock was corrected.
+    /// When the store next looks at the timer. That is its due time, unless it has failed or the clock was set.
     pub(super) at_ms: i64,
     /// The offset of the timer's record in the timers' log.
     pub(super) offset: Offset,
 }
 
-/// Trees grow in small steps, so a million timers take about 80 bytes each and no insertion pauses.
+/// What the index has for an id, without padding.
+#[derive(Clone, Copy, Debug)]
+#[repr(C, packed(4))]
+struct ById {
+    entry: DueEntry,
+    seen: FirstSeen,
+}
+
+/// Trees grow in small steps, so a million timers take about 90 bytes each and no insertion pauses.
 #[derive(Debug, Default)]
 pub(super) struct DueIndex {
-    by_id: BTreeMap<TimerHash, DueEntry>,
+    by_id: BTreeMap<TimerHash, ById>,
     /// No topic has an empty set.
     by_topic: BTreeMap<String, BTreeSet<DueEntry>>,
 }
@@ -29,20 +38,27 @@ pub(super) struct DueIndex {
 impl DueIndex {
     /// The pending timer with this topic and id.
     pub(super) fn get(&self, hash: TimerHash) -> Option<DueEntry> {
-        self.by_id.get(&hash).copied()
+        self.by_id.get(&hash).map(|found| found.entry)
     }
 
-    /// Sets, replaces or removes a timer.
-    pub(super) fn set(&mut self, topic: &str, hash: TimerHash, new: Option<DueEntry>) {
-        let old = match new {
-            Some(new) => self.by_id.insert(hash, new),
-            None => self.by_id.remove(&hash),
-        };
-        old.inspect(|old| self.remove_entry(topic, *old));
-        match (new, self.by_topic.get_mut(topic)) {
-            (Some(new), Some(all)) => _ = all.insert(new),
-            (Some(new), None) => _ = self.by_topic.insert(topic.to_owned(), [new].into()),
-            (None, _) => {}
+    pub(super) fn first_seen(&self, hash: TimerHash) -> Option<FirstSeen> {
+        self.by_id.get(&hash).map(|found| found.seen)
+    }
+
+    /// Sets or replaces a timer.
+    pub(super) fn set(&mut self, topic: &str, hash: TimerHash, entry: DueEntry, seen: FirstSeen) {
+        if let Some(old) = self.by_id.insert(hash, ById { entry, seen }) {
+            self.remove_entry(topic, old.entry);
+        }
+        match self.by_topic.get_mut(topic) {
+            Some(all) => _ = all.insert(entry),
+            None => _ = self.by_topic.insert(topic.to_owned(), [entry].into()),
+        }
+    }
+
+    pub(super) fn remove(&mut self, topic: &str, hash: TimerHash) {
+        if let Some(old) = self.by_id.remove(&hash) {
+            self.remove_entry(topic, old.entry);
         }
     }
 

@@ -1,22 +1,23 @@
 //! Fires the *timers*, a store's sends for later, when they are due: makes each send, and deletes the timer in the same atomic write.
-//! A *schedule* is stored again with its next time instead. A *misdated* timer got its due time before the clock was corrected. It is
-//! stored again with a new time, and sends nothing yet.
+//! A *schedule* is stored again with its next time instead. A timer whose [provisional time](crate::store::owner::clock) must be
+//! added or dropped is stored again too, and sends nothing yet.
 //!
 //! A *round* reads the due timers, and *claims* them: it locks their ids against changes. The sends to all topics then share one write,
 //! and so one sync. If that is refused, it is divided until the refusal is down to one topic or one timer. Only that one waits: a topic
 //! *backs off*, and a timer is *postponed* in memory while the others pass it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::due::DueEntry;
 use super::index::TimerReader;
-use super::pending::{PendingTimer, is_misdated};
+use super::pending::PendingTimer;
 use super::{TimerLog, Timers};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Stopwatch;
 use crate::store::Message;
+use crate::store::owner::clock::Now;
 use crate::store::owner::space::WriteKind;
 use crate::types::to_usize;
 
@@ -53,11 +54,22 @@ impl Timers {
             return Ok(());
         };
         // The time is fixed, so that the loop ends although a schedule becomes due again.
-        let now_ms = timer_log.now_ms();
+        let now_ms = timer_log.now().wall_ms;
         self.backoffs.lock().until_ms.clear();
         while matches!(timer_log.fire_round(topic, now_ms)?, Round::Progress) {}
         Ok(())
     }
+}
+
+/// Keeps the timers of each topic up to the first that is not wanted, so that no send passes an earlier one.
+fn retain_first(timers: &mut Vec<PendingTimer>, is_wanted: impl Fn(&PendingTimer) -> bool) {
+    let mut stopped_topic = None;
+    timers.retain(|timer| {
+        if stopped_topic.as_ref() != Some(&timer.topic) && !is_wanted(timer) {
+            stopped_topic = Some(timer.topic.clone());
+        }
+        stopped_topic.as_ref() != Some(&timer.topic)
+    });
 }
 
 impl TimerLog<'_> {
@@ -88,20 +100,19 @@ impl TimerLog<'_> {
         }
         due_topics.sort();
         let mut due = self.read_due(&due_topics, now_ms, &mut backoffs);
-        // A timer that a running write has claimed is left for later. The end of that claim wakes the thread.
         let claim = timers.claims.any(due.iter().map(|timer| timer.hash));
-        if !due.is_empty() && !due.iter().any(|timer| claim.has(timer.hash)) {
+        let was_empty = due.is_empty();
+        // A timer that a running write has claimed is left for later. The end of that claim wakes the thread.
+        retain_first(&mut due, |timer| claim.has(timer.hash));
+        if due.is_empty() && !was_empty {
             return Ok(wait);
         }
-        due.retain(|timer| claim.has(timer.hash));
-        self.retain_unchanged(&mut due)?;
-        // A single send deletes its timer, and so may use the *reserve*, the space that a full store keeps for writes that free space.
-        // A timer that is stored again adds data. It gets a separate write, so that its refusal does not hold up the single sends.
-        let (renewed, single): (Vec<_>, Vec<_>) = due.into_iter().partition(|timer| {
-            timer.when.is_schedule() || is_misdated(&timer.when, timer.set_ms, now_ms)
+        let index = self.index()?;
+        retain_first(&mut due, |timer| {
+            index.due.get(timer.hash).map(|now| now.offset) == Some(timer.entry.offset)
         });
-        self.fire(&single, WriteKind::Settles, &mut backoffs)?;
-        self.fire(&renewed, WriteKind::Adds, &mut backoffs)?;
+        drop(index);
+        self.fire(&due.iter().collect::<Vec<_>>(), &mut backoffs)?;
         Ok(Round::Progress)
     }
 
@@ -150,12 +161,7 @@ impl TimerLog<'_> {
     }
 
     /// Stores the `timers`, which are claimed and grouped by topic. After a refusal it finds those that can be stored without the others.
-    fn fire(
-        &self,
-        timers: &[PendingTimer],
-        kind: WriteKind,
-        backoffs: &mut Backoffs,
-    ) -> Result<()> {
+    fn fire(&self, timers: &[&PendingTimer], backoffs: &mut Backoffs) -> Result<()> {
         let Some(first) = timers.first() else {
             return Ok(());
         };
@@ -164,8 +170,18 @@ impl TimerLog<'_> {
         {
             return Ok(());
         }
+        let now = self.now();
+        // A single send deletes its timer, and so may use the *reserve*, the space that a full store keeps for writes that free space.
+        // A timer that is stored again adds data.
+        let (ending, staying): (Vec<_>, Vec<_>) =
+            timers.iter().partition(|timer| timer.ends_by(now));
+        let kind = if staying.is_empty() {
+            WriteKind::Settles
+        } else {
+            WriteKind::Adds
+        };
         let stopwatch = Stopwatch::start();
-        let Err(error) = self.store_fired(timers, kind) else {
+        let Err(error) = self.store_fired(timers, kind, now) else {
             return Ok(());
         };
         self.timers.context.manager().health().check()?;
@@ -174,99 +190,92 @@ impl TimerLog<'_> {
         let backoff_ms =
             BACKOFF_MS.max(stopwatch.elapsed().as_millis().try_into().unwrap_or(0) * 4);
         // Such an error concerns the whole topic. Any other is caused by one timer, which halving the write finds.
-        let is_about_topic = error.lacks_space() && !self.may_fit_in_halves(timers, kind, &error)
+        let is_about_topic = error.lacks_space()
+            && !self.may_fit_in_halves(timers.len(), kind, &error)
             || error.kind() == ErrorKind::UnknownTopicOrPartition;
+        let is_store_full = error.lacks_space() && self.timers.context.is_store_refusal(&error);
         if by_topic().nth(1).is_some() {
-            return by_topic().try_for_each(|own| self.fire(own, kind, backoffs));
+            return by_topic().try_for_each(|own| self.fire(own, backoffs));
+        } else if is_store_full && !ending.is_empty() && !staying.is_empty() {
+            // Only here does a send pass an earlier one of its topic, because a full store must be able to get rid of its timers.
+            self.fire(&ending, backoffs)?;
+            self.fire(&staying, backoffs)?;
         } else if is_about_topic
-            && kind == WriteKind::Settles
-            && !self.is_too_large_for_reserve(first, &error)
+            && (!is_store_full
+                || kind == WriteKind::Settles && first.record.bytes() as u64 <= self.write_bytes())
         {
             self.back_off(&first.topic, &error, backoff_ms, backoffs);
         } else if is_about_topic || timers.len() == 1 {
+            // Smaller timers, or single sends, may still fit.
             self.postpone(timers, &error, backoff_ms.max(RETRY_MS), backoffs);
         } else {
             let (earlier, later) = timers.split_at(timers.len() / 2);
-            self.fire(earlier, kind, backoffs)?;
-            self.fire(later, kind, backoffs)?;
+            self.fire(earlier, backoffs)?;
+            self.fire(later, backoffs)?;
         }
         Ok(())
     }
 
-    /// Whether a write of `timers` was refused because it is larger than the store's reserve, which covers any single one.
-    pub(super) fn may_fit_in_halves(
-        &self,
-        timers: &[PendingTimer],
-        kind: WriteKind,
-        error: &Error,
-    ) -> bool {
-        timers.len() > 1
+    /// Whether a write of `count` timers was refused because it is larger than the store's reserve, which covers any single one.
+    pub(super) fn may_fit_in_halves(&self, count: usize, kind: WriteKind, error: &Error) -> bool {
+        count > 1
             && kind == WriteKind::Settles
             && error.lacks_space()
             && self.timers.context.is_store_refusal(error)
     }
 
-    /// Whether the store, and not the topic, has refused a timer that is larger than a usual write. Smaller ones may still fit.
-    fn is_too_large_for_reserve(&self, timer: &PendingTimer, error: &Error) -> bool {
-        self.timers.context.is_store_refusal(error)
-            && timer.record.bytes() as u64 > self.write_bytes()
-    }
-
-    fn store_fired(&self, timers: &[PendingTimer], kind: WriteKind) -> Result<()> {
+    fn store_fired(&self, timers: &[&PendingTimer], kind: WriteKind, now: Now) -> Result<()> {
         let calendar = &self.timers.calendar;
-        let now_ms = self.now_ms();
         let mut sends = Vec::new();
         let mut changes = Vec::new();
+        let mut continuing = BTreeSet::new();
         for own in timers.chunk_by(|a, b| a.topic == b.topic) {
             let mut records: Vec<&Message> = Vec::new();
             for timer in own {
-                if is_misdated(&timer.when, timer.set_ms, now_ms) {
-                    changes.push(timer.with_due_time(calendar.first(&timer.when, now_ms)?));
-                } else if timer.due_ms > now_ms {
-                    // The clock was set back since the timer was found due.
-                    self.move_to(timer, timer.due_ms);
-                } else if timer.when.is_schedule() {
-                    changes.push(timer.with_due_time(calendar.next(
-                        &timer.when,
-                        timer.due_ms,
-                        now_ms,
-                    )?));
+                if timer.timing.fires_ms(now) <= now.wall_ms {
                     records.push(&timer.record);
+                    changes.push(if timer.when.is_schedule() {
+                        timer.after_firing(calendar, now)?
+                    } else {
+                        timer.tombstone()
+                    });
+                } else if timer.timing.is_outdated(now) {
+                    changes.push(timer.stored_again(calendar, now)?);
+                    continuing.insert(timer.hash);
                 } else {
-                    changes.push(timer.tombstone());
-                    records.push(&timer.record);
+                    // The clock was set since the timer was found due.
+                    let at_ms = timer.timing.next_check_ms(now);
+                    self.timers.index.lock().move_to(timer, at_ms);
                 }
             }
             sends.push((self.timers.catalog.topic(&own[0].topic)?, records));
         }
         sends.push((Arc::clone(&self.topic), changes.iter().collect()));
-        self.timers.sends.store_own(&sends, kind)
-    }
-
-    fn move_to(&self, timer: &PendingTimer, at_ms: i64) {
-        let entry = DueEntry {
-            at_ms,
-            ..timer.entry
-        };
-        let mut index = self.timers.index.lock();
-        index.due.set(&timer.topic, timer.hash, Some(entry));
+        if continuing.is_empty() {
+            return self.timers.sends.store_own(&sends, kind);
+        }
+        self.timers.index.lock().continuing = continuing;
+        let stored = self.timers.sends.store_own(&sends, kind);
+        // The index must see these records while their timers are claimed. After a failure their delays only start again.
+        drop(self.index());
+        self.timers.index.lock().continuing.clear();
+        stored
     }
 
     /// Lets the other timers of the topic pass these.
     fn postpone(
         &self,
-        timers: &[PendingTimer],
+        timers: &[&PendingTimer],
         error: &Error,
         length_ms: i64,
         backoffs: &mut Backoffs,
     ) {
-        let at_ms = self.now_ms().saturating_add(length_ms);
+        let now = self.now();
         for timer in timers {
-            self.move_to(timer, at_ms);
             let mut index = self.timers.index.lock();
-            index
-                .postponed
-                .insert(timer.hash, (timer.topic.clone(), timer.due_ms));
+            index.move_to(timer, now.wall_ms.saturating_add(length_ms));
+            let late = (timer.topic.clone(), timer.timing.fires_ms(now));
+            index.postponed.insert(timer.entry.offset, late);
         }
         self.warn(
             &timers[0].topic,

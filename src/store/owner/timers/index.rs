@@ -4,22 +4,22 @@
 //! tombstone deletes it. The index maps a hash of that key to the due time and the record's offset. No write changes the index directly.
 //! Each use first reads the new records, so it is right even after a write whose outcome is unknown.
 //!
-//! A delay or a schedule gets its due time from the clock. If the clock was a year ahead and is corrected, such a timer would fire a
-//! year late. So one that was set more than `CORRECTION_MS` (three hours) after the present time is *misdated*, and its due time is
-//! computed again. A timer for a given date, `When::At`, does not depend on the clock.
+//! The index is sorted by wall time. After a step of the clock it reads all records again, and keeps only when it first saw each.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::TimerLog;
 use super::due::{DueEntry, DueIndex, TimerHash};
 use super::largest::LargeTimers;
-use super::pending::{CORRECTION_MS, PendingTimer, is_misdated};
+use super::pending::PendingTimer;
+use super::timing::Timing;
 use crate::error::Result;
 use crate::format::record::Record;
 use crate::format::timer::{self, TOPIC, Timer};
 use crate::log::{Cursor, CursorOptions};
+use crate::store::Message;
+use crate::store::owner::clock::{Now, Step, StepDetector};
 use crate::store::owner::space::stored_bytes;
-use crate::store::{Message, When};
 use crate::types::Offset;
 
 /// One step reads this many records, so that a load can be interrupted.
@@ -28,14 +28,17 @@ const STEP_RECORDS: usize = 16_384;
 #[derive(Default)]
 pub(super) struct Index {
     pub(super) due: DueIndex,
-    /// The topic and the original due time of each timer whose send has failed. `due` holds the time of its retry instead, so the
-    /// metrics need this to report how late it is.
-    pub(super) postponed: BTreeMap<TimerHash, (String, i64)>,
+    /// The topic and the original due time of each timer whose send has failed, by the offset of its record. `due` holds the time of its
+    /// retry instead, so the metrics need this to report how late it is.
+    pub(super) postponed: BTreeMap<Offset, (String, i64)>,
+    /// The claimed timers that a round is storing again without firing them. Their delays go on elapsing.
+    pub(super) continuing: BTreeSet<TimerHash>,
     large: LargeTimers,
     /// The index reflects the records below this offset.
     position: Offset,
-    /// The latest time at which a delay or a schedule in the index was set. If the clock shows far less, it was corrected.
-    latest_set_ms: i64,
+    steps: StepDetector,
+    /// The records below this offset were stored before the clock last moved far forward.
+    before_jump: Offset,
     has_warned: bool,
 }
 
@@ -57,11 +60,16 @@ impl Index {
         let log = timer_log.topic.first_log();
         // A read-only store must first see what the writing process has appended.
         timer_log.topic.refresh(log)?;
-        let now_ms = timer_log.now_ms();
         let end = log.last_stable_offset();
-        // After a truncation, or after the clock was set back far, the index is built again from the start.
-        if self.position > end || self.latest_set_ms > now_ms.saturating_add(CORRECTION_MS) {
+        // The log was truncated.
+        if self.position > end {
             *self = Self::default();
+        }
+        if let Some(step) = self.steps.observe(timer_log.now()) {
+            if step == Step::FarForward {
+                self.before_jump = end;
+            }
+            self.position = Offset::ZERO;
         }
         if self.position == end {
             return Ok(true);
@@ -75,34 +83,33 @@ impl Index {
                 Err(_) if start < log.start_offset() => return Ok(false),
                 records => records?,
             };
+            let now = timer_log.now();
             count += records.len();
             let is_empty = records.is_empty();
             for record in records.iter() {
-                self.apply(timer_log, &record, now_ms);
+                self.apply(timer_log, &record, now);
             }
             self.position = if is_empty { end } else { cursor.position() };
         }
         Ok(self.position >= end)
     }
 
-    fn apply(&mut self, timer_log: &TimerLog<'_>, record: &Record<'_>, now_ms: i64) {
+    fn apply(&mut self, timer_log: &TimerLog<'_>, record: &Record<'_>, now: Now) {
         let Some((key, (topic, _))) = record
             .key
             .and_then(|key| Some((key, timer::parse_key(key)?)))
         else {
             return;
         };
-        let set_ms = record.timestamp.0;
-        let at_ms = match record.value.map(Timer::parse) {
+        let hash = timer_log.timers.hash(key);
+        let known = self.due.get(hash).map(|known| known.offset);
+        // After a step of the clock, the earlier records of a timer are read again too.
+        if known > Some(record.offset) {
+            return;
+        }
+        let timer = match record.value.map(Timer::parse) {
             None => None,
-            // It is made due now. Firing then stores it with a corrected time, instead of sending it.
-            Some(Ok(timer)) if is_misdated(&timer.when, set_ms, now_ms) => Some(now_ms),
-            Some(Ok(timer)) => {
-                if !matches!(timer.when, When::At(_)) {
-                    self.latest_set_ms = self.latest_set_ms.max(set_ms);
-                }
-                Some(timer.due_ms)
-            }
+            Some(Ok(timer)) => Some(timer),
             // A later release may have written it, so it is not deleted.
             Some(Err(error)) => {
                 if !std::mem::replace(&mut self.has_warned, true) {
@@ -114,13 +121,37 @@ impl Index {
                 None
             }
         };
-        let offset = record.offset;
-        let entry = at_ms.map(|at_ms| DueEntry { at_ms, offset });
-        let hash = timer_log.timers.hash(key);
-        self.postponed.remove(&hash);
+        known.inspect(|offset| _ = self.postponed.remove(offset));
         self.large
-            .set(hash, entry.map_or(0, |_| stored_bytes(record)));
-        self.due.set(topic, hash, entry);
+            .set(hash, timer.as_ref().map_or(0, |_| stored_bytes(record)));
+        let Some(timer) = timer else {
+            return self.due.remove(topic, hash);
+        };
+        let is_same = known == Some(record.offset) || self.continuing.contains(&hash);
+        let seen = self.due.first_seen(hash).filter(|_| is_same);
+        let seen = seen.unwrap_or(now.first_seen());
+        let timing = Timing::new(
+            &timer,
+            record.timestamp.0,
+            seen,
+            record.offset < self.before_jump,
+        );
+        let entry = DueEntry {
+            at_ms: timing.next_check_ms(now),
+            offset: record.offset,
+        };
+        self.due.set(topic, hash, entry, seen);
+    }
+
+    /// Sets when the store next looks at a timer. The caller has claimed it.
+    pub(super) fn move_to(&mut self, timer: &PendingTimer, at_ms: i64) {
+        if let Some(seen) = self.due.first_seen(timer.hash) {
+            let entry = DueEntry {
+                at_ms,
+                ..timer.entry
+            };
+            self.due.set(&timer.topic, timer.hash, entry, seen);
+        }
     }
 }
 
@@ -155,6 +186,7 @@ impl<'b> TimerReader<'b> {
         if found.is_none() {
             let mut index = self.timer_log.timers.index.lock();
             index.due.remove_entry(topic, entry);
+            index.postponed.remove(&entry.offset);
         }
         Ok(found)
     }
@@ -170,28 +202,20 @@ impl<'b> TimerReader<'b> {
         let key = record.key.unwrap_or_default();
         let (topic, id) = timer::parse_key(key).unwrap_or_default();
         let timer = Timer::parse(record.value.unwrap_or_default())?;
+        let hash = self.timer_log.timers.hash(key);
+        let index = self.timer_log.timers.index.lock();
+        let seen = index.due.first_seen(hash);
+        let seen = seen.unwrap_or_else(|| self.timer_log.now().first_seen());
+        let precedes_jump = record.offset < index.before_jump;
+        drop(index);
         Ok(Some(PendingTimer {
             topic: topic.to_owned(),
             id: id.to_owned(),
-            hash: self.timer_log.timers.hash(key),
+            hash,
             entry,
-            due_ms: timer.due_ms,
-            set_ms: record.timestamp.0,
+            timing: Timing::new(&timer, record.timestamp.0, seen, precedes_jump),
             record: Message::copy_of(timer.key, timer.value, record.headers, None),
             when: timer.when,
         }))
-    }
-}
-
-impl TimerLog<'_> {
-    /// Removes from `timers` those that were fired, cancelled or replaced since they were read. The caller must have locked their ids,
-    /// so that the remaining ones cannot change afterwards.
-    pub(super) fn retain_unchanged(&self, timers: &mut Vec<PendingTimer>) -> Result<()> {
-        let index = self.index()?;
-        timers.retain(|timer| {
-            let now = index.due.get(timer.hash);
-            now.is_some_and(|now| now.offset == timer.entry.offset)
-        });
-        Ok(())
     }
 }

@@ -13,7 +13,8 @@ use super::index::TimerReader;
 use super::pending::PendingTimer;
 use super::{TimerLog, Timers};
 use crate::error::Result;
-use crate::store::job_list::describe_schedule;
+use crate::store::job_list::{after_partial_change, describe_schedule};
+use crate::store::owner::clock::Now;
 use crate::store::owner::continuation::Continuation;
 use crate::store::owner::receipts::{Receipt, record_intent};
 use crate::store::owner::space::WriteKind;
@@ -27,9 +28,9 @@ const STEP_TIMERS: usize = 4096;
 /// Starts the `next` of a page of scheduled sends.
 const LISTING: char = 's';
 
-fn describe(timer: &PendingTimer) -> JobInfo {
+fn describe(timer: &PendingTimer, now: Now) -> JobInfo {
     JobInfo {
-        due_ms: Some(timer.due_ms),
+        due_ms: Some(timer.timing.listed_ms(now)),
         schedule: describe_schedule(&timer.when),
         ..JobInfo::new(timer.id.clone(), JobState::Scheduled, &timer.record)
     }
@@ -71,19 +72,18 @@ impl TimerLog<'_> {
         Ok((found, None))
     }
 
-    /// Claims the timers that match and are `wanted`, some at a time, and passes them to `change`. Returns their number.
+    /// Claims the timers that match and are `wanted`, some at a time, and passes them to `change`.
     fn change_each(
         &self,
         topic: &str,
         filter: &JobFilter,
         is_wanted: impl Fn(&PendingTimer) -> bool,
-        change: impl Fn(&[PendingTimer]) -> Result<()>,
-    ) -> Result<u64> {
+        mut change: impl FnMut(&[PendingTimer]) -> Result<()>,
+    ) -> Result<()> {
         // Timers that are set from now on are left alone, so that the loop ends.
         let end = self.topic.first_log().end_offset();
         // The index sorts a topic's timers by due time, and each step continues at an entry of it.
         let mut next = Some(DueEntry::default());
-        let mut count = 0;
         while let Some(first) = next {
             let mut found;
             (found, next) = self.select(topic, filter, first, usize::MAX)?;
@@ -111,17 +111,19 @@ impl TimerLog<'_> {
             if !current.is_empty() {
                 change(&current)?;
             }
-            count += current.len() as u64;
         }
-        Ok(count)
+        Ok(())
     }
 
     /// Deletes those of the `timers` that are not schedules after sending all to `target`. Without one, it deletes all.
+    ///
+    /// It adds the timers that it has changed to `count`, also if it then fails.
     fn end(
         &self,
         timers: &[PendingTimer],
         target: Option<&Arc<Topic>>,
         kind: WriteKind,
+        count: &mut u64,
     ) -> Result<()> {
         let ended = timers
             .iter()
@@ -131,17 +133,29 @@ impl TimerLog<'_> {
         let mut sends = Vec::from_iter(target.map(|target| (Arc::clone(target), records())));
         sends.push((Arc::clone(&self.topic), tombstones.iter().collect()));
         match self.timers.sends.store_own(&sends, kind) {
-            Err(error) if self.may_fit_in_halves(timers, kind, &error) => {
+            Err(error) if self.may_fit_in_halves(timers.len(), kind, &error) => {
                 let (earlier, later) = timers.split_at(timers.len() / 2);
-                self.end(earlier, target, kind)?;
-                self.end(later, target, kind)
+                self.end(earlier, target, kind, count)?;
+                self.end(later, target, kind, count)
             }
-            stored => stored,
+            stored => stored.map(|()| *count += timers.len() as u64),
         }
     }
 
-    fn delete(&self, timers: &[PendingTimer]) -> Result<()> {
-        self.end(timers, None, WriteKind::Settles)
+    /// Deletes the timers that match and are `wanted`, and returns their number.
+    fn delete(
+        &self,
+        topic: &str,
+        filter: &JobFilter,
+        is_wanted: impl Fn(&PendingTimer) -> bool,
+    ) -> Result<u64> {
+        let mut count = 0;
+        let outcome = self.change_each(topic, filter, is_wanted, |timers| {
+            self.end(timers, None, WriteKind::Settles, &mut count)
+        });
+        outcome
+            .map(|()| count)
+            .map_err(|error| after_partial_change(error, count))
     }
 }
 
@@ -174,8 +188,9 @@ impl Timers {
             },
             max,
         )?;
+        let now = timer_log.now();
         Ok(JobPage {
-            jobs: found.iter().map(describe).collect(),
+            jobs: found.iter().map(|timer| describe(timer, now)).collect(),
             next: next.map(|next| {
                 Continuation {
                     number: next.at_ms,
@@ -201,6 +216,7 @@ impl Timers {
         let target = self.catalog.topic(topic)?;
         // Small writes fit in a topic with a small limit.
         let bytes_max = to_usize(target.config().retention_bytes.unwrap_or(u64::MAX) / 16);
+        let mut count = 0;
         let send = |timers: &[PendingTimer]| {
             let largest = timers.iter().map(|timer| timer.record.bytes()).max();
             for some in timers.chunks((bytes_max / largest.unwrap_or(1)).max(1)) {
@@ -211,24 +227,23 @@ impl Timers {
                 } else {
                     WriteKind::Settles
                 };
-                timer_log.end(some, Some(&target), kind)?;
+                timer_log.end(some, Some(&target), kind, &mut count)?;
             }
             Ok(())
         };
-        timer_log.change_each(
-            topic,
-            filter,
-            |timer| filter.retries(&describe(timer)),
-            send,
-        )
+        let is_wanted = |timer: &PendingTimer| filter.retries(&describe(timer, timer_log.now()));
+        let outcome = timer_log.change_each(topic, filter, is_wanted, send);
+        outcome
+            .map(|()| count)
+            .map_err(|error| after_partial_change(error, count))
     }
 
     pub(crate) fn discard(&self, topic: &str, filter: &JobFilter) -> Result<u64> {
         let Some(timer_log) = self.log()? else {
             return Ok(0);
         };
-        let is_wanted = |timer: &PendingTimer| filter.discards(&describe(timer));
-        timer_log.change_each(topic, filter, is_wanted, |timers| timer_log.delete(timers))
+        let is_wanted = |timer: &PendingTimer| filter.discards(&describe(timer, timer_log.now()));
+        timer_log.delete(topic, filter, is_wanted)
     }
 
     /// Discards all timers of a topic, including its schedules.
@@ -236,9 +251,8 @@ impl Timers {
         let Some(timer_log) = self.log()? else {
             return Ok(());
         };
-        let all = JobFilter::default();
         timer_log
-            .change_each(topic, &all, |_| true, |timers| timer_log.delete(timers))
+            .delete(topic, &JobFilter::default(), |_| true)
             .map(drop)
     }
 
@@ -255,7 +269,7 @@ impl Timers {
                 let due_ms = postponed
                     .map(|(_, due_ms)| *due_ms)
                     .fold(first.at_ms, i64::min);
-                let late_ms = (timer_log.now_ms() - due_ms).max(0);
+                let late_ms = (timer_log.now().wall_ms - due_ms).max(0);
                 // Writing to a string cannot fail.
                 let _ = writeln!(
                     counts,

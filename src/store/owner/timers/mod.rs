@@ -10,7 +10,7 @@
 //!
 //! | File | Job |
 //! |---|---|
-//! | `pending` | A timer's record |
+//! | `pending`, `timing` | A timer's record, and when it is due |
 //! | `index`, `due` | The index, and how it follows the log |
 //! | `claims` | The locks on ids |
 //! | `largest` | The space that is kept to fire them |
@@ -28,6 +28,7 @@ mod largest;
 mod manage;
 mod pending;
 mod thread;
+mod timing;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -39,6 +40,7 @@ use crate::error::Result;
 use crate::format::timer::TOPIC;
 use crate::format::uuid::Uuid;
 use crate::store::calendar::Calendar;
+use crate::store::owner::clock::Now;
 use crate::store::owner::context::Context;
 use crate::store::owner::sends::Sends;
 use crate::store::owner::topics::{Catalog, Topic};
@@ -149,8 +151,8 @@ struct TimerLog<'a> {
 }
 
 impl<'a> TimerLog<'a> {
-    fn now_ms(&self) -> i64 {
-        self.timers.context.now().0
+    fn now(&self) -> Now {
+        Now::of(&**self.timers.context.manager().clock())
     }
 
     fn write_bytes(&self) -> u64 {

@@ -1,11 +1,12 @@
 //! A *timer* is a send for later. While it is pending, it is the latest record of its topic and id in the timers' log.
 
 use super::due::{DueEntry, TimerHash};
-use crate::format::timer::{self, Timer};
+use super::timing::Timing;
+use crate::error::Result;
+use crate::format::timer::{self, Provisional, Timer};
+use crate::store::calendar::Calendar;
+use crate::store::owner::clock::Now;
 use crate::store::{Message, When};
-
-/// A clock that shows this much less than the time at which a timer was set counts as corrected, as in cron.
-pub(super) const CORRECTION_MS: i64 = 3 * 3_600_000;
 
 /// A timer as it is stored.
 pub(super) struct PendingTimer {
@@ -14,9 +15,7 @@ pub(super) struct PendingTimer {
     pub(super) hash: TimerHash,
     pub(super) entry: DueEntry,
     pub(super) when: When,
-    pub(super) due_ms: i64,
-    /// When it was stored.
-    pub(super) set_ms: i64,
+    pub(super) timing: Timing,
     /// What it sends to `topic`.
     pub(super) record: Message,
 }
@@ -27,23 +26,48 @@ impl PendingTimer {
         Message::tombstone(timer::write_key(&self.topic, &self.id))
     }
 
-    /// The record that replaces it, as after a schedule has fired.
-    pub(super) fn with_due_time(&self, due_ms: i64) -> Message {
+    /// The record that stores it with these times.
+    pub(super) fn with_times(&self, due_ms: i64, provisional: Option<Provisional>) -> Message {
         let key = timer::write_key(&self.topic, &self.id);
-        timer_record(key, &self.when, due_ms, &self.record)
+        timer_record(key, &self.when, due_ms, provisional, &self.record)
+    }
+
+    /// The record that stores it with the same due time, and with a provisional time if the clock needs one.
+    pub(super) fn stored_again(&self, calendar: &Calendar, now: Now) -> Result<Message> {
+        let provisional_ms = match self.timing.provisional_ms(now) {
+            Some(kept_ms) => kept_ms,
+            None => calendar.first(&self.when, now.wall_ms)?,
+        };
+        let provisional = self.timing.provisional_at(provisional_ms, now);
+        Ok(self.with_times(self.timing.due_ms, provisional))
+    }
+
+    /// The record that stores a schedule after it has fired. A suspect clock advances only the provisional time.
+    pub(super) fn after_firing(&self, calendar: &Calendar, now: Now) -> Result<Message> {
+        let next_ms = calendar.next(&self.when, self.timing.fires_ms(now), now.wall_ms)?;
+        Ok(match self.timing.provisional_at(next_ms, now) {
+            None => self.with_times(next_ms, None),
+            provisional => self.with_times(self.timing.due_ms, provisional),
+        })
+    }
+
+    /// Whether its next write deletes it.
+    pub(super) fn ends_by(&self, now: Now) -> bool {
+        !self.when.is_schedule() && self.timing.fires_ms(now) <= now.wall_ms
     }
 }
 
-/// Whether a due time was computed from a clock that has since been corrected, and so must be computed again. A time
-/// that the program has given as a date does not depend on the clock.
-pub(super) fn is_misdated(when: &When, set_ms: i64, now_ms: i64) -> bool {
-    !matches!(when, When::At(_)) && set_ms > now_ms.saturating_add(CORRECTION_MS)
-}
-
 /// The record that stores the send of `record`.
-pub(super) fn timer_record(key: Vec<u8>, when: &When, due_ms: i64, record: &Message) -> Message {
+pub(super) fn timer_record(
+    key: Vec<u8>,
+    when: &When,
+    due_ms: i64,
+    provisional: Option<Provisional>,
+    record: &Message,
+) -> Message {
     let timer = Timer {
         due_ms,
+        provisional,
         when: when.clone(),
         key: record.key.as_deref(),
         value: record.value.as_deref(),

@@ -120,7 +120,7 @@ impl TimerThread {
         let is_loaded = timers.index.lock().follow(&timer_log)?;
         timers.is_loading.store(!is_loaded, SeqCst);
         if is_loaded {
-            timer_log.fire_round(None, timer_log.now_ms())
+            timer_log.fire_round(None, timer_log.now().wall_ms)
         } else {
             Ok(Round::Progress)
         }

@@ -8,9 +8,10 @@
 use super::{Catalog, Topic};
 use crate::config::{ConfigSet, TopicKind};
 use crate::error::{Error, Result};
+use crate::format::group_notes::read_jobs;
 use crate::log::Log;
 use crate::store::Start;
-use crate::store::owner::read::{distance, start_of};
+use crate::store::owner::read::{count_records, live_start, start_of};
 use crate::store::owner::sessions::Session;
 
 /// The key under which a queue lists its groups.
@@ -162,17 +163,30 @@ impl ListedGroups<'_> {
         self.add(topic, group)
     }
 
+    /// How many of the records that a new group would get another group has finished, also after an unfinished one.
+    fn count_finished(self, log: &Log, group: &str) -> Result<u64> {
+        let manager = self.0.context.manager();
+        let noted = manager.noted(log, group)?;
+        let start = live_start(log);
+        let committed = noted.position.unwrap_or(start);
+        let mut unfinished = 0;
+        let head = read_jobs(committed, &noted.notes, |_, job| {
+            unfinished += u64::from(job.offset >= start);
+        });
+        let (end, unfinished) = head.map_or((committed, 0), |head| (head.next, unfinished));
+        Ok(count_records(manager, log, start..end.max(start)).saturating_sub(unfinished))
+    }
+
     /// Warns if a new group starts with records that others have finished. It may be an old group under another name, whose jobs
     /// would silently run again.
     fn warn_of_finished(self, session: &Session, topic: &Topic, group: &str) -> Result<()> {
         let mut count = 0;
         for log in topic.logs() {
-            let mut furthest = log.start_offset();
+            let mut most = 0;
             for other in self.of(log) {
-                let committed = self.0.context.manager().committed_offset(log, &other)?;
-                furthest = furthest.max(committed.unwrap_or(furthest));
+                most = most.max(self.count_finished(log, &other)?);
             }
-            count += distance(log.start_offset(), furthest);
+            count += most;
         }
         if count > 0 {
             let text = format_args!(

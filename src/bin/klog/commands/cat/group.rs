@@ -2,17 +2,26 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
+use klog::config::Resolved;
 use klog::error::{Error, Result};
-use klog::inspect::holding_groups;
+use klog::inspect::{Selection, holding_groups};
+use klog::io::Stopwatch;
 use klog::log::escape;
-use klog::store::{TopicOptions, admin};
-use klog::{Cursor, CursorOptions, Log, Manager, Offset, OffsetReset, TopicKind, WriteDurability};
+use klog::store::TopicOptions;
+use klog::unstable::{check_not_paused, is_dead_letter_queue};
+use klog::{
+    Cursor, CursorOptions, Log, Manager, Offset, OffsetReset, TopicKind, TopicPartition,
+    WriteDurability,
+};
 
 use super::args::CatArgs;
 use crate::options::args::Place;
 use crate::records::Format;
-use crate::store;
+use crate::{memory, store};
+
+const PAUSE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Rejects the options with which no single offset separates the printed records from the others.
 pub(crate) fn check(args: &CatArgs, format: &Format) -> Result<()> {
@@ -34,7 +43,7 @@ pub(super) fn add_to_queue(dir: &Path, log: &Log, group: &str) {
     let topic = &*log.partition().topic;
     let holders = holding_groups(log);
     if log.config().kind() != Some(TopicKind::Queue)
-        || admin::dead_letter_source(topic).is_some()
+        || is_dead_letter_queue(topic)
         || holders.is_empty()
         || holders.iter().any(|holder| holder == group)
     {
@@ -53,24 +62,48 @@ pub(super) fn add_to_queue(dir: &Path, log: &Log, group: &str) {
     }
 }
 
-/// Refuses to undo the work of a group's workers.
-pub(super) fn check_nothing_repeats(manager: &Manager, log: &Log, group: &str) -> Result<()> {
-    let source = admin::dead_letter_source(&log.partition().topic);
-    if source.is_some_and(|(_, own)| own == group) && log.config().kind().is_some() {
-        return Err(Error::invalid_argument(format!(
-            "a commit of `cat` in {} would drop the dead and requeued jobs of group {}; omit --group, or use `klog jobs`",
-            log.partition(),
-            escape(group)
-        )));
+/// Tells whether a store's group is paused.
+pub(super) struct PauseCheck {
+    /// It has the topic's first partition, which stores that, whichever partitions are printed.
+    manager: Manager,
+    topic: String,
+    group: String,
+    checked: Stopwatch,
+}
+
+impl PauseCheck {
+    /// Returns `None` for a topic that the store has not declared.
+    pub(super) fn open(
+        dir: &Path,
+        config: &Resolved,
+        log: &Log,
+        group: &str,
+    ) -> Result<Option<Self>> {
+        if log.config().kind().is_none() {
+            return Ok(None);
+        }
+        let topic = &*log.partition().topic;
+        let first = Selection::new(vec![dir.to_owned()], vec![TopicPartition::new(topic, 0)]);
+        Ok(Some(Self {
+            manager: first.open_consumer(&memory::files(), config)?,
+            topic: topic.to_owned(),
+            group: group.to_owned(),
+            checked: Stopwatch::start(),
+        }))
     }
-    match admin::finished_ahead(manager, log, group)? {
-        0 => Ok(()),
-        finished => Err(Error::invalid_argument(format!(
-            "the workers of group {} have finished {finished} of the records after its offset in {}, and a commit of `cat` would \
-             run those again; look with --no-commit, or skip jobs with `klog jobs --discard`",
-            escape(group),
-            log.partition()
-        ))),
+
+    pub(super) fn check(&mut self) -> Result<()> {
+        self.manager.refresh()?;
+        self.checked = Stopwatch::start();
+        check_not_paused(&self.manager, &self.topic, &self.group)
+    }
+
+    /// For a backlog, in which a check for each batch would cost too much.
+    pub(super) fn check_if_due(&mut self) -> Result<()> {
+        if self.checked.elapsed() < PAUSE_CHECK_INTERVAL {
+            return Ok(());
+        }
+        self.check()
     }
 }
 

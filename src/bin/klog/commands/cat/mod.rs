@@ -12,8 +12,8 @@ use klog::error::{Error, ErrorKind, Result};
 use klog::format::batches::Batches;
 use klog::format::record::Record;
 use klog::log::{Cursor, FirstBatch, Log, ReadOptions};
-use klog::store::admin;
 use klog::types::Offset;
+use klog::unstable::{check_can_commit, expired_times, is_dead_letter_queue};
 use klog::{Manager, WriteDurability};
 
 use crate::options::args::Place;
@@ -25,7 +25,7 @@ use crate::records::{Format, unescaped_key};
 use crate::verb::{Loads, Verb};
 use crate::{memory, select, store};
 use args::CatArgs;
-use group::Position;
+use group::{PauseCheck, Position};
 use range::{Range, is_following};
 
 impl Verb for CatArgs {
@@ -45,7 +45,7 @@ impl CatArgs {
     fn lists_dead_letters(&self) -> bool {
         matches!(self.from, Place::Start)
             && self.group.is_none()
-            && admin::dead_letter_source(&self.log.name.text).is_some()
+            && is_dead_letter_queue(&self.log.name.text)
             && store::dir_of(&self.log.dir.dirs()).is_some()
     }
 
@@ -82,13 +82,16 @@ fn cat(args: &CatArgs) -> Exit {
     let is_named = args.print_partition || (matches!(format, Format::Json) && topic.is_some());
     let prefix = |log: &Log| format.prefix(log.partition(), is_named);
     let mut followed = Followed::open(selection, topic, &config, args.needs_offsets())?;
+    let mut pause = None;
     if let Some(group) = args.group.as_deref().filter(|_| !args.no_commit)
         && let Some(dir) = store::dir_of(&args.log.dir.dirs())
     {
         for log in followed.logs() {
-            group::check_nothing_repeats(followed.latest_manager(), log, group)?;
+            check_can_commit(followed.latest_manager(), log, group)?;
         }
         if let Some(log) = followed.logs().next() {
+            pause = PauseCheck::open(dir, &config, log, group)?;
+            pause.iter_mut().try_for_each(PauseCheck::check)?;
             group::add_to_queue(dir, log, group);
         }
     }
@@ -105,6 +108,7 @@ fn cat(args: &CatArgs) -> Exit {
         out: std::io::BufWriter::with_capacity(1 << 16, std::io::stdout().lock()),
         left: args.count.unwrap_or(u64::MAX),
         filter,
+        pause,
     };
     match &format {
         Format::Raw => printer.print_raw(args, &mut readers[0], &mut followed)?,
@@ -240,6 +244,7 @@ struct Printer<W: Write> {
     out: W,
     left: u64,
     filter: Filter,
+    pause: Option<PauseCheck>,
 }
 
 impl<W: Write> Printer<W> {
@@ -286,6 +291,7 @@ impl<W: Write> Printer<W> {
             // Decided before the refresh, so that the last round has every record that arrived in time.
             is_waiting = is_following(args);
             followed.refresh()?;
+            self.pause.iter_mut().try_for_each(PauseCheck::check)?;
             for log in followed.open_new(!is_waiting)? {
                 let reader = Reader::of_new_partition(args, &log, prefix(&log))?;
                 readers.push(reader.resumed(args, followed.latest_manager())?);
@@ -310,6 +316,9 @@ impl<W: Write> Printer<W> {
                 return self.commit(&mut reader.group, place, true).map(|()| true);
             }
             self.commit(&mut reader.group, place, false)?;
+            self.pause
+                .iter_mut()
+                .try_for_each(PauseCheck::check_if_due)?;
             let records = match reader.cursor.next_records(RECORDS_AT_ONCE) {
                 Ok(records) if records.is_empty() => {
                     let end = reader.cursor.position();
@@ -323,6 +332,8 @@ impl<W: Write> Printer<W> {
                     continue;
                 }
             };
+            // A group gets what a subscription would. Without one, `cat` shows what is stored.
+            let expired = args.group.as_ref().map_or(0..0, |_| expired_times(&log));
             for (i, record) in records.iter().enumerate() {
                 if record.offset >= reader.range.upto || self.left == 0 {
                     return self
@@ -330,6 +341,7 @@ impl<W: Write> Printer<W> {
                         .map(|()| true);
                 }
                 let is_wanted = reader.range.has_time(record.timestamp)
+                    && !expired.contains(&record.timestamp.0)
                     && !reader.range.requeued.is_amid_dead(record.offset)
                     && self.filter.wants(&record);
                 let Some(batch) = records.batch_of(i).filter(|_| is_wanted) else {

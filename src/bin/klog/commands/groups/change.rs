@@ -9,7 +9,7 @@ use klog::inspect::holding_groups;
 use klog::log::{FindingKind, escape};
 use klog::manager::Manager;
 use klog::types::TopicPartition;
-use klog::unstable::backlog_start;
+use klog::unstable::{backlog_start, has_dead_letters_of};
 
 use super::scenario::Scenario;
 use super::store::{Route, Step, place, store};
@@ -105,9 +105,10 @@ pub(super) fn change(args: &GroupsArgs) -> Exit {
         }
         if route == Route::Store {
             let dir = &run.selection.dirs[0];
-            notes.extend(in_store::consequences(manager, dir, &steps)?);
+            let aim = change.scenario.aim();
+            notes.extend(in_store::consequences(manager, dir, &steps, aim)?);
             if change.apply {
-                crate::store::change(dir, |store| in_store::apply(manager, store, &steps))?;
+                crate::store::change(dir, |store| in_store::apply(manager, store, &steps, aim))?;
             }
         } else if change.apply || route == Route::Owner {
             // The owner's preview keeps the commits in memory, and shows whether they are possible.
@@ -204,7 +205,7 @@ fn plan(
             }
             log => log.map_err(at)?,
         };
-        if in_store::has_dead_letters_of(&log, &group) {
+        if has_dead_letters_of(&log, &group) {
             if change.all_topics {
                 continue;
             }

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klog::inspect::holding_groups;
 use klog::log::escape;
+use klog::unstable::has_dead_letters_of;
 use klog::{GroupOffset, Manager};
-
-use super::in_store::has_dead_letters_of;
 
 /// Warns once per group and topic about the partitions in which a group of `klog.retention.groups` has no committed offset.
 /// `only` selects one group.

@@ -1,43 +1,69 @@
 //! Changes the offsets of a store's groups, whose members may be running.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use klog::log::escape;
-use klog::store::{Position, admin};
-use klog::{ErrorKind, Log, Manager, Offset, Result, Store, TopicKind};
+use klog::store::{Position, TopicStatus, admin};
+use klog::unstable::{dead_letters, requeued_count};
+use klog::{ErrorKind, Manager, Offset, Result, Store, TopicKind};
 
+use super::scenario::Aim;
 use super::store::Step;
-
-pub(super) fn has_dead_letters_of(log: &Log, group: &str) -> bool {
-    log.config().kind().is_some()
-        && admin::dead_letter_source(&log.partition().topic).is_some_and(|(_, own)| own == group)
-}
 
 /// Splits the steps into those of one group in one topic.
 fn by_group<'s>(steps: &'s [&'s Step]) -> impl Iterator<Item = &'s [&'s Step]> {
     steps.chunk_by(|a, b| a.group == b.group && a.log.partition().topic == b.log.partition().topic)
 }
 
-/// Returns the steps that raise the offset of a group of workers, which only skip jobs, and the others.
-fn split_skips<'s>(manager: &Manager, steps: &'s [Step]) -> (Vec<&'s Step>, Vec<&'s Step>) {
-    let logs = manager.logs();
-    let with_workers: BTreeSet<_> = logs
-        .iter()
-        .filter(|log| log.config().kind().is_some())
-        .filter_map(|log| admin::dead_letter_source(&log.partition().topic))
-        .collect();
-    steps.iter().partition(|step| {
-        // A group that is at the end already may still have requeued jobs to skip.
-        let stays_at_end = step.new == step.old && step.new == Some(step.log.end_offset());
-        let rises = step.old.is_some() && step.new > step.old;
-        (rises || stays_at_end)
-            && with_workers.contains(&(&*step.log.partition().topic, &*step.group))
+/// What the store does for the steps. A step can be in both lists.
+struct Changes<'s> {
+    /// They set the offset, and replay what follows it.
+    resets: Vec<&'s Step>,
+    /// They only finish the jobs before the offset, including the requeued ones.
+    skips: Vec<&'s Step>,
+}
+
+impl<'s> Changes<'s> {
+    fn of(manager: &Manager, steps: &'s [Step], aim: Aim) -> Self {
+        let has_workers = |step: &Step| dead_letters(manager, &step.log, &step.group).is_some();
+        // A requeued job can be older than the log start offset, and a reset to there must keep it.
+        let is_past_start =
+            |step: &Step| aim == Aim::End || step.new > Some(step.log.start_offset());
+        let names_place = |step: &Step| aim != Aim::Other && is_past_start(step);
+        let only_skips = |step: &Step| {
+            let stays_at_end = names_place(step)
+                && step.new == step.old
+                && step.new == Some(step.log.end_offset());
+            let rises = step.old.is_some() && step.new > step.old;
+            let may_skip = || is_past_start(step) || requeued(manager, step) == 0;
+            (stays_at_end || rises && may_skip()) && has_workers(step)
+        };
+        let also_skips = |step: &Step| names_place(step) && requeued(manager, step) > 0;
+        Self {
+            resets: steps.iter().filter(|step| !only_skips(step)).collect(),
+            skips: steps
+                .iter()
+                .filter(|step| only_skips(step) || also_skips(step))
+                .collect(),
+        }
+    }
+}
+
+/// The requeued dead letters of a step's group, in all partitions. The offsets of a group whose state cannot be read stay changeable.
+fn requeued(manager: &Manager, step: &Step) -> u64 {
+    let letters = dead_letters(manager, &step.log, &step.group);
+    letters.map_or(0, |log| {
+        requeued_count(manager, &log, &step.group).unwrap_or(0)
     })
 }
 
 /// What the steps do besides changing offsets.
-pub(super) fn consequences(manager: &Manager, dir: &Path, steps: &[Step]) -> Result<Vec<String>> {
+pub(super) fn consequences(
+    manager: &Manager,
+    dir: &Path,
+    steps: &[Step],
+    aim: Aim,
+) -> Result<Vec<String>> {
     let status = crate::store::status(dir)?;
     let note = |steps: &[&Step]| {
         let first = steps[0];
@@ -66,8 +92,29 @@ pub(super) fn consequences(manager: &Manager, dir: &Path, steps: &[Step]) -> Res
             format!("warning: group {group} has finished {finished} of the records after its offsets in {name}; those from the new offsets on run again")
         })
     };
-    let (_, resets) = split_skips(manager, steps);
-    Ok(by_group(&resets).filter_map(note).collect())
+    let Changes { resets, skips } = Changes::of(manager, steps, aim);
+    let deletes_group = |steps: &&[&Step]| {
+        let is_whole = |topic: &TopicStatus| {
+            topic.name == *steps[0].log.partition().topic
+                && topic.partitions as usize == steps.len()
+        };
+        steps[0].new.is_none() && status.topics.iter().any(is_whole)
+    };
+    let deletions = by_group(&resets).filter(deletes_group);
+    let of_requeued = by_group(&skips).chain(deletions).filter_map(|steps| {
+        let (first, count) = (steps[0], requeued(manager, steps[0]));
+        let fate = match first.new {
+            Some(_) => "those from before the new offsets are skipped",
+            None => "they are deleted with the group",
+        };
+        let (group, topic) = (escape(&first.group), &first.log.partition().topic);
+        (count > 0)
+            .then(|| format!("warning: group {group} has {count} requeued jobs in {topic}; {fate}"))
+    });
+    Ok(by_group(&resets)
+        .filter_map(note)
+        .chain(of_requeued)
+        .collect())
 }
 
 fn reset(store: &Store, steps: &[&Step], offset: fn(&Step) -> Option<Offset>) -> Result<()> {
@@ -96,13 +143,15 @@ fn skip(store: &Store, steps: &[&Step]) -> Result<()> {
 }
 
 /// Commits the new offsets. After a failure it commits the old ones again, except for skipped jobs: that would repeat finished ones.
-pub(super) fn apply(manager: &Manager, store: &Store, steps: &[Step]) -> Result<()> {
+pub(super) fn apply(manager: &Manager, store: &Store, steps: &[Step], aim: Aim) -> Result<()> {
     const UNKNOWN: &str = "some offsets may have changed";
-    let (skips, resets) = split_skips(manager, steps);
+    let Changes { resets, skips } = Changes::of(manager, steps, aim);
+    // A rewind replaces requeued jobs by their originals, which the old offsets would skip.
+    let can_restore = resets.iter().all(|step| requeued(manager, step) == 0);
     for (index, of_group) in by_group(&resets).enumerate() {
         if let Err(error) = reset(store, of_group, |step| step.new) {
-            let mut is_restored = error.kind() != ErrorKind::OutcomeUnknown;
-            for earlier in by_group(&resets).take(index + 1) {
+            let mut is_restored = can_restore && error.kind() != ErrorKind::OutcomeUnknown;
+            for earlier in by_group(&resets).take(index + 1).filter(|_| can_restore) {
                 is_restored &= reset(store, earlier, |step| step.old).is_ok();
             }
             return Err(error.context(if is_restored {

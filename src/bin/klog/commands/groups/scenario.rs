@@ -42,7 +42,26 @@ pub(super) struct Scenario {
     pub(super) from_file: Option<PathBuf>,
 }
 
+/// What the user has asked for. It says whether the jobs before the new offsets are meant to be skipped.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Aim {
+    End,
+    /// An offset or a time. It may be before the log start offset.
+    Place,
+    /// The log start, a relative move, or offsets from a file.
+    Other,
+}
+
 impl Scenario {
+    pub(super) fn aim(&self) -> Aim {
+        let place = self.to_offset.or(self.to_datetime).or(self.by_duration);
+        match place {
+            _ if self.to_latest => Aim::End,
+            Some(_) => Aim::Place,
+            None => Aim::Other,
+        }
+    }
+
     /// The offset that was asked for, which may be outside the log. With `--from-file` it is `listed`.
     pub(super) fn offset(
         &self,

@@ -23,6 +23,9 @@ pub(super) fn run(args: &JobsArgs, dir: &Path, mut filter: JobFilter) -> Exit {
     if let Some(error) = &topic.error {
         return Err(Error::new(ErrorKind::CorruptState, format!("{}: {error}", topic.name)).into());
     }
+    if filter.id.is_some() && filter.state.is_none() {
+        filter.state = state_of_id(&seen.named(&topic.name), topic, &filter)?;
+    }
     let is_scheduled = filter.state == Some(JobState::Scheduled);
     let group = (!is_scheduled)
         .then(|| only_group(args, topic))
@@ -66,6 +69,32 @@ pub(super) fn run(args: &JobsArgs, dir: &Path, mut filter: JobFilter) -> Exit {
         eprintln!("klog: {ONLY_A_PLAN}");
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// An id such as `07:45` can be that of a job or of a scheduled send. It selects the send if a listing would show nothing else.
+fn state_of_id(
+    topic: &Topic,
+    status: &TopicStatus,
+    filter: &JobFilter,
+) -> Result<Option<JobState>> {
+    let is_listed_in = |group: Option<&String>| {
+        let mut part = filter.clone();
+        part.group = group.cloned();
+        Ok::<_, Error>(!topic.list_jobs(&part, None, 1, WAIT)?.jobs.is_empty())
+    };
+    if !is_listed_in(None)? {
+        return Ok(None);
+    }
+    let mut means_job = filter.group.is_some();
+    for group in &status.groups {
+        means_job = means_job || is_listed_in(Some(&group.name))?;
+    }
+    if means_job {
+        eprintln!(
+            "klog: this leaves the scheduled send with that id; --state scheduled selects it"
+        );
+    }
+    Ok((!means_job).then_some(JobState::Scheduled))
 }
 
 /// A listing of a key includes its scheduled sends, but they belong to no group.

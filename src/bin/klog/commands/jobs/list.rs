@@ -1,16 +1,18 @@
 //! Prints jobs, those that need attention first.
 
 use std::io::Write;
+use std::path::Path;
 use std::process::ExitCode;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use klog::log::escape;
 use klog::store::{JobFilter, JobInfo, JobState, TopicStatus};
-use klog::{Patience, Result, Store};
+use klog::unstable::is_job_id;
+use klog::{Patience, Result};
 use serde_json::{Value, json};
 
-use super::{JobsArgs, is_position};
+use super::JobsArgs;
 use crate::output::{Exit, output_error, terminal, units, write_columns};
 
 const STATES: [JobState; 5] = [
@@ -28,8 +30,9 @@ pub(super) struct Row {
     pub(super) job: JobInfo,
 }
 
-pub(super) fn run(args: &JobsArgs, store: &Store, filter: &JobFilter) -> Exit {
-    let status = store.status(&Patience::ENDLESS)?;
+pub(super) fn run(args: &JobsArgs, dir: &Path, filter: &JobFilter) -> Exit {
+    let store = crate::store::open_read_only(dir)?;
+    let status = crate::store::status_with(dir, &store)?;
     let mut code = ExitCode::SUCCESS;
     let mut rows = Vec::new();
     let mut notes = Vec::new();
@@ -90,7 +93,7 @@ fn parts(topic: &TopicStatus, filter: &JobFilter) -> Vec<JobFilter> {
     {
         if state == JobState::Scheduled {
             parts.push(part(state, None));
-        } else if filter.id.as_deref().is_none_or(is_position) {
+        } else if filter.id.as_deref().is_none_or(is_job_id) {
             let names = topic.groups.iter().map(|group| &group.name);
             let selected =
                 names.filter(|name| filter.group.as_ref().is_none_or(|wanted| wanted == *name));

@@ -8,7 +8,8 @@ use std::path::PathBuf;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use klog::store::{JobFilter, JobState, Status, TopicStatus, admin};
+use klog::store::{JobFilter, JobState, Status, TopicStatus};
+use klog::unstable::{is_dead_letter_queue, is_job_id};
 use klog::{Error, ErrorKind, Result};
 
 use crate::output::{Exit, Failure};
@@ -80,7 +81,7 @@ pub(crate) struct JobsArgs {
     /// Make the selected jobs due now. Dead ones get new attempts.
     #[arg(long, requires = "selection")]
     retry: bool,
-    /// Finish the selected jobs without running them. A running handler is not stopped.
+    /// Finish the selected jobs without running them. A running handler is cancelled or replaced.
     #[arg(long, requires = "selection")]
     discard: bool,
     /// Stop the deliveries to the group until --resume, also across restarts.
@@ -115,7 +116,7 @@ impl Verb for JobsArgs {
         if self.retry || self.discard || self.pause || self.resume || self.rename.is_some() {
             change::run(self, dir, filter)
         } else {
-            list::run(self, &store::open_read_only(dir)?, &filter)
+            list::run(self, dir, &filter)
         }
     }
 }
@@ -132,7 +133,7 @@ impl JobsArgs {
             filter.key = Some(STANDARD.decode(text).map_err(invalid)?);
         }
         // Only a scheduled send can have such an id.
-        if self.id.as_deref().is_some_and(|id| !is_position(id)) && self.state.is_none() {
+        if self.id.as_deref().is_some_and(|id| !is_job_id(id)) && self.state.is_none() {
             filter.state = Some(JobState::Scheduled);
         }
         Ok(filter)
@@ -140,9 +141,8 @@ impl JobsArgs {
 
     /// The selected topics. A dead letter is a job of its group, not of the queue that holds it.
     fn topics<'s>(&self, status: &'s Status) -> Result<Vec<&'s TopicStatus>> {
-        let has_jobs = |topic: &&TopicStatus| {
-            admin::dead_letter_source(&topic.name).is_none() || !topic.groups.is_empty()
-        };
+        let has_jobs =
+            |topic: &&TopicStatus| !is_dead_letter_queue(&topic.name) || !topic.groups.is_empty();
         let all: Vec<_> = status.topics.iter().filter(has_jobs).collect();
         let is_named =
             |topic: &&TopicStatus| self.topic.as_ref().is_none_or(|name| *name == topic.name);
@@ -174,11 +174,4 @@ impl JobsArgs {
             _ => Ok(named),
         }
     }
-}
-
-fn is_position(id: &str) -> bool {
-    let numbers = id.split_once(':');
-    numbers.is_some_and(|(partition, offset)| {
-        partition.parse::<u32>().is_ok() && offset.parse::<u64>().is_ok()
-    })
 }

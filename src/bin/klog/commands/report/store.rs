@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use klog::store::{JobFilter, JobInfo, JobState, Status, TopicStatus};
-use klog::{Patience, Result, Store, TopicKind};
+use klog::{Result, Store, TopicKind};
 
 use super::gather::ROWS_MAX;
 use super::html::{Table, Text, bar, cell, section};
@@ -49,7 +49,7 @@ pub(crate) struct StoreFacts {
 impl StoreFacts {
     pub(crate) fn read(dir: &Path, now_ms: i64) -> Result<Self> {
         let store = store::open_read_only(dir)?;
-        let status = store.status(&Patience::ENDLESS)?;
+        let status = store::status_with(dir, &store)?;
         let Attention {
             full_ratio,
             findings,

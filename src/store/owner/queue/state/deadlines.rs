@@ -2,46 +2,35 @@
 //! `JobSlot` is its place in memory, which a later job may reuse.
 //!
 //! A *delay* lasts until the next attempt of a failed or postponed job. It may be days long and outlast this process, so it follows the
-//! wall clock. A *time limit* bounds a running attempt. It follows the monotonic clock, so that setting the clock fails no job.
+//! rules of [`clock`](crate::store::owner::clock). A *time limit* bounds a running attempt. It follows the monotonic clock, so that setting the clock fails no job.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::time::Duration;
 
 use super::key_order::JobSlot;
-use crate::format::group_notes::Countdown;
-use crate::io::Clock;
+use crate::format::group_notes::{Countdown, ProvisionalStart};
+use crate::store::owner::clock::{FirstSeen, Now, Step, StepDetector, has_returned};
+use crate::store::owner::queue::JobId;
 
-/// One moment on both clocks.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Now {
-    pub(super) wall_ms: i64,
-    monotonic_ms: i64,
+/// What only this owner knows about the delays of a group, and keeps while the group is not in memory.
+pub(crate) struct SeenDelays {
+    pub(super) delays: Vec<SeenDelay>,
+    pub(super) steps: StepDetector,
 }
 
-impl Now {
-    pub(crate) fn of(clock: &dyn Clock) -> Self {
-        Self {
-            wall_ms: clock.now().0,
-            monotonic_ms: clock.monotonic().0,
-        }
-    }
+pub(super) struct SeenDelay {
+    pub(super) id: JobId,
+    pub(super) delay: Countdown,
+    pub(super) seen: FirstSeen,
+}
 
-    /// A countdown that starts now.
-    pub(super) fn countdown(self, length: Duration) -> Countdown {
-        let length_ms = length.as_millis().try_into().unwrap_or(i64::MAX);
-        Countdown {
-            due_ms: self.wall_ms.saturating_add(length_ms),
-            length_ms,
-        }
-    }
-
-    /// The time until a countdown ends. It is capped at the countdown's length, in case the wall clock was set back.
-    pub(super) fn left_ms(self, countdown: Countdown) -> i64 {
-        countdown
-            .due_ms
-            .saturating_sub(self.wall_ms)
-            .min(countdown.length_ms)
+/// A countdown that starts now.
+pub(super) fn countdown(now: Now, length: Duration) -> Countdown {
+    let length_ms = length.as_millis().try_into().unwrap_or(i64::MAX);
+    Countdown {
+        due_ms: now.wall_ms.saturating_add(length_ms),
+        length_ms,
     }
 }
 
@@ -60,9 +49,78 @@ pub(super) struct Deadlines {
     /// The time limits by their end on the monotonic clock, and by job. Most are removed long before they end.
     limits: BTreeSet<(i64, JobSlot)>,
     limit_of: BTreeMap<JobSlot, i64>,
+    /// The start of the delays for which the clock is suspect. One for all keeps the stored form of a job unchanged.
+    provisional: Option<ProvisionalStart>,
+    steps: StepDetector,
 }
 
 impl Deadlines {
+    pub(super) fn new(provisional: Option<ProvisionalStart>) -> Self {
+        Self {
+            provisional,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn provisional(&self) -> Option<ProvisionalStart> {
+        self.provisional
+    }
+
+    pub(super) fn steps_mut(&mut self) -> &mut StepDetector {
+        &mut self.steps
+    }
+
+    /// Returns whether the clock has changed so that [`Self::reset_delays`] must follow.
+    pub(super) fn observe(&mut self, now: Now) -> bool {
+        let step = self.steps.observe(now);
+        let is_dropped = |provisional: &mut ProvisionalStart| {
+            has_returned(now.wall_ms, provisional.original_ms, provisional.start_ms)
+                || now.is_suspect_for(provisional.start_ms)
+                || step == Some(Step::FarForward)
+        };
+        self.provisional.take_if(is_dropped).is_some() || step.is_some()
+    }
+
+    /// Removes all delays, which the caller then adds again, and gives those for which the clock is suspect a provisional start.
+    pub(super) fn reset_delays(&mut self, all: impl Iterator<Item = Countdown>, now: Now) {
+        self.delays = BinaryHeap::new();
+        let starts = all.map(Countdown::start_ms);
+        let earliest = starts
+            .filter(|start_ms| now.is_suspect_for(*start_ms))
+            .min();
+        if let Some(original_ms) = earliest
+            && self
+                .provisional
+                .is_none_or(|kept| original_ms < kept.original_ms)
+        {
+            self.provisional = Some(ProvisionalStart {
+                original_ms,
+                start_ms: now.wall_ms,
+            });
+        }
+    }
+
+    /// When a delay ends by the stored times alone, on which all processes agree.
+    pub(super) fn listed_ms(&self, delay: Countdown, wall_ms: i64) -> i64 {
+        match self.provisional {
+            // Such a delay only says since when its job is due.
+            _ if delay.length_ms == 0 => delay.due_ms.min(wall_ms),
+            Some(provisional)
+                if delay.start_ms() >= provisional.original_ms
+                    && !has_returned(wall_ms, provisional.original_ms, provisional.start_ms) =>
+            {
+                provisional.start_ms.saturating_add(delay.length_ms)
+            }
+            _ => delay.due_ms,
+        }
+    }
+
+    /// When a delay ends.
+    pub(super) fn end_ms(&self, delay: Countdown, seen: FirstSeen, now: Now) -> i64 {
+        self.listed_ms(delay, now.wall_ms)
+            .min(now.elapsed_at(seen, delay.length_ms))
+    }
+
     pub(super) fn add_delay(&mut self, slot: JobSlot, due_ms: i64) {
         self.delays.push(Reverse(Delay { due_ms, slot }));
     }
@@ -71,14 +129,15 @@ impl Deadlines {
         self.delays.len()
     }
 
-    pub(super) fn clear_delays(&mut self) {
-        self.delays = BinaryHeap::new();
-    }
-
     /// Adds a time limit, and converts its end to the monotonic clock. The `countdown` is in wall time because it is stored, and the next
     /// process that owns the store must be able to continue it.
     pub(super) fn add_limit(&mut self, slot: JobSlot, countdown: Countdown, now: Now) {
-        let due_ms = now.monotonic_ms.saturating_add(now.left_ms(countdown));
+        // The wall clock may have been set back since the countdown started.
+        let left_ms = countdown
+            .due_ms
+            .saturating_sub(now.wall_ms)
+            .min(countdown.length_ms);
+        let due_ms = now.monotonic_ms.saturating_add(left_ms);
         self.limits.insert((due_ms, slot));
         self.limit_of.insert(slot, due_ms);
     }

@@ -5,8 +5,8 @@
 //! attempt fails. It is `Failed` until it is moved to the dead-letter queue. A record that is already there, and that the group has read
 //! only to reach a later one, is a `Letter`.
 //!
-//! A *session* is one open store handle, and a *member* is one of its workers. A job becomes a *suspect* when the process that holds it
-//! dies for the second time, or in its last attempt. It then runs alone in its session, so that another death proves its fault.
+//! A *member* is one worker's subscription. A job becomes a *suspect* when the process that holds it
+//! dies for the second time, or in its last attempt. It then runs alone in a process, so that another death proves its fault.
 //!
 //! The *sources* are the partitions and the dead-letter queue. Each has a `SourceState`, which keeps its jobs in numbered *slots*, and
 //! tracks what must be written to the *notes*, the values stored beside the committed offset. The key order, the deadlines, the selection
@@ -16,12 +16,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::deadlines::{Deadlines, Now};
+use super::deadlines::{Deadlines, SeenDelay, SeenDelays, countdown};
 use super::key_order::{JobSlot, KeyHash, KeyOrder};
 use super::retry::{self, Cause, Verdict};
 use super::selection::{Candidate, Selection};
 use super::source::{SourceState, is_dead};
-use crate::format::group_notes::{Job, MemberId, Phase};
+use crate::format::group_notes::{
+    Countdown, Extras, Job, MemberId, Phase, ProcessId, ProvisionalStart,
+};
+use crate::store::owner::clock::Now;
 use crate::store::owner::queue::{JobId, Source, TokenState};
 use crate::store::{Nack, Retries, Token};
 use crate::types::{Offset, to_usize};
@@ -72,15 +75,15 @@ pub(crate) struct Jobs {
 }
 
 impl Jobs {
-    /// Builds the indexes. Each source comes with the keys of its jobs, in the order of their offsets. `died` has the source number and the
-    /// offset of each job whose process has died once.
+    /// Builds the indexes. Each source comes with the keys of its jobs, in the order of their offsets.
     pub(crate) fn new(
         sources: Vec<(SourceState, Vec<KeyHash>)>,
-        died: &[(usize, Offset)],
+        extras: &Extras,
         now: Now,
     ) -> Self {
         let mut jobs = Self {
             last_reason: REASON_LOST.into(),
+            deadlines: Deadlines::new(extras.provisional),
             now,
             ..Self::default()
         };
@@ -105,12 +108,15 @@ impl Jobs {
             if jobs.at(slot).is_some_and(|job| !is_dead(job)) {
                 jobs.key_order.join(slot);
             }
+            jobs.sources[slot.source()].set_first_seen(slot.slot(), now.first_seen());
             jobs.add_to_indexes(slot);
         }
-        let died = died
+        let died = extras
+            .died
             .iter()
             .map(|&(index, offset)| jobs.source(index).job(offset));
         jobs.died = died.filter(|id| jobs.get(*id).is_some()).collect();
+        jobs.deadlines.observe(now);
         jobs.rebuild_delays();
         jobs
     }
@@ -205,6 +211,15 @@ impl Jobs {
         self.deadlines.next_ms(now)
     }
 
+    /// When a delay ends, as a listing shows it.
+    pub(crate) fn listed_ms(&self, delay: Countdown, wall_ms: i64) -> i64 {
+        self.deadlines.listed_ms(delay, wall_ms)
+    }
+
+    pub(crate) fn provisional_start(&self) -> Option<ProvisionalStart> {
+        self.deadlines.provisional()
+    }
+
     /// The number of the source and the offset of each job whose process has died once.
     pub(crate) fn died(&self) -> impl Iterator<Item = (usize, Offset)> {
         self.died.iter().map(|id| (id.source.index(), id.offset))
@@ -254,9 +269,23 @@ impl Jobs {
         self.sources[source.index()].requeue_below(end);
     }
 
-    /// The job that starts next in a session.
-    pub(crate) fn choose(&mut self, session: u64) -> Option<Candidate> {
-        self.selection.choose(session)
+    /// The job that starts next in a process.
+    pub(crate) fn choose(&mut self, process: ProcessId) -> Option<Candidate> {
+        self.selection.choose(process)
+    }
+
+    /// Leaves a job another attempt after the running one.
+    pub(crate) fn spare_attempt(&mut self, id: JobId, policy: &Retries) {
+        let most = policy.attempts.saturating_sub(1);
+        self.change(id, |job| job.attempts = job.attempts.min(most));
+    }
+
+    /// Lets other jobs run beside a suspect. A death then cannot fail its attempt, and makes it a suspect again.
+    pub(crate) fn share_process(&mut self, id: JobId) {
+        self.change(id, |job| job.is_suspect = false);
+        if self.died.len() < DIED_MAX {
+            self.died.insert(id);
+        }
     }
 
     /// Starts an attempt for the member's request with this `serial`, and returns the number of the attempt.
@@ -267,7 +296,7 @@ impl Jobs {
         serial: u64,
         policy: &Retries,
     ) -> u32 {
-        let limit = policy.time_limit.map(|limit| self.now.countdown(limit));
+        let limit = policy.time_limit.map(|limit| countdown(self.now, limit));
         let mut attempt = 0;
         self.selection.continue_at(id.source.index() + 1);
         // The attempt is counted before it runs, so that a job which kills its process still runs out of attempts.
@@ -312,7 +341,7 @@ impl Jobs {
         match nack {
             Nack::Retry(reason) => self.fail(id, Cause::Failed, reason, policy),
             Nack::Reject(reason) => self.fail(id, Cause::Rejected, reason, policy),
-            Nack::Postpone(delay) => self.refund(id, Phase::Delayed(self.now.countdown(*delay))),
+            Nack::Postpone(delay) => self.refund(id, Phase::Delayed(countdown(self.now, *delay))),
         }
     }
 
@@ -336,6 +365,9 @@ impl Jobs {
                     job.phase = Phase::Waiting;
                 });
             }
+        }
+        if job.phase != Phase::Waiting {
+            self.sources[slot.source()].set_due_since(slot.slot(), self.now.wall_ms);
         }
     }
 
@@ -390,12 +422,46 @@ impl Jobs {
 
     /// Sets the time at which new delays and time limits start. Must precede other changes.
     pub(crate) fn set_time(&mut self, now: Now) {
-        let is_set_back = std::mem::replace(&mut self.now, now).wall_ms > now.wall_ms;
-        // The heap keeps the delay of a finished job until it is due, so it is rebuilt once such entries clearly outnumber the jobs. It is
-        // also rebuilt if the clock was set back, which would lengthen the delays.
-        if is_set_back || self.deadlines.delay_count() > 2 * self.unfinished + 1000 {
+        self.now = now;
+        // The heap keeps the delay of a finished job until it is due, so it is also rebuilt once such entries clearly outnumber the jobs.
+        if self.deadlines.observe(now) || self.deadlines.delay_count() > 2 * self.unfinished + 1000
+        {
             self.rebuild_delays();
         }
+    }
+
+    /// Precedes the unloading of the group. Returns `None` if no job is delayed.
+    pub(crate) fn take_seen_delays(&mut self) -> Option<SeenDelays> {
+        let seen_delay = |slot: JobSlot| {
+            let job = self.at(slot)?;
+            let Phase::Delayed(delay) = job.phase else {
+                return None;
+            };
+            Some(SeenDelay {
+                id: self.source(slot.source()).job(job.offset),
+                delay,
+                seen: self.sources[slot.source()].first_seen(slot.slot()),
+            })
+        };
+        let delays: Vec<_> = self.slots().into_iter().filter_map(seen_delay).collect();
+        let steps = std::mem::take(self.deadlines.steps_mut());
+        (!delays.is_empty()).then_some(SeenDelays { delays, steps })
+    }
+
+    /// Follows the next load.
+    pub(crate) fn restore_seen_delays(&mut self, earlier: SeenDelays) {
+        for SeenDelay { id, delay, seen } in earlier.delays {
+            let is_unchanged = |slot: &JobSlot| {
+                self.at(*slot)
+                    .is_some_and(|job| job.phase == Phase::Delayed(delay))
+            };
+            if let Some(slot) = self.slot_of(id).filter(is_unchanged) {
+                self.sources[slot.source()].set_first_seen(slot.slot(), seen);
+            }
+        }
+        *self.deadlines.steps_mut() = earlier.steps;
+        self.deadlines.observe(self.now);
+        self.rebuild_delays();
     }
 
     /// Ends the time limits and delays that have passed. Must follow [`Self::note_death`], or the jobs of a dead process would fail for
@@ -408,25 +474,46 @@ impl Jobs {
             self.nack(id, &Nack::Retry(TIME_LIMIT_PASSED.to_owned()), policy);
         }
         while let Some(slot) = self.deadlines.pop_delay(self.now) {
-            // A stored delay that has passed means the same as waiting, so nothing is stored.
-            if let Some(mut job) = self.at(slot)
-                && matches!(job.phase, Phase::Delayed(delay) if delay.due_ms <= self.now.wall_ms)
+            if let Some(job) = self.at(slot)
+                && let Phase::Delayed(delay) = job.phase
             {
-                job.phase = Phase::Waiting;
-                self.set(slot, job);
+                self.end_delay_if_due(slot, job, delay);
             }
         }
     }
 
-    /// Drops the delays of jobs that are gone, and shortens those that a step of the clock has lengthened.
+    fn end_delay_if_due(&mut self, slot: JobSlot, mut job: Job, delay: Countdown) {
+        let end_ms = self.delay_end_ms(slot, delay);
+        // The slot has had another job, or the clocks have drifted apart.
+        if end_ms > self.now.wall_ms {
+            return self.deadlines.add_delay(slot, end_ms);
+        }
+        job.phase = Phase::Waiting;
+        self.set(slot, job);
+        let source = &mut self.sources[slot.source()];
+        source.set_due_since(slot.slot(), end_ms);
+        // A stored delay that has passed means the same as waiting, so only one that has ended before its due time is stored again.
+        if delay.due_ms > self.now.wall_ms {
+            source.note_change(slot.slot());
+        }
+    }
+
+    fn delay_end_ms(&self, slot: JobSlot, delay: Countdown) -> i64 {
+        let seen = self.sources[slot.source()].first_seen(slot.slot());
+        self.deadlines.end_ms(delay, seen, self.now)
+    }
+
+    /// Sorts the delays for the present clock, without those of jobs that are gone.
     fn rebuild_delays(&mut self) {
-        self.deadlines.clear_delays();
+        let jobs = self.sources.iter().flat_map(SourceState::jobs);
+        let delays = jobs.filter_map(|job| match job.phase {
+            Phase::Delayed(delay) if delay.length_ms > 0 => Some(delay),
+            _ => None,
+        });
+        self.deadlines.reset_delays(delays, self.now);
         for slot in self.slots() {
-            if let Some(mut job) = self.at(slot)
-                && let Phase::Delayed(delay) = &mut job.phase
-            {
-                delay.due_ms = self.now.wall_ms.saturating_add(self.now.left_ms(*delay));
-                self.set(slot, job);
+            if matches!(self.at(slot).map(|job| job.phase), Some(Phase::Delayed(_))) {
+                self.add_to_indexes(slot);
             }
         }
     }
@@ -439,7 +526,7 @@ impl Jobs {
             Verdict::Dead => self.make_dead(id, Phase::Failed),
             Verdict::RetryAfter(delay) => {
                 // The job keeps its place in the key order, so the later jobs of its key wait for its retry.
-                let delay = self.now.countdown(delay);
+                let delay = countdown(self.now, delay);
                 self.change(id, |job| job.phase = Phase::Delayed(delay));
             }
         }
@@ -484,6 +571,7 @@ impl Jobs {
             && let Some(mut job) = self.at(slot)
         {
             change(&mut job);
+            self.sources[slot.source()].set_first_seen(slot.slot(), self.now.first_seen());
             self.set(slot, job);
             self.sources[slot.source()].note_change(slot.slot());
         }
@@ -511,7 +599,9 @@ impl Jobs {
         match job.phase {
             Phase::Waiting if self.key_order.is_first(slot) => self.selection.add_ready(candidate),
             Phase::Waiting => {}
-            Phase::Delayed(delay) => self.deadlines.add_delay(slot, delay.due_ms),
+            Phase::Delayed(delay) => self
+                .deadlines
+                .add_delay(slot, self.delay_end_ms(slot, delay)),
             Phase::Held { member, limit, .. } => {
                 self.selection.add_held(member, candidate);
                 if let Some(limit) = limit {

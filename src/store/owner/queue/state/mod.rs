@@ -16,7 +16,7 @@ mod retry;
 mod selection;
 mod source;
 
-pub(super) use deadlines::Now;
+pub(crate) use deadlines::SeenDelays;
 pub(crate) use jobs::Jobs;
 pub(super) use jobs::{Failure, TIME_LIMIT_PASSED};
 pub(super) use key_order::{KeyHash, SOURCES_MAX};

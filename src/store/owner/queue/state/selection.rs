@@ -1,18 +1,17 @@
 //! Which job starts next, and which worker holds each running one.
 //!
-//! A *job* is a record that the group has read and not finished. A *session* is one open store handle, and a *member* is one of its
-//! workers.
+//! A *job* is a record that the group has read and not finished. A *member* is one worker's subscription.
 //!
 //! A job is *ready* if it waits and the earlier jobs of its key are finished or dead. The logs that a group reads, its *sources*, take turns
 //! job by job, so that a long backlog in one partition does not starve the others. In a nearly full store the caller makes those turns longer,
 //! with [`Selection::continue_at`].
 //!
-//! A *suspect* is a job that may have killed its worker's process. It comes first, and runs alone in its session, so that another death
-//! proves its fault. Only one session at a time is held up for that, and the others continue.
+//! A *suspect* is a job that may have killed its worker's process. It comes first, and runs alone in that process, so that another
+//! death proves its fault. Only one process at a time is held up for that, and the others continue.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::format::group_notes::MemberId;
+use crate::format::group_notes::{MemberId, ProcessId};
 use crate::store::owner::queue::JobId;
 
 /// A job that is ready or held.
@@ -31,8 +30,8 @@ pub(crate) struct Selection {
     next_source: usize,
     /// The running jobs by member, each with whether it is a suspect.
     held: BTreeMap<(MemberId, JobId), bool>,
-    /// The session that was last chosen for suspects. It runs one, or starts nothing until its other jobs have ended and it can run one.
-    isolated_session: Option<u64>,
+    /// The process that was last chosen for suspects. It runs one, or starts nothing until its other jobs have ended and it can run one.
+    isolated_process: Option<ProcessId>,
 }
 
 impl Selection {
@@ -55,7 +54,7 @@ impl Selection {
     pub(super) fn add_held(&mut self, member: MemberId, job: Candidate) {
         self.held.insert((member, job.id), job.is_suspect);
         if job.is_suspect {
-            self.isolated_session = Some(member.session);
+            self.isolated_process = Some(member.process());
         }
     }
 
@@ -68,26 +67,26 @@ impl Selection {
         self.next_source = source;
     }
 
-    /// The job that starts next in a session. Returns `None` if no job is ready for it, or if it runs or waits to run a suspect.
-    pub(super) fn choose(&mut self, session: u64) -> Option<Candidate> {
+    /// The job that starts next in a process. Returns `None` if no job is ready for it, or if it runs or waits to run a suspect.
+    pub(super) fn choose(&mut self, process: ProcessId) -> Option<Candidate> {
         let first = self.next_ready()?;
-        let own = self.one_running_in(session);
+        let own = self.one_running_in(process);
         if own.is_some_and(|job| job.is_suspect) {
             return None;
         }
-        // Suspects are left to another session that runs one, or that is finishing its other jobs to do so. In the second case this session
+        // Suspects are left to another process that runs one, or that is finishing its other jobs to do so. In the second case this process
         // takes them over if it is idle, because it can start at once.
-        let other = self.isolated_session.filter(|other| *other != session);
+        let other = self.isolated_process.filter(|other| *other != process);
         let in_other = other.and_then(|other| self.one_running_in(other));
         let is_left_to_other = in_other.is_some_and(|job| job.is_suspect || own.is_some());
         if first.is_suspect && !is_left_to_other {
-            self.isolated_session = Some(session);
+            self.isolated_process = Some(process);
             return own.is_none().then_some(first);
         }
         self.next_ordinary()
     }
 
-    /// The first job that is ready, for any session.
+    /// The first job that is ready, for any process.
     pub(crate) fn next_ready(&self) -> Option<Candidate> {
         let suspect = self.ready_suspects.first().map(|&id| Candidate {
             id,
@@ -122,37 +121,61 @@ impl Selection {
         self.held.keys().map(|(member, _)| *member)
     }
 
+    /// Whether any job runs in a process.
+    pub(crate) fn runs_in(&self, process: ProcessId) -> bool {
+        self.one_running_in(process).is_some()
+    }
+
+    /// The processes in which a suspect runs alone.
+    pub(crate) fn processes_with_suspect(&self) -> impl Iterator<Item = ProcessId> {
+        let suspects = self.held.iter().filter(|(_, is_suspect)| **is_suspect);
+        suspects.map(|((member, _), _)| member.process())
+    }
+
+    /// The suspect that runs alone in a process.
+    pub(crate) fn suspect_running_in(&self, process: ProcessId) -> Option<JobId> {
+        self.one_running_in(process)
+            .filter(|job| job.is_suspect)
+            .map(|job| job.id)
+    }
+
     pub(super) fn held_by(&self, member: MemberId) -> Vec<JobId> {
         let own = self
-            .held_in(member.session)
+            .held_in(member.process())
             .filter(|(holder, _)| *holder == member);
         own.map(|(_, job)| job.id).collect()
     }
 
-    fn held_in(&self, session: u64) -> impl Iterator<Item = (MemberId, Candidate)> {
-        let first = (MemberId { session, number: 0 }, JobId::before_source(0));
+    fn held_in(&self, process: ProcessId) -> impl Iterator<Item = (MemberId, Candidate)> {
+        let first = (
+            MemberId {
+                session: process.session(0),
+                number: 0,
+            },
+            JobId::before_source(0),
+        );
         self.held
             .range(first..)
             .map(|(&(member, id), &is_suspect)| (member, Candidate { id, is_suspect }))
-            .take_while(move |(member, _)| member.session == session)
+            .take_while(move |(member, _)| member.process() == process)
     }
 
-    /// Any of the jobs that run in a session. A suspect would be the only one.
-    fn one_running_in(&self, session: u64) -> Option<Candidate> {
-        self.held_in(session).next().map(|(_, job)| job)
+    /// Any of the jobs that run in a process. A suspect would be the only one.
+    fn one_running_in(&self, process: ProcessId) -> Option<Candidate> {
+        self.held_in(process).next().map(|(_, job)| job)
     }
 
-    /// The suspect that keeps a session from starting other jobs, after [`Self::choose`].
-    pub(crate) fn suspect_holding_up(&self, session: u64) -> Option<JobId> {
-        match self.one_running_in(session) {
+    /// The suspect that keeps a process from starting other jobs, after [`Self::choose`].
+    pub(crate) fn suspect_holding_up(&self, process: ProcessId) -> Option<JobId> {
+        match self.one_running_in(process) {
             Some(running) if running.is_suspect => Some(running.id),
-            _ if self.isolated_session == Some(session) => self.ready_suspects.first().copied(),
+            _ if self.isolated_process == Some(process) => self.ready_suspects.first().copied(),
             _ => None,
         }
     }
 
-    /// The suspect that holds up a session, if any does.
+    /// The suspect that holds up a process, if any does.
     pub(crate) fn suspect(&self) -> Option<JobId> {
-        self.suspect_holding_up(self.isolated_session?)
+        self.suspect_holding_up(self.isolated_process?)
     }
 }

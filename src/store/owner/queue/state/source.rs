@@ -22,6 +22,7 @@ use crate::format::group_notes::{
     self as notes, Countdown, ErrorId, FIRST_ERROR_PAGE, FIRST_PAGE, HEAD, Head, Job, Note,
     PAGE_JOBS, Phase, REQUEUED,
 };
+use crate::store::owner::clock::FirstSeen;
 use crate::types::Offset;
 
 /// The index of a job in its source. It is below 2^20, because a page's note has a 16-bit number and holds 16 jobs.
@@ -32,15 +33,41 @@ pub(super) type Slot = u32;
 #[repr(C, packed(2))]
 struct Entry {
     offset: i64,
-    /// The end and the length of a delayed job's delay. A `length_ms` of `u32::MAX` stands for any longer delay.
+    /// The end of a delayed job's delay. For a waiting job, when its last delay ended, or 0.
     due_ms: i64,
-    length_ms: u32,
+    length: ShortLength,
+    /// When this owner first saw the delay.
+    seen: FirstSeen,
     attempts: u32,
     /// Why its last attempt has failed.
     error: Option<ErrorId>,
     state: State,
     /// Whether the job must run alone, because it may have killed its worker's process.
     is_suspect: bool,
+}
+
+/// The length of a delay: milliseconds, or from `SECONDS` on that many more seconds, rounded up. The highest value stands for any length.
+#[derive(Clone, Copy, Debug, Default)]
+struct ShortLength(u32);
+
+impl ShortLength {
+    const SECONDS: u32 = 1 << 31;
+
+    fn new(length_ms: i64) -> Self {
+        let exact = u32::try_from(length_ms)
+            .ok()
+            .filter(|ms| *ms < Self::SECONDS);
+        let seconds = u32::try_from(length_ms.unsigned_abs().div_ceil(1000)).unwrap_or(u32::MAX);
+        Self(exact.unwrap_or(seconds.saturating_add(Self::SECONDS)))
+    }
+
+    fn ms(self) -> i64 {
+        match self.0 {
+            u32::MAX => i64::MAX,
+            long @ Self::SECONDS.. => i64::from(long - Self::SECONDS) * 1000,
+            ms => ms.into(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -265,10 +292,7 @@ impl SourceState {
             State::Waiting => Phase::Waiting,
             State::Delayed => Phase::Delayed(Countdown {
                 due_ms: entry.due_ms,
-                length_ms: match entry.length_ms {
-                    u32::MAX => i64::MAX,
-                    length_ms => length_ms.into(),
-                },
+                length_ms: entry.length.ms(),
             }),
             State::Held => *self.held.get(&slot)?,
             State::Failed => Phase::Failed,
@@ -355,6 +379,7 @@ impl SourceState {
             attempts: job.attempts,
             is_suspect: job.is_suspect,
             error: self.error_at(slot),
+            seen: self.first_seen(slot),
             ..Entry::default()
         };
         self.held.remove(&slot);
@@ -362,7 +387,7 @@ impl SourceState {
             Phase::Waiting => State::Waiting,
             Phase::Delayed(countdown) => {
                 entry.due_ms = countdown.due_ms;
-                entry.length_ms = countdown.length_ms.try_into().unwrap_or(u32::MAX);
+                entry.length = ShortLength::new(countdown.length_ms);
                 State::Delayed
             }
             Phase::Held { .. } => {
@@ -373,6 +398,37 @@ impl SourceState {
             Phase::Letter => State::Letter,
         };
         self.entries[slot as usize] = entry;
+    }
+
+    pub(super) fn first_seen(&self, slot: Slot) -> FirstSeen {
+        self.entries[slot as usize].seen
+    }
+
+    pub(super) fn set_first_seen(&mut self, slot: Slot, seen: FirstSeen) {
+        self.entries[slot as usize].seen = seen;
+    }
+
+    /// Records when the delay of a job that now waits has ended.
+    pub(super) fn set_due_since(&mut self, slot: Slot, due_ms: i64) {
+        self.entries[slot as usize].due_ms = due_ms;
+    }
+
+    /// As [`Self::jobs`], but a job that waits after a delay has a delay without a length, which says since when it is due. The notes
+    /// store this form.
+    pub(crate) fn jobs_as_stored(&self) -> impl Iterator<Item = Job> {
+        self.slots().filter_map(|slot| self.as_stored(slot))
+    }
+
+    fn as_stored(&self, slot: Slot) -> Option<Job> {
+        let mut job = self.at(slot)?;
+        let due_ms = self.entries[slot as usize].due_ms;
+        if job.phase == Phase::Waiting && due_ms != 0 {
+            job.phase = Phase::Delayed(Countdown {
+                due_ms,
+                length_ms: 0,
+            });
+        }
+        Some(job)
     }
 
     pub(super) fn note_change(&mut self, slot: Slot) {
@@ -450,7 +506,7 @@ impl SourceState {
         finished.sort_unstable();
         for page in with_pages_of(&self.changed_pages, finished.iter().copied()) {
             let staying = slots_of(page).filter(|slot| finished.binary_search(slot).is_err());
-            let value = notes::write_page(staying.filter_map(|slot| self.at(slot)));
+            let value = notes::write_page(staying.filter_map(|slot| self.as_stored(slot)));
             changed.push((FIRST_PAGE + slot_at(page), value));
         }
         if !self.errors.is_empty()

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use klog::store::admin::{TIMERS_TOPIC, dead_letter_source};
+use klog::store::admin::TIMERS_TOPIC;
 use klog::types::{Offset, TopicPartition};
+use klog::unstable::home_topic;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::message::Message;
 
@@ -90,10 +91,9 @@ pub(super) fn state_of(ledger: &Ledger, source: &str, topics: &[String]) -> Verd
             })?;
         names.insert(name.topic.to_string());
     }
-    state.logs.retain(|log, _| {
-        let source = dead_letter_source(&log.topic).map_or(&*log.topic, |(source, _)| source);
-        names.contains(source) || names.contains(&*log.topic)
-    });
+    state
+        .logs
+        .retain(|log, _| names.contains(home_topic(&log.topic)) || names.contains(&*log.topic));
     Ok(state)
 }
 

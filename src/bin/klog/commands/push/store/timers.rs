@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use klog::log::Log;
-use klog::store::admin::dead_letter_source;
 use klog::types::TopicPartition;
+use klog::unstable::is_dead_letter_queue;
 
 use crate::cluster::client::Client;
 use crate::cluster::fault::{Fault, Outcome};
@@ -29,7 +29,7 @@ pub(in crate::commands::push) fn stream(
         if client.partitions(&name)?.is_none() {
             let sizes = others
                 .iter()
-                .filter(|stream| dead_letter_source(&stream.log.partition().topic).is_none())
+                .filter(|stream| !is_dead_letter_queue(&stream.log.partition().topic))
                 .map(|stream| stream.log.config().max_message_bytes);
             let config = new_topic::of_timers(sizes.max().unwrap_or(1 << 20));
             topics.create(client, &name, 1, args.replication_factor, &config)?;

@@ -1,5 +1,7 @@
 //! `klog status`.
 
+mod summary;
+
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::path::Path;
@@ -11,7 +13,7 @@ use klog::inspect::{self, Selection};
 use klog::io::{Clock, FileSystem, Holder, RealFs, SystemClock, free_bytes};
 use klog::log::escape;
 use klog::store::{GroupStatus, Status, TopicStatus};
-use klog::{FindingKind, Log, Manager, Patience, Result};
+use klog::{FindingKind, Log, Manager, Result};
 use serde_json::{Value, json};
 
 use crate::attention::Attention;
@@ -26,11 +28,12 @@ use crate::{memory, store};
 const MANUAL: &str = "\
 Examples:
   klog status /var/lib/kafka/data
+  klog status data --details
   klog status data --config klog.dir.max.bytes=10MB --json";
 
 /// Show who holds a directory, its space, what keeps its records, and each group's lag (read-only).
 ///
-/// For a store it shows what needs attention, before the topics.
+/// For a store, a terminal shows a summary: what needs attention, how full it is, and a table of topics and groups.
 ///
 /// Only a store keeps its size limit in the directory. Pass any other with --config or --properties, like the owner's other manager keys.
 #[derive(Debug, clap::Args)]
@@ -44,7 +47,12 @@ pub(crate) struct StatusArgs {
     /// Print a store's sizes, and the jobs of each group, as OpenMetrics text for Prometheus.
     #[arg(long, conflicts_with = "json")]
     metrics: bool,
+    /// Print the long text on a terminal too. A pipe always gets it.
+    #[arg(long, conflicts_with_all = ["json", "metrics"])]
+    details: bool,
 }
+
+const INVISIBLE_OWNER: &str = "running, but its process is not visible to this user or container";
 
 /// A directory or a topic in both output formats.
 struct Section {
@@ -83,6 +91,13 @@ impl Verb for StatusArgs {
             config.broker.dir_max_bytes
         };
         let of_store = store::dir_of(&selection.dirs).map(read_store);
+        // A store that cannot be read gets the long text, which reports what it can.
+        if let Some(Ok((status, attention))) = &of_store
+            && !(self.json || self.details)
+            && std::io::stdout().is_terminal()
+        {
+            return summarize(&selection.dirs[0], status, attention);
+        }
         let manager = progress::show("reading", || selection.open(&memory::files(), &config))?;
         let mut findings = manager.report().to_vec();
         config_args::warn(&findings);
@@ -122,9 +137,6 @@ impl Verb for StatusArgs {
             .chunk_by(|a, b| a.partition().topic == b.partition().topic)
             .collect();
         topics.sort_by_cached_key(|logs| std::cmp::Reverse(bytes_of(logs)));
-        // Scripts get these lines whatever the state of the store is.
-        let is_for_person = is_store && !self.json && std::io::stdout().is_terminal();
-        let explains_limit = limit.is_some() && (!is_for_person || attention.is_nearly_full());
         let describe = |logs: &[Arc<Log>]| {
             let positions = by_topic
                 .get(&logs[0].partition().topic)
@@ -134,7 +146,7 @@ impl Verb for StatusArgs {
                 .topics
                 .iter()
                 .find(|topic| *topic.name == *logs[0].partition().topic);
-            topic(&manager, logs, positions, declared, explains_limit).map_err(&mut report)
+            topic(&manager, logs, positions, declared, limit.is_some()).map_err(&mut report)
         };
         let topics: Vec<_> = topics.into_iter().flat_map(describe).collect();
         let text = if self.json {
@@ -160,10 +172,21 @@ impl Verb for StatusArgs {
     }
 }
 
+fn summarize(dir: &Path, status: &Status, attention: &Attention) -> Exit {
+    summary::write(&mut terminal::stdout(), dir, status, attention)
+        .map_err(|e| output_error(&e))?;
+    let has_failure = status.topics.iter().any(|topic| topic.error.is_some());
+    Ok(if has_failure {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    })
+}
+
 /// The status of a store, and what needs attention in it.
 fn read_store(dir: &Path) -> Result<(Status, Attention)> {
     let store = store::open_read_only(dir)?;
-    let status = store.status(&Patience::ENDLESS)?;
+    let status = store::status_with(dir, &store)?;
     let attention = Attention::of(dir, &store, &status, SystemClock.now().0);
     Ok((status, attention))
 }
@@ -178,9 +201,7 @@ fn directory(dir: &Path, limit: Option<u64>) -> Result<Section> {
     let holder = is_locked.then(|| Holder::of(&lock)).flatten();
     let owner = match &holder {
         Some(holder) => holder.to_string(),
-        None if is_locked => {
-            "running, but its process is not visible to this user or container".to_owned()
-        }
+        None if is_locked => INVISIBLE_OWNER.to_owned(),
         None => "none".to_owned(),
     };
     let (counted, free) = (

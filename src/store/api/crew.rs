@@ -1,0 +1,355 @@
+//! The threads of one call of [`Topic::work`](super::Topic::work).
+//!
+//! Each *worker* receives a job and runs the handler itself. A *supervisor* watches them, and replaces a worker whose handler has not
+//! returned a second after its job was lost: because the time limit has passed, or because an operator has *revoked* the job by
+//! retrying or discarding it. The replaced worker's thread ends when its handler returns.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::thread::Scope;
+use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex};
+
+use super::{Store, Subscription};
+use crate::error::{Error, ErrorKind, Result};
+use crate::io::Stopwatch;
+use crate::service::{Ending, Patience, TokenWatch};
+use crate::store::{Delivery, Nack, Position, Token};
+
+/// How long a handler may run after its job was lost before its worker is replaced.
+const HUNG_AFTER: Duration = Duration::from_secs(1);
+/// How often the supervisor asks whether the jobs that have run for this long were revoked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// How often it looks for the stop, if that must reach the owner before a time limit passes.
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// So many more handlers than there are workers may hang after their time limit.
+const EXTRA_HUNG_MAX: usize = 16;
+
+thread_local! {
+    /// The worker whose handler this thread is running.
+    static CURRENT: RefCell<Option<Arc<Worker>>> = const { RefCell::new(None) };
+}
+
+struct Worker {
+    store: Store,
+    stop: Option<TokenWatch>,
+    state: Mutex<WorkerState>,
+}
+
+#[derive(Default)]
+struct WorkerState {
+    running: Option<Running>,
+    is_replaced: bool,
+}
+
+struct Running {
+    token: Token,
+    position: Position,
+    since: Stopwatch,
+    revoked_since: Option<Stopwatch>,
+    /// Whether the handler is changing jobs, or has revoked its own. It is not replaced for that.
+    is_spared: bool,
+}
+
+fn current() -> Option<Arc<Worker>> {
+    CURRENT.try_with(|current| current.borrow().clone()).ok()?
+}
+
+/// Whether this thread is running a handler.
+pub(super) fn is_in_handler() -> bool {
+    CURRENT.try_with(|current| current.borrow().is_some()) == Ok(true)
+}
+
+/// Whether this thread is running a handler whose work was told to stop.
+pub(super) fn is_stopping() -> bool {
+    current().is_some_and(|worker| worker.stop.as_ref().is_some_and(TokenWatch::is_fired))
+}
+
+/// Runs a retry or a discard. If a handler revokes its own job in this way, its worker is not replaced.
+pub(super) fn sparing_own_job<T>(change: impl FnOnce() -> T) -> T {
+    let Some(worker) = current() else {
+        return change();
+    };
+    let set_spared = |is_spared| {
+        let mut state = worker.state.lock();
+        let running = state.running.as_mut()?;
+        Some((
+            running.token,
+            std::mem::replace(&mut running.is_spared, is_spared),
+        ))
+    };
+    let before = set_spared(true);
+    let outcome = change();
+    if let Some((token, false)) = before {
+        set_spared(worker.is_revoked(token).unwrap_or(false));
+    }
+    outcome
+}
+
+impl Worker {
+    fn is_revoked(&self, token: Token) -> Result<bool> {
+        self.store.is_revoked(token, &Patience::of(CHECK_INTERVAL))
+    }
+
+    fn spare_attempt(&self) -> Result<()> {
+        let token = self
+            .state
+            .lock()
+            .running
+            .as_ref()
+            .map(|running| running.token);
+        token.map_or(Ok(()), |token| {
+            self.store
+                .spare_attempt(token, &Patience::of(CHECK_INTERVAL))
+        })
+    }
+
+    /// Notes if the running job was revoked. Fails if the owner does not answer.
+    fn check_job(&self) -> Result<()> {
+        let is_doubtful = |running: &&mut Running| {
+            !running.is_spared
+                && running.revoked_since.is_none()
+                && running.since.elapsed() >= CHECK_INTERVAL
+        };
+        let token = self
+            .state
+            .lock()
+            .running
+            .as_mut()
+            .filter(is_doubtful)
+            .map(|running| running.token);
+        if let Some(token) = token
+            && self.is_revoked(token)?
+            && let Some(running) = self.state.lock().running.as_mut().filter(is_doubtful)
+            && running.token == token
+        {
+            running.revoked_since = Some(Stopwatch::start());
+        }
+        Ok(())
+    }
+}
+
+pub(super) struct Crew<'a> {
+    pub(super) topic: &'a str,
+    pub(super) subscription: &'a Subscription,
+    /// Runs the handler. `None` acknowledges.
+    pub(super) answer_for: &'a (dyn Fn(&Delivery) -> Option<Nack> + Sync),
+    pub(super) time_limit: Option<Duration>,
+    /// Ends with the caller's token, and with `failure`.
+    pub(super) patience: &'a Patience<'a>,
+    pub(super) failure: &'a Ending,
+    pub(super) shift: Shift,
+}
+
+/// The workers of a crew at one moment.
+#[derive(Default)]
+pub(super) struct Shift {
+    state: Mutex<ShiftState>,
+    /// Signals that no worker is left.
+    ended: Condvar,
+}
+
+#[derive(Default)]
+struct ShiftState {
+    /// Without those that have ended or were replaced.
+    workers: Vec<Arc<Worker>>,
+    /// Those that were replaced after their time limit.
+    hung: Vec<Arc<Worker>>,
+    first_error: Option<Error>,
+}
+
+impl Crew<'_> {
+    /// The calling thread is one of the workers. Returns after every handler has.
+    pub(super) fn run(&self, count: usize) -> Result<()> {
+        std::thread::scope(|scope| {
+            let own = self.add_worker(&mut self.shift.state.lock());
+            let started = (1..count)
+                .try_for_each(|_| self.start_worker(scope, &mut self.shift.state.lock()))
+                .and_then(|()| spawn(scope, move || self.supervise(scope, count)));
+            if let Err(error) = started {
+                self.fail(&mut self.shift.state.lock(), error);
+            }
+            self.work(&own);
+        });
+        self.shift
+            .state
+            .lock()
+            .first_error
+            .take()
+            .map_or(Ok(()), Err)
+    }
+
+    fn add_worker(&self, shift: &mut ShiftState) -> Arc<Worker> {
+        let worker = Arc::new(Worker {
+            store: self.subscription.store.clone(),
+            stop: self.patience.watch_token(),
+            state: Mutex::default(),
+        });
+        shift.workers.push(Arc::clone(&worker));
+        worker
+    }
+
+    fn start_worker<'s>(&'s self, scope: &'s Scope<'s, '_>, shift: &mut ShiftState) -> Result<()> {
+        let worker = self.add_worker(shift);
+        spawn(scope, move || self.work(&worker)).inspect_err(|_| drop(shift.workers.pop()))
+    }
+
+    /// Lets the other workers end after their running jobs.
+    fn fail(&self, shift: &mut ShiftState, error: Error) {
+        shift.first_error.get_or_insert(error);
+        self.failure.come();
+    }
+
+    fn work(&self, worker: &Arc<Worker>) {
+        let outcome = self.run_jobs(worker);
+        let mut shift = self.shift.state.lock();
+        if let Err(error) = outcome {
+            self.fail(&mut shift, error);
+        }
+        shift.workers.retain(|other| !Arc::ptr_eq(other, worker));
+        if shift.workers.is_empty() {
+            self.shift.ended.notify_all();
+        }
+    }
+
+    fn run_jobs(&self, worker: &Arc<Worker>) -> Result<()> {
+        loop {
+            let job = match self.subscription.receive(self.patience) {
+                Err(e) if e.kind() == ErrorKind::End || self.patience.check().is_err() => {
+                    return Ok(());
+                }
+                received => received?,
+            };
+            worker.state.lock().running = Some(Running {
+                token: job.token,
+                position: Position {
+                    partition: job.partition,
+                    offset: job.offset,
+                },
+                since: Stopwatch::start(),
+                revoked_since: None,
+                is_spared: false,
+            });
+            // A handler may itself call `work`.
+            let outer = CURRENT.replace(Some(Arc::clone(worker)));
+            let answer = (self.answer_for)(&job);
+            let mut state = worker.state.lock();
+            state.running = None;
+            let is_replaced = state.is_replaced;
+            drop(state);
+            let answered = match answer {
+                _ if is_replaced => Ok(()),
+                None => worker.store.ack(job.token, &Patience::ENDLESS),
+                Some(nack) => worker.store.nack(job.token, nack, &Patience::ENDLESS),
+            };
+            CURRENT.set(outer);
+            match answered {
+                Err(e) if e.kind() != ErrorKind::NotHeld => return Err(e),
+                _ if is_replaced => return Ok(()),
+                _ => {}
+            }
+        }
+    }
+
+    fn supervise<'s>(&'s self, scope: &'s Scope<'s, '_>, count: usize) {
+        let mut checked = Stopwatch::start();
+        let mut shift = self.shift.state.lock();
+        loop {
+            let mut sleep = CHECK_INTERVAL.saturating_sub(checked.elapsed());
+            for worker in shift.workers.clone() {
+                sleep = sleep.min(self.replace_if_hung(scope, &mut shift, &worker, count));
+            }
+            if shift.workers.is_empty() {
+                return;
+            }
+            if self.time_limit.is_some() {
+                sleep = sleep.min(STOP_POLL_INTERVAL);
+            }
+            self.shift.ended.wait_for(&mut shift, sleep);
+            if self.time_limit.is_some() && self.patience.check().is_err() {
+                let workers = shift.workers.clone();
+                drop(shift);
+                // The next round tries again.
+                let _ = workers.iter().try_for_each(|worker| worker.spare_attempt());
+                shift = self.shift.state.lock();
+            }
+            if checked.elapsed() >= CHECK_INTERVAL {
+                let workers = shift.workers.clone();
+                drop(shift);
+                // Without an owner no replacement would get a job either. The next round asks again.
+                let _ = workers.iter().try_for_each(|worker| worker.check_job());
+                checked = Stopwatch::start();
+                shift = self.shift.state.lock();
+            }
+        }
+    }
+
+    /// Returns how long the worker may still run its job.
+    fn replace_if_hung<'s>(
+        &'s self,
+        scope: &'s Scope<'s, '_>,
+        shift: &mut ShiftState,
+        worker: &Arc<Worker>,
+        count: usize,
+    ) -> Duration {
+        let mut state = worker.state.lock();
+        let Some(running) = &state.running else {
+            return Duration::MAX;
+        };
+        let left = match (running.revoked_since, self.time_limit) {
+            (Some(since), _) => HUNG_AFTER.saturating_sub(since.elapsed()),
+            (None, Some(limit)) => limit
+                .saturating_add(HUNG_AFTER)
+                .saturating_sub(running.since.elapsed()),
+            (None, None) => Duration::MAX,
+        };
+        if !left.is_zero() {
+            return left;
+        }
+        let (position, is_revoked) = (running.position, running.revoked_since.is_some());
+        state.is_replaced = true;
+        drop(state);
+        shift.workers.retain(|other| !Arc::ptr_eq(other, worker));
+        // Time limits can pass without end, but each revoked job has cost an operator a call.
+        if !is_revoked {
+            shift.hung.push(Arc::clone(worker));
+            shift
+                .hung
+                .retain(|hung| hung.state.lock().running.is_some());
+        }
+        let replaced = if is_revoked || shift.hung.len() < count.saturating_add(EXTRA_HUNG_MAX) {
+            self.start_worker(scope, shift)
+        } else {
+            Err(self.too_many_hung(shift.hung.len(), position))
+        };
+        if let Err(error) = replaced {
+            self.fail(shift, error);
+        }
+        Duration::MAX
+    }
+
+    /// Also warns, because the caller gets the error only once the handlers have returned.
+    fn too_many_hung(&self, count: usize, last: Position) -> Error {
+        let text = format!(
+            "the work ends, because {count} handlers have not returned after their time limit; the last runs the job at offset {} of {}-{}",
+            last.offset, self.topic, last.partition
+        );
+        self.subscription
+            .store
+            .node()
+            .inbox
+            .warn_throttled("hung", &text);
+        Error::new(ErrorKind::TimedOut, text)
+    }
+}
+
+fn spawn<'s>(scope: &'s Scope<'s, '_>, run: impl FnOnce() + Send + 's) -> Result<()> {
+    let spawned = std::thread::Builder::new().spawn_scoped(scope, run);
+    spawned.map(drop).map_err(|e| {
+        Error::new(
+            ErrorKind::NoMemory,
+            format!("cannot start a thread for the work: {e}"),
+        )
+    })
+}

@@ -1,0 +1,33 @@
+//! Asks a running owner one question. Unlike a store handle, the caller writes no file and never becomes the owner.
+
+use std::time::Duration;
+
+use super::Inbox;
+use super::link::{Limit, Outcome, Sockets, Transport};
+use crate::service::Patience;
+use crate::store::StoreOptions;
+use crate::store::owner::Host;
+use crate::store::protocol::{Call, Hello, REVISION, Reply, Request, VERSION};
+
+/// A call waits two seconds longer than this for an owner that hangs.
+const TIMEOUT: Duration = Duration::from_millis(1);
+
+/// Returns `None` unless an owner of this release answers in time. An earlier one lacks figures that the files show.
+pub(in crate::store) fn ask_owner(host: &Host, request: &Request) -> Option<Reply> {
+    let inbox = Inbox::new(&StoreOptions::default(), &host.bell).ok()?;
+    let hello = Hello {
+        version: VERSION,
+        session: Sockets.new_session().ok()?,
+        defers_sync: false,
+        members: Vec::new(),
+    };
+    let patience = Patience::of(TIMEOUT);
+    let mut limit = Limit::new(&patience);
+    let link = Sockets.connect(host, &hello, &inbox, &mut limit).ok()??;
+    let outcome = (link.revision() == REVISION).then(|| link.call(Call::of(request), &mut limit));
+    link.close(true).ok()?;
+    match outcome? {
+        Outcome::Replied(reply) => reply.ok(),
+        _ => None,
+    }
+}

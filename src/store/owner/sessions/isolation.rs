@@ -1,0 +1,304 @@
+//! Lets a *suspect*, a job that may have killed its worker's process, run alone in that process.
+//!
+//! Its own group starts no other job there. This file holds back the other groups, first until their running jobs have ended and then
+//! while the suspect runs. Both waits are bounded, because a handler may be waiting for a job of another group. After the bound the jobs
+//! run side by side, and a death then proves nothing about the suspect. After each hold the other groups run for at least as long, so
+//! that many suspects in a row take at most half of their time.
+//!
+//! The dispatcher asks [`Isolations::admit`] under its group's lock. Finding out what other groups run needs their locks, so an idle
+//! worker's request does that afterwards, as the [`Task`] that [`Isolations::task_for`] returns.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
+use parking_lot::Mutex;
+
+use crate::format::group_notes::ProcessId;
+use crate::types::Offset;
+
+/// How long each of the two waits holds back the other groups.
+const HOLD_MS: i64 = 10_000;
+/// The hold doubles with each attempt beyond the last, so that a job which needs longer to kill its process is found out too.
+const DOUBLINGS_MAX: u32 = 6;
+/// How much longer than those of other groups the next suspect of the same group waits after a hold. Workers poll more often than that.
+const PAUSE_MS: i64 = 200;
+
+/// A group of a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct GroupName {
+    pub(crate) topic: String,
+    pub(crate) group: String,
+}
+
+/// A suspect that its group wants to start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Suspect {
+    pub(crate) log_index: usize,
+    pub(crate) offset: Offset,
+    /// How many attempts it has had beyond its last.
+    pub(crate) extra_attempts: u32,
+}
+
+/// Whether a job may start.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Admission {
+    /// A suspect is then alone.
+    Start,
+    /// The suspect starts beside other jobs.
+    StartShared,
+    /// The suspect waits for the jobs of other groups.
+    Wait,
+    /// The suspect of this other group has the process.
+    HeldBack(GroupName),
+}
+
+/// What must be found out before a waiting job can start.
+pub(crate) enum Task {
+    /// Whether the other groups have running jobs. If not, [`Isolations::note_drained`] takes this version.
+    CheckDrained { version: u64 },
+    /// Whether this group still has its suspect in the process. If its time is up, the group must store that it is no longer alone.
+    /// [`Isolations::end`] follows in both cases.
+    CheckSuspect {
+        of: GroupName,
+        version: u64,
+        is_overdue: bool,
+    },
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// Other groups may still have running jobs.
+    Draining,
+    Drained,
+    Running,
+    /// The other groups have their turn between two suspects.
+    Pause,
+    /// As `Pause`, after their jobs have outlasted a hold. Another would be in vain, so suspects start beside them.
+    Shared,
+}
+
+struct Isolation {
+    of: GroupName,
+    /// `None` if it was running when this owner started.
+    suspect: Option<Suspect>,
+    stage: Stage,
+    /// Since when the other groups are held back, on the monotonic clock.
+    since_ms: i64,
+    /// The end of the stage.
+    until_ms: i64,
+    /// Whether a job of another group has had to wait.
+    has_held_back: bool,
+    /// Changes whenever a job starts in the process, which outdates a running [`Task`].
+    version: u64,
+}
+
+#[derive(Default)]
+struct State {
+    by_process: BTreeMap<ProcessId, Isolation>,
+    last_version: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct Isolations {
+    /// A leaf lock.
+    state: Mutex<State>,
+    /// False until the first suspect, so that ordinary jobs take no lock.
+    is_used: AtomicBool,
+}
+
+impl Isolation {
+    fn is_of(&self, topic: &str, group: &str) -> bool {
+        self.of.topic == topic && self.of.group == group
+    }
+
+    /// A running suspect does so even after its time, until its group has stored that it is no longer alone.
+    fn holds_back(&self, now_ms: i64) -> bool {
+        match self.stage {
+            Stage::Draining | Stage::Drained => now_ms < self.until_ms,
+            Stage::Running => true,
+            Stage::Pause | Stage::Shared => false,
+        }
+    }
+
+    /// What a suspect of another group does during the turn of the groups that were held back.
+    fn admission_in_turn(&self, now_ms: i64) -> Option<Admission> {
+        match self.stage {
+            Stage::Pause if now_ms + PAUSE_MS < self.until_ms => Some(Admission::Wait),
+            Stage::Shared if now_ms < self.until_ms => Some(Admission::StartShared),
+            _ => None,
+        }
+    }
+}
+
+impl State {
+    fn begin(
+        &mut self,
+        process: ProcessId,
+        of: GroupName,
+        suspect: Option<Suspect>,
+        stage: Stage,
+        now_ms: i64,
+    ) {
+        let doublings = suspect.map_or(0, |suspect| suspect.extra_attempts.min(DOUBLINGS_MAX));
+        let previous = self.by_process.get(&process);
+        let since_ms = previous
+            .filter(|_| stage != Stage::Draining)
+            .map_or(now_ms, |previous| previous.since_ms);
+        let length_ms = match stage {
+            Stage::Pause => now_ms - since_ms + PAUSE_MS,
+            Stage::Shared => now_ms - since_ms,
+            Stage::Draining | Stage::Drained | Stage::Running => HOLD_MS << doublings,
+        };
+        self.last_version += 1;
+        let isolation = Isolation {
+            of,
+            suspect,
+            stage,
+            since_ms,
+            until_ms: now_ms + length_ms,
+            has_held_back: stage == Stage::Running
+                && previous.is_some_and(|previous| previous.has_held_back),
+            version: self.last_version,
+        };
+        self.by_process.insert(process, isolation);
+    }
+
+    /// A job of the group that has the isolation. That group has made sure that none of its own jobs runs beside a suspect.
+    fn admit_own(
+        &mut self,
+        process: ProcessId,
+        suspect: Option<Suspect>,
+        now_ms: i64,
+    ) -> Admission {
+        let Some(own) = self.by_process.get(&process).filter(|_| suspect.is_some()) else {
+            self.by_process.remove(&process);
+            return Admission::Start;
+        };
+        let is_overdue = now_ms >= own.until_ms;
+        let (stage, admission) = match own.stage {
+            Stage::Drained => (Stage::Running, Admission::Start),
+            Stage::Draining if own.suspect == suspect && is_overdue => {
+                (Stage::Shared, Admission::StartShared)
+            }
+            Stage::Shared if !is_overdue => return Admission::StartShared,
+            Stage::Draining | Stage::Pause if !is_overdue => return Admission::Wait,
+            Stage::Running if own.has_held_back => (Stage::Pause, Admission::Wait),
+            Stage::Draining | Stage::Running | Stage::Pause | Stage::Shared => {
+                (Stage::Draining, Admission::Wait)
+            }
+        };
+        self.begin(process, own.of.clone(), suspect, stage, now_ms);
+        admission
+    }
+}
+
+impl Isolations {
+    /// Decides whether a group may start a job in a process. The caller holds the group's lock until the job has started.
+    pub(crate) fn admit(
+        &self,
+        process: ProcessId,
+        topic: &str,
+        group: &str,
+        suspect: Option<Suspect>,
+        now_ms: impl FnOnce() -> i64,
+    ) -> Admission {
+        if suspect.is_none() && !self.is_used.load(SeqCst) {
+            return Admission::Start;
+        }
+        self.is_used.store(true, SeqCst);
+        let now_ms = now_ms();
+        let state = &mut *self.state.lock();
+        match state.by_process.get_mut(&process) {
+            Some(own) if own.is_of(topic, group) => state.admit_own(process, suspect, now_ms),
+            Some(other) if other.holds_back(now_ms) => {
+                other.has_held_back = true;
+                Admission::HeldBack(other.of.clone())
+            }
+            other if suspect.is_some() => {
+                if let Some(admission) = other.and_then(|other| other.admission_in_turn(now_ms)) {
+                    return admission;
+                }
+                let of = GroupName {
+                    topic: topic.to_owned(),
+                    group: group.to_owned(),
+                };
+                state.begin(process, of, suspect, Stage::Draining, now_ms);
+                Admission::Wait
+            }
+            Some(other) => {
+                if other.stage == Stage::Drained {
+                    other.stage = Stage::Draining;
+                }
+                state.last_version += 1;
+                other.version = state.last_version;
+                Admission::Start
+            }
+            None => Admission::Start,
+        }
+    }
+
+    /// Records a suspect that an earlier owner has started alone.
+    pub(crate) fn resume(&self, process: ProcessId, of: GroupName, now_ms: i64) {
+        self.is_used.store(true, SeqCst);
+        self.state
+            .lock()
+            .begin(process, of, None, Stage::Running, now_ms);
+    }
+
+    /// What an idle worker of a group can do so that a job of that group may start.
+    pub(crate) fn task_for(
+        &self,
+        process: ProcessId,
+        topic: &str,
+        group: &str,
+        now_ms: i64,
+    ) -> Option<Task> {
+        if !self.is_used.load(SeqCst) {
+            return None;
+        }
+        let state = self.state.lock();
+        let isolation = state.by_process.get(&process)?;
+        let version = isolation.version;
+        if isolation.is_of(topic, group) {
+            return (isolation.stage == Stage::Draining).then_some(Task::CheckDrained { version });
+        }
+        (isolation.has_held_back && isolation.holds_back(now_ms)).then(|| Task::CheckSuspect {
+            of: isolation.of.clone(),
+            version,
+            is_overdue: now_ms >= isolation.until_ms,
+        })
+    }
+
+    /// No other group had a running job in the process after [`Task::CheckDrained`] was returned.
+    pub(crate) fn note_drained(&self, process: ProcessId, version: u64) {
+        let mut state = self.state.lock();
+        if let Some(isolation) = state
+            .by_process
+            .get_mut(&process)
+            .filter(|found| found.version == version)
+        {
+            isolation.stage = Stage::Drained;
+        }
+    }
+
+    /// Whether nothing has started in the process since a [`Task`] with this version was returned.
+    pub(crate) fn is_unchanged(&self, process: ProcessId, version: u64) -> bool {
+        let state = self.state.lock();
+        state
+            .by_process
+            .get(&process)
+            .is_some_and(|found| found.version == version)
+    }
+
+    /// Lets all groups start jobs in the process again, unless another isolation has begun since [`Task::CheckSuspect`] was returned.
+    pub(crate) fn end(&self, process: ProcessId, version: u64, now_ms: i64) {
+        let state = &mut *self.state.lock();
+        let isolation = state.by_process.get(&process);
+        if let Some(of) = isolation
+            .filter(|found| found.version == version)
+            .map(|found| found.of.clone())
+        {
+            state.begin(process, of, None, Stage::Pause, now_ms);
+        }
+    }
+}
