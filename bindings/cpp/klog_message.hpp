@@ -8,16 +8,10 @@
 #include <memory>
 
 #include "klog_data.hpp"
+#include "klog_running_job.hpp"
 
 namespace klog {
 inline namespace v0 {
-
-namespace detail {
-
-/** Whether this thread is running a handler of Topic::work. */
-inline thread_local bool is_in_handler = false;
-
-} // namespace detail
 
 /** How long a call of a store waits for records or space. See klog_call. */
 struct CallOptions {
@@ -28,7 +22,7 @@ struct CallOptions {
     std::uint32_t flags = 0;
 
     klog_call raw() const noexcept {
-        return {timeout.count(), detail::cancel_of(cancel), detail::is_in_handler ? flags | KLOG_CALL_IN_HANDLER : flags, 0};
+        return {timeout.count(), detail::cancel_of(cancel), detail::running_job != nullptr ? flags | KLOG_CALL_IN_HANDLER : flags, 0};
     }
 };
 
@@ -101,7 +95,10 @@ public:
         });
     }
     /** Ends a worker's attempt as failed. After the last attempt the record becomes a dead letter with this reason. */
-    Result<void> retry(std::string_view reason) const { return nack(KLOG_NACK_RETRY, 0, reason); }
+    Result<void> retry(std::string_view reason) const {
+        const bool is_stopping = detail::running_job != nullptr && detail::running_job->is_stopping();
+        return nack(is_stopping ? KLOG_NACK_IN_SHUTDOWN : KLOG_NACK_RETRY, 0, reason);
+    }
     /** Makes a worker's record a dead letter now. */
     Result<void> reject(std::string_view reason) const { return nack(KLOG_NACK_REJECT, 0, reason); }
     /** Has a worker's record delivered again after a delay. The attempt does not count. */

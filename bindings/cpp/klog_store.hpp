@@ -170,10 +170,12 @@ public:
      * after the last attempt makes it a dead letter. The handler may also answer itself, with Message or Tx::ack.
      *
      * When cancel fires, the running jobs finish and the call succeeds. A handler that may wait for space should pass cancel
-     * to that call. Failing because of cancel or a full store costs no attempt, also in a nested exception.
+     * to that call. Failing because of cancel or a full store costs no attempt, also in a nested exception. Any other failure
+     * after cancel has fired makes no dead letter.
      *
      * A handler that still runs a second after its time limit is hung, and another thread replaces it. If 16 more handlers hang
-     * than there are workers, the work ends with a warning and KLOG_ERR_TIMED_OUT. The call returns only after every handler has.
+     * than there are workers, the work ends with a warning and KLOG_ERR_TIMED_OUT. A handler is also replaced a second after
+     * another thread or process has retried or discarded its job. The call returns only after every handler has.
      */
     template <class Handler>
     Result<void> work(std::string_view group, int workers, Handler &&handler, SubscribeOptions options = {},
@@ -184,7 +186,7 @@ public:
         waiting.cancel = cancel;
         auto jobs = subscribe(group, options, waiting);
         if (!jobs) return jobs.status() == KLOG_ERR_CANCELLED ? Result<void>() : jobs.error();
-        return detail::Workers<Handler>(*jobs, name_, handler, cancel, options.time_limit).run(workers);
+        return detail::Workers<Handler>(store_, *jobs, name_, handler, cancel, options.time_limit).run(workers);
     }
 
     /** The queue of the records that a group's workers gave up on. Headers give each record's origin and last error. */
@@ -241,8 +243,9 @@ private:
                                       const CallOptions &options) const {
         const klog_job_filter raw = filter.raw();
         const klog_call call = options.raw();
-        return detail::call_for(std::uint64_t{0},
-                                [&](auto... output) { return change(store_, name_.data(), name_.size(), &raw, &call, output...); });
+        return detail::call_for(std::uint64_t{0}, [&](auto... output) {
+            return detail::sparing_own_job([&] { return change(store_, name_.data(), name_.size(), &raw, &call, output...); });
+        });
     }
     Result<void> pause(std::string_view group, std::uint32_t paused, const CallOptions &options) const {
         return detail::call_with(options, [&](auto... rest) {

@@ -3,17 +3,16 @@
 #define KLOG_WORKERS_HPP
 
 #include <algorithm>
-#include <atomic>
+#include <chrono>
+#include <condition_variable>
 #include <cstdio>
 #include <exception>
 #include <list>
-#include <memory>
 #include <mutex>
-#include <shared_mutex>
 #include <thread>
 
 #include "klog_message.hpp"
-#include "klog_runner.hpp"
+#include "klog_running_job.hpp"
 
 namespace klog {
 inline namespace v0 {
@@ -43,73 +42,231 @@ inline klog_status status_of_exception() {
 }
 #endif
 
+/** Each worker receives jobs and runs the handler. A supervisor replaces those whose handlers hang, and ends the others after a failure. */
 template <class Handler>
 class Workers {
 public:
-    Workers(const Subscription &jobs, std::string_view topic, Handler &handler, const Cancel *cancel,
+    Workers(klog_store store, const Subscription &jobs, std::string_view topic, Handler &handler, const Cancel *cancel,
             std::chrono::milliseconds time_limit) noexcept
-        : jobs_(jobs), topic_(topic), handler_(handler), time_limit_(std::min(time_limit, time_limit_max)) {
+        : store_(store), jobs_(jobs), topic_(topic), handler_(handler), time_limit_(std::min(time_limit, time_limit_max)) {
         waiting_.cancel = cancel;
     }
 
     /** The calling thread is one of the workers. */
     Result<void> run(int count) {
         hung_max_ = static_cast<std::size_t>(count) + extra_hung_max;
-        std::vector<std::thread> threads;
-        guarded([&] {
-            for (int i = 1; i < count; ++i) threads.emplace_back([this] { guarded([this] { return work(); }); });
-            return work();
-        });
-        for (std::thread &thread : threads) thread.join();
+        Worker *own = nullptr;
+        std::thread supervisor;
+        Lock lock(mutex_);
+        note(guarded([&] {
+            own = &workers_.emplace_back();
+            supervisor = std::thread([this] { supervise(); });
+            for (int i = 1; i < count; ++i) start_worker();
+            return Result<void>();
+        }));
+        lock.unlock();
+        if (!supervisor.joinable()) return result_;
+        work(*own);
+        supervisor.join();
+        for (Worker &worker : workers_) {
+            if (worker.thread.joinable()) worker.thread.join();
+        }
         return result_;
     }
 
 private:
+    using Clock = std::chrono::steady_clock;
+    using Lock = std::unique_lock<std::mutex>;
+
+    enum class Stage : std::uint8_t { Receiving, Handling, Answering, Ended };
+
+    /** mutex_ guards it. Only its own thread changes job. */
+    struct Worker {
+        std::thread thread;
+        Stage stage = Stage::Receiving;
+        bool is_replaced = false;
+        RunningJob job;
+        std::int32_t partition = 0;
+        std::int64_t offset = 0;
+        /** Also tells one job from the next. */
+        Clock::time_point started;
+        /** When the supervisor found that an operator has retried or discarded the job. */
+        std::optional<Clock::time_point> revoked;
+
+        bool is_active() const noexcept { return !is_replaced && stage != Stage::Ended; }
+        bool is_watched() const noexcept { return !is_replaced && stage == Stage::Handling; }
+    };
+
     static constexpr std::chrono::milliseconds full_store_delay{100};
-    /** How long after its time limit a handler counts as hung. */
+    /** How long after its time limit, or after its job was revoked, a handler counts as hung. */
     static constexpr std::chrono::milliseconds hung_after{1000};
+    /** How often the supervisor looks for the stop, if that must reach the owner before a time limit passes. */
+    static constexpr std::chrono::milliseconds stop_poll_interval{50};
     /** A longer time would overflow the steady clock. */
     static constexpr std::chrono::milliseconds time_limit_max = std::chrono::hours(24 * 365 * 100);
-    /** So many more handlers than there are workers may hang. */
+    /** So many more handlers than there are workers may hang after their time limit. */
     static constexpr std::size_t extra_hung_max = 16;
 
-    /** After the first failure, lets the running jobs finish and then wakes the waiting workers. */
     template <class F>
-    void guarded(F &&f) {
-        Result<void> done;
+    static Result<void> guarded(F &&f) {
 #if defined(__cpp_exceptions)
         try {
-            done = f();
+            return f();
         } catch (const std::exception &) { // There is no memory or no thread.
-            done = Error(KLOG_ERR_NO_MEMORY);
+            return Error(KLOG_ERR_NO_MEMORY);
         }
 #else
-        done = f();
+        return f();
 #endif
-        if (done || failed_.exchange(true)) return;
-        result_ = done;
-        const std::unique_lock<std::shared_mutex> idle(running_);
-        static_cast<void>(klog_subscription_close(jobs_.raw()));
     }
 
-    Result<void> work() {
-        std::unique_ptr<Runner> runner;
+    /** Keeps the first failure. The caller holds the lock. */
+    void note(const Result<void> &done) {
+        if (result_) result_ = done;
+    }
+
+    /** The caller holds the lock. */
+    void start_worker() {
+        std::list<Worker> added(1);
+        added.front().thread = std::thread([this, &worker = added.front()] { work(worker); });
+        workers_.splice(workers_.end(), added);
+    }
+
+    void work(Worker &worker) {
+        RunningJob *const outer = running_job;
+        const Result<void> done = guarded([&] { return run_jobs(worker); });
+        running_job = outer;
+        const Lock lock(mutex_);
+        note(done);
+        worker.stage = Stage::Ended;
+        changed_.notify_one();
+    }
+
+    Result<void> run_jobs(Worker &worker) {
         for (;;) {
             auto job = jobs_.receive(waiting_);
             if (!job) return job.status() == KLOG_ERR_CANCELLED ? Result<void>() : job.error();
-            const std::shared_lock<std::shared_mutex> busy(running_);
-            if (!*job || failed_) return {};
-            auto answered = time_limit_.count() > 0 ? run_limited(**job, runner) : answer(**job, handle(**job));
+            if (!*job || !begin(worker, **job)) return {};
+            running_job = &worker.job;
+            const Outcome outcome = outcome_of(**job);
+            if (!advance(worker, Stage::Answering)) return {};
+            auto answered = answer(**job, outcome);
             if (!answered && answered.status() != KLOG_ERR_NOT_HELD) return answered;
+            if (!advance(worker, Stage::Receiving)) return {};
         }
     }
 
-    Outcome handle(const Message &job) {
-        const bool was_in_handler = is_in_handler;
-        is_in_handler = true;
-        Outcome outcome = outcome_of(job);
-        is_in_handler = was_in_handler;
-        return outcome;
+    /** Returns false after a failure, and the end of the subscription then returns the job. */
+    bool begin(Worker &worker, const Message &job) {
+        const Lock lock(mutex_);
+        if (!result_) return false;
+        worker.stage = Stage::Handling;
+        worker.job.store = store_;
+        worker.job.delivery = job.delivery();
+        worker.job.stop = cancel_of(waiting_.cancel);
+        worker.job.own_changes = 0;
+        worker.partition = job.partition();
+        worker.offset = job.offset();
+        worker.started = Clock::now();
+        worker.revoked.reset();
+        return true;
+    }
+
+    /** Returns whether the worker continues. A failure lets it answer its job first. */
+    bool advance(Worker &worker, Stage stage) {
+        const Lock lock(mutex_);
+        worker.stage = stage;
+        return !worker.is_replaced && (stage == Stage::Answering || result_);
+    }
+
+    template <class Test>
+    std::size_t count(Test test) const {
+        return static_cast<std::size_t>(std::count_if(workers_.begin(), workers_.end(), test));
+    }
+
+    void supervise() {
+        Lock lock(mutex_);
+        bool is_closed = false;
+        for (auto next_check = Clock::now() + job_check_interval;;) {
+            auto until = next_check;
+            for (Worker &worker : workers_) {
+                if (worker.is_watched()) until = std::min(until, replace_if_hung(worker));
+            }
+            if (count([](const Worker &worker) { return worker.is_active(); }) == 0) return;
+            const auto is_busy = [](const Worker &worker) { return worker.is_active() && worker.stage != Stage::Receiving; };
+            if (!result_ && !is_closed && count(is_busy) == 0) {
+                // The running jobs have finished, and this wakes the workers that wait.
+                is_closed = true;
+                static_cast<void>(klog_subscription_close(jobs_.raw()));
+            }
+            if (time_limit_.count() > 0) until = std::min(until, Clock::now() + stop_poll_interval);
+            changed_.wait_until(lock, until);
+            if (time_limit_.count() > 0) spare_attempts(lock);
+            if (Clock::now() >= next_check) {
+                check_jobs(lock);
+                next_check = Clock::now() + job_check_interval;
+            }
+        }
+    }
+
+    /** After the stop, a time limit must make no dead letter. */
+    void spare_attempts(Lock &lock) {
+        for (const Worker &worker : workers_) {
+            if (!worker.is_watched() || !worker.job.is_stopping()) continue;
+            const klog_delivery delivery = worker.job.delivery;
+            const klog_call call{job_check_interval.count(), {}, 0, 0};
+            lock.unlock();
+            const klog_status status = klog_store_nack(store_, &delivery, KLOG_NACK_SPARE, 0, "", 0, &call, nullptr);
+            lock.lock();
+            // The next round tries again.
+            if (status != KLOG_OK) break;
+        }
+    }
+
+    /** Notes which jobs were revoked, and forgets the threads that have ended. */
+    void check_jobs(Lock &lock) {
+        for (Worker &worker : workers_) {
+            const Clock::time_point started = worker.started;
+            if (!worker.is_watched() || worker.revoked || Clock::now() - started < job_check_interval) continue;
+            const klog_delivery delivery = worker.job.delivery;
+            lock.unlock();
+            const std::optional<bool> revoked = is_revoked(store_, delivery);
+            lock.lock();
+            // Without an owner no replacement would get a job either. The next round asks again.
+            if (!revoked) break;
+            if (*revoked && worker.started == started && worker.job.own_changes == 0) worker.revoked = Clock::now();
+        }
+        workers_.remove_if([](Worker &worker) {
+            const bool is_done = worker.stage == Stage::Ended && worker.thread.joinable();
+            if (is_done) worker.thread.join();
+            return is_done;
+        });
+    }
+
+    /** Returns when the handler will count as hung. */
+    Clock::time_point replace_if_hung(Worker &worker) {
+        if (!worker.revoked && time_limit_.count() <= 0) return Clock::time_point::max();
+        const Clock::time_point hung = worker.revoked.value_or(worker.started + time_limit_) + hung_after;
+        if (Clock::now() < hung) return hung;
+        worker.is_replaced = true;
+        if (result_) note(guarded([&] { return replace(worker); }));
+        return Clock::time_point::max();
+    }
+
+    /** Fails if too many handlers hang. Time limits can pass without end, but each revoked job has cost an operator a call. */
+    Result<void> replace(const Worker &last) {
+        const auto is_hung = [](const Worker &worker) { return worker.is_replaced && worker.stage == Stage::Handling && !worker.revoked; };
+        const std::size_t hung = count(is_hung);
+        if (hung < hung_max_) {
+            start_worker();
+            return {};
+        }
+        const std::string text = "the work ends, because " + std::to_string(hung) +
+                                 " handlers have not returned after their time limit; the last runs the job at offset " +
+                                 std::to_string(last.offset) + " of " + std::string(topic_) + "-" + std::to_string(last.partition);
+        // The caller gets the error only once the handlers have returned.
+        static_cast<void>(std::fputs(("klog: " + text + "\n").c_str(), stderr));
+        return error_of(KLOG_ERR_TIMED_OUT, 0, text);
     }
 
     /** Takes a copy, because the handler may move from its argument. */
@@ -128,50 +285,27 @@ private:
 #endif
     }
 
-    Result<void> run_limited(const Message &job, std::unique_ptr<Runner> &runner) {
-        if (!runner) runner = std::make_unique<Runner>();
-        const auto outcome = std::make_shared<Outcome>();
-        if (runner->run([this, job, outcome] { *outcome = handle(job); }, time_limit_ + hung_after)) return answer(job, *outcome);
-        const std::lock_guard<std::mutex> lock(hung_mutex_);
-        hung_.remove_if([](const std::unique_ptr<Runner> &other) { return other->is_idle(); });
-        hung_.push_back(std::move(runner));
-        if (hung_.size() < hung_max_) return {};
-        const std::string text = "the work ends, because " + std::to_string(hung_.size()) +
-                                 " handlers have not returned after their time limit; the last runs the job at offset " +
-                                 std::to_string(job.offset()) + " of " + std::string(topic_) + "-" + std::to_string(job.partition());
-        // The caller gets the error only once the handlers have returned.
-        if (!failed_) static_cast<void>(std::fputs(("klog: " + text + "\n").c_str(), stderr));
-        return error_of(KLOG_ERR_TIMED_OUT, 0, text);
-    }
-
     Result<void> answer(const Message &job, const Outcome &outcome) const {
         const klog_status status = outcome.status;
         if (status == KLOG_OK) return job.ack();
         if (status == KLOG_ERR_LOG_FULL || status == KLOG_ERR_NO_SPACE) return job.postpone(full_store_delay);
-        if (status == KLOG_ERR_CANCELLED && is_cancelled()) return job.postpone({});
+        if (status == KLOG_ERR_CANCELLED && running_job->is_stopping()) return job.postpone({});
         return job.retry(outcome.reason);
     }
 
-    /** Tests the token with a receive that has no space for a record, and so takes none. */
-    bool is_cancelled() const {
-        const klog_call call = CallOptions{{}, waiting_.cancel}.raw();
-        klog_delivery delivery{};
-        char none = 0;
-        return klog_subscription_receive_packed(jobs_.raw(), &call, &delivery, 1, &none, 0, nullptr) == KLOG_ERR_CANCELLED;
-    }
-
+    klog_store store_;
     const Subscription &jobs_;
     std::string_view topic_;
     Handler &handler_;
     std::chrono::milliseconds time_limit_;
     CallOptions waiting_;
-    std::shared_mutex running_;
-    std::atomic<bool> failed_{false};
-    Result<void> result_;
     std::size_t hung_max_ = 0;
-    std::mutex hung_mutex_;
-    /** Destroying them waits for their handlers. */
-    std::list<std::unique_ptr<Runner>> hung_;
+    std::mutex mutex_;
+    /** Signals to the supervisor that a worker has ended. */
+    std::condition_variable changed_;
+    /** After the start, only the supervisor adds and removes them. */
+    std::list<Worker> workers_;
+    Result<void> result_;
 };
 
 } // namespace detail

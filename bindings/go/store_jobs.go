@@ -118,7 +118,7 @@ func (t *Topic) RetryJobs(ctx context.Context, filter JobFilter) (int64, error) 
 }
 
 // DiscardJobs durably finishes jobs without running them, and returns their number. It selects them as RetryJobs does,
-// and also waiting ones. It does not stop a running handler.
+// and also waiting ones. Work ends the context of a running handler, unless that is ctx.
 func (t *Topic) DiscardJobs(ctx context.Context, filter JobFilter) (int64, error) {
 	return t.changeJobs(ctx, filter, 1)
 }
@@ -129,6 +129,7 @@ func (t *Topic) changeJobs(ctx context.Context, filter JobFilter, discards C.int
 		return 0, err
 	}
 	at, size := chars(t.name)
+	defer spareOwnJob(ctx)()
 	var count C.uint64_t
 	err = callStore(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
 		return C.klog_go_change_jobs(t.store.c, at, size, raw, terminated(filter.Group), terminated(filter.ID), first(filter.Key),

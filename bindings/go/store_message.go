@@ -29,6 +29,8 @@ type Message struct {
 
 	store    C.klog_store
 	delivery C.klog_delivery
+	// crew is set if Work has received it.
+	crew *crew
 }
 
 // Ack acknowledges the record and, in a subscription in order, the earlier ones of its partition. It survives a crash,
@@ -41,7 +43,12 @@ func (m *Message) Ack() error {
 
 // Retry ends a worker's attempt as failed. The record is delivered again after its delay, or becomes a dead letter with
 // this reason after the last attempt.
-func (m *Message) Retry(reason string) error { return m.nack(C.KLOG_NACK_RETRY, 0, reason) }
+func (m *Message) Retry(reason string) error {
+	if m.crew != nil && m.crew.isStopping() {
+		return m.nack(C.KLOG_NACK_IN_SHUTDOWN, 0, reason)
+	}
+	return m.nack(C.KLOG_NACK_RETRY, 0, reason)
+}
 
 // Reject makes a worker's record a dead letter now.
 func (m *Message) Reject(reason string) error { return m.nack(C.KLOG_NACK_REJECT, 0, reason) }
@@ -59,6 +66,16 @@ func (m *Message) nackWithin(timeoutMS C.int64_t, how C.uint32_t, delay time.Dur
 	call, err := C.klog_call{timeout_ms: timeoutMS}, cError()
 	at, size := requiredChars(reason)
 	return newError(C.klog_store_nack(m.store, &m.delivery, how, millis(delay), at, size, &call, &err), &err)
+}
+
+// spareAttempt makes sure that the running attempt is not the last.
+func (m *Message) spareAttempt() error { return m.nack(C.KLOG_NACK_SPARE, 0, "") }
+
+func (m *Message) isRevoked(timeout time.Duration) (bool, error) {
+	call, err := C.klog_call{timeout_ms: millis(timeout)}, cError()
+	var revoked C.uint32_t
+	status := C.klog_store_is_revoked(m.store, &m.delivery, &call, &revoked, &err)
+	return revoked != 0, newError(status, &err)
 }
 
 // messageReader is the memory of a call that returns one packed record.

@@ -123,6 +123,63 @@ func TestHungHandlersAreReplacedUpToABound(t *testing.T) {
 	expectEqual(t, strings.Contains(err.Error(), "of jobs-0") && count.Load() >= 32 && count.Load() < 48, true)
 }
 
+func TestOnlyAnotherCallerEndsTheContextOfADiscardedJob(t *testing.T) {
+	jobs := topicOf(t, storeAt(t, t.TempDir(), nil), "jobs", klog.KindQueue, "own", "other")
+	running := klog.JobFilter{Group: "g", State: klog.JobRunning}
+	var ended []string
+	err := jobs.Work(within(t), "g", 1, func(own context.Context, job *klog.Message) error {
+		caller, wait := ctx, time.Minute
+		if string(job.Value) == "own" {
+			caller, wait = own, 1500*time.Millisecond
+		}
+		if _, err := jobs.DiscardJobs(caller, running); err != nil {
+			return err
+		}
+		select {
+		case <-own.Done():
+			ended = append(ended, string(job.Value))
+		case <-time.After(wait):
+		}
+		return nil
+	}, &klog.SubscribeOptions{StopAtEnd: true})
+	expectEqual(t, err, nil)
+	expectEqual(t, strings.Join(ended, " "), "other")
+}
+
+func TestAFailureAfterTheStopMakesNoDeadLetter(t *testing.T) {
+	captureLog(t)
+	jobs := topicOf(t, storeAt(t, t.TempDir(), nil), "jobs", klog.KindQueue, "v")
+	working, stop := context.WithCancel(within(t))
+	defer stop()
+	err := jobs.Work(working, "g", 1, func(context.Context, *klog.Message) error {
+		stop()
+		return errors.New("the connection pool is closed")
+	}, &klog.SubscribeOptions{Attempts: 1})
+	expectEqual(t, err, nil)
+	expectEqual(t, must[int64](t)(jobs.Requeue(ctx, "g")), 0)
+	expectEqual(t, must[int64](t)(jobs.DiscardJobs(ctx, klog.JobFilter{Group: "g", State: klog.JobWaiting})), 1)
+}
+
+func TestTheStopSparesALastAttemptThatHasATimeLimit(t *testing.T) {
+	jobs := topicOf(t, storeAt(t, t.TempDir(), nil), "jobs", klog.KindQueue, "v")
+	working, stop := context.WithCancel(within(t))
+	defer stop()
+	attempts := 1
+	err := jobs.Work(working, "g", 1, func(own context.Context, _ *klog.Message) error {
+		stop()
+		for attempts > 0 && own.Err() == nil {
+			page, err := jobs.ListJobs(ctx, klog.JobFilter{Group: "g"}, "", 1)
+			if err != nil {
+				return err
+			}
+			attempts = page.Jobs[0].Attempts
+		}
+		return nil
+	}, &klog.SubscribeOptions{Attempts: 1, TimeLimit: time.Minute})
+	expectEqual(t, err, nil)
+	expectEqual(t, attempts, 0)
+}
+
 func TestAPanicThatLeavesAReceiveLoopCostsAnAttempt(t *testing.T) {
 	dir := t.TempDir()
 	var attempts []int

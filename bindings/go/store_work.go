@@ -3,7 +3,6 @@
 package klog
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,10 +16,7 @@ import (
 // fullStoreDelay postpones a job that failed for lack of space.
 const fullStoreDelay = 100 * time.Millisecond
 
-// hungAfter is how long after its time limit a handler counts as hung.
-const hungAfter = time.Second
-
-// extraHungMax is how many more handlers than there are workers may hang.
+// extraHungMax is how many more handlers than there are workers may hang after their time limit.
 const extraHungMax = 16
 
 // workContext is the key under which a handler's context holds that of its Work.
@@ -34,11 +30,12 @@ type Handler func(ctx context.Context, job *Message) error
 // one key run one at a time and in order. opts may be nil.
 //
 // When ctx is done, Work finishes the running jobs and returns nil. The handler's context therefore has the values of
-// ctx, but ends only at opts.TimeLimit; just its waits for space end with ctx. To abort at a shutdown, a handler can use
-// ctx itself and return its error. That costs no attempt, nor does ErrLogFull.
+// ctx, but of its calls only the waits for space end with ctx. To abort at a shutdown, a handler can use ctx itself and
+// return its error. That costs no attempt, nor does ErrLogFull. Any other failure after ctx is done makes no dead letter.
 //
-// A handler that still runs a second after opts.TimeLimit is hung: its worker continues without it, and Work does not
-// wait for it. If 16 more handlers hang than there are workers, Work fails with ErrTimedOut.
+// The handler's context ends at opts.TimeLimit, and when its job is retried or discarded with any other context. A
+// handler that still runs a second later is hung: another worker replaces it, and Work does not wait for it. If 16 more
+// handlers hang after their time limit than there are workers, Work fails with ErrTimedOut.
 func (t *Topic) Work(ctx context.Context, group string, workers int, handler Handler, opts *SubscribeOptions) error {
 	if workers < 1 || handler == nil {
 		return invalidArgument("Work needs a handler and at least one worker")
@@ -57,83 +54,103 @@ func (t *Topic) Work(ctx context.Context, group string, workers int, handler Han
 		return err
 	}
 	defer release()
-	shared := &crew{jobs: jobs, handler: handler, timeLimit: o.TimeLimit, hungMax: int64(workers) + extraHungMax}
-	failures := make([]error, workers)
-	var running sync.WaitGroup
-	running.Add(workers)
-	for i := range workers {
-		go func() {
-			defer running.Done()
-			defer stop()
-			failures[i] = errHandlerExited
-			failures[i] = shared.work(ctx, work)
-		}()
+	shared := &crew{
+		jobs: jobs, handler: handler, caller: ctx, ctx: work, stop: stop,
+		timeLimit: o.TimeLimit, hungMax: int64(workers) + extraHungMax,
 	}
-	running.Wait()
-	return cmp.Or(failures...)
+	for range workers {
+		shared.start()
+	}
+	shared.workers.Wait()
+	return shared.failure
 }
 
 var errHandlerExited = errors.New("klog: a handler called runtime.Goexit")
 
 // crew is what the workers of one Work share.
 type crew struct {
-	jobs      *Subscription
-	handler   Handler
-	timeLimit time.Duration
-	hungMax   int64
-	hung      atomic.Int64
+	jobs    *Subscription
+	handler Handler
+	// ctx ends with the caller's context, and when a worker has ended.
+	caller, ctx context.Context
+	stop        context.CancelFunc
+	timeLimit   time.Duration
+	hungMax     int64
+	hung        atomic.Int64
+	// workers omits those that were replaced.
+	workers sync.WaitGroup
+	failed  sync.Once
+	failure error
 	// The library logs each failed attempt at a bounded rate. Only the first panic is also logged with its stack.
 	hasTraced atomic.Bool
 }
 
-// work is one worker. ctx ends with the caller's context, and when another worker has ended.
-func (c *crew) work(caller, ctx context.Context) error {
-	jobCtx := context.WithValue(context.WithoutCancel(ctx), workContext{}, ctx)
-	for job, err := range c.jobs.All(ctx) {
+func (c *crew) isStopping() bool { return c.caller.Err() != nil || c.ctx.Err() != nil }
+
+// start adds a worker.
+func (c *crew) start() {
+	c.workers.Add(1)
+	go func() {
+		// A handler can end the goroutine, so both are set where that cannot skip them.
+		isReplaced, err := false, errHandlerExited
+		defer func() {
+			if !isReplaced {
+				c.end(err)
+			}
+		}()
+		err = c.work(&isReplaced)
+	}()
+}
+
+// end counts a worker as ended, and stops the others.
+func (c *crew) end(err error) {
+	if err != nil {
+		c.failed.Do(func() { c.failure = err })
+	}
+	c.stop()
+	c.workers.Done()
+}
+
+// work is one worker.
+func (c *crew) work(isReplaced *bool) error {
+	base := context.WithValue(context.WithoutCancel(c.ctx), workContext{}, c.ctx)
+	for job, err := range c.jobs.All(c.ctx) {
 		if err != nil {
 			return unlessCancelled(err)
 		}
-		if c.timeLimit > 0 {
-			err = c.runLimited(caller, ctx, jobCtx, job)
-		} else {
-			c.run(jobCtx, job, func(result error) { err = answer(caller, ctx, job, result) })
-		}
-		if err != nil {
+		job.crew = c
+		running := c.watch(base, job)
+		c.run(running.ctx, job, func(result error) {
+			if *isReplaced = !running.end(); !*isReplaced {
+				err = answer(c.caller, c.ctx, job, result)
+			}
+		})
+		if err != nil || *isReplaced {
 			return err
 		}
 	}
 	return nil
 }
 
-// runLimited runs the handler on another goroutine, so that the worker can leave it.
-func (c *crew) runLimited(caller, ctx, jobCtx context.Context, job *Message) error {
-	jobCtx, cancel := context.WithTimeout(jobCtx, c.timeLimit)
-	defer cancel()
-	results := make(chan error, 1)
-	go c.run(jobCtx, job, func(result error) { results <- result })
-	select {
-	case result := <-results:
-		return answer(caller, ctx, job, result)
-	case <-jobCtx.Done():
+// replace starts another worker for one whose handler hangs, and returns when that handler has.
+func (c *crew) replace(running *runningJob, isRevoked bool) {
+	var hung int64
+	// Time limits can pass without end, but each revoked job has cost an operator a call.
+	if !isRevoked {
+		hung = c.hung.Add(1)
+		defer c.hung.Add(-1)
 	}
-	select {
-	case result := <-results:
-		return answer(caller, ctx, job, result)
-	case <-time.After(hungAfter):
+	if job := running.job; hung < c.hungMax {
+		c.start()
+		c.workers.Done()
+	} else {
+		c.end(&Error{
+			Status: ErrTimedOut, Partition: job.Partition, Offset: job.Offset, ResumeOffset: -1, Position: -1, RecordIndex: -1,
+			Msg: fmt.Sprintf("the work ends, because %d handlers have not returned after their time limit; the last runs the job at offset %d of %s-%d",
+				hung, job.Offset, c.jobs.topic.name, job.Partition),
+		})
 	}
-	hung := c.hung.Add(1)
-	go func() {
-		<-results
-		c.hung.Add(-1)
-	}()
-	if hung < c.hungMax {
-		return nil
-	}
-	return &Error{
-		Status: ErrTimedOut, Partition: job.Partition, Offset: job.Offset, ResumeOffset: -1, Position: -1, RecordIndex: -1,
-		Msg: fmt.Sprintf("the work ends, because %d handlers have not returned after their time limit; the last runs the job at offset %d of %s-%d",
-			hung, job.Offset, c.jobs.topic.name, job.Partition),
-	}
+	<-running.ended
 }
 
 // run passes the handler's result to done, even if the handler ends the goroutine.

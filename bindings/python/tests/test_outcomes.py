@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from collections import defaultdict
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
@@ -105,3 +106,69 @@ def test_hung_handlers_are_replaced_up_to_a_bound(path, form):
             work(form, jobs, hang, workers=16, attempts=1, time_limit=0.01)
     released.set()
     assert 32 <= len(started) < 48
+
+
+@pytest.mark.parametrize("form", ["threads", "asyncio"])
+def test_a_discarded_job_frees_its_worker(jobs, form):
+    jobs.send_many(["hangs", "next"])
+    released, started = threading.Event(), []
+
+    def handle(job):
+        started.append(job.value)
+        if job.value == b"hangs":
+            return released.wait() if form == "threads" else asyncio.Event().wait()
+        return None
+
+    with ThreadPoolExecutor() as pool:
+        worked = pool.submit(work, form, jobs, handle, workers=1, stop_at_end=True)
+        try:
+            until(lambda: started)
+            assert jobs.discard_jobs("mail", state="running") == 1
+            worked.result(60)
+        finally:
+            released.set()
+    assert started == [b"hangs", b"next"]
+
+
+def test_a_task_that_discards_its_own_job_is_not_cancelled(jobs):
+    jobs.send("a")
+    ended = []
+
+    async def handle(job):
+        await aio.Topic(aio.Store(jobs.store), jobs.name).discard_jobs("mail", state="running")
+        await asyncio.sleep(1.5)  # Longer than a cancellation takes.
+        ended.append(job.value)
+
+    work("asyncio", jobs, handle, stop_at_end=True)
+    assert ended == [b"a"]
+
+
+@pytest.mark.parametrize("form", ["threads", "asyncio"])
+@pytest.mark.parametrize(("ending", "dead"), [("fail", []), ("retry", []), ("reject", [b"a"])])
+def test_after_the_stop_only_a_rejection_makes_a_dead_letter(store, jobs, form, ending, dead):
+    jobs.send("a")
+    stop = threading.Event() if form == "threads" else asyncio.Event()
+
+    def handle(job):
+        stop.set()
+        return end_as(ending, job, store, None)
+
+    work(form, jobs, handle, attempts=1, stop=stop)
+    assert values(jobs.dead_letters("mail")) == dead
+    assert len(jobs.list_jobs("mail").jobs) == 1
+
+
+@pytest.mark.parametrize("form", ["threads", "asyncio"])
+def test_the_stop_spares_a_last_attempt_that_has_a_time_limit(jobs, form):
+    jobs.send("a")
+    stop = threading.Event() if form == "threads" else asyncio.Event()
+
+    def await_sparing():
+        until(lambda: jobs.list_jobs("mail").jobs[0].attempts == 0)
+
+    def handle(job):
+        stop.set()
+        return await_sparing() if form == "threads" else asyncio.to_thread(await_sparing)
+
+    work(form, jobs, handle, attempts=1, time_limit=3600, stop=stop)
+    assert not jobs.list_jobs("mail").jobs

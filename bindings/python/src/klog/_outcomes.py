@@ -10,9 +10,10 @@ from ._errors import Cancelled, FullError, NotHeldError, error
 from ._events import logger
 from ._native import lib
 from ._records import StoredRecord
+from ._running import RunningJob
 
 _FULL_DELAY_SECONDS = 0.1
-# How long after its time limit a handler counts as hung.
+# How long after its time limit, or after its job was revoked, a handler counts as hung.
 HUNG_AFTER_SECONDS = 1
 # So many more handlers than there are workers may hang.
 _EXTRA_HUNG_MAX = 16
@@ -63,6 +64,8 @@ class Outcomes:
         self._hung_max = workers + _EXTRA_HUNG_MAX
         # Each returns whether its handler has ended.
         self._hung: set[Callable[[], bool]] = set()
+        # These only keep the tasks of asyncio from being collected.
+        self._revoked: set[Callable[[], bool]] = set()
         self._traced: set[type] = set()
 
     def answer(self, job: StoredRecord, outcome: Outcome) -> None:
@@ -78,7 +81,7 @@ class Outcomes:
             else:
                 self._nack(job, failure)
         except NotHeldError:
-            pass  # The handler has answered, or its time limit has passed.
+            pass  # The handler has answered, or the job is no longer its own.
         if failure is not None and not isinstance(failure, Exception | asyncio.CancelledError):
             raise failure
 
@@ -96,13 +99,14 @@ class Outcomes:
             logger.log(level, "%s-%d, offset %d: attempt %d failed", *place, job.attempt, exc_info=failure)
             job._nack(lib.KLOG_NACK_RETRY, describe(failure), 0)
 
-    def abandon(self, job: StoredRecord, has_ended: Callable[[], bool]) -> None:
-        """Counts a handler as hung. Raises TimedOutError if too many are."""
-        self._hung.add(has_ended)
-        self._hung -= {other for other in self._hung.copy() if other()}
-        if len(self._hung) >= self._hung_max:
+    def abandon(self, running: RunningJob, has_ended: Callable[[], bool]) -> None:
+        """Counts a handler as hung. Raises TimedOutError if too many are after their time limit."""
+        hung = self._hung if running.revoked_at is None else self._revoked
+        hung.add(has_ended)
+        hung -= {other for other in hung.copy() if other()}
+        if hung is self._hung and len(hung) >= self._hung_max:
             raise error(
                 lib.KLOG_ERR_TIMED_OUT,
                 f"the work ends, because {len(self._hung)} handlers have not returned after their time limit; "
-                f"the last runs the job at {_place(job)}",
+                f"the last runs the job at {_place(running.job)}",
             )

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple, TypeAlias
 from . import _arguments, _native
 from ._arguments import Duration
 from ._calls import request
+from ._events import work_is_stopping
 from ._native import ffi, lib
 
 Data: TypeAlias = bytes | bytearray | memoryview | str
@@ -68,6 +69,8 @@ class StoredRecord(_native.Fields):
         request(lib.klog_store_ack, self._topic.store._handle().store, self._token(), timeout=timeout)
 
     def _nack(self, how: int, reason: str, delay: Duration, timeout: Duration | None = None) -> None:
+        if how == lib.KLOG_NACK_RETRY and (is_stopping := work_is_stopping.get()) and is_stopping():
+            how = lib.KLOG_NACK_IN_SHUTDOWN
         answer = how, _arguments.milliseconds(delay, "delay"), *_arguments.text(reason, "reason")
         request(lib.klog_store_nack, self._topic.store._handle().store, self._token(), *answer, timeout=timeout)
 

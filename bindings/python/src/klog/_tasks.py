@@ -16,6 +16,7 @@ from ._errors import WouldBlock
 from ._events import Events, tries, work_is_stopping
 from ._handle import Handle
 from ._outcomes import HUNG_AFTER_SECONDS, Outcome, Outcomes
+from ._running import CHECK_SECONDS, RunningJob, check_all, running_job, spare_attempts
 from ._subscription import M, Receiver
 from ._work import Jobs
 
@@ -142,13 +143,16 @@ async def _handle(handler: Callable[[M], object], job: M) -> Outcome:
         return Outcome(failure=failure)
 
 
-async def _finish(running: asyncio.Task[Outcome], time_limit: float | None) -> Outcome | None:
-    """Waits for a handler, and cancels it at its time limit. Returns None if it hangs.
+async def _finish(
+    running: asyncio.Task[Outcome], revoked: asyncio.Future[None], time_limit: float | None
+) -> Outcome | None:
+    """Waits for a handler, and cancels it at its time limit or when its job is revoked. Returns None if it hangs.
 
     The handler has a task of its own, so that a stray cancellation there cannot be mistaken for that of the work.
     """
     try:
-        await asyncio.wait([running], timeout=time_limit)
+        events: list[asyncio.Future[Any]] = [running, revoked]
+        await asyncio.wait(events, timeout=time_limit, return_when=asyncio.FIRST_COMPLETED)
         if running.cancel():
             await asyncio.wait([running], timeout=HUNG_AFTER_SECONDS)
     except asyncio.CancelledError:
@@ -160,30 +164,53 @@ async def _finish(running: asyncio.Task[Outcome], time_limit: float | None) -> O
     return running.result() if running.done() else None
 
 
+async def _watch(active: dict[RunningJob, asyncio.Future[None]], executor: Executor | None) -> None:
+    """Completes the future of each job that is revoked."""
+    while True:
+        await asyncio.sleep(CHECK_SECONDS)
+        if doubtful := [running for running in active if running.is_doubtful()]:
+            await call_on(executor, partial(check_all, doubtful))
+        for running in doubtful:
+            if running.revoked_at is not None and running in active:
+                active[running].set_result(None)
+
+
 async def run(receiver: Receiver[M], handler: Callable[[M], object], workers: int, stop: asyncio.Event) -> None:
     jobs = Jobs(receiver, stop)
     outcomes = Outcomes(workers, jobs.is_stopping)
     executor = executor_for(receiver.handle, None)
+    active: dict[RunningJob, asyncio.Future[None]] = {}
 
     async def work() -> None:
         # A task that a handler starts inherits this, and may outlive the work.
         work_is_stopping.set(lambda: jobs.is_stopping() and not all(task.done() for task in tasks))
         while job := await wait(receiver.handle.events, receiver.topic.name, jobs.claim, -1, executor, jobs):
-            running = asyncio.create_task(_handle(handler, job))
-            outcome = await _finish(running, receiver.time_limit)
+            running = RunningJob(job)
+            running_job.set(running)
+            active[running] = asyncio.get_running_loop().create_future()
+            task = asyncio.create_task(_handle(handler, job))
+            outcome = await _finish(task, active[running], receiver.time_limit)
+            is_revoked = active.pop(running).done()
             if outcome is None:
-                outcomes.abandon(job, running.done)
-            else:
+                outcomes.abandon(running, task.done)
+            elif not (is_revoked and isinstance(outcome.failure, asyncio.CancelledError)):
                 await call_on(executor, partial(outcomes.answer, job, outcome))
 
     stopped = asyncio.create_task(stop.wait())
+    watcher = asyncio.create_task(_watch(active, executor))
     tasks = [asyncio.create_task(work()) for _ in range(workers)]
     try:
         await asyncio.wait([stopped, *tasks], return_when=asyncio.FIRST_COMPLETED)
     finally:
         stopped.cancel()
         jobs.stop()
-        # A second cancellation reaches the handlers.
-        await asyncio.gather(*tasks, return_exceptions=True)
+        to_spare = [] if receiver.time_limit is None else list(active)
+        sparing = [call_on(executor, partial(spare_attempts, to_spare))] if to_spare else []
+        try:
+            # A second cancellation reaches the handlers.
+            await asyncio.gather(*tasks, *sparing, return_exceptions=True)
+        finally:
+            watcher.cancel()
+        await asyncio.wait([watcher])
     for task in tasks:
         task.result()

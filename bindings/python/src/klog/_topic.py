@@ -17,6 +17,7 @@ from ._keys import KeyRange, Scan
 from ._later import LaterSend, When, ask
 from ._native import ffi, lib
 from ._records import Data, Headers, Message, Position, Records, Rows, StoredRecord, rows
+from ._running import sparing_own_job
 from ._subscription import Options, Receiver, Start, Subscription
 
 if TYPE_CHECKING:
@@ -203,9 +204,11 @@ class Topic:
         """Runs `handler` for each record, on `workers` threads. Records with one key run one at a time, in order.
 
         Returning acknowledges the record. An exception is logged and retries it; SystemExit then ends the call.
-        FullError costs no attempt, also as the cause of another exception.
+        FullError costs no attempt, also as the cause of another exception. Another thread replaces a handler whose job
+        was retried or discarded by someone else.
 
-        stop: an Event that ends the call. Like Ctrl-C, it lets the running jobs finish.
+        stop: an Event that ends the call. Like Ctrl-C, it lets the running jobs finish. A failure then makes no dead
+            letter.
         stop_at_end: return once no record is unfinished.
         attempts: how often a record is tried before it becomes a dead letter [default: 5].
         delays: the delay after each failed attempt; the last one repeats [default: 1 s, 10 s, 2 min, 15 min].
@@ -280,7 +283,8 @@ class Topic:
 
     def _change_jobs(self, function: Callable[..., int], selected: Filter, timeout: Duration | None) -> int:
         count = ffi.new("uint64_t *")
-        request(function, self.store._handle().store, *self._name(), selected.struct, timeout=timeout, out=(count,))
+        with sparing_own_job():
+            request(function, self.store._handle().store, *self._name(), selected.struct, timeout=timeout, out=(count,))
         return int(count[0])
 
     def pause_group(self, group: str, *, timeout: Duration | None = None) -> None:

@@ -1,20 +1,22 @@
 """The loop around a handler."""
 
 import threading
+import time
 from collections.abc import Callable
-from concurrent.futures import Future, wait
-from contextlib import closing
-from contextvars import copy_context
+from concurrent.futures import wait
+from contextlib import closing, suppress
+from itertools import count
 from queue import Empty, SimpleQueue
 from typing import Generic, Protocol
 
 from . import _arguments
 from ._background import Background
 from ._calls import Token
-from ._errors import Cancelled, EndError
+from ._errors import Cancelled, EndError, TimedOutError
 from ._events import SPACE, work_is_stopping
 from ._outcomes import HUNG_AFTER_SECONDS, Outcome, Outcomes
 from ._records import Message
+from ._running import CHECK_SECONDS, RunningJob, check_all, running_job, spare_attempts
 from ._subscription import M, Receiver
 
 _STOP_POLL_SECONDS = 0.05
@@ -66,51 +68,122 @@ def _handle(handler: Callable[[Message], object], job: Message) -> Outcome:
         return Outcome(failure=failure)
 
 
-class _Runner:
-    """A thread that runs the handler for one worker, which can thus leave it at a time limit."""
+class _Worker:
+    """A thread that receives jobs and runs the handler."""
 
-    def __init__(self, handler: Callable[[Message], object]) -> None:
+    def __init__(self, name: str, work: "Callable[[_Worker], None]") -> None:
+        self.thread = threading.Thread(target=work, args=[self], name=name, daemon=True)
+        self.running: RunningJob | None = None
+        self.is_replaced = False
+        self.has_ended = False
+
+
+class _Crew:
+    """The workers of one call. The calling thread only supervises them, so that Ctrl-C interrupts no handler."""
+
+    def __init__(
+        self, receiver: Receiver[Message], handler: Callable[[Message], object], size: int, stop: Flag | None
+    ) -> None:
+        self._receiver = receiver
         self._handler = handler
-        self._jobs: SimpleQueue[tuple[Message, Future[Outcome]] | None] = SimpleQueue()
-        name = threading.current_thread().name + "-handler"
-        threading.Thread(target=copy_context().run, args=[self._run], name=name, daemon=True).start()
+        self._size = size
+        self._jobs = Jobs(receiver, stop)
+        self._outcomes = Outcomes(size, self._jobs.is_stopping)
+        # Waiting on the caller's event could deadlock with a signal handler that sets it, so it is polled.
+        self._poll_seconds = CHECK_SECONDS if stop is None and receiver.time_limit is None else _STOP_POLL_SECONDS
+        self._workers: list[_Worker] = []
+        self._numbers = count()
+        self._failures: list[BaseException] = []
+        self._ended: SimpleQueue[None] = SimpleQueue()
+        self._checked = time.monotonic()
+        self._inquiry: threading.Thread | None = None
 
-    def _run(self) -> None:
-        for job, outcome in iter(self._jobs.get, None):
-            outcome.set_result(_handle(self._handler, job))
+    def run(self) -> None:
+        try:
+            for _ in range(self._size):
+                self._start_worker()
+            while not (self._jobs.is_stopping() or any(worker.has_ended for worker in self._workers)):
+                self._supervise()
+        finally:
+            self._jobs.stop()
+            while not all(worker.has_ended or worker.is_replaced for worker in self._workers):
+                self._supervise()
+        for worker in self._workers:
+            if worker.has_ended:
+                worker.thread.join()
+        if self._failures:
+            raise self._failures[0]
 
-    def submit(self, job: Message) -> Future[Outcome]:
-        outcome: Future[Outcome] = Future()
-        self._jobs.put((job, outcome))
-        return outcome
+    def _start_worker(self) -> None:
+        worker = _Worker(f"klog-worker-{next(self._numbers)}", self._work)
+        try:
+            worker.thread.start()
+        finally:
+            # Ctrl-C can interrupt the wait for a thread that has started.
+            if worker.thread.ident is not None:
+                self._workers.append(worker)
 
-    def close(self) -> None:
-        """Lets the thread end after its job."""
-        self._jobs.put(None)
+    def _work(self, worker: _Worker) -> None:
+        jobs, receiver = self._jobs, self._receiver
+        work_is_stopping.set(jobs.is_stopping)
+        try:
+            while job := receiver.handle.events.wait(receiver.topic.name, jobs.claim, -1, line=jobs):
+                running = worker.running = RunningJob(job)
+                running_job.set(running)
+                outcome = _handle(self._handler, job)
+                worker.running = None
+                if not running.settle():
+                    return
+                self._outcomes.answer(job, outcome)
+        except BaseException as failure:
+            self._failures.append(failure)
+        worker.has_ended = True
+        self._ended.put(None)
 
+    def _supervise(self) -> None:
+        with suppress(Empty):
+            self._ended.get(timeout=self._poll_seconds)
+        if not (self._inquiry and self._inquiry.is_alive()):
+            self._start_inquiry()
+        for worker in self._workers.copy():
+            job = worker.running
+            if job and self._is_hung(job):
+                self._replace(worker, job)
 
-def _work(
-    next_job: Callable[[], Message | None],
-    handler: Callable[[Message], object],
-    outcomes: Outcomes,
-    time_limit: float | None,
-) -> None:
-    if time_limit is None:
-        while job := next_job():
-            outcomes.answer(job, _handle(handler, job))
-        return
-    runner = _Runner(handler)
-    try:
-        while job := next_job():
-            running = runner.submit(job)
-            if wait([running], min(time_limit + HUNG_AFTER_SECONDS, threading.TIMEOUT_MAX)).done:
-                outcomes.answer(job, running.result())
-            else:
-                runner.close()
-                outcomes.abandon(job, running.done)
-                runner = _Runner(handler)
-    finally:
-        runner.close()
+    def _start_inquiry(self) -> None:
+        """Calls the owner on another thread, because signal handlers cannot run while the main thread waits for it."""
+        running = [job for worker in self._workers if (job := worker.running)]
+        to_spare = running if self._receiver.time_limit is not None and self._jobs.is_stopping() else []
+        doubtful = []
+        if time.monotonic() - self._checked >= CHECK_SECONDS:
+            doubtful = [job for job in running if job.is_doubtful()]
+            self._checked = time.monotonic()
+
+        def inquire() -> None:
+            spare_attempts(to_spare)
+            check_all(doubtful)
+
+        if to_spare or doubtful:
+            self._inquiry = threading.Thread(target=inquire, name="klog-supervisor", daemon=True)
+            self._inquiry.start()
+
+    def _is_hung(self, running: RunningJob) -> bool:
+        limit = self._receiver.time_limit
+        lost_at = running.revoked_at or (limit and running.started + limit)
+        return lost_at is not None and time.monotonic() - lost_at >= HUNG_AFTER_SECONDS
+
+    def _replace(self, worker: _Worker, running: RunningJob) -> None:
+        worker.is_replaced = running.settle()
+        if not worker.is_replaced:
+            return
+        self._workers.remove(worker)
+        try:
+            self._outcomes.abandon(running, lambda: not worker.thread.is_alive())
+        except TimedOutError as failure:
+            self._failures.append(failure)
+            self._jobs.stop()
+        if not self._jobs.is_stopping():
+            self._start_worker()
 
 
 def run(
@@ -123,7 +196,7 @@ def run(
     receiver = subscribe(None) if stop is None else _result_unless_stopped(Background(subscribe, None), stop)
     if receiver:
         with closing(receiver):
-            _supervise(receiver, handler, workers, stop)
+            _Crew(receiver, handler, workers, stop).run()
 
 
 def _result_unless_stopped(call: Background[Receiver[Message]], stop: Flag) -> Receiver[Message] | None:
@@ -136,43 +209,3 @@ def _result_unless_stopped(call: Background[Receiver[Message]], stop: Flag) -> R
         return None
     finally:
         call.cancel()
-
-
-def _supervise(
-    receiver: Receiver[Message], handler: Callable[[Message], object], workers: int, stop: Flag | None
-) -> None:
-    """The calling thread only supervises, so that Ctrl-C interrupts no handler."""
-    jobs = Jobs(receiver, stop)
-    outcomes = Outcomes(workers, jobs.is_stopping)
-    failures: list[BaseException] = []
-    ended: SimpleQueue[None] = SimpleQueue()
-
-    def next_job() -> Message | None:
-        return receiver.handle.events.wait(receiver.topic.name, jobs.claim, -1, line=jobs)
-
-    def work() -> None:
-        work_is_stopping.set(jobs.is_stopping)
-        try:
-            _work(next_job, handler, outcomes, receiver.time_limit)
-        except BaseException as failure:
-            failures.append(failure)
-        ended.put(None)
-
-    threads = [threading.Thread(target=work, name=f"klog-worker-{n}", daemon=True) for n in range(workers)]
-    try:
-        for thread in threads:
-            thread.start()
-        # Waiting on the caller's event could deadlock with a signal handler that sets it.
-        while not jobs.is_stopping():
-            try:
-                ended.get(timeout=None if stop is None else _STOP_POLL_SECONDS)
-            except Empty:
-                continue
-            break
-    finally:
-        jobs.stop()
-        for thread in threads:
-            if thread.is_alive():
-                thread.join()
-    if failures:
-        raise failures[0]

@@ -300,7 +300,7 @@ class Topic:
     ) -> None:
         """The workers are tasks. Cancelling lets the running jobs finish; cancelling again cancels them.
 
-        A handler is also cancelled at its `time_limit`.
+        A handler is also cancelled at its `time_limit`, and when someone else retries or discards its job.
         """
         _work.check_arguments(handler, workers)
         if not isinstance(stop, asyncio.Event | None):

@@ -161,7 +161,7 @@ public final class Message {
      * @param reason for the dead letter; may be null
      */
     public void retry(String reason) {
-        nack(Layout.NACK_RETRY, 0, reason);
+        nack(Workers.isCurrentStopping() ? Layout.NACK_IN_SHUTDOWN : Layout.NACK_RETRY, 0, reason);
     }
 
     /**
@@ -185,6 +185,18 @@ public final class Message {
     private void nack(int how, long delayMs, String reason) {
         Call.run((calls, frame) -> calls.storeNack(store.handle.id, in(frame), how, delayMs, frame.put(reason == null ? "" : reason),
                 frame.length(), StoreCall.in(frame, ANSWER_TIMEOUT_MS, 0, 0), frame.error()));
+    }
+
+    /** Makes sure that the running attempt is not the last. */
+    void spareAttempt(long timeoutMs) {
+        Call.run((calls, frame) -> calls.storeNack(store.handle.id, in(frame), Layout.NACK_SPARE, 0, frame.put(""), frame.length(),
+                StoreCall.in(frame, timeoutMs, 0, 0), frame.error()));
+    }
+
+    /** Whether an operator has retried or discarded the job. */
+    boolean isRevoked(long timeoutMs) {
+        return Call.number((calls, frame) -> calls.storeIsRevoked(store.handle.id, in(frame), StoreCall.in(frame, timeoutMs, 0, 0),
+                frame.number(), frame.error())) != 0;
     }
 
     /** Writes the klog_delivery. */

@@ -108,7 +108,7 @@ final class StoreEvents {
 
     /** Makes a call that waits for space. In a handler, the wait also ends when its workers stop. */
     <T> T write(Deadline deadline, StoreCall call, Function<Frame, T> result) throws InterruptedException {
-        return repeat(space, null, Workers.STOP.get(), deadline, call, (status, frame) -> {
+        return repeat(space, null, Workers.currentStop(), deadline, call, (status, frame) -> {
             frame.check(status);
             return result.apply(frame);
         });

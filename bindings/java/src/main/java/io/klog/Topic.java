@@ -404,8 +404,9 @@ public final class Topic {
      * <p>Running jobs are finished, not interrupted; only their waits for space end. Failed attempts are logged to {@code
      * io.klog} at a bounded rate, and the first exception of each class with its stack trace.
      *
-     * <p>A handler is interrupted at its {@link SubscribeOptions#timeLimit}. If it still runs a second later, another thread replaces
-     * it. If 16 more handlers hang than there are workers, the call fails with {@link Status#TIMED_OUT}.
+     * <p>A handler is interrupted at its {@link SubscribeOptions#timeLimit}, and when another thread or process retries or discards
+     * its job. If it still runs a second later, another thread replaces it. If 16 more handlers hang after their time limit than there
+     * are workers, the call fails with {@link Status#TIMED_OUT}. A failure after the call was told to stop makes no dead letter.
      *
      * @param group the group
      * @param workers the number of threads
@@ -449,7 +450,7 @@ public final class Topic {
         try (CancelToken stop = new CancelToken(); Subscription jobs = subscribeWorkers(group, options, cancelled)) {
             if (jobs != null) {
                 long timeLimitMs = options == null ? 0 : options.timeLimitMs;
-                new Workers(jobs, handler, cancelled, stop, timeLimitMs).run("klog-" + name + "-" + group, workers);
+                new Workers("klog-" + name + "-" + group, jobs, handler, cancelled, stop, timeLimitMs).run(workers);
             }
         }
     }
@@ -554,8 +555,8 @@ public final class Topic {
      * @return their number
      */
     public long retryJobs(JobFilter filter, Duration timeout) {
-        return Call.number((calls, frame) -> calls.storeRetryJobs(store.handle.id, frame.put(name), frame.length(),
-                filter.in(frame), StoreCall.in(frame, timeout), frame.number(), frame.error()));
+        return RunningJob.sparingOwnJob(() -> Call.number((calls, frame) -> calls.storeRetryJobs(store.handle.id, frame.put(name),
+                frame.length(), filter.in(frame), StoreCall.in(frame, timeout), frame.number(), frame.error())));
     }
 
     /**
@@ -576,8 +577,8 @@ public final class Topic {
      * @return their number
      */
     public long discardJobs(JobFilter filter, Duration timeout) {
-        return Call.number((calls, frame) -> calls.storeDiscardJobs(store.handle.id, frame.put(name), frame.length(),
-                filter.in(frame), StoreCall.in(frame, timeout), frame.number(), frame.error()));
+        return RunningJob.sparingOwnJob(() -> Call.number((calls, frame) -> calls.storeDiscardJobs(store.handle.id, frame.put(name),
+                frame.length(), filter.in(frame), StoreCall.in(frame, timeout), frame.number(), frame.error())));
     }
 
     /**

@@ -7,23 +7,26 @@ import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Predicate;
+import java.util.function.Consumer;
 import java.util.logging.Level;
 
-/** The threads of one call of {@link Topic#work}. When one ends, all do. */
+/** The threads of one call of {@link Topic#work}. When one ends, all do. The calling thread supervises them. */
 final class Workers {
-    /** On a worker's thread, the token that is cancelled when its workers stop. */
-    static final ThreadLocal<CancelToken> STOP = new ThreadLocal<>();
+    /** Set on a worker's thread. */
+    private static final ThreadLocal<Workers> CURRENT = new ThreadLocal<>();
     private static final Duration FULL_STORE_DELAY = Duration.ofMillis(100);
     /** A chain of causes can be circular. */
     private static final int MAX_CAUSES = 16;
-    /** How long after its time limit a handler counts as hung. */
-    private static final long HUNG_AFTER_MS = 1000;
-    /** So many more handlers than there are workers may hang. */
+    /** A shorter time limit is enforced this late at most. */
+    private static final long POLL_MS_MIN = 10;
+    /** So many more handlers than there are workers may hang after their time limit. */
     private static final int EXTRA_HUNG_MAX = 16;
 
+    private final String name;
     private final Subscription jobs;
     private final Topic.Handler handler;
     private final Signal cancel;
@@ -33,11 +36,22 @@ final class Workers {
     /** One worker waits at a time, so that a record does not wake them all. */
     private final ReentrantLock turn = new ReentrantLock();
     private final AtomicReference<Throwable> failure = new AtomicReference<>();
-    private final Set<Runner> hung = ConcurrentHashMap.newKeySet();
+    /** Without those that were replaced. Only the calling thread uses this and the next three. */
+    private final List<Worker> workers = new ArrayList<>();
+    private final List<Worker> hung = new ArrayList<>();
+    private int started;
+    private long checked = System.nanoTime();
     /** The library logs each failed attempt at a bounded rate. The first of each class is also logged with its stack trace. */
     private final Set<Class<?>> traced = ConcurrentHashMap.newKeySet();
 
-    Workers(Subscription jobs, Topic.Handler handler, Signal cancel, CancelToken stop, long timeLimitMs) {
+    private final class Worker {
+        final Thread thread = new Thread(() -> work(this), name + "-" + started++);
+        /** Its latest job, or null. */
+        volatile RunningJob running;
+    }
+
+    Workers(String name, Subscription jobs, Topic.Handler handler, Signal cancel, CancelToken stop, long timeLimitMs) {
+        this.name = name;
         this.jobs = jobs;
         this.handler = handler;
         this.cancel = cancel;
@@ -45,25 +59,118 @@ final class Workers {
         this.timeLimitMs = timeLimitMs;
     }
 
-    void run(String name, int count) throws InterruptedException {
+    /** On a worker's thread, the token that is cancelled when its workers stop. Otherwise null. */
+    static CancelToken currentStop() {
+        Workers current = CURRENT.get();
+        return current == null ? null : current.stop;
+    }
+
+    static boolean isCurrentStopping() {
+        Workers current = CURRENT.get();
+        return current != null && current.isStopping();
+    }
+
+    void run(int count) throws InterruptedException {
         StoreCall.checkInterrupt();
-        List<Thread> threads = new ArrayList<>();
         CountDownLatch stopping = new CountDownLatch(1);
         stop.signal.add(stopping);
         cancel.add(stopping);
         try {
             for (int i = 0; i < count; i++) {
-                threads.add(new Thread(() -> work(count), name + "-" + i));
-                threads.get(i).start();
+                startWorker();
             }
-            stopping.await();
+            boolean isStopped = false;
+            while (!isStopped) {
+                isStopped = stopping.await(supervise(count), TimeUnit.MILLISECONDS);
+            }
         } finally {
             cancel.remove(stopping);
             stop.cancel();
-            threads.forEach(thread -> StoreCall.join(thread, () -> { }));
+            awaitWorkers(count);
         }
         if (failure.get() != null) {
             throw StoreCall.unchecked(failure.get());
+        }
+    }
+
+    private void startWorker() {
+        Worker worker = new Worker();
+        // A handler that hangs after its time limit must not keep the process alive.
+        if (timeLimitMs > 0) {
+            worker.thread.setDaemon(true);
+        }
+        worker.thread.start();
+        workers.add(worker);
+    }
+
+    /** An interrupt does not end the wait, and stays set. */
+    private void awaitWorkers(int count) {
+        boolean interrupted = false;
+        for (long waitMs = supervise(count); !workers.isEmpty(); waitMs = supervise(count)) {
+            try {
+                workers.get(0).thread.join(waitMs);
+            } catch (InterruptedException later) {
+                interrupted = true;
+            }
+        }
+        if (interrupted) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
+    /** Interrupts and replaces handlers. Returns the time until the next call, which is at least 1. */
+    private long supervise(int count) {
+        workers.removeIf(worker -> !worker.thread.isAlive());
+        if (TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - checked) >= RunningJob.CHECK_MS) {
+            forRunningJobs(RunningJob::check);
+            checked = System.nanoTime();
+        }
+        if (timeLimitMs > 0 && isStopping()) {
+            // A time limit must make no dead letter either.
+            forRunningJobs(running -> running.job.spareAttempt(RunningJob.CHECK_MS));
+        }
+        // A job that starts during the wait has at least this long.
+        long waitMs = timeLimitMs == 0 ? RunningJob.CHECK_MS : Math.min(RunningJob.CHECK_MS, Math.max(timeLimitMs, POLL_MS_MIN));
+        for (Worker worker : new ArrayList<>(workers)) {
+            RunningJob running = worker.running;
+            long leftMs = running == null ? waitMs : running.enforce(timeLimitMs);
+            if (leftMs > 0) {
+                waitMs = Math.min(waitMs, leftMs);
+            } else if (running.settle()) {
+                replace(worker, running, count);
+            }
+        }
+        return waitMs;
+    }
+
+    private void forRunningJobs(Consumer<RunningJob> call) {
+        try {
+            for (Worker worker : workers) {
+                RunningJob running = worker.running;
+                if (running != null) {
+                    call.accept(running);
+                }
+            }
+        } catch (KlogException | IllegalStateException unknown) {
+            // Without an owner no replacement would get a job either. The next round asks again.
+        }
+    }
+
+    /** Ends the work if too many handlers hang. Time limits can pass without end, but each revoked job has cost an operator a call. */
+    private void replace(Worker worker, RunningJob running, int count) {
+        workers.remove(worker);
+        if (!running.isRevoked()) {
+            hung.add(worker);
+        }
+        hung.removeIf(other -> !other.thread.isAlive());
+        if (hung.size() - EXTRA_HUNG_MAX >= count) {
+            failure.compareAndSet(null, Failure.retriable(Status.TIMED_OUT, "the work ends, because " + hung.size()
+                    + " handlers have not returned after their time limit; the last runs the job at offset " + running.job.offset() + " of "
+                    + jobs.topicName + "-" + running.job.partition()));
+            stop.cancel();
+        }
+        if (!isStopping()) {
+            startWorker();
         }
     }
 
@@ -71,51 +178,25 @@ final class Workers {
         return stop.signal.hasEnded() || cancel.hasEnded();
     }
 
-    private void work(int count) {
-        STOP.set(stop);
+    private void work(Worker worker) {
+        CURRENT.set(this);
         try {
-            if (timeLimitMs > 0) {
-                workWithTimeLimit(count);
-            } else {
-                for (Message job = next(); job != null; job = next()) {
-                    answer(job, handle(job));
+            for (Message job = next(); job != null; job = next()) {
+                RunningJob running = new RunningJob(job);
+                worker.running = running;
+                RunningJob.CURRENT.set(running);
+                Throwable thrown = handle(job);
+                if (!running.settle()) {
+                    return;
+                }
+                if (!running.isRevoked()) {
+                    answer(job, thrown);
                 }
             }
         } catch (RuntimeException | Error failed) {
             failure.compareAndSet(null, failed);
-        } finally {
-            stop.cancel();
         }
-    }
-
-    private void workWithTimeLimit(int count) {
-        Runner runner = new Runner(() -> STOP.set(stop));
-        try {
-            for (Message job = next(); job != null; job = next()) {
-                Message own = job;
-                Runner.Run run = runner.start(() -> handle(own));
-                if (run.await(timeLimitMs) || run.interrupt().await(HUNG_AFTER_MS)) {
-                    answer(job, run.thrown());
-                } else {
-                    abandon(runner, job, count);
-                    runner = new Runner(() -> STOP.set(stop));
-                }
-            }
-        } finally {
-            runner.close();
-        }
-    }
-
-    /** Throws if too many handlers hang. */
-    private void abandon(Runner runner, Message job, int count) {
-        runner.close();
-        hung.add(runner);
-        hung.removeIf(Runner::hasEnded);
-        if (hung.size() - EXTRA_HUNG_MAX >= count) {
-            throw Failure.retriable(Status.TIMED_OUT, "the work ends, because " + hung.size()
-                    + " handlers have not returned after their time limit; the last runs the job at offset " + job.offset() + " of "
-                    + jobs.topicName + "-" + job.partition());
-        }
+        stop.cancel();
     }
 
     private Message next() {
@@ -158,7 +239,7 @@ final class Workers {
                 job.retry(thrown.toString());
             }
         } catch (NotHeldException ignored) {
-            // The handler has answered, or its time limit has passed.
+            // The handler has answered, or the job is no longer its own.
         }
     }
 

@@ -11,9 +11,11 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.logging.Logger;
@@ -113,6 +115,56 @@ class OutcomesTest {
         store.close();
         assertEquals(2, countLogged("the time limit passed"), logged.toString());
         assertTrue(countLogged("InterruptedException") > 0, logged.toString());
+    }
+
+    @Test
+    void onlyAnotherThreadInterruptsTheHandlerOfADiscardedJob() throws Exception {
+        jobs.send(null, "own");
+        jobs.send(null, "other");
+        List<String> interrupted = new CopyOnWriteArrayList<>();
+        Callable<Long> discard = () -> jobs.discardJobs(new JobFilter().group("g").state(JobState.RUNNING));
+        jobs.work("g", 1, job -> {
+            try {
+                if (job.valueText().equals("own")) {
+                    discard.call();
+                    // Longer than an interrupt takes.
+                    Thread.sleep(1500);
+                } else {
+                    new Thread(new FutureTask<>(discard)).start();
+                    new CountDownLatch(1).await();
+                }
+            } catch (InterruptedException e) {
+                interrupted.add(job.valueText());
+            }
+        }, new SubscribeOptions().stopAtEnd(true));
+        assertEquals(List.of("other"), interrupted);
+    }
+
+    @Test
+    void aFailureAfterTheStopMakesNoDeadLetter() throws Exception {
+        jobs.send(null, "a");
+        try (CancelToken stop = new CancelToken()) {
+            jobs.work("g", 1, job -> {
+                stop.cancel();
+                throw new IOException("the connection pool is closed");
+            }, new SubscribeOptions().attempts(1), stop);
+        }
+        assertEquals(0, jobs.requeue("g"));
+        assertEquals(1, jobs.discardJobs(new JobFilter().group("g").state(JobState.WAITING)));
+    }
+
+    @Test
+    void theStopSparesALastAttemptThatHasATimeLimit() throws Exception {
+        jobs.send(null, "a");
+        try (CancelToken stop = new CancelToken()) {
+            jobs.work("g", 1, job -> {
+                stop.cancel();
+                while (jobs.listJobs(new JobFilter().group("g"), null, 1).jobs().get(0).attempts() > 0) {
+                    Thread.sleep(5);
+                }
+            }, new SubscribeOptions().attempts(1).timeLimit(Duration.ofHours(1)), stop);
+        }
+        assertEquals(List.of(), jobs.listJobs(new JobFilter().group("g"), null, 1).jobs());
     }
 
     @Test
