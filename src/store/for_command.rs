@@ -31,7 +31,7 @@ pub fn key_reader(logs: &[Arc<Log>], batch_bytes_max: usize) -> KeyReader {
 }
 
 /// The status as the running owner of the store in `dir` sees it. Only that process knows what blocks its workers. Returns `None` if
-/// no owner of this release answers within two seconds.
+/// no owner of this release answers soon.
 #[must_use]
 pub fn status_of_owner(dir: &Path) -> Option<Status> {
     match ask(dir, &Request::Status)? {

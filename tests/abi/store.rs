@@ -178,7 +178,8 @@ fn a_job_is_revoked_by_an_operator_and_not_by_its_own_answer() {
         (filter.group, filter.state) = (MAIL, KLOG_JOBS_RUNNING);
         ok(|e| klog_store_retry_jobs(store, JOBS, NTS, &raw const filter, null(), null_mut(), e));
         assert_eq!(is_revoked(&job), 1);
-        let job = receive(worker);
+        let (first, job) = (job, receive(worker));
+        assert_eq!([is_revoked(&first), is_revoked(&job)], [1, 0]);
         ok(|e| {
             klog_store_nack(
                 store,
@@ -191,7 +192,7 @@ fn a_job_is_revoked_by_an_operator_and_not_by_its_own_answer() {
                 e,
             )
         });
-        assert_eq!(is_revoked(&job), 0);
+        assert_eq!([is_revoked(&first), is_revoked(&job)], [1, 0]);
     });
 }
 

@@ -266,6 +266,17 @@ fn a_doubtful_cron_expression_is_accepted_with_a_warning_in_the_callers_process(
 }
 
 #[test]
+fn each_of_many_doubtful_cron_expressions_gets_its_warning() {
+    let process = Sim::new().start_with(recording());
+    let queue = process.store().topic("q", Queue).unwrap();
+    for minute in 0..30 {
+        let when = When::Cron(format!("{minute} */5 * * *"), "Asia/Seoul".into());
+        set(&queue, "x", when, Some("s"));
+    }
+    assert_eq!(warnings_about("Asia/Seoul").len(), 30);
+}
+
+#[test]
 fn a_small_step_back_repeats_nothing_and_a_large_one_restarts_delays_and_schedules() {
     let sim = Sim::new();
     let start = sim.now().0;

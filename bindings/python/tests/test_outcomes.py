@@ -172,3 +172,25 @@ def test_the_stop_spares_a_last_attempt_that_has_a_time_limit(jobs, form):
 
     work(form, jobs, handle, attempts=1, time_limit=3600, stop=stop)
     assert not jobs.list_jobs("mail").jobs
+
+
+@pytest.mark.parametrize("form", ["threads", "asyncio"])
+def test_a_retried_job_frees_its_worker_although_another_runs_it(jobs, form):
+    jobs.send("a")
+    released, started = threading.Event(), []
+
+    def handle(job):
+        started.append(job)
+        if len(started) == 1:
+            return released.wait() if form == "threads" else asyncio.Event().wait()
+        return None
+
+    with ThreadPoolExecutor() as pool:
+        worked = pool.submit(work, form, jobs, handle, workers=2, stop_at_end=True)
+        try:
+            until(lambda: started)
+            assert jobs.retry_jobs("mail", state="running") == 1
+            worked.result(60)
+        finally:
+            released.set()
+    assert len(started) == 2

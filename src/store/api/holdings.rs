@@ -3,7 +3,7 @@
 //! A disk failure can lose answers that were not synced yet. The next owner would leave their records with the worker for as long
 //! as that lives, so the worker tells each new owner which records it still holds. That is unnecessary with a time limit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -13,7 +13,7 @@ use crate::io::Stopwatch;
 use crate::store::{Delivery, Retries, Token};
 use crate::types::Offset;
 
-/// A worker with a time limit need not answer, so only this many of its records are remembered.
+/// A worker need not answer a record that it has lost, so only this many superseded ones are remembered, or any with a time limit.
 const LIMITED_MAX: usize = 1024;
 /// The owner starts a time limit before the worker has the record, so it may end that much earlier than the worker expects.
 const LIMIT_MARGIN: Duration = Duration::from_secs(1);
@@ -50,6 +50,8 @@ impl Drop for Answering<'_> {
 struct State {
     /// By log index and offset.
     records: BTreeMap<(u32, Offset), Held>,
+    /// Unanswered attempts whose record the worker has received again, oldest first. Their handlers may still be running.
+    superseded: VecDeque<((u32, Offset), Held)>,
     /// The link whose owner knows them, as [`Node::links`](crate::store::node::Node::links) counts.
     told: Option<u64>,
 }
@@ -58,6 +60,7 @@ impl Holdings {
     pub(super) fn new(link: u64, policy: &Retries) -> Self {
         let state = State {
             records: BTreeMap::new(),
+            superseded: VecDeque::new(),
             told: Some(link),
         };
         Self {
@@ -68,9 +71,15 @@ impl Holdings {
     }
 
     fn with<T>(&self, token: Token, then: impl FnOnce(&mut Held) -> T) -> Option<T> {
-        let records = &mut self.state.lock().records;
-        let held = records.get_mut(&(token.log_index, Offset(token.offset)))?;
-        (held.serial == token.serial).then(|| then(held))
+        let state = &mut *self.state.lock();
+        let place = (token.log_index, Offset(token.offset));
+        let superseded = state
+            .superseded
+            .iter_mut()
+            .filter(|(other, _)| *other == place);
+        let latest = state.records.get_mut(&place).into_iter();
+        let mut attempts = latest.chain(superseded.map(|(_, held)| held));
+        attempts.find(|held| held.serial == token.serial).map(then)
     }
 
     pub(super) fn answering(&self, token: Token) -> Answering<'_> {
@@ -111,11 +120,18 @@ impl Holdings {
             };
             ((job.token.log_index, Offset(job.token.offset)), held)
         });
-        let records = &mut self.state.lock().records;
-        records.extend(entries);
-        while self.time_limit.is_some() && records.len() > LIMITED_MAX {
-            records.pop_first();
+        let state = &mut *self.state.lock();
+        for (place, held) in entries {
+            let earlier = state.records.insert(place, held);
+            state
+                .superseded
+                .extend(earlier.map(|earlier| (place, earlier)));
         }
+        while self.time_limit.is_some() && state.records.len() > LIMITED_MAX {
+            state.records.pop_first();
+        }
+        let excess = state.superseded.len().saturating_sub(LIMITED_MAX);
+        state.superseded.drain(..excess);
     }
 
     /// The token of the record, if the member holds exactly one.
@@ -131,13 +147,15 @@ impl Holdings {
     }
 
     pub(super) fn remove(&self, token: Token) {
-        let records = &mut self.state.lock().records;
+        let state = &mut *self.state.lock();
         let place = (token.log_index, Offset(token.offset));
-        if records
-            .get(&place)
-            .is_some_and(|held| held.serial == token.serial)
-        {
-            records.remove(&place);
+        let is_own = |held: &Held| held.serial == token.serial;
+        if state.records.get(&place).is_some_and(is_own) {
+            state.records.remove(&place);
+        } else {
+            state
+                .superseded
+                .retain(|(other, held)| *other != place || !is_own(held));
         }
     }
 

@@ -293,7 +293,8 @@ impl Transaction {
             let text = format!(
                 "the cron expression {expression:?} may not be what you mean: {doubt}. Its next times in {zone} are {times}"
             );
-            node.inbox.warn_throttled("cron", &text);
+            // A program declares all its schedules at once, so only repetitions of one expression are left out.
+            node.inbox.warn_throttled(expression, &text);
         }
     }
 

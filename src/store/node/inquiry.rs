@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use super::Inbox;
 use super::link::{Limit, Outcome, Sockets, Transport};
-use crate::service::Patience;
 use crate::store::StoreOptions;
 use crate::store::owner::Host;
 use crate::store::protocol::{Call, Hello, REVISION, Reply, Request, VERSION};
 
-/// A call waits two seconds longer than this for an owner that hangs.
-const TIMEOUT: Duration = Duration::from_millis(1);
+/// A health check must not wait long for an owner that hangs.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns `None` unless an owner of this release answers in time. An earlier one lacks figures that the files show.
 pub(in crate::store) fn ask_owner(host: &Host, request: &Request) -> Option<Reply> {
@@ -21,9 +21,9 @@ pub(in crate::store) fn ask_owner(host: &Host, request: &Request) -> Option<Repl
         defers_sync: false,
         members: Vec::new(),
     };
-    let patience = Patience::of(TIMEOUT);
-    let mut limit = Limit::new(&patience);
+    let mut limit = Limit::within(CONNECT_TIMEOUT);
     let link = Sockets.connect(host, &hello, &inbox, &mut limit).ok()??;
+    let mut limit = Limit::within(REPLY_TIMEOUT);
     let outcome = (link.revision() == REVISION).then(|| link.call(Call::of(request), &mut limit));
     link.close(true).ok()?;
     match outcome? {

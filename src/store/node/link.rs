@@ -126,6 +126,14 @@ impl<'p> Limit<'p> {
         }
     }
 
+    /// Ends after this time, without the grace for an owner that hangs.
+    pub(super) fn within(time: Duration) -> Self {
+        Self {
+            end: Some(Deadline::within(time)),
+            ..Self::new(&Patience::ENDLESS)
+        }
+    }
+
     pub(super) fn unbounded(patience: &'p Patience<'p>) -> Self {
         Self {
             patience,

@@ -170,7 +170,9 @@ impl<'a> LockedGroup<'a> {
             return Ok(());
         }
         // For workers the change is made to the stored state, which they then load again.
-        self.group.take_if(|group| group.queue().is_some());
+        if self.in_memory().and_then(Group::queue).is_some() {
+            self.unload();
+        }
         stored.wake();
         let group = match &mut *self.group {
             Some(group) => group,
