@@ -103,8 +103,10 @@ struct Machine {
     process: SimProcess,
     jobs: Subscription,
     started_ms: i64,
-    /// When an owner first saw the present error of the clock.
+    /// When an owner first saw the present error of the clock, plus the delay by small steps back.
     steady_since_ms: i64,
+    /// The highest error since the last large step. A small step back delays a provisional time as it does a due time.
+    highest_error_ms: i64,
     sends_read: i64,
     waits: BTreeMap<String, Wait>,
     seed: u64,
@@ -135,6 +137,7 @@ impl Machine {
             jobs,
             started_ms: sim.now().0,
             steady_since_ms: sim.now().0,
+            highest_error_ms: 0,
             sends_read: 0,
             waits: BTreeMap::new(),
             seed,
@@ -206,7 +209,10 @@ impl Machine {
     fn set_error(&mut self, error_ms: i64) {
         if error_ms != self.sim.clock.error_ms() {
             self.sim.clock.set_error(error_ms);
-            self.steady_since_ms = self.sim.now().0;
+            if !(0..=SUSPECT_MS).contains(&(self.highest_error_ms - error_ms)) {
+                self.highest_error_ms = error_ms;
+            }
+            self.steady_since_ms = self.sim.now().0 + self.highest_error_ms - error_ms;
         }
     }
 

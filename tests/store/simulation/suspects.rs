@@ -175,6 +175,29 @@ fn many_suspects_take_at_most_half_of_the_time_of_another_group() {
 }
 
 #[test]
+fn idle_time_after_a_suspect_delays_no_later_one() {
+    for is_held_back_once in [false, true] {
+        let sim = Sim::new();
+        let owner = sim.start();
+        for name in TOPICS {
+            send(&owner.store().topic(name, Queue).unwrap(), name);
+        }
+        let victim = Application::start(&sim, 1);
+        victim.workers[..2]
+            .iter()
+            .for_each(|jobs| drop(drain(jobs)));
+        victim.process.kill();
+        let application = Application::start(&sim, 1);
+        let [first, second, other] = &application.workers;
+        let suspect = first.receive(NOW).unwrap();
+        assert!(!is_held_back_once || drain(other).is_empty());
+        application.process.store().ack(suspect.token, NOW).unwrap();
+        sim.clock.advance(3_600_000);
+        assert_eq!(texts(&drain(second)), "b");
+    }
+}
+
+#[test]
 fn the_suspect_of_a_paused_group_holds_nothing_back() {
     let sim = Sim::new();
     let owner = sim.start();

@@ -106,6 +106,12 @@ impl Administration {
                 None => manager.delete_offset(&log, group)?,
             }
         }
+        // The *marks* say whether the group is paused or being renamed. They are deleted with the offset of the first partition, but
+        // belong to the whole group, so they are stored again.
+        let marks = if is_deleted { Marks::default() } else { marks };
+        if stored.marks()? != marks {
+            stored.store_marks(&marks)?.flush()?;
+        }
         if let Some(queue) = queue {
             let from = offsets.iter().map(|&(partition, offset)| Position {
                 partition,
@@ -114,12 +120,6 @@ impl Administration {
             queue
                 .dead_mut(stored)
                 .finish_replayed(&from.collect::<Vec<_>>())?;
-        }
-        // The *marks* say whether the group is paused or being renamed. They are deleted with the offset of the first partition, but
-        // belong to the whole group, so they are stored again.
-        let marks = if is_deleted { Marks::default() } else { marks };
-        if stored.marks()? != marks {
-            stored.store_marks(&marks)?.flush()?;
         }
         // A dead-letter queue must always list its own group, or it would drop the letters.
         if is_deleted && !is_own_dead_letters(topic.name(), group) {

@@ -82,12 +82,10 @@ struct Isolation {
     /// `None` if it was running when this owner started.
     suspect: Option<Suspect>,
     stage: Stage,
-    /// Since when the other groups are held back, on the monotonic clock.
-    since_ms: i64,
-    /// The end of the stage.
+    /// The end of the stage, on the monotonic clock.
     until_ms: i64,
-    /// Whether a job of another group has had to wait.
-    has_held_back: bool,
+    /// When a job of another group first had to wait.
+    held_since_ms: Option<i64>,
     /// Changes whenever a job starts in the process, which outdates a running [`Task`].
     version: u64,
 }
@@ -120,6 +118,16 @@ impl Isolation {
         }
     }
 
+    /// When the groups that this has held back will have run for as long again. The end of a hold is noticed only by a later request,
+    /// and the idle time until then must not count.
+    fn turn_end_ms(&self, now_ms: i64) -> i64 {
+        let end_ms = now_ms.min(self.until_ms);
+        end_ms
+            + self
+                .held_since_ms
+                .map_or(0, |since_ms| (end_ms - since_ms).max(0))
+    }
+
     /// What a suspect of another group does during the turn of the groups that were held back.
     fn admission_in_turn(&self, now_ms: i64) -> Option<Admission> {
         match self.stage {
@@ -141,23 +149,19 @@ impl State {
     ) {
         let doublings = suspect.map_or(0, |suspect| suspect.extra_attempts.min(DOUBLINGS_MAX));
         let previous = self.by_process.get(&process);
-        let since_ms = previous
-            .filter(|_| stage != Stage::Draining)
-            .map_or(now_ms, |previous| previous.since_ms);
-        let length_ms = match stage {
-            Stage::Pause => now_ms - since_ms + PAUSE_MS,
-            Stage::Shared => now_ms - since_ms,
-            Stage::Draining | Stage::Drained | Stage::Running => HOLD_MS << doublings,
+        let until_ms = match (stage, previous) {
+            (Stage::Pause, Some(hold)) => hold.turn_end_ms(now_ms) + PAUSE_MS,
+            _ => now_ms + (HOLD_MS << doublings),
         };
         self.last_version += 1;
         let isolation = Isolation {
             of,
             suspect,
             stage,
-            since_ms,
-            until_ms: now_ms + length_ms,
-            has_held_back: stage == Stage::Running
-                && previous.is_some_and(|previous| previous.has_held_back),
+            until_ms,
+            held_since_ms: previous
+                .filter(|_| stage == Stage::Running)
+                .and_then(|previous| previous.held_since_ms),
             version: self.last_version,
         };
         self.by_process.insert(process, isolation);
@@ -182,7 +186,7 @@ impl State {
             }
             Stage::Shared if !is_overdue => return Admission::StartShared,
             Stage::Draining | Stage::Pause if !is_overdue => return Admission::Wait,
-            Stage::Running if own.has_held_back => (Stage::Pause, Admission::Wait),
+            Stage::Running if own.held_since_ms.is_some() => (Stage::Pause, Admission::Wait),
             Stage::Draining | Stage::Running | Stage::Pause | Stage::Shared => {
                 (Stage::Draining, Admission::Wait)
             }
@@ -211,7 +215,7 @@ impl Isolations {
         match state.by_process.get_mut(&process) {
             Some(own) if own.is_of(topic, group) => state.admit_own(process, suspect, now_ms),
             Some(other) if other.holds_back(now_ms) => {
-                other.has_held_back = true;
+                other.held_since_ms.get_or_insert(now_ms);
                 Admission::HeldBack(other.of.clone())
             }
             other if suspect.is_some() => {
@@ -262,10 +266,12 @@ impl Isolations {
         if isolation.is_of(topic, group) {
             return (isolation.stage == Stage::Draining).then_some(Task::CheckDrained { version });
         }
-        (isolation.has_held_back && isolation.holds_back(now_ms)).then(|| Task::CheckSuspect {
-            of: isolation.of.clone(),
-            version,
-            is_overdue: now_ms >= isolation.until_ms,
+        (isolation.held_since_ms.is_some() && isolation.holds_back(now_ms)).then(|| {
+            Task::CheckSuspect {
+                of: isolation.of.clone(),
+                version,
+                is_overdue: now_ms >= isolation.until_ms,
+            }
         })
     }
 

@@ -277,11 +277,13 @@ impl TimerLog<'_> {
             let late = (timer.topic.clone(), timer.timing.fires_ms(now));
             index.postponed.insert(timer.entry.offset, late);
         }
-        self.warn(
-            &timers[0].topic,
-            &error.clone().context(&timers[0].id),
-            backoffs,
-        );
+        // A timer that only lacks its provisional time is not late.
+        let mut due = timers
+            .iter()
+            .filter(|timer| timer.timing.fires_ms(now) <= now.wall_ms);
+        if let Some(first) = due.next() {
+            self.warn(&first.topic, &error.clone().context(&first.id), backoffs);
+        }
     }
 
     fn back_off(&self, topic: &str, error: &Error, length_ms: i64, backoffs: &mut Backoffs) {
