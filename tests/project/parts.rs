@@ -105,7 +105,11 @@ fn each_row_has_a_name_of_its_own_and_known_tools_and_paths() {
             !part.own_code.is_empty(),
             "{name}: exactly the parts that take turns name their own code"
         );
-        for path in &part.own_code {
+        for path in part
+            .own_code
+            .iter()
+            .map(|path| path.trim_start_matches('!'))
+        {
             assert!(Path::new(ROOT).join(path).exists(), "{name}: {path}");
         }
     }
@@ -247,6 +251,20 @@ fn a_change_to_its_own_code_adds_a_part_while_it_is_recent() {
     assert_eq!(runs_with_cluster(&mut repository), 1);
     fs::remove_file(repository.root.path().join(file)).unwrap();
     assert_eq!(runs_with_cluster(&mut repository), groups.len());
+}
+
+#[test]
+fn a_hidden_path_adds_no_part() {
+    let mut repository = Repository::new();
+    repository.write(
+        "tests/run/parts.txt",
+        "even two - - !b/short/ b/\nodd one - - a\n",
+    );
+    repository.commit("README.md");
+    repository.commit("b/short/new.rs");
+    assert_eq!(repository.run("tests/run/turn"), "one\n");
+    repository.write("b/long.rs", "");
+    assert_eq!(repository.run("tests/run/turn"), "one even\n");
 }
 
 #[test]
