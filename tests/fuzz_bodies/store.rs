@@ -188,7 +188,7 @@ pub(super) fn timer_seeds() -> Vec<Vec<u8>> {
     ];
     let versions: [&[u8]; 2] = [b"\x01", b"\x02\x0a\x02"];
     let with_rules =
-        |version| rules.map(|rule| [version, b"\x80\x01", rule, b"\x02k\x02v"].concat());
+        |version: &[u8]| rules.map(|rule| [version, b"\x80\x01", rule, b"\x02k\x02v"].concat());
     versions.into_iter().flat_map(with_rules).collect()
 }
 

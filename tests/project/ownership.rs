@@ -106,7 +106,8 @@ const OWNERS: [Owner; 3] = [
         helpers_call: "",
         parts: &[
             ("context", "Context", ""),
-            ("sessions", "Sessions Session", "context"),
+            ("clock", "", ""),
+            ("sessions", "Sessions Session Isolations", "context"),
             ("upkeep", "Upkeep Signal", "context sessions"),
             ("gate", "Gate", "context upkeep"),
             ("read", "Cursors", "sessions"),
@@ -129,7 +130,7 @@ const OWNERS: [Owner; 3] = [
             (
                 "queue",
                 "WorkQueue StoredJobs Jobs SourceState",
-                "context sessions read space topics views commits",
+                "context clock sessions read space topics views commits",
             ),
             (
                 "groups",
@@ -149,7 +150,7 @@ const OWNERS: [Owner; 3] = [
             (
                 "timers",
                 "Timers TimerThread",
-                "context upkeep gate continuation space topics receipts recovery sends",
+                "context clock upkeep gate continuation space topics receipts recovery sends",
             ),
             (
                 "write",

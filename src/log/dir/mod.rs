@@ -132,7 +132,7 @@ pub struct DirHealth {
     /// `None` until the first atomic write.
     journal: Mutex<Option<journal::JournalFile>>,
     /// Held while an atomic write shows its records, log by log. That needs no I/O.
-    publishing: Mutex<()>,
+    visibility: Mutex<()>,
 }
 
 /// The sequence number of a new partition directory whose entry in the log directory is not synced yet.
@@ -178,13 +178,13 @@ impl DirHealth {
             full_at: Mutex::default(),
             checkpoints: CheckpointFiles::default(),
             journal: Mutex::default(),
-            publishing: Mutex::default(),
+            visibility: Mutex::default(),
         }
     }
 
     /// Runs `publish`, which shows the records of one atomic write to the readers of all its logs.
     pub(super) fn publishing(&self, publish: impl FnOnce()) {
-        let _publishing = self.publishing.lock();
+        let _publishing = self.visibility.lock();
         publish();
     }
 
@@ -192,8 +192,8 @@ impl DirHealth {
     pub(crate) fn await_publishing(&self) {
         // The check must not be moved before the caller's reads.
         std::sync::atomic::fence(Ordering::SeqCst);
-        if self.publishing.is_locked() {
-            drop(self.publishing.lock());
+        if self.visibility.is_locked() {
+            drop(self.visibility.lock());
         }
         std::sync::atomic::fence(Ordering::Acquire);
     }

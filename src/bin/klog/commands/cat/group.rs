@@ -10,11 +10,9 @@ use klog::inspect::{Selection, holding_groups};
 use klog::io::Stopwatch;
 use klog::log::escape;
 use klog::store::TopicOptions;
+use klog::types::TopicPartition;
 use klog::unstable::{check_not_paused, is_dead_letter_queue};
-use klog::{
-    Cursor, CursorOptions, Log, Manager, Offset, OffsetReset, TopicKind, TopicPartition,
-    WriteDurability,
-};
+use klog::{Cursor, CursorOptions, Log, Manager, Offset, OffsetReset, TopicKind, WriteDurability};
 
 use super::args::CatArgs;
 use crate::options::args::Place;
