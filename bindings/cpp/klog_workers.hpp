@@ -192,13 +192,13 @@ private:
             for (Worker &worker : workers_) {
                 if (worker.is_watched()) until = std::min(until, replace_if_hung(worker));
             }
-            if (count([](const Worker &worker) { return worker.is_active(); }) == 0) return;
             const auto is_busy = [](const Worker &worker) { return worker.is_active() && worker.stage != Stage::Receiving; };
             if (!result_ && !is_closed && count(is_busy) == 0) {
                 // The running jobs have finished, and this wakes the workers that wait.
                 is_closed = true;
                 static_cast<void>(klog_subscription_close(jobs_.raw()));
             }
+            if (count([](const Worker &worker) { return worker.is_active(); }) == 0) return;
             if (time_limit_.count() > 0) until = std::min(until, Clock::now() + stop_poll_interval);
             changed_.wait_until(lock, until);
             if (time_limit_.count() > 0) spare_attempts(lock);
