@@ -46,8 +46,8 @@ use crate::format::uuid::Uuid;
 use crate::types::{TimestampMs, TopicPartition};
 
 pub(crate) use api::{
-    Consumers, LogListener, Need, Outcome, OwnerDirs, Precondition, Refusal, Refused, WriteItem,
-    write_atomically,
+    Consumers, LogListener, Losses, Need, Outcome, OwnerDirs, Precondition, Refusal, Refused,
+    WriteItem, write_atomically,
 };
 pub use api::{CopyStep, Frozen, LastOfProducer, LastOfProducers, LogInfo};
 pub use append_options::{

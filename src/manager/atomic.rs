@@ -7,7 +7,7 @@ use super::write_batch::{Item, QueuedItems, WriteBatch};
 use super::{CreateOptions, Manager};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Rank, Request};
-use crate::log::{Log, LogListener, Need, Outcome, Refusal, Refused, write_atomically};
+use crate::log::{Log, LogListener, Losses, Need, Outcome, Refusal, Refused, write_atomically};
 
 impl Manager {
     /// Applies all items of `batch` or none, across errors, kills and power loss. They are durable when this returns, and
@@ -23,6 +23,7 @@ impl Manager {
             (item.part.result, item.part.rank) = (None, Rank::Plain);
         }
         self.context.check_writable()?;
+        let losses = Losses::default();
         while let Err(Refusal { error, at, request }) = self.try_write(items) {
             let at = at.map(|(_, item)| item);
             let item = &items[at.unwrap_or(0)];
@@ -31,7 +32,7 @@ impl Manager {
                 continue;
             }
             let rank = self
-                .free_space_for(items, item, batch.rank, error, request)
+                .free_space_for(items, item, batch.rank, error, request, &losses)
                 .map_err(|error| {
                     batch.failed_item = at;
                     match at {
@@ -104,6 +105,7 @@ impl Manager {
         chosen: Option<Rank>,
         error: Error,
         request: Request,
+        losses: &Losses,
     ) -> Result<Rank> {
         if !error.lacks_space() {
             return Err(error);
@@ -129,9 +131,13 @@ impl Manager {
         } else {
             0
         };
+        let need = Need {
+            losses: Some(losses),
+            ..Need::of(log, request)
+        };
         self.reclaim
             .on_roll()
-            .free_space(error, Need::of(log, request))
+            .free_space(error, need)
             .inspect_err(|_| {
                 // The program may wait for space on any log of the write.
                 for item in items {

@@ -285,6 +285,26 @@ fn a_segment_that_is_older_than_the_limit_is_split_or_left_alone() {
 }
 
 #[test]
+fn a_full_disk_never_costs_a_whole_segment_that_is_older_than_the_limit() {
+    // One of these writes fits once the small segment is deleted, and no longer after its own roll.
+    for bytes in (0..900_000).step_by(12_000) {
+        let disk = disk();
+        let manager = open(&unlimited().set(RING.0, RING.1), &disk);
+        let t = t0(&manager);
+        put(&t, 0, 100_000).unwrap();
+        t.roll().unwrap();
+        (0..68).for_each(|_| _ = put(&t, 0, 100_000).unwrap());
+        manager.close().unwrap();
+        let manager = open(&limited(RING), &disk);
+        disk.set_capacity(disk.bytes_used_below(Path::new("/")) + 2_000_000);
+        let t = t0(&manager);
+        let outcome = put(&t, 0, bytes).map_err(|e| e.kind());
+        assert!(matches!(outcome, Ok(_) | Err(ErrorKind::NoSpace)));
+        assert!(t.start_offset() <= Offset(1), "{bytes}");
+    }
+}
+
+#[test]
 fn a_table_that_fills_a_new_limit_can_be_emptied_after_each_segment_was_compacted_once() {
     let disk = disk();
     let manager = open(&unlimited().set(TABLE.0, TABLE.1), &disk);

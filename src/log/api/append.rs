@@ -9,7 +9,9 @@ use crate::format::control;
 use crate::io::{Borrower, Rank, Request};
 use crate::log::validation::{self, Origin};
 use crate::log::writer::{Attempt, Incoming, RollStep, Witness, check_expected_end};
-use crate::log::{AppendOptions, AppendResult, Log, ProducerStamp, TxnMarker, WriteDurability};
+use crate::log::{
+    AppendOptions, AppendResult, Log, Losses, ProducerStamp, TxnMarker, WriteDurability,
+};
 use crate::state::append_rules::TxnVersion;
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
@@ -342,7 +344,7 @@ impl Log {
         if is_synced || config.flush_messages < i64::MAX {
             // The flush would store them after the write, when a failure could no longer leave the log unchanged.
             while let Err(error) = self.flusher.sync_properties() {
-                self.retry_if_space_is_freed(error, Request::of(0))?;
+                self.retry_if_space_is_freed(error, Request::of(0), None)?;
             }
         }
         let version = options
@@ -350,6 +352,7 @@ impl Log {
             .map(TxnVersion::from_number)
             .transpose()?;
         let (mut joined_roll, mut rank) = (false, Rank::Plain);
+        let losses = Losses::default();
         let (result, unflushed) = loop {
             let mut writer = self.writer.lock();
             if let Some(condition) = &mut precondition {
@@ -384,7 +387,7 @@ impl Log {
                         .space()
                         .borrowing(Borrower::Tombstones, again);
                 }
-                rank = self.retry_append(error, &incoming, rank, caller.rank)?;
+                rank = self.retry_append(error, &incoming, rank, caller.rank, &losses)?;
             }
         };
         let is_due = result.bytes_appended > 0 && unflushed >= config.flush_messages;

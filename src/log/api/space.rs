@@ -1,13 +1,14 @@
 //! What a writer does at a size limit or on a full disk: it lets the manager free space, and tries again.
 
+use std::cell::Cell;
 use std::sync::{Arc, Weak};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::Batch;
 use crate::format::decoder::RecordDecoder;
-use crate::io::{Budget, Rank, Request, Waiters, is_borrowing};
+use crate::io::{Budget, Rank, Request, Space, Waiters, is_borrowing};
 use crate::log::Log;
-use crate::log::writer::{Incoming, Slack, request_for};
+use crate::log::writer::{Incoming, Slack, request_for, roll_bytes_in};
 use crate::types::Offset;
 
 /// A change for which the manager is asked to free space.
@@ -20,6 +21,21 @@ pub(crate) struct Need<'a> {
     pub(crate) spared: Option<&'a str>,
     /// Whether to fail instead of waiting for a running compaction or move.
     pub(crate) is_impatient: bool,
+    pub(crate) losses: Option<&'a Losses>,
+}
+
+/// Whether unread records were deleted for a write, in any of its attempts. It is then too late to refuse the write.
+#[derive(Default)]
+pub(crate) struct Losses(Cell<bool>);
+
+impl Losses {
+    pub(crate) fn note(&self) {
+        self.0.set(true);
+    }
+
+    pub(crate) fn has_any(&self) -> bool {
+        self.0.get()
+    }
 }
 
 impl<'a> Need<'a> {
@@ -52,6 +68,7 @@ impl Log {
         incoming: &Incoming<'_>,
         rank: Rank,
         chosen: Option<Rank>,
+        losses: &Losses,
     ) -> Result<Rank> {
         let (bytes, batches) = incoming.batches();
         if rank == Rank::Plain && self.has_relief_for(&error) {
@@ -64,6 +81,7 @@ impl Log {
         self.retry_if_space_is_freed(
             error,
             request_for(bytes.len() as u64, batches, &self.config(), rank),
+            Some(losses),
         )
     }
 
@@ -83,18 +101,26 @@ impl Log {
 
     /// Returns `error`, unless it is a lack of space and the manager has now freed some.
     #[cold]
-    pub(super) fn retry_if_space_is_freed(&self, error: Error, request: Request) -> Result<Rank> {
+    pub(super) fn retry_if_space_is_freed(
+        &self,
+        error: Error,
+        request: Request,
+        losses: Option<&Losses>,
+    ) -> Result<Rank> {
         if !error.lacks_space() {
             return Err(error);
         }
-        self.ask_for_space(error, Need::of(self, request))
-            .inspect_err(|_| {
-                self.note_refusal(Refused {
-                    request,
-                    own_bytes: request.bytes,
-                    log: Weak::new(),
-                });
-            })
+        let need = Need {
+            losses,
+            ..Need::of(self, request)
+        };
+        self.ask_for_space(error, need).inspect_err(|_| {
+            self.note_refusal(Refused {
+                request,
+                own_bytes: request.bytes,
+                log: Weak::new(),
+            });
+        })
     }
 
     fn ask_for_space(&self, error: Error, need: Need<'_>) -> Result<Rank> {
@@ -166,8 +192,8 @@ impl Log {
         self.writer.lock().remove_snapshots_before(base)
     }
 
-    /// What a copy of its records needs.
-    pub(crate) fn request_to_copy(&self) -> Request {
+    /// What a copy of its records needs in the directory that has the space `to`.
+    pub(crate) fn request_to_copy(&self, to: &Space) -> Request {
         let (all, start, config) = (self.segments(), self.start_offset(), self.config());
         let segments = all.from_floor(start);
         let deleted = segments.first().map_or(0, |first| {
@@ -187,9 +213,21 @@ impl Log {
             .map(|segment| segment.size_bytes())
             .max()
             .unwrap_or(0);
+        // Two neighbouring segments of the copy have more than the size at which it rolls. It divides no segment that fits into one.
+        let roll_bytes = roll_bytes_in(to, &config);
+        let segments_for = |bytes| {
+            if bytes <= roll_bytes {
+                1
+            } else {
+                1 + 2 * bytes / roll_bytes
+            }
+        };
+        let one_by_one = segments
+            .iter()
+            .map(|segment| segments_for(segment.size_bytes()));
         Request {
             bytes,
-            rolls: 1 + 2 * bytes / u64::from(config.roll_bytes()),
+            rolls: segments_for(bytes).min(one_by_one.sum()),
             ..request_for(largest, 1, &config, Rank::Plain)
         }
     }

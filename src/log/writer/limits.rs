@@ -59,12 +59,18 @@ impl Limits {
     /// The size at which the active segment is full.
     #[inline]
     pub(super) fn roll_bytes(&self, config: &LogConfig) -> u64 {
-        let configured = u64::from(config.roll_bytes());
-        if config.cleanup_policy.compact {
-            return configured;
-        }
-        configured.min(self.space().roll_bytes(config.deletes_when_full()))
+        roll_bytes_in(self.space(), config)
     }
+}
+
+/// The size at which a log rolls in the directory that has this `space`.
+#[inline]
+pub(crate) fn roll_bytes_in(space: &Space, config: &LogConfig) -> u64 {
+    let configured = u64::from(config.roll_bytes());
+    if config.cleanup_policy.compact {
+        return configured;
+    }
+    configured.min(space.roll_bytes(config.deletes_when_full()))
 }
 
 /// Whether a store frees the space of a log's removed records by rewriting its segments.

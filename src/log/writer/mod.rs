@@ -42,7 +42,7 @@ pub(super) use atomic::Tail;
 use close::AtLoad;
 use limits::Limits;
 pub(crate) use limits::Slack;
-pub(super) use limits::request_for;
+pub(super) use limits::{request_for, roll_bytes_in};
 pub(super) use roll::RollStep;
 pub use roll::{RollInput, RollReason, should_roll};
 pub(super) use summary::SUMMARY_BYTES_MIN;

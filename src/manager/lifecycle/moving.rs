@@ -111,7 +111,7 @@ impl Lifecycle {
             .registry
             .future(log.partition())
             .filter(|future| to.holds(future));
-        let mut request = log.request_to_copy();
+        let mut request = log.request_to_copy(space);
         // The copy reports a file that cannot be read.
         let quarantined = |log: &Log| -> u64 {
             let (fs, dir) = (self.context.fs(), log.dir().join(QUARANTINE_DIR));
@@ -122,13 +122,18 @@ impl Lifecycle {
                 .flat_map(|entry| fs.stat(&dir.join(entry.name)));
             files.map(|file| file.len + usage.budget.block).sum()
         };
-        request.bytes += quarantined(log);
+        // Each roll adds indexes and a snapshot, and leaves a part of a block unused.
+        let files_of = |rolls: u64| rolls * (usage.budget.roll_bytes() + usage.budget.block);
+        request.bytes += quarantined(log) + files_of(request.rolls.saturating_sub(1));
         request.bytes = match future {
-            Some(future) => request
-                .bytes
-                .saturating_sub(future.size_bytes() + quarantined(&future)),
+            Some(future) => {
+                let rolls = future.segments().len().saturating_sub(1) as u64;
+                let copied = future.size_bytes() + quarantined(&future) + files_of(rolls);
+                request.bytes.saturating_sub(copied)
+            }
             None => request.bytes + space.new_log().bytes,
         };
+        request.rolls = 1;
         if request.bytes > 0 && usage.shortfall(&request) > 0 {
             let freed = self
                 .on_roll

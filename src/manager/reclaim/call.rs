@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::plan::Step;
+use super::state::LogState;
 use crate::error::Error;
 use crate::io::{Bound, Budget, Request, Usage};
-use crate::log::{Log, Need};
+use crate::log::{Log, Losses, Need};
 use crate::manager::dirs::LogDir;
 use crate::types::TopicPartition;
 
@@ -60,6 +62,8 @@ pub(super) struct Call<'a> {
     pub(super) budget: Option<Budget>,
     pub(super) has_acted: bool,
     pub(super) has_tried_futures: bool,
+    /// False once a split has found the disk full, and the write can no longer be refused. Ordinary segments are then deleted whole.
+    pub(super) may_split: bool,
     pub(super) idle_steps: BTreeMap<TopicPartition, u32>,
     pub(super) failures: BTreeMap<TopicPartition, Error>,
 }
@@ -72,6 +76,7 @@ impl<'a> Call<'a> {
             budget: None,
             has_acted: false,
             has_tried_futures: false,
+            may_split: true,
             idle_steps: BTreeMap::new(),
             failures: BTreeMap::new(),
         }
@@ -112,6 +117,17 @@ impl<'a> Call<'a> {
             }
             Shortage::OwnLimit(_) | Shortage::Disk => None,
         }
+    }
+
+    /// Whether `step` is a split that the call gives up if the disk is full. A segment that is older than the limit may have most of a
+    /// log's records, so its loss would be worse than a late refusal.
+    pub(super) fn may_do_without(&self, step: Step, log: &LogState) -> bool {
+        let (Step::Split(base, _), Some(budget)) = (step, self.budget) else {
+            return false;
+        };
+        let mut segments = log.segments.iter();
+        self.need.losses.is_some_and(Losses::has_any)
+            && segments.any(|one| one.base == base && one.bytes <= budget.segment_bytes())
     }
 
     pub(super) fn is_met(&self) -> bool {

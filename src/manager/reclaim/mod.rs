@@ -284,6 +284,9 @@ impl Reclaim {
             self.note_failure(log, error, call);
         }
         let mut state = survey.state;
+        if let Some(budget) = call.budget.filter(|_| !call.may_split) {
+            state.forbid_splits_up_to(budget.segment_bytes());
+        }
         if log.config().kind() == Some(TopicKind::Queue) {
             let garbage = state
                 .sparse
@@ -406,7 +409,12 @@ impl Reclaim {
                 _ => take(),
             };
             match taken {
-                Ok(true) => call.has_acted = true,
+                Ok(true) => {
+                    call.has_acted = true;
+                    if let (Step::DeleteOldest(_), Some(losses)) = (step, call.need.losses) {
+                        losses.note();
+                    }
+                }
                 Ok(false) => *call.idle_steps.entry(log.partition().clone()).or_default() += 1,
                 // The next plan waits for the other thread.
                 Err(e)
@@ -415,6 +423,10 @@ impl Reclaim {
                         ErrorKind::Busy | ErrorKind::CleanPaused | ErrorKind::CleanAborted
                     ) =>
                 {
+                    break;
+                }
+                Err(e) if e.lacks_space() && call.may_do_without(step, &state.logs[at]) => {
+                    call.may_split = false;
                     break;
                 }
                 // Other logs must not lose records in its place.

@@ -143,6 +143,15 @@ impl SegmentState {
 }
 
 impl LogState {
+    pub(super) fn forbid_splits_up_to(&mut self, bytes: u64) {
+        for segment in &mut self.segments {
+            segment.can_split &= segment.bytes > bytes;
+        }
+        if let Some(table) = &mut self.table {
+            table.held = None;
+        }
+    }
+
     pub(super) fn bytes(&self) -> u64 {
         self.segments.iter().map(|segment| segment.bytes).sum()
     }

@@ -1,8 +1,8 @@
 //! Limits that are added to a directory with data.
 
 use super::super::script::Load;
-use super::super::script::Mode::{Defaults, FullSize, Keys, Logs};
-use super::super::script::Op::{Limit, Stream};
+use super::super::script::Mode::{Defaults, FewFiles, FullSize, Keys, Logs, OneDir};
+use super::super::script::Op::{Consumer, Limit, Stream, Write};
 use super::*;
 
 #[test]
@@ -35,6 +35,56 @@ fn a_directory_without_headroom_exceeds_its_new_limit_by_one_segment_in_each_com
             stream(2, 10, records(90, 500, 10_000), Encoded, Some(1)),
             Run(Kill),
             stream(2, 80, records(1, 100_000, 100_000), Builder, None),
+        ],
+    );
+}
+
+#[test]
+fn a_write_for_which_records_were_deleted_is_not_refused_when_a_split_fills_the_disk() {
+    let records = |count, key, size, age_ms| Records {
+        count,
+        key,
+        size,
+        age_ms,
+    };
+    check(
+        &[FewFiles, OneDir, Keys(300), DirLimit],
+        &[
+            Run(Configure(2, "klog.retention.groups", "g")),
+            Run(Flood(0)),
+            Run(Append(0, records(1, 172, 10, 5000), Many, false)),
+            Run(Consume(0, 1, 8, true)),
+            Run(Append(1, records(5, 63, 40, 0), Replica, false)),
+            Run(Append(1, records(1, 61, 10, 0), Builder, false)),
+            Run(DeleteRecords(1, 60)),
+            Run(Write(2, records(1, 9, 10, 5000), Some(0), false)),
+            Run(Consumer(2, 0, Act::PollAndCommit(8, false))),
+            Run(Append(1, records(1, 205, 40, 0), Builder, true)),
+            Run(Append(1, records(5, 244, 0, 0), Many, false)),
+            Run(Fill(0)),
+            Run(Write(1, records(2, 179, 0, 0), Some(2), false)),
+        ],
+    );
+}
+
+#[test]
+fn a_move_that_cannot_fit_deletes_no_record() {
+    let records = Records {
+        count: 2,
+        key: 0,
+        size: 10,
+        age_ms: 0,
+    };
+    check(
+        &[OneDir, DirLimit],
+        &[
+            Run(Configure(0, "compression.type", "lz4")),
+            Run(Append(1, records, Encoded, true)),
+            Run(Move(1, None)),
+            Run(Flood(1)),
+            Run(Truncate(1, 20)),
+            Run(Flood(2)),
+            Run(Move(2, None)),
         ],
     );
 }
