@@ -117,6 +117,27 @@ fn a_full_ring_drops_its_oldest_records_and_counts_them() {
 }
 
 #[test]
+fn a_send_that_its_topic_refuses_deletes_nothing_of_a_ring() {
+    let process = Sim::new().start_with(limited(LIMIT));
+    let queue = declare(process.store(), "q", Queue, |options| {
+        options.max_bytes = Setting::Limit(LIMIT / 8);
+    })
+    .unwrap();
+    fill(&queue);
+    let ring = process.store().topic("r", Ring).unwrap();
+    for number in 0..250 {
+        ring.send_all(numbered(number), NOW).unwrap();
+        let kept = topic_status(process.store(), "r").records;
+        fails(
+            queue.send_all(numbered(0), NOW),
+            ErrorKind::LogFull,
+            "topic q",
+        );
+        assert_eq!(topic_status(process.store(), "r").records, kept);
+    }
+}
+
+#[test]
 fn a_table_takes_updates_for_ever_and_deletes_when_it_is_full() {
     at_each_limit(Table, |_, topic| {
         for number in 0..200 {

@@ -71,17 +71,25 @@ pub(crate) fn admit<'t>(
     targets: &'t [Target<'_>],
     kinds: &Kinds,
 ) -> Result<Admission<'t>> {
+    let claim = |deletes: bool| {
+        let all = targets.iter().zip(&kinds.in_topics);
+        all.filter(|(target, _)| target.topic.config().deletes_when_full() == deletes)
+            .map(|(target, kind)| {
+                target
+                    .topic
+                    .claim_space(manager, topic_write(target, *kind))
+            })
+            .collect::<Result<Vec<_>>>()
+    };
+    // The limits that may refuse the write come before those that delete records for it.
+    let mut claims = claim(false)?;
     leave_margin(manager, targets, kinds.in_store)?;
-    let claims = targets.iter().zip(&kinds.in_topics).map(|(target, kind)| {
-        target
-            .topic
-            .claim_space(manager, topic_write(target, *kind))
-    });
+    claims.extend(claim(true)?);
     Ok(Admission {
         rank: kinds
             .in_store
             .rank(targets.iter().all(|target| target.only_deletes)),
-        _claims: claims.collect::<Result<_>>()?,
+        _claims: claims,
     })
 }
 
