@@ -188,7 +188,13 @@ enum Attempt {
 /// Loads a log without changing it.
 pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Seen)> {
     let (identity, options) = (source.fs.stat(source.dir)?.identity, source.options);
-    let (loaded, listing, writers, overlay) = reload::load(source)?;
+    let reload::Load {
+        loaded,
+        listing,
+        writers,
+        overlay,
+        last,
+    } = reload::load(source)?;
     let seen = Seen {
         dir: identity,
         log_id: None,
@@ -203,7 +209,7 @@ pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Seen)> {
         is_new: true,
         has_start_fallen: false,
         was_read_deleted: false,
-        last: loaded.writer.segment().last_batch()?,
+        last,
         stored: Stored {
             recovery_point: options.recovery_point,
             log_start: options.log_start,

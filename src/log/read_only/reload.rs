@@ -13,10 +13,20 @@ use crate::log::corruption_rules::{CorruptionRules, Custody};
 use crate::log::load::{self, HighWatermark, LoadOptions, Loaded, Source};
 use crate::log::local::LogPlace;
 use crate::log::producer_log::Shutdown;
+use crate::segment::Scanned;
 use crate::types::Offset;
 
-/// A log, the listing and the writer history from before its load, and the overlay that it was loaded on.
-type Load = (Loaded, Listing, Writers, Arc<OverlayFs>);
+/// A log, and all that had to be read together with it.
+pub(super) struct Load {
+    pub(super) loaded: Loaded,
+    /// From before the load, like `writers`.
+    pub(super) listing: Listing,
+    pub(super) writers: Writers,
+    /// The file system that it was loaded on.
+    pub(super) overlay: Arc<OverlayFs>,
+    /// The last batch of the active segment.
+    pub(super) last: Option<Scanned>,
+}
 
 /// Loads a log. Starts again if the owner deletes a
 /// file or reuses offsets meanwhile.
@@ -32,7 +42,7 @@ pub(super) fn load(source: Source<'_>) -> Result<Load> {
             Err(e) if !e.is_changed_meanwhile() => return Err(e),
             Err(_) if !exists(&**source.fs, source.dir)? => return Err(gone(source.dir)),
             Err(_) if loads < ATTEMPTS_MAX => {}
-            Ok((_, _, writers, _))
+            Ok(Load { writers, .. })
                 if loads < ATTEMPTS_MAX && !writers.is_current(&**source.fs, source.dir)? => {}
             outcome => return outcome,
         }
@@ -51,7 +61,14 @@ fn load_once(source: Source<'_>) -> Result<Load> {
         // Read now, because it may be replaced together with its segment.
         segment.aborted_txns()?;
     }
-    Ok((loaded, listing, writers, overlay))
+    let last = loaded.writer.segment().last_batch()?;
+    Ok(Load {
+        loaded,
+        listing,
+        writers,
+        overlay,
+        last,
+    })
 }
 
 impl Refresher {
@@ -132,7 +149,13 @@ impl Refresher {
             spare_threads: Arc::default(),
             new_name: None,
         };
-        let (loaded, listing, writers, overlay) = load(Source {
+        let Load {
+            loaded,
+            listing,
+            writers,
+            overlay,
+            last,
+        } = load(Source {
             fs: self.local.shared_fs(),
             clock: self.local.clock(),
             dir: &dir,
@@ -155,7 +178,7 @@ impl Refresher {
             return Err(gone(&dir));
         }
         let first_removed = self.first_removed(seen, &loaded, &writers)?;
-        seen.last = loaded.writer.segment().last_batch()?;
+        seen.last = last;
         seen.listing = listing;
         seen.overlay = overlay;
         seen.writers = writers;

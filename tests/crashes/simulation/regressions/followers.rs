@@ -1,5 +1,8 @@
 //! Faults of read-only managers.
 
+use super::super::script::Mode::{Defaults, Logs};
+use super::super::script::Op::FollowTable;
+use super::super::script::{Lookup, Query};
 use super::*;
 
 #[test]
@@ -398,4 +401,28 @@ fn a_cursor_starts_again_if_a_shorter_segment_has_a_corrupt_history() {
         Op::Flip(0, Target::LogFile("klog.writers"), 76, false),
     ];
     check(&[Mode::Defaults], &ops.map(Run));
+}
+
+#[test]
+fn a_follower_opens_a_log_that_is_truncated_at_the_end_of_its_load() {
+    let records = |count, key, size, age_ms| Records {
+        count,
+        key,
+        size,
+        age_ms,
+    };
+    let lookup = Lookup {
+        is_topic: true,
+        query: Query::Get,
+    };
+    check(
+        &[Logs(1), Defaults],
+        &[
+            Run(Append(0, records(1, 1, 0, 0), Many, true)),
+            Run(FollowTable(0, lookup, true)),
+            At(21, Backup(1, true)),
+            At(3, Append(0, records(2, 4, 10, 5000), Builder, true)),
+            At(12, Truncate(0, 60)),
+        ],
+    );
 }
