@@ -118,7 +118,7 @@ func (t *Topic) RetryJobs(ctx context.Context, filter JobFilter) (int64, error) 
 }
 
 // DiscardJobs durably finishes jobs without running them, and returns their number. It selects them as RetryJobs does,
-// and also waiting ones. Work ends the context of a running handler, unless that is ctx.
+// and also waiting ones. Work ends the context of a running handler, unless the handler passes its own.
 func (t *Topic) DiscardJobs(ctx context.Context, filter JobFilter) (int64, error) {
 	return t.changeJobs(ctx, filter, 1)
 }

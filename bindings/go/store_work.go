@@ -91,7 +91,7 @@ func (c *crew) isStopping() bool { return c.caller.Err() != nil || c.ctx.Err() !
 func (c *crew) start() {
 	c.workers.Add(1)
 	go func() {
-		// A handler can end the goroutine, so both are set where that cannot skip them.
+		// These values apply if the handler calls runtime.Goexit.
 		isReplaced, err := false, errHandlerExited
 		defer func() {
 			if !isReplaced {

@@ -7,8 +7,8 @@ use std::time::Duration;
 use klog::io::{FileLock, FileSystem, Holder, RealFs};
 use klog::log::escape;
 use klog::store::admin::{self, Found};
-use klog::store::{GroupStatus, JobFilter, JobInfo, Status, StoreOptions, Topic};
-use klog::unstable::{metrics_of_owner, status_of_owner};
+use klog::store::{GroupStatus, JobFilter, JobInfo, Status, StoreOptions, Topic, TopicStatus};
+use klog::unstable::{is_dead_letter_queue, metrics_of_owner, status_of_owner};
 use klog::{Error, ErrorKind, Log, Patience, Result, Store, TopicKind};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -221,4 +221,10 @@ pub(crate) fn jobs_json(group: &GroupStatus) -> Value {
         "oldest_age_ms": group.oldest_age_ms,
         "blocked": group.blocked,
     })
+}
+
+/// Leaves out the dead-letter queues that no group reads. A dead letter is a job of its own group, not of the queue that holds it.
+pub(crate) fn topics_with_jobs(status: &Status) -> impl Iterator<Item = &TopicStatus> {
+    let all = status.topics.iter();
+    all.filter(|topic| !is_dead_letter_queue(&topic.name) || !topic.groups.is_empty())
 }

@@ -13,7 +13,8 @@ use crate::io::Stopwatch;
 use crate::store::{Delivery, Retries, Token};
 use crate::types::Offset;
 
-/// A worker need not answer a record that it has lost, so only this many superseded ones are remembered, or any with a time limit.
+/// A worker need not answer a record that it has lost, so only this many superseded ones are remembered. With a time limit,
+/// this also bounds the held records.
 const LIMITED_MAX: usize = 1024;
 /// The owner starts a time limit before the worker has the record, so it may end that much earlier than the worker expects.
 const LIMIT_MARGIN: Duration = Duration::from_secs(1);

@@ -61,10 +61,10 @@ impl Reports {
     /// The status and the manager's metrics as OpenMetrics text.
     pub(crate) fn metrics(&self) -> Result<String> {
         let mut text = String::new();
-        // Writing to a string cannot fail.
         let mut due = "# TYPE klog_store_oldest_due_ms gauge\n# HELP klog_store_oldest_due_ms How long the oldest waiting record has been due.\n".to_owned();
         let status = self.gather(&mut |topic, group| {
             let (name, age) = (escaped(&group.status.name), group.oldest_due_ms);
+            // Writing to a string cannot fail.
             let _ = writeln!(
                 due,
                 "klog_store_oldest_due_ms{{topic=\"{topic}\",group=\"{name}\"}} {age}"

@@ -198,6 +198,34 @@ fn idle_time_after_a_suspect_delays_no_later_one() {
 }
 
 #[test]
+fn a_long_pause_of_a_waiting_suspect_delays_no_later_one() {
+    let sim = Sim::new();
+    let owner = sim.start();
+    let [queue, other, _] = TOPICS.map(|name| owner.store().topic(name, Queue).unwrap());
+    send(&queue, "first second");
+    let victim = Application::start(&sim, 1);
+    assert_eq!(drain(&victim.workers[0]).len(), 2);
+    victim.process.kill();
+    send(&other, "x y");
+    let application = Application::start(&sim, 1);
+    let [suspects, others, _] = &application.workers;
+    let finish = |job: Delivery| application.process.store().ack(job.token, NOW).unwrap();
+    let running = others.receive(NOW).unwrap();
+    assert_eq!((drain(suspects), drain(others)), (vec![], vec![]));
+    queue.pause_group("w", NOW).unwrap();
+    sim.clock.advance(IDLE_ROUND_MS);
+    finish(running);
+    assert_eq!(drain(suspects), vec![]);
+    sim.clock.advance(8 * 3_600_000);
+    queue.resume_group("w", NOW).unwrap();
+    finish(suspects.receive(NOW).unwrap());
+    let mut later = drain(suspects);
+    sim.clock.advance(IDLE_ROUND_MS);
+    later.extend(drain(suspects));
+    assert_eq!(texts(&later), "second");
+}
+
+#[test]
 fn the_suspect_of_a_paused_group_holds_nothing_back() {
     let sim = Sim::new();
     let owner = sim.start();

@@ -109,9 +109,13 @@ impl Administration {
         // The *marks* say whether the group is paused or being renamed. They are deleted with the offset of the first partition, but
         // belong to the whole group, so they are stored again.
         let marks = if is_deleted { Marks::default() } else { marks };
-        if stored.marks()? != marks {
-            stored.store_marks(&marks)?.flush()?;
-        }
+        let marked = stored.marks().and_then(|found| {
+            if found == marks {
+                return Ok(());
+            }
+            stored.store_marks(&marks)?.flush()
+        });
+        // The offsets have changed even if that has failed, so requeued jobs would otherwise run twice.
         if let Some(queue) = queue {
             let from = offsets.iter().map(|&(partition, offset)| Position {
                 partition,
@@ -121,6 +125,7 @@ impl Administration {
                 .dead_mut(stored)
                 .finish_replayed(&from.collect::<Vec<_>>())?;
         }
+        marked?;
         // A dead-letter queue must always list its own group, or it would drop the letters.
         if is_deleted && !is_own_dead_letters(topic.name(), group) {
             self.catalog.groups().remove(topic, group)?;

@@ -109,7 +109,7 @@ impl Isolation {
         self.of.topic == topic && self.of.group == group
     }
 
-    /// A running suspect does so even after its time, until its group has stored that it is no longer alone.
+    /// A running suspect holds back the other groups even after its time, until its group has stored that it is no longer alone.
     fn holds_back(&self, now_ms: i64) -> bool {
         match self.stage {
             Stage::Draining | Stage::Drained => now_ms < self.until_ms,
@@ -119,7 +119,7 @@ impl Isolation {
     }
 
     /// When the groups that this has held back will have run for as long again. The end of a hold is noticed only by a later request,
-    /// and the idle time until then must not count.
+    /// so the time beyond its bound does not count.
     fn turn_end_ms(&self, now_ms: i64) -> i64 {
         let end_ms = now_ms.min(self.until_ms);
         end_ms
@@ -159,8 +159,9 @@ impl State {
             suspect,
             stage,
             until_ms,
+            // A wait that has reached its bound has let the other groups run since.
             held_since_ms: previous
-                .filter(|_| stage == Stage::Running)
+                .filter(|previous| stage == Stage::Running && now_ms < previous.until_ms)
                 .and_then(|previous| previous.held_since_ms),
             version: self.last_version,
         };
@@ -255,11 +256,12 @@ impl Isolations {
         process: ProcessId,
         topic: &str,
         group: &str,
-        now_ms: i64,
+        now_ms: impl FnOnce() -> i64,
     ) -> Option<Task> {
         if !self.is_used.load(SeqCst) {
             return None;
         }
+        let now_ms = now_ms();
         let state = self.state.lock();
         let isolation = state.by_process.get(&process)?;
         let version = isolation.version;

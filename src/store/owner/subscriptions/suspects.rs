@@ -31,7 +31,7 @@ impl Subscriptions {
     pub(super) fn advance_isolation(&self, reader: &Reader) -> Result<bool> {
         let (process, isolations) = (reader.id.process(), self.sessions.isolations());
         let group = reader.group.as_deref().unwrap_or_default();
-        match isolations.task_for(process, &reader.topic, group, self.context.monotonic().0) {
+        match isolations.task_for(process, &reader.topic, group, || self.context.monotonic().0) {
             None => Ok(false),
             Some(Task::CheckDrained { version }) => {
                 let mut is_drained = true;

@@ -197,7 +197,7 @@ impl TimerLog<'_> {
         if by_topic().nth(1).is_some() {
             return by_topic().try_for_each(|own| self.fire(own, backoffs));
         } else if is_store_full && !ending.is_empty() && !staying.is_empty() {
-            // Only here does a send pass an earlier one of its topic, because a full store must be able to get rid of its timers.
+            // A send may pass an earlier one of its topic here, because a full store must be able to get rid of its timers.
             self.fire(&ending, backoffs)?;
             self.fire(&staying, backoffs)?;
         } else if is_about_topic
@@ -278,10 +278,8 @@ impl TimerLog<'_> {
             index.postponed.insert(timer.entry.offset, late);
         }
         // A timer that only lacks its provisional time is not late.
-        let mut due = timers
-            .iter()
-            .filter(|timer| timer.timing.fires_ms(now) <= now.wall_ms);
-        if let Some(first) = due.next() {
+        let is_due = |timer: &&PendingTimer| timer.timing.fires_ms(now) <= now.wall_ms;
+        if let Some(first) = timers.iter().copied().find(is_due) {
             self.warn(&first.topic, &error.clone().context(&first.id), backoffs);
         }
     }

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use klog::store::{JobFilter, JobState, Status, TopicStatus};
-use klog::unstable::{is_dead_letter_queue, is_job_id};
+use klog::unstable::is_job_id;
 use klog::{Error, ErrorKind, Result};
 
 use crate::output::{Exit, Failure};
@@ -139,11 +139,9 @@ impl JobsArgs {
         Ok(filter)
     }
 
-    /// The selected topics. A dead letter is a job of its group, not of the queue that holds it.
+    /// The selected topics.
     fn topics<'s>(&self, status: &'s Status) -> Result<Vec<&'s TopicStatus>> {
-        let has_jobs =
-            |topic: &&TopicStatus| !is_dead_letter_queue(&topic.name) || !topic.groups.is_empty();
-        let all: Vec<_> = status.topics.iter().filter(has_jobs).collect();
+        let all: Vec<_> = store::topics_with_jobs(status).collect();
         let is_named =
             |topic: &&TopicStatus| self.topic.as_ref().is_none_or(|name| *name == topic.name);
         let named: Vec<_> = all.iter().copied().filter(is_named).collect();

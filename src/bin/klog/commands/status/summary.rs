@@ -6,10 +6,10 @@ use std::path::Path;
 use klog::io::{Holder, free_bytes};
 use klog::log::escape;
 use klog::store::{GroupStatus, Status, TopicStatus, admin};
-use klog::unstable::is_dead_letter_queue;
 
 use crate::attention::Attention;
 use crate::output::{units, write_columns};
+use crate::store::topics_with_jobs;
 
 const HEADER: [&str; 11] = [
     "TOPIC", "KIND", "RECORDS", "SIZE", "GROUP", "MEMBERS", "WAITING", "RUNNING", "DELAYED",
@@ -32,15 +32,7 @@ pub(super) fn write(
     }
     writeln!(out, "\nSpace: {}", space(dir, status, attention.full_ratio))?;
     writeln!(out, "Owner: {}\n", owner(dir))?;
-    // The column DEAD has what an unread dead-letter queue would show.
-    let is_shown =
-        |topic: &&TopicStatus| !is_dead_letter_queue(&topic.name) || !topic.groups.is_empty();
-    let rows: Vec<_> = status
-        .topics
-        .iter()
-        .filter(is_shown)
-        .flat_map(rows_of)
-        .collect();
+    let rows: Vec<_> = topics_with_jobs(status).flat_map(rows_of).collect();
     if rows.is_empty() {
         return writeln!(out, "The store has no topics.");
     }
