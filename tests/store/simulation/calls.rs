@@ -151,14 +151,19 @@ impl Call {
                 let topic = write.records[0].0;
                 let mut held = world.process(at).unanswered.iter();
                 let is_in_handler = held.any(|(ack, _)| matches!(ack, Ack::Job(_)));
-                match store.named(topic).send_all(
-                    write
-                        .records
-                        .iter()
-                        .map(|(_, record)| message(record))
-                        .collect(),
-                    &Patience::NONE.in_handler(is_in_handler),
-                ) {
+                let patience = Patience::NONE.in_handler(is_in_handler);
+                let send = || {
+                    let messages = write.records.iter().map(|(_, record)| message(record));
+                    store.named(topic).send_all(messages.collect(), &patience)
+                };
+                let mut sent = send();
+                // A send waits for consumers that have just freed space, instead of compacting. This clock moves only when told to.
+                let is_full = sent.as_ref().is_err_and(|e| e.kind() == ErrorKind::LogFull);
+                if is_full && !world.has_io_fault && !world.may_refuse(write) {
+                    world.sim.clock.advance(CONSUMERS_IDLE_MS);
+                    sent = send();
+                }
+                match sent {
                     Err(e)
                         if matches!(
                             e.kind(),
@@ -212,6 +217,9 @@ impl Call {
 }
 
 /// A caller that was killed while it freed space never sees the refusal. After an I/O error, keeping records is right.
+/// After this long without a finished job, a send compacts a table of up to 2 MB.
+const CONSUMERS_IDLE_MS: i64 = 2000;
+
 fn refused(world: &mut World, at: usize, write: &Write, error: &klog::Error) {
     if world.has_io_fault || world.process(at).sim.is_dead() {
         return;

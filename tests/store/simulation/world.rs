@@ -587,7 +587,7 @@ impl World {
     }
 
     /// A write may be refused only if the live data and twice the write exceed half of a limit.
-    pub(super) fn check_refusal(&self, write: &Write, reason: &str) {
+    pub(super) fn may_refuse(&self, write: &Write) -> bool {
         let bytes = 2 * write
             .records
             .iter()
@@ -598,8 +598,12 @@ impl World {
                 .records
                 .iter()
                 .any(|(topic, _)| self.model.live_bytes(Some(topic)) + bytes > OWN_LIMIT / 2);
+        is_topic_full || self.may_be_full(bytes)
+    }
+
+    pub(super) fn check_refusal(&self, write: &Write, reason: &str) {
         assert!(
-            is_topic_full || self.may_be_full(bytes),
+            self.may_refuse(write),
             "a write was refused with {} bytes in use: {reason}; the files are {:?}",
             self.model.live_bytes(None),
             self.file_sizes()

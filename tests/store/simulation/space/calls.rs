@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use klog::store::{Delivery, JobFilter, JobInfo, JobState, Message, Nack, Topic, When, admin};
-use klog::{Offset, Patience};
+use klog::{ErrorKind, Offset, Patience};
 
 use super::shape::{Bound, Call, Data, NAME_BYTES, Reading};
 use super::{DELAY_MS, Name, Trial};
@@ -296,8 +296,16 @@ impl Trial {
             Call::Reject => ("reject", Nack::Reject(error)),
             _ => ("postpone", Nack::Postpone(DELAY)),
         };
+        // An answer that the disk has failed still ends the attempt, and the group's next request stores it.
+        let mut has_disk_failed = false;
         self.machine.must(what, || {
-            self.machine.store().nack(job.token, nack.clone(), NOW)
+            match self.machine.store().nack(job.token, nack.clone(), NOW) {
+                Err(e) if has_disk_failed && e.kind() == ErrorKind::NotHeld => Ok(()),
+                answered => answered.inspect_err(|e| {
+                    has_disk_failed |=
+                        e.kind() == ErrorKind::NoSpace && self.machine.contested_bytes().is_some();
+                }),
+            }
         });
     }
 

@@ -124,7 +124,7 @@ impl Machine {
     }
 
     /// The space that the store had when the neighbour arrived, if the neighbour keeps taking what is freed.
-    fn contested_bytes(&self) -> Option<u64> {
+    pub(super) fn contested_bytes(&self) -> Option<u64> {
         let keeps_filling = self.shape.neighbour?.keeps_filling;
         self.left_by_neighbour.filter(|_| keeps_filling)
     }
