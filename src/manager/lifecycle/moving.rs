@@ -22,6 +22,15 @@ use crate::log::{
 use crate::manager::dirs::{LogDir, MoveIntent, load_options};
 use crate::manager::{HighWatermarks, Role};
 
+/// How often a move starts again because its swap has found the disk full. Each time it copies the whole log.
+const RESTARTS_MAX: u32 = 3;
+
+enum Attempt {
+    Moved,
+    /// The swap has closed the copy and frozen the log, so it could not free space and continue. The copy is deleted.
+    SwapFoundDiskFull(Error),
+}
+
 impl Lifecycle {
     pub(crate) fn move_log(
         &self,
@@ -45,18 +54,37 @@ impl Lifecycle {
         self.context.check_owned()?;
         let to = self.dirs.named(to)?;
         to.health().check()?;
-        let partition = log.partition();
-        let _moving = self.registry.begin_move(partition)?;
+        let _moving = self.registry.begin_move(log.partition())?;
         // Quarantined files that an operator has removed no longer count against the limit.
         to.health()
             .space()
             .forget_missing(self.context.fs(), QUARANTINE_DIR);
+        let mut restarts = 0;
+        while let Attempt::SwapFoundDiskFull(error) = self.try_move(log, to, &mut proceed)? {
+            if restarts == RESTARTS_MAX {
+                return Err(error);
+            }
+            restarts += 1;
+            log.check_open()?;
+            proceed()?;
+            self.on_roll.free_space(error, Need::default())?;
+        }
+        Ok(())
+    }
+
+    fn try_move(
+        &self,
+        log: &Arc<Log>,
+        to: &LogDir,
+        mut proceed: impl FnMut() -> Result<()>,
+    ) -> Result<Attempt> {
+        let partition = log.partition();
         self.free_space_to_move(log, to)?;
         let Some(future) = self
             .on_roll
             .retrying_if_full(None, || self.future_in(log, to))?
         else {
-            return Ok(());
+            return Ok(Attempt::Moved);
         };
         let was_interrupted = Cell::new(false);
         let mut proceed = || proceed().inspect_err(|_| was_interrupted.set(true));
@@ -80,25 +108,32 @@ impl Lifecycle {
                 }
             }
         });
-        if moved.is_err() && !was_interrupted.get() {
+        let Err(e) = moved else {
+            return Ok(Attempt::Moved);
+        };
+        let is_in_swap = future.check_open().is_err() && !to.holds(log);
+        let mut is_copy_deleted = false;
+        if !was_interrupted.get() {
             // A change of the configuration writes to the future log too.
             let _no_change = self.topics.block_changes();
             let _no_swap = self.registry.block_swaps();
             if self.registry.future(partition).is_some() {
                 // The future log may be what fills the disk. If this fails, the next startup finds it.
-                let _ = self.dirs.delete_future(&future);
+                is_copy_deleted = self.dirs.delete_future(&future).is_ok();
             }
         }
-        moved.map_err(|e| {
-            // Files are missing because the log was deleted meanwhile.
-            let e = log
-                .check_open()
-                .err()
-                .filter(|_| e.is_not_found())
-                .unwrap_or(e);
-            e.context(format_args!("move {partition} to {}", to.path().display()))
-                .in_partition(partition.partition)
-        })
+        // Files are missing because the log was deleted meanwhile.
+        let e = log
+            .check_open()
+            .err()
+            .filter(|_| e.is_not_found())
+            .unwrap_or(e)
+            .context(format_args!("move {partition} to {}", to.path().display()))
+            .in_partition(partition.partition);
+        if is_in_swap && is_copy_deleted && e.is_no_space() && e.is_io() {
+            return Ok(Attempt::SwapFoundDiskFull(e));
+        }
+        Err(e)
     }
 
     /// Frees the space for the whole copy at once, so that no record is deleted for a move that cannot fit.

@@ -307,3 +307,23 @@ fn a_restart_gives_a_future_log_the_truncation_that_it_missed() {
         check(&[Mode::ShortEnd], &[appends, killed, end].concat());
     }
 }
+
+#[test]
+fn a_move_frees_space_if_its_swap_finds_the_disk_full() {
+    let records = Records {
+        count: 2,
+        key: 1,
+        size: 40,
+        age_ms: 0,
+    };
+    // The zeros ahead in the offsets log leave space for the records of the last move, but not for its producer snapshot.
+    check(
+        &[Mode::MappedAppends, Mode::Logs(2), SmallDisks],
+        &[
+            Run(Op::Write(0, records, None, false)),
+            Run(Flood(0)),
+            Run(Consume(0, 0, 3, false)),
+            Run(Op::Flip(0, Target::Batch(36), 78, false)),
+        ],
+    );
+}
