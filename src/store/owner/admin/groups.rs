@@ -10,7 +10,9 @@ use crate::error::Result;
 use crate::format::group_notes::Marks;
 use crate::log::{Log, WriteDurability};
 use crate::store::Position;
+use crate::store::owner::commits::StoredGroup;
 use crate::store::owner::groups::{Group, GroupHandle};
+use crate::store::owner::queue::WorkQueue;
 use crate::store::owner::receipts::{Receipt, record_intent};
 use crate::store::owner::topics::{Topic, check_group, is_own_dead_letters};
 use crate::store::protocol::receipt::Intent;
@@ -87,45 +89,27 @@ impl Administration {
         if let Some(queue) = queue.take_if(|_| is_deleted) {
             queue.dead_mut(stored).prepare_deletion()?;
         }
-        for (partition, offset) in offsets {
-            let log = self.log_of(topic.name(), *partition)?;
-            let index = topic
-                .logs()
-                .iter()
-                .position(|other| Arc::ptr_eq(other, &log));
-            if let Some((queue, index)) = queue.as_deref_mut().zip(index) {
-                let source = queue.jobs().source(index);
-                if queue.dead_mut(stored).reset(source, *offset)? {
-                    continue;
-                }
-            }
-            match offset {
-                Some(offset) => {
-                    manager.commit_offset(&log, group, *offset, WriteDurability::Synced)?;
-                }
-                None => manager.delete_offset(&log, group)?,
-            }
-        }
-        // The *marks* say whether the group is paused or being renamed. They are deleted with the offset of the first partition, but
-        // belong to the whole group, so they are stored again.
-        let marks = if is_deleted { Marks::default() } else { marks };
-        let marked = stored.marks().and_then(|found| {
-            if found == marks {
-                return Ok(());
-            }
-            stored.store_marks(&marks)?.flush()
-        });
-        // The offsets have changed even if that has failed, so requeued jobs would otherwise run twice.
-        if let Some(queue) = queue {
-            let from = offsets.iter().map(|&(partition, offset)| Position {
-                partition,
-                offset: offset.unwrap_or_default(),
+        for (done, &(partition, offset)) in offsets.iter().enumerate() {
+            let Err(error) = self.reset_partition(stored, queue.as_deref_mut(), partition, offset)
+            else {
+                continue;
+            };
+            // The copy in memory may have a change that was not stored, so it is read again. The failed partition counts as unchanged,
+            // which at worst runs a job twice. Only the first error is reported, and a repeated call completes the work.
+            drop(state);
+            let mut state = handle.read_stored().ok();
+            let queue = state.as_mut().and_then(Group::queue).filter(|_| done > 0);
+            let _ = complete_reset(stored, queue, &marks, &offsets[..done]);
+            return Err(match done {
+                _ if is_deleted => error.context("the group may be partly deleted; repeat the call"),
+                0 => error,
+                _ => error.context(format_args!(
+                    "the first {done} partitions were reset; repeat the call before the group runs again"
+                )),
             });
-            queue
-                .dead_mut(stored)
-                .finish_replayed(&from.collect::<Vec<_>>())?;
         }
-        marked?;
+        let marks = if is_deleted { Marks::default() } else { marks };
+        complete_reset(stored, queue, &marks, offsets)?;
         // A dead-letter queue must always list its own group, or it would drop the letters.
         if is_deleted && !is_own_dead_letters(topic.name(), group) {
             self.catalog.groups().remove(topic, group)?;
@@ -139,6 +123,61 @@ impl Administration {
         self.upkeep.space_changed();
         Ok(())
     }
+
+    fn reset_partition(
+        &self,
+        stored: StoredGroup<'_>,
+        queue: Option<&mut WorkQueue>,
+        partition: i32,
+        offset: Option<Offset>,
+    ) -> Result<()> {
+        let (manager, topic) = (self.context.manager(), stored.topic());
+        let log = self.log_of(topic.name(), partition)?;
+        let index = topic
+            .logs()
+            .iter()
+            .position(|other| Arc::ptr_eq(other, &log));
+        if let Some((queue, index)) = queue.zip(index) {
+            let source = queue.jobs().source(index);
+            if queue.dead_mut(stored).reset(source, offset)? {
+                return Ok(());
+            }
+        }
+        match offset {
+            Some(offset) => {
+                manager.commit_offset(&log, stored.name(), offset, WriteDurability::Synced)
+            }
+            None => manager.delete_offset(&log, stored.name()),
+        }
+    }
+}
+
+/// Must follow the reset of the partitions in `offsets`, also if that of a later one has failed.
+fn complete_reset(
+    stored: StoredGroup<'_>,
+    queue: Option<&mut WorkQueue>,
+    marks: &Marks,
+    offsets: &[(i32, Option<Offset>)],
+) -> Result<()> {
+    // The *marks* say whether the group is paused or being renamed. They are deleted with the offset of the first partition, but
+    // belong to the whole group, so they are stored again.
+    let marked = stored.marks().and_then(|found| {
+        if found == *marks {
+            return Ok(());
+        }
+        stored.store_marks(marks)?.flush()
+    });
+    // The offsets have changed even if that has failed, so requeued jobs would otherwise run twice.
+    if let Some(queue) = queue {
+        let from = offsets.iter().map(|&(partition, offset)| Position {
+            partition,
+            offset: offset.unwrap_or_default(),
+        });
+        queue
+            .dead_mut(stored)
+            .finish_replayed(&from.collect::<Vec<_>>())?;
+    }
+    marked
 }
 
 /// Whether a dead-letter queue has a record that is not finished.
