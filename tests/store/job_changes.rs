@@ -1,8 +1,10 @@
 //! A change to jobs does what it reports, and a record that is gone leaves every count.
 
+use std::time::Duration;
+
 use klog::TopicKind::Queue;
 use klog::io::sim::{Fault, OpKind};
-use klog::store::{JobFilter, JobState, Message, Nack, Setting, Topic, admin};
+use klog::store::{JobFilter, JobState, Message, Nack, Setting, StoreOptions, Topic, admin};
 use klog::{Access, ErrorKind, Offset, Store, TopicPartition};
 
 use crate::setup::*;
@@ -236,6 +238,79 @@ fn a_reset_and_a_deletion_treat_requeued_jobs_like_waiting_ones() {
         }
         ran.sort_by_key(|job| job.offset);
         assert_eq!(texts(&ran), expected, "{target:?}");
+    }
+}
+
+#[test]
+fn a_reset_that_fails_between_two_partitions_runs_no_job_twice() {
+    let mut partial_count = 0;
+    for skip in 0..2 {
+        for target in [Some(Offset(0)), None] {
+            let sim = Sim::new();
+            let process = sim.start();
+            let queue = partitioned(process.store(), 2);
+            send(&queue, "a b c d e f");
+            let jobs = worker(&queue, &retries(1, 0));
+            // A second group keeps the originals, so that the reset replays them.
+            let _reader = queue.subscribe("z").unwrap();
+            for job in drain(&jobs) {
+                let rejection = Nack::Reject(String::new());
+                process.store().nack(job.token, rejection, NOW).unwrap();
+            }
+            drop(jobs);
+            assert_eq!(queue.requeue("w", NOW).unwrap(), 6);
+            queue.pause_group("w", NOW).unwrap();
+            sim.fs.inject(Fault {
+                skip,
+                ..Fault::once(OpKind::Write, "__consumer_offsets", libc::EMFILE)
+            });
+            let outcome = admin::reset(&queue, "w", vec![(0, target), (1, Some(Offset(0)))]);
+            sim.fs.clear_faults();
+            let is_partial = |error: klog::Error| error.message().contains("first 1 partitions");
+            partial_count += usize::from(outcome.is_err_and(is_partial));
+            let jobs = worker(&queue, &retries(1, 0));
+            assert_eq!(texts(&drain(&jobs)), "", "the group is still paused");
+            queue.resume_group("w", NOW).unwrap();
+            let mut ran = Vec::new();
+            while let Ok(job) = jobs.receive(NOW) {
+                process.store().ack(job.token, NOW).unwrap();
+                ran.push(job);
+            }
+            ran.sort_by(|a, b| a.value.cmp(&b.value));
+            assert_eq!(texts(&ran), "a b c d e f", "{skip} {target:?}");
+        }
+    }
+    assert_eq!(partial_count, 2);
+}
+
+#[test]
+fn a_read_only_handle_sees_an_attempt_end_as_soon_as_the_owner_does() {
+    for is_killed in [true, false] {
+        let sim = Sim::new();
+        let (owner, client) = (sim.start(), sim.start());
+        let queue = owner.store().topic("q", Queue).unwrap();
+        send(&queue, "a");
+        let mut options = retries(5, 60_000);
+        options.work.as_mut().unwrap().time_limit = Some(Duration::from_secs(1));
+        let jobs = worker(&client.store().named("q"), &options);
+        jobs.receive(&soon()).unwrap();
+        if is_killed {
+            client.kill();
+        } else {
+            sim.clock.advance(2000);
+        }
+        let listed = |store: &Store| {
+            let page = store.named("q").list_jobs(&filter(|_| ()), None, 9, NOW);
+            page.unwrap().jobs
+        };
+        // A new member makes the owner notice, and asks for no job.
+        let mut members = Vec::new();
+        eventually(|| {
+            members.push(worker(&queue, &options));
+            listed(owner.store())[0].error.is_some()
+        });
+        let reader = sim.start_with(with(|options: &mut StoreOptions| options.read_only = true));
+        assert_eq!(listed(reader.store()), listed(owner.store()));
     }
 }
 

@@ -181,9 +181,18 @@ impl Group {
         if let Some(queue) = self.queue() {
             queue.set_time();
         }
+        let member_count = self.members.len();
         self.remove_gone(sessions, stored, policy)?;
+        let has_lost_member = self.members.len() < member_count;
         if let Some((queue, policy)) = self.queue().zip(policy) {
-            queue.run_deadlines(policy);
+            let has_timed_out = queue.run_deadlines(policy);
+            // A read-only handle sees only what is stored, and the request may store nothing. After a failure the group's next write
+            // includes these changes.
+            if has_lost_member || has_timed_out {
+                let _ = queue.store(stored);
+                // The request's own delay or time limit must not include that write.
+                queue.set_time();
+            }
         }
         Ok(())
     }

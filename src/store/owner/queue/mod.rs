@@ -174,8 +174,8 @@ impl WorkQueue {
     }
 }
 
-/// Changes caused by the clock, or by a member that has left or died. The next owner would repeat them by itself, so they are stored only
-/// with the next other change.
+/// Changes caused by the clock, or by a member that has left or died. The next owner would repeat them by itself, so they hold even if
+/// they cannot be stored. [`Self::store`] or the next other change stores them.
 impl WorkQueue {
     /// Reads the clock. Must precede other changes, whose delays and time limits start at that time.
     pub(crate) fn set_time(&mut self) {
@@ -191,9 +191,9 @@ impl WorkQueue {
     }
 
     /// Ends the delays and time limits that have passed. Must follow [`Self::note_death`], or the jobs of a dead
-    /// process would fail for their time limits.
-    pub(crate) fn run_deadlines(&mut self, policy: &Retries) {
-        self.stored.run_deadlines(policy);
+    /// process would fail for their time limits. Returns whether an attempt has ended.
+    pub(crate) fn run_deadlines(&mut self, policy: &Retries) -> bool {
+        self.stored.run_deadlines(policy)
     }
 
     /// Makes the jobs of a member whose process has died available again. A suspect fails its attempt instead.

@@ -275,7 +275,7 @@ impl StoredJobs {
     }
 }
 
-/// Changes that are stored only with the next change. They follow from the clock, from the death of a worker's process, or from a worker's
+/// Changes that are stored only with the next write. They follow from the clock, from the death of a worker's process, or from a worker's
 /// next request.
 impl StoredJobs {
     /// Reads the clock and the store's size limit. Must precede other changes, whose delays and time limits start at that time.
@@ -293,8 +293,8 @@ impl StoredJobs {
         self.jobs.restore_seen_delays(earlier);
     }
 
-    pub(super) fn run_deadlines(&mut self, policy: &Retries) {
-        self.jobs.run_deadlines(policy);
+    pub(super) fn run_deadlines(&mut self, policy: &Retries) -> bool {
+        self.jobs.run_deadlines(policy)
     }
 
     pub(super) fn note_death(&mut self, member: MemberId, policy: &Retries) {

@@ -465,13 +465,15 @@ impl Jobs {
     }
 
     /// Ends the time limits and delays that have passed. Must follow [`Self::note_death`], or the jobs of a dead process would fail for
-    /// their time limits.
-    pub(crate) fn run_deadlines(&mut self, policy: &Retries) {
+    /// their time limits. Returns whether an attempt has ended.
+    pub(crate) fn run_deadlines(&mut self, policy: &Retries) -> bool {
+        let mut has_timed_out = false;
         while let Some(slot) = self.deadlines.passed_limit(self.now)
             && let Some(job) = self.at(slot)
         {
             let id = self.source(slot.source()).job(job.offset);
             self.nack(id, &Nack::Retry(TIME_LIMIT_PASSED.to_owned()), policy);
+            has_timed_out = true;
         }
         while let Some(slot) = self.deadlines.pop_delay(self.now) {
             if let Some(job) = self.at(slot)
@@ -480,6 +482,7 @@ impl Jobs {
                 self.end_delay_if_due(slot, job, delay);
             }
         }
+        has_timed_out
     }
 
     fn end_delay_if_due(&mut self, slot: JobSlot, mut job: Job, delay: Countdown) {
