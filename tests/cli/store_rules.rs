@@ -162,3 +162,16 @@ fn a_reset_past_a_requeued_job_skips_it() {
         assert_eq!(site.run("jobs d jobs --json", ""), "");
     });
 }
+
+#[test]
+fn a_failed_plan_does_not_move_workers_past_the_jobs_that_it_has_rewound() {
+    open_and_stopped(|site| {
+        std::fs::write(site.path("plan.csv"), "mail,jobs,0,0\nzoo!,jobs,0,0\n").unwrap();
+        site.refuse(
+            "groups d --all-groups --reset-offsets --from-file plan.csv --apply",
+            "some offsets may have changed; repeat the command",
+        );
+        let waiting = site.run("jobs d jobs --group mail --state waiting --json", "");
+        assert_eq!(waiting.lines().count(), 7, "{waiting}");
+    });
+}

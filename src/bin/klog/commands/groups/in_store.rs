@@ -25,7 +25,6 @@ struct Changes<'s> {
 
 impl<'s> Changes<'s> {
     fn of(manager: &Manager, steps: &'s [Step], aim: Aim) -> Self {
-        let has_workers = |step: &Step| dead_letters(manager, &step.log, &step.group).is_some();
         // A requeued job can be older than the log start offset, and a reset to there must keep it.
         let is_past_start =
             |step: &Step| aim == Aim::End || step.new > Some(step.log.start_offset());
@@ -36,7 +35,7 @@ impl<'s> Changes<'s> {
                 && step.new == Some(step.log.end_offset());
             let rises = step.old.is_some() && step.new > step.old;
             let may_skip = || is_past_start(step) || requeued(manager, step) == 0;
-            (stays_at_end || rises && may_skip()) && has_workers(step)
+            (stays_at_end || rises && may_skip()) && has_workers(manager, step)
         };
         let also_skips = |step: &Step| names_place(step) && requeued(manager, step) > 0;
         Self {
@@ -47,6 +46,10 @@ impl<'s> Changes<'s> {
                 .collect(),
         }
     }
+}
+
+fn has_workers(manager: &Manager, step: &Step) -> bool {
+    dead_letters(manager, &step.log, &step.group).is_some()
 }
 
 /// The requeued dead letters of a step's group, in all partitions. The offsets of a group whose state cannot be read stay changeable.
@@ -142,12 +145,13 @@ fn skip(store: &Store, steps: &[&Step]) -> Result<()> {
     }
 }
 
-/// Commits the new offsets. After a failure it commits the old ones again, except for skipped jobs: that would repeat finished ones.
+/// Commits the new offsets. After a failure it commits the old ones again, if no group has workers.
 pub(super) fn apply(manager: &Manager, store: &Store, steps: &[Step], aim: Aim) -> Result<()> {
-    const UNKNOWN: &str = "some offsets may have changed";
+    const UNKNOWN: &str = "some offsets may have changed; repeat the command";
     let Changes { resets, skips } = Changes::of(manager, steps, aim);
-    // A rewind replaces requeued jobs by their originals, which the old offsets would skip.
-    let can_restore = resets.iter().all(|step| requeued(manager, step) == 0);
+    // An offset does not describe the jobs of workers. The old one would repeat finished jobs, and skip the originals that a rewind
+    // has put in the place of dead or requeued ones.
+    let can_restore = !resets.iter().any(|step| has_workers(manager, step));
     for (index, of_group) in by_group(&resets).enumerate() {
         if let Err(error) = reset(store, of_group, |step| step.new) {
             let mut is_restored = can_restore && error.kind() != ErrorKind::OutcomeUnknown;
@@ -155,7 +159,7 @@ pub(super) fn apply(manager: &Manager, store: &Store, steps: &[Step], aim: Aim) 
                 is_restored &= reset(store, earlier, |step| step.old).is_ok();
             }
             return Err(error.context(if is_restored {
-                "no offset was changed"
+                "no offset was changed, because the old ones were restored after this error"
             } else {
                 UNKNOWN
             }));
