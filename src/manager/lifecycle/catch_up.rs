@@ -21,6 +21,8 @@ pub(super) struct Move<'m> {
     buffer: Vec<u8>,
     /// The log's truncation count when the two were last found to agree.
     truncations_seen: Option<u64>,
+    /// Whether a failed swap has left its intent on disk. A later swap would not remove it.
+    pub(super) has_left_intent: bool,
 }
 
 enum Step {
@@ -44,6 +46,7 @@ impl<'m> Move<'m> {
             future,
             buffer: Vec::new(),
             truncations_seen: None,
+            has_left_intent: false,
         }
     }
 
@@ -120,7 +123,7 @@ impl Lifecycle {
                 Ok(Step::Advanced) => {}
                 Ok(Step::Truncate(truncation)) => {
                     let _no_swap = self.registry.block_swaps();
-                    self.truncate_future(future, truncation)?;
+                    self.truncate_future(moving, truncation)?;
                 }
                 // The records were removed during the step. An error with another cause recurs when the log is frozen.
                 Err(_) if (log.start_offset(), log.cut_count()) != (start, truncations) => {
@@ -142,13 +145,16 @@ impl Lifecycle {
             match moving.step()? {
                 Step::Advanced => {}
                 Step::CaughtUp => return moving.future.copy_last_gap(moving.log),
-                Step::Truncate(truncation) => self.truncate_future(moving.future, truncation)?,
+                Step::Truncate(truncation) => self.truncate_future(moving, truncation)?,
             }
         }
     }
 
     /// Lowers the checkpoints of a future log, and truncates it. The caller holds the swap lock, shared or exclusive.
-    fn truncate_future(&self, future: &Arc<Log>, truncation: Truncation) -> Result<()> {
+    fn truncate_future(&self, moving: &mut Move<'_>, truncation: Truncation) -> Result<()> {
+        let future = moving.future;
+        // The move continues after a lack of space, and must then find the differing records again.
+        let compared = moving.truncations_seen.take();
         self.context.check_open()?;
         future.check_open()?;
         let dir = self.dirs.of_registered(future)?;
@@ -159,6 +165,8 @@ impl Lifecycle {
             Truncation::Fully { first, start } => future.truncate_fully(first, Some(start)),
         };
         self.dirs
-            .checkpoint_and_change(dir, future, Limit::NoneAbove(end), truncate)
+            .checkpoint_and_change(dir, future, Limit::NoneAbove(end), truncate)?;
+        moving.truncations_seen = compared;
+        Ok(())
     }
 }

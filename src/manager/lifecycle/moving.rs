@@ -88,10 +88,10 @@ impl Lifecycle {
         };
         let was_interrupted = Cell::new(false);
         let mut proceed = || proceed().inspect_err(|_| was_interrupted.set(true));
+        let mut moving = Move::new(log, &future);
         // Cleaning only one of the two logs would make them differ.
         let moved = self.cleaning.hold(partition).and_then(|_paused| {
             copy_quarantine(self.context.fs(), &log.dir(), &future.dir())?;
-            let mut moving = Move::new(log, &future);
             loop {
                 let caught_up = self.catch_up(&mut moving, &mut proceed);
                 match caught_up.and_then(|()| self.swap(&mut moving, to)) {
@@ -111,7 +111,8 @@ impl Lifecycle {
         let Err(e) = moved else {
             return Ok(Attempt::Moved);
         };
-        let is_in_swap = future.check_open().is_err() && !to.holds(log);
+        let is_swap_undone =
+            future.check_open().is_err() && !to.holds(log) && !moving.has_left_intent;
         let mut is_copy_deleted = false;
         if !was_interrupted.get() {
             // A change of the configuration writes to the future log too.
@@ -130,7 +131,7 @@ impl Lifecycle {
             .unwrap_or(e)
             .context(format_args!("move {partition} to {}", to.path().display()))
             .in_partition(partition.partition);
-        if is_in_swap && is_copy_deleted && e.is_no_space() && e.is_io() {
+        if is_swap_undone && is_copy_deleted && e.is_no_space() && e.is_io() {
             return Ok(Attempt::SwapFoundDiskFull(e));
         }
         Err(e)
@@ -297,6 +298,7 @@ impl Lifecycle {
             if let Err(uncleared) = undone.and_then(|()| intent.clear(fs).map_err(failed)) {
                 // The intent is true only while nothing is appended to the old directory.
                 frozen.refuse_appends(uncleared);
+                moving.has_left_intent = true;
             }
             return Err(e);
         }

@@ -1,5 +1,8 @@
 //! Faults of moves.
 
+use klog::Codec;
+
+use super::super::script::Via;
 use super::*;
 
 #[test]
@@ -326,4 +329,38 @@ fn a_move_frees_space_if_its_swap_finds_the_disk_full() {
             Run(Op::Flip(0, Target::Batch(36), 78, false)),
         ],
     );
+}
+
+#[test]
+fn a_move_repeats_the_truncation_of_its_copy_after_a_lack_of_space() {
+    let records = |count, key, size| Records {
+        count,
+        key,
+        size,
+        age_ms: 5000,
+    };
+    // The copy has a record at offset 1, which the log loses in the last power cut. One or two others then take its place.
+    for count in [1, 2] {
+        check(
+            &[Mode::NoDeleteDelay],
+            &[
+                Run(Append(2, records(1, 114, 0), Via::Codec(Codec::Lz4), false)),
+                Run(PowerCut(206)),
+                Run(Roll(2)),
+                Run(Move(2, None)),
+                At(15, Consume(2, 1, 8, false)),
+                Run(PowerCut(450)),
+                Run(Roll(2)),
+                Run(Move(2, None)),
+                At(
+                    7,
+                    Append(2, records(1, 128, 40), Via::Codec(Codec::Gzip), false),
+                ),
+                At(81, PowerCut(917)),
+                Run(Fill(0)),
+                Run(Append(2, records(count, 23, 0), Builder, false)),
+                Run(Move(2, Some(6))),
+            ],
+        );
+    }
 }
