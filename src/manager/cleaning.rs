@@ -115,6 +115,15 @@ impl Cleaning {
         }
     }
 
+    /// Aborts the log's running pass, and waits until no other thread works on it. It holds nothing while it waits.
+    pub(super) fn wait_for_others(&self, partition: &TopicPartition) -> Result<()> {
+        drop(self.hold(partition)?);
+        while self.availability(partition) == Availability::Busy {
+            self.wait_for_any(std::slice::from_ref(partition));
+        }
+        Ok(())
+    }
+
     fn enter(&self, partition: &TopicPartition) -> ThreadId {
         let user = thread::current().id();
         self.users

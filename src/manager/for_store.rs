@@ -166,6 +166,11 @@ impl Manager {
         super::reclaim::remove_below(log, end)
     }
 
+    /// Waits for the retention or compaction that is running on a log. Any later one sees the offsets that are committed now.
+    pub(crate) fn wait_for_deletions(&self, log: &Log) -> Result<()> {
+        self.cleaning.wait_for_others(log.partition())
+    }
+
     /// The records of a log at `offsets`. A queue's count excludes those that compaction has removed.
     pub(crate) fn count_records(&self, log: &Log, offsets: Range<Offset>) -> Result<u64> {
         self.reclaim.queues().count_records(log, offsets)

@@ -9,7 +9,8 @@ use klog::TopicKind::{History, Queue, Table};
 use klog::io::Volume;
 use klog::io::sim::OpKind;
 use klog::store::{
-    Delivery, Message, Nack, Setting, SubscribeOptions, Subscription, Topic, Transaction, admin,
+    Delivery, JobFilter, JobState, Message, Nack, Setting, SubscribeOptions, Subscription, Topic,
+    Transaction, admin,
 };
 use klog::{BackupOptions, ErrorKind, Offset, Store};
 
@@ -356,4 +357,64 @@ fn an_unfinished_record_does_not_keep_the_earlier_ones_of_its_batch() {
             assert_eq!((offsets(&rest), rest[0].missed), (vec![89], 0));
         }
     }
+}
+
+/// A queue with 4 MB of finished jobs, whose job at offset 1 was rejected and requeued. With `first_waits`, that at offset 0 is delayed.
+fn with_requeued_job(store: &Store, segment_bytes: u32, first_waits: bool) -> Topic {
+    let queue = store.topic("q", Queue).unwrap();
+    let segments = vec![("segment.bytes".into(), Some(segment_bytes.to_string()))];
+    admin::configure(&queue, segments).unwrap();
+    let first_two = ["first", "requeued"].map(Message::unkeyed);
+    queue.send_all(first_two.into(), NOW).unwrap();
+    let jobs = worker(&queue, &retries(5, 0));
+    let held = drain(&jobs);
+    if first_waits {
+        store.nack(held[0].token, Nack::Postpone(DAY), NOW).unwrap();
+    } else {
+        store.ack(held[0].token, NOW).unwrap();
+    }
+    let rejection = Nack::Reject(String::new());
+    store.nack(held[1].token, rejection, NOW).unwrap();
+    pass(store, &jobs, 4000, 1);
+    drop(jobs);
+    assert_eq!(queue.requeue("w", NOW).unwrap(), 1);
+    queue
+}
+
+fn rewind(queue: &Topic) {
+    admin::reset(queue, "w", vec![(0, Some(Offset(0)))]).unwrap();
+}
+
+fn runs_of_requeued_job(queue: &Topic) -> usize {
+    let ran = drain(&worker(queue, &retries(5, 0)));
+    ran.iter().filter(|job| text(job) == "requeued").count()
+}
+
+#[test]
+fn a_rewind_keeps_a_requeued_job_whose_original_was_compacted_after_a_read() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let queue = with_requeued_job(process.store(), 1 << 20, true);
+    // This leaves a cursor that has read the original ahead.
+    let delayed = with(|filter: &mut JobFilter| {
+        (filter.group, filter.state) = (Some("w".into()), Some(JobState::Delayed));
+    });
+    queue.list_jobs(&delayed, None, 1, NOW).unwrap();
+    sim.clock.advance(60_000);
+    process.tick();
+    assert!(!offsets(&read(&queue)).contains(&1));
+    rewind(&queue);
+    assert_eq!(runs_of_requeued_job(&queue), 1);
+}
+
+#[test]
+fn a_rewind_keeps_a_requeued_job_whose_original_is_being_deleted() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let queue = with_requeued_job(process.store(), 8 << 20, false);
+    sim.clock.advance(600_000);
+    // Retention has decided to delete the only segment, and waits in the sync of its roll.
+    let calls: [&(dyn Fn() + Sync); 2] = [&|| process.tick(), &|| rewind(&queue)];
+    sim.gate.hold(calls, || assert!(sim.gate.is_holding()));
+    assert_eq!(runs_of_requeued_job(&queue), 1);
 }

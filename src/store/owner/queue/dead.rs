@@ -303,7 +303,19 @@ impl DeadJobsMut<'_> {
 
     /// Must follow a rewind to the positions in `from`. Durably finishes the requeued letters whose originals now run again.
     pub(crate) fn finish_replayed(&mut self, from: &[Position]) -> Result<()> {
-        let (cursors, logs) = (self.cursors, self.group.topic().logs());
+        let state = self
+            .stored
+            .jobs()
+            .state_of(self.stored.jobs().dead_letter_source());
+        if state.backlog_start() >= state.requeued() {
+            return Ok(());
+        }
+        // A letter is the only copy of its job unless the original stays. But a deletion may have been decided before the rewind, and
+        // the shared cursors may have read records ahead that were compacted since.
+        let (cursors, logs) = (Cursors::default(), self.group.topic().logs());
+        for log in logs {
+            self.stored.context().manager().wait_for_deletions(log)?;
+        }
         self.finish_requeued(|letter| {
             let is_after = |start: &Position| {
                 start.partition == letter.partition && letter.offset >= start.offset
