@@ -169,7 +169,7 @@ fn a_failed_plan_does_not_move_workers_past_the_jobs_that_it_has_rewound() {
         std::fs::write(site.path("plan.csv"), "mail,jobs,0,0\nzoo!,jobs,0,0\n").unwrap();
         site.refuse(
             "groups d --all-groups --reset-offsets --from-file plan.csv --apply",
-            "some offsets may have changed; repeat the command",
+            "some offsets may have changed",
         );
         let waiting = site.run("jobs d jobs --group mail --state waiting --json", "");
         assert_eq!(waiting.lines().count(), 7, "{waiting}");

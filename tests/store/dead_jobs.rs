@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use klog::Offset;
 use klog::TopicKind::{History, Queue};
+use klog::io::sim::{Fault, OpKind};
 use klog::store::{
     JobFilter, JobState, Message, Nack, Position, Setting, SimProcess, StoreOptions, Topic, admin,
 };
@@ -241,6 +242,41 @@ fn a_reset_keeps_the_dead_and_requeued_jobs_before_it() {
         case.run(Step::ResetToEnd);
         assert_eq!(case.run(Step::Work(1)), [5]);
         assert_eq!(group_status(case.process.store()).dead, 10);
+    });
+}
+
+#[test]
+fn a_rewind_keeps_the_dead_and_requeued_jobs_whose_records_have_expired() {
+    in_both_places(|mut case| {
+        case.run(Step::Retry(5));
+        case.run(Step::Expire);
+        admin::reset(&case.queue(), "w", vec![(0, Some(Offset(0)))]).unwrap();
+        assert_eq!(case.run(Step::Work(1)), [5]);
+        assert_eq!(group_status(case.process.store()).dead, 10);
+    });
+}
+
+#[test]
+fn a_reset_that_names_a_partition_twice_follows_the_last_offset() {
+    in_both_places(|mut case| {
+        case.run(Step::Retry(5));
+        let offsets = vec![(0, Some(Offset(0))), (0, Some(Offset(JOBS)))];
+        admin::reset(&case.queue(), "w", offsets).unwrap();
+        assert_eq!(case.run(Step::Work(1)), [5]);
+        assert_eq!(group_status(case.process.store()).dead, 10);
+    });
+}
+
+#[test]
+fn a_reset_that_lacks_descriptors_loses_no_dead_job() {
+    in_both_places(|mut case| {
+        // The reset must then read the records of the dead jobs from the disk.
+        case.run(Step::Restart);
+        let fault = Fault::once(OpKind::Read, "/q-0/00000000000000000000.log", libc::EMFILE);
+        case.sim.fs.inject(fault);
+        let _ = admin::reset(&case.queue(), "w", vec![(0, Some(Offset(JOBS)))]);
+        case.sim.fs.clear_faults();
+        assert_eq!(group_status(case.process.store()).dead, 11);
     });
 }
 

@@ -3,6 +3,7 @@
 //! A group consists of its committed offsets, the state of its jobs beside them, its entry in the topic's list of groups, and, once it
 //! has had workers, a dead-letter queue. A *receipt* records a change for a client that may send its call again.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Administration;
@@ -70,8 +71,12 @@ impl Administration {
             self.catalog.groups().add(topic, group)?;
         }
         let marks = stored.marks()?;
-        // A reset is the remedy for a group whose state cannot be read, so it must not depend on that state.
-        let mut state = handle.read_stored().ok();
+        // A reset is the remedy for a group whose state cannot be read, so it must not depend on that state. But without it the
+        // reset would skip the jobs that are dead in place, which a passing error does not justify.
+        let mut state = match handle.read_stored() {
+            Err(e) if e.is_io() && e.kind().is_retriable() => return Err(e),
+            state => state.ok(),
+        };
         let mut queue = state.as_mut().and_then(Group::queue);
         let loses_offset = |log: &Arc<Log>| {
             let new = offsets
@@ -89,27 +94,42 @@ impl Administration {
         if let Some(queue) = queue.take_if(|_| is_deleted) {
             queue.dead_mut(stored).prepare_deletion()?;
         }
-        for (done, &(partition, offset)) in offsets.iter().enumerate() {
-            let Err(error) = self.reset_partition(stored, queue.as_deref_mut(), partition, offset)
-            else {
+        // For each partition that is reset, the offset from which its records run again.
+        let mut replayed = BTreeMap::new();
+        for (at, &(partition, offset)) in offsets.iter().enumerate() {
+            // The last offset for a partition counts. An earlier one could drop the state of jobs that it keeps.
+            if offsets[at + 1..]
+                .iter()
+                .any(|(later, _)| *later == partition)
+            {
                 continue;
+            }
+            let error = match self.reset_partition(stored, queue.as_deref_mut(), partition, offset)
+            {
+                Ok(first) => {
+                    replayed.insert(partition, first);
+                    continue;
+                }
+                Err(error) => error,
             };
             // The copy in memory may have a change that was not stored, so it is read again. The failed partition counts as unchanged,
             // which at worst runs a job twice. Only the first error is reported, and a repeated call completes the work.
             drop(state);
             let mut state = handle.read_stored().ok();
-            let queue = state.as_mut().and_then(Group::queue).filter(|_| done > 0);
-            let _ = complete_reset(stored, queue, &marks, &offsets[..done]);
-            return Err(match done {
-                _ if is_deleted => error.context("the group may be partly deleted; repeat the call"),
+            let queue = state.as_mut().and_then(Group::queue);
+            let _ = complete_reset(stored, queue, &marks, &replayed);
+            return Err(match replayed.len() {
+                _ if is_deleted => {
+                    error.context("the group may be partly deleted; repeat the call")
+                }
                 0 => error,
-                _ => error.context(format_args!(
-                    "the first {done} partitions were reset; repeat the call before the group runs again"
-                )),
+                count => {
+                    error.context(format_args!("only the first {count} partitions were reset"))
+                }
             });
         }
         let marks = if is_deleted { Marks::default() } else { marks };
-        complete_reset(stored, queue, &marks, offsets)?;
+        complete_reset(stored, queue, &marks, &replayed)?;
         // A dead-letter queue must always list its own group, or it would drop the letters.
         if is_deleted && !is_own_dead_letters(topic.name(), group) {
             self.catalog.groups().remove(topic, group)?;
@@ -124,13 +144,14 @@ impl Administration {
         Ok(())
     }
 
+    /// Returns the offset from which the partition's records run again.
     fn reset_partition(
         &self,
         stored: StoredGroup<'_>,
         queue: Option<&mut WorkQueue>,
         partition: i32,
         offset: Option<Offset>,
-    ) -> Result<()> {
+    ) -> Result<Offset> {
         let (manager, topic) = (self.context.manager(), stored.topic());
         let log = self.log_of(topic.name(), partition)?;
         let index = topic
@@ -139,25 +160,26 @@ impl Administration {
             .position(|other| Arc::ptr_eq(other, &log));
         if let Some((queue, index)) = queue.zip(index) {
             let source = queue.jobs().source(index);
-            if queue.dead_mut(stored).reset(source, offset)? {
-                return Ok(());
+            if let Some(first) = queue.dead_mut(stored).reset(source, offset)? {
+                return Ok(first);
             }
         }
         match offset {
             Some(offset) => {
-                manager.commit_offset(&log, stored.name(), offset, WriteDurability::Synced)
+                manager.commit_offset(&log, stored.name(), offset, WriteDurability::Synced)?;
             }
-            None => manager.delete_offset(&log, stored.name()),
+            None => manager.delete_offset(&log, stored.name())?,
         }
+        Ok(offset.unwrap_or_default())
     }
 }
 
-/// Must follow the reset of the partitions in `offsets`, also if that of a later one has failed.
+/// Must follow the reset of the partitions in `replayed`, also if that of a later one has failed.
 fn complete_reset(
     stored: StoredGroup<'_>,
     queue: Option<&mut WorkQueue>,
     marks: &Marks,
-    offsets: &[(i32, Option<Offset>)],
+    replayed: &BTreeMap<i32, Offset>,
 ) -> Result<()> {
     // The *marks* say whether the group is paused or being renamed. They are deleted with the offset of the first partition, but
     // belong to the whole group, so they are stored again.
@@ -168,11 +190,10 @@ fn complete_reset(
         stored.store_marks(marks)?.flush()
     });
     // The offsets have changed even if that has failed, so requeued jobs would otherwise run twice.
-    if let Some(queue) = queue {
-        let from = offsets.iter().map(|&(partition, offset)| Position {
-            partition,
-            offset: offset.unwrap_or_default(),
-        });
+    if let Some(queue) = queue.filter(|_| !replayed.is_empty()) {
+        let from = replayed
+            .iter()
+            .map(|(&partition, &offset)| Position { partition, offset });
         queue
             .dead_mut(stored)
             .finish_replayed(&from.collect::<Vec<_>>())?;

@@ -13,6 +13,7 @@
 //! | The topic's `max_age` | Stays | Stays |
 //! | A skip past it | Stays | Is finished |
 //! | A rewind to an offset after it | Stays | Stays |
+//! | A rewind to before it, once its record has expired | Stays | Stays |
 //! | A rewind that replays its record | Stays, if it is a letter | Is finished, so that it runs once |
 //! | The deletion of the group | Stays, if it is a letter | Is finished |
 //! | The group's lag | Does not count | Counts as one record |
@@ -316,6 +317,8 @@ impl DeadJobsMut<'_> {
         for log in logs {
             self.stored.context().manager().wait_for_deletions(log)?;
         }
+        // They would otherwise deliver such an original beside its letter.
+        self.cursors.clear();
         self.finish_requeued(|letter| {
             let is_after = |start: &Position| {
                 start.partition == letter.partition && letter.offset >= start.offset
@@ -385,21 +388,37 @@ impl DeadJobsMut<'_> {
         self.group.sync_all()
     }
 
-    /// Durably resets a partition to `target`, and keeps the dead and requeued jobs before it. Returns false if there are none, and the
-    /// caller then commits or deletes the offset.
+    /// Durably resets a partition to `target`, and keeps the dead and requeued jobs before it. Returns the offset from which the
+    /// records run again, or `None` if it has no such job to keep. The caller then commits or deletes the offset.
     ///
     /// The records from `target` on run again, or all of them for `None`. A dead one among them stays dead too only if its letter fits.
-    pub(crate) fn reset(&mut self, source: Source, target: Option<Offset>) -> Result<bool> {
-        let next = target.unwrap_or_default();
+    pub(crate) fn reset(
+        &mut self,
+        source: Source,
+        target: Option<Offset>,
+    ) -> Result<Option<Offset>> {
+        let asked = target.unwrap_or_default();
         let log = Arc::clone(self.stored.log(source));
-        if next > log.end_offset() {
-            return Ok(false);
+        if asked > log.end_offset() {
+            return Ok(None);
         }
-        let is_replayed = |job: Job| is_dead(job) && job.offset >= next;
-        if !self.offsets_of(source, is_replayed).is_empty() {
+        let is_dead_from = |first: Offset| move |job: Job| is_dead(job) && job.offset >= first;
+        if !self.offsets_of(source, is_dead_from(asked)).is_empty() {
             self.move_what_fits()?;
         }
-        let replayed = self.offsets_of(source, is_replayed).len();
+        let next = match target {
+            Some(target) => self.first_to_replay(source, target)?,
+            None => asked,
+        };
+        if next > asked.max(live_start(&log)) {
+            self.stored.context().warn(format_args!(
+                "{}: group {} is rewound only to offset {next}, because the dead or requeued job before that has expired and would be lost; \
+                 run or discard it, and rewind again",
+                log.partition(),
+                self.group.name()
+            ));
+        }
+        let replayed = self.offsets_of(source, is_dead_from(next)).len();
         if replayed > 0 {
             self.stored.context().warn(format_args!(
                 "{}: the store has no space for the letters of {replayed} dead jobs of group {}; they run again after the reset, and no longer count as dead",
@@ -408,9 +427,10 @@ impl DeadJobsMut<'_> {
             ));
         }
         let state = self.stored.jobs().state_of(source);
-        let is_kept = |job: Job| job.offset < next && state.is_set_aside(&job);
+        let is_kept =
+            |job: Job| job.offset < next && (job.offset >= asked || state.is_set_aside(&job));
         if !state.jobs().any(is_kept) {
-            return Ok(false);
+            return Ok(None);
         }
         let forgotten = self.offsets_of(source, |job| !is_kept(job));
         // The stored state must not refer to records that a power cut can still undo.
@@ -421,7 +441,26 @@ impl DeadJobsMut<'_> {
                 change.jobs_mut().restart_at(source, next);
                 Ok(())
             })?;
-        sync(offsets_log).map(|()| true)
+        sync(offsets_log).map(|()| Some(next))
+    }
+
+    /// A dead or requeued job outlasts `max_age` only while it keeps its state, and a replay would skip its record. So a rewind to
+    /// `target` starts after the last of them that has expired.
+    fn first_to_replay(&self, source: Source, target: Offset) -> Result<Offset> {
+        let (state, log) = (self.stored.jobs().state_of(source), self.stored.log(source));
+        if MaxAge::length_ms(log).is_none() {
+            return Ok(target);
+        }
+        let set_aside = self.offsets_of(source, |job| {
+            job.offset >= target && state.is_set_aside(&job)
+        });
+        for offset in set_aside.into_iter().rev() {
+            let record = self.cursors.read_one(log, offset, OnCorruption::Skip)?;
+            if record.is_some_and(|record| MaxAge::of(log).has_passed(record.timestamp)) {
+                return Ok(offset.next());
+            }
+        }
+        Ok(target)
     }
 
     /// Must precede the deletion of the group, which only letters outlast. Never fails for lack of space.

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use klog::inspect::holding_groups;
 use klog::log::escape;
 use klog::store::{Position, TopicStatus, admin};
 use klog::unstable::{dead_letters, requeued_count};
@@ -147,11 +148,16 @@ fn skip(store: &Store, steps: &[&Step]) -> Result<()> {
 
 /// Commits the new offsets. After a failure it commits the old ones again, if no group has workers.
 pub(super) fn apply(manager: &Manager, store: &Store, steps: &[Step], aim: Aim) -> Result<()> {
-    const UNKNOWN: &str = "some offsets may have changed; repeat the command";
+    const UNKNOWN: &str = "some offsets may have changed";
     let Changes { resets, skips } = Changes::of(manager, steps, aim);
     // An offset does not describe the jobs of workers. The old one would repeat finished jobs, and skip the originals that a rewind
     // has put in the place of dead or requeued ones.
-    let can_restore = !resets.iter().any(|step| has_workers(manager, step));
+    // Deleting the offsets of a group that had none would also stop its queue from keeping records for it.
+    let is_only_listed =
+        |step: &Step| step.old.is_none() && holding_groups(&step.log).contains(&step.group);
+    let can_restore = !resets
+        .iter()
+        .any(|step| has_workers(manager, step) || is_only_listed(step));
     for (index, of_group) in by_group(&resets).enumerate() {
         if let Err(error) = reset(store, of_group, |step| step.new) {
             let mut is_restored = can_restore && error.kind() != ErrorKind::OutcomeUnknown;
