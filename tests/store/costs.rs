@@ -451,7 +451,7 @@ fn an_idle_owner_seldom_wakes_up() {
 
 #[test]
 fn a_job_wakes_few_of_many_idle_workers() {
-    const JOBS: u64 = 10;
+    const JOBS: u64 = 11;
     for workers in [8, 80] {
         both(|store, _| {
             let queue = store.topic("q", Queue).unwrap();
@@ -473,19 +473,24 @@ fn a_job_wakes_few_of_many_idle_workers() {
                     store.ack(job.token, &soon()).unwrap();
                 }
             };
-            let per_job = std::thread::scope(|threads| {
+            let run_job = |_| {
+                let before = wake_ups();
+                send(&queue, "a");
+                eventually(|| group_status(store).lag == 0 && all_sleep());
+                wake_ups() - before
+            };
+            let mut counts: Vec<_> = std::thread::scope(|threads| {
                 (0..workers).for_each(|_| _ = threads.spawn(work));
                 eventually(all_sleep);
-                let before = wake_ups();
-                for _ in 0..JOBS {
-                    send(&queue, "a");
-                    eventually(|| group_status(store).lag == 0 && all_sleep());
-                }
-                let per_job = (wake_ups() - before) / JOBS;
+                let counts = (0..JOBS).map(run_job).collect();
                 jobs.close();
-                per_job
+                counts
             });
-            assert!(per_job <= 20, "{per_job} with {workers} workers");
+            // On a busy machine, the workers may all sleep before their first requests are answered. One job then counts those too.
+            counts.sort_unstable();
+            counts.pop();
+            let per_job = counts.iter().sum::<u64>() / (JOBS - 1);
+            assert!(per_job <= 20, "{counts:?} with {workers} workers");
         });
     }
 }
