@@ -4,6 +4,8 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use klog::TopicKind::{History, Queue, Table};
+use klog::io::RealFs;
+use klog::store::admin::Restore;
 use klog::store::{Message, Nack, Setting, When};
 use klog::{ErrorKind, Store};
 
@@ -82,6 +84,7 @@ fn a_state_that_the_cluster_has_compacted_away_is_not_restored_silently() {
     let table = store.topic("gone", Table).unwrap();
     table.send("k", "1").unwrap();
     site.run(&format!("push d {cluster} --groups"));
+    site.run(&format!("pull standby {cluster} --groups"));
     table.send("k", "overwritten").unwrap();
     table.send("k", "2").unwrap();
     push_without_state(&site, &store, "gone");
@@ -98,6 +101,21 @@ fn a_state_that_the_cluster_has_compacted_away_is_not_restored_silently() {
             "has compacted later records",
         ],
     );
+    // A refusal changes neither a new directory nor an earlier restore, and fences nobody.
+    assert!(!site.path("e/gone-0").exists());
+    let progress = || site.consume("gone.progress-0 read_uncommitted");
+    let before = progress();
+    for mode in ["--groups", "--take-over"] {
+        let update = format!("pull standby {cluster} {mode}");
+        site.expect(&update, 1, "only later values");
+        let standby = open(&site, "standby");
+        assert_eq!(get(&standby.named("gone"), "k"), "1");
+        standby.close().unwrap();
+    }
+    assert_eq!(progress(), before);
+
+    // As after an interruption.
+    Restore::begin(&RealFs, &site.path("e")).unwrap();
     let refusal = Store::open(site.path("e")).unwrap_err();
     assert_eq!(refusal.kind(), ErrorKind::CorruptState, "{refusal}");
     site.expect(&format!("pull e gone {cluster}"), 1, "has not finished");

@@ -50,7 +50,55 @@ fn await_end(client: &Client, plan: &LogPlan<'_>) -> Outcome<Offset> {
     }
 }
 
+/// Describes the offsets from `needed` on that the cluster has deleted, if its partition has a later `start`.
+fn describe_gap(plan: &LogPlan<'_>, needed: Offset, start: Offset) -> Option<String> {
+    let start = start.min(plan.offsets.end);
+    (needed < start).then(|| {
+        format!(
+            "{}: the cluster has deleted offsets {needed}..{}, which the store still had",
+            plan.target,
+            start + -1
+        )
+    })
+}
+
+fn refuse_gap<T>(gap: &str) -> Outcome<T> {
+    let text = format!("{gap}; --skip-gaps continues after them");
+    fatal(ErrorKind::OffsetOutOfRange, text)
+}
+
+/// Returns a test of whether the record with a key is copied. A pull of some `topics` leaves out the timers of the others.
+pub(super) fn key_filter(
+    state: &State,
+    plan: &LogPlan<'_>,
+    topics: &[String],
+) -> impl Fn(Option<&[u8]>) -> bool {
+    let takes_all = !plan.is_timers() || topics.is_empty();
+    move |key| {
+        takes_all || {
+            let topic = key.and_then(timer_topic);
+            state.logs.keys().any(|log| Some(&*log.topic) == topic)
+        }
+    }
+}
+
 impl Puller<'_> {
+    /// Fails if an earlier copy would be continued after a gap.
+    pub(super) fn check_gap(
+        &self,
+        client: &Client,
+        plan: &LogPlan<'_>,
+        is_resumed: bool,
+    ) -> Outcome<()> {
+        if let Ok(log) = self.manager.log(plan.name)
+            && let Some(gap) = describe_gap(plan, log.end_offset(), await_end(client, plan)?)
+            && self.earlier_records(plan, &log, is_resumed)? != Earlier::Replaced
+        {
+            return refuse_gap(&gap);
+        }
+        Ok(())
+    }
+
     /// Fails unless an existing log is an earlier copy that nobody has appended to.
     pub(super) fn check_copy(&self, client: &Client, plan: &LogPlan<'_>) -> Outcome<()> {
         let Ok(log) = self.manager.log(plan.name) else {
@@ -156,15 +204,9 @@ impl Puller<'_> {
         let is_new = earlier == Earlier::Replaced;
         let needed = if is_new { first } else { log.end_offset() };
         let start = start.min(plan.offsets.end);
-        if needed < start {
-            let gap = format!(
-                "{}: the cluster has deleted offsets {needed}..{}, which the store still had",
-                plan.target,
-                start + -1
-            );
+        if let Some(gap) = describe_gap(plan, needed, start) {
             if !is_new && !self.args.skip_gaps {
-                let text = format!("{gap}; --skip-gaps continues after them");
-                return fatal(ErrorKind::OffsetOutOfRange, text);
+                return refuse_gap(&gap);
             }
             eprintln!("klog: warning: {gap}");
         }
@@ -192,10 +234,7 @@ impl Puller<'_> {
             copy.codec = codec;
         }
         let is_selected = plan.filter(earlier == Earlier::Kept);
-        let has_topic = |key: Option<&[u8]>| {
-            let topic = key.and_then(timer_topic);
-            self.args.topics.is_empty() || state.logs.keys().any(|log| Some(&*log.topic) == topic)
-        };
+        let is_wanted = key_filter(state, plan, &self.args.topics);
         let end = plan.offsets.end;
         let from = copy.next.max(start);
         let mut fetched = from;
@@ -204,10 +243,7 @@ impl Puller<'_> {
         if from < end {
             scanned = client.scan(&plan.target, rdkafka::Offset::Offset(from.0), |record| {
                 let offset = Offset(record.offset());
-                if offset < end
-                    && is_selected(offset)
-                    && (!plan.is_timers() || has_topic(record.key()))
-                {
+                if offset < end && is_selected(offset) && is_wanted(record.key()) {
                     // A store counts records by their batches, which is exact only without a marker's offset between them.
                     if offset > fetched && !plan.is_table() {
                         copy.write_to(copy.next)?;

@@ -15,7 +15,7 @@ use rdkafka::message::Message;
 
 use super::plan::LogPlan;
 use crate::cluster::client::Client;
-use crate::cluster::fault::Outcome;
+use crate::cluster::fault::{Activity, Outcome};
 use crate::cluster::fingerprint::committed_cursor;
 
 /// Two values of one key are noticed if at most about this many other keys are between them.
@@ -31,13 +31,23 @@ pub(super) struct LaterKeys {
     pub(super) is_incomplete: bool,
 }
 
-impl LaterKeys {
-    /// `log` was just copied whole, and is not compacted yet.
-    pub(super) fn read(client: &Client, plan: &LogPlan<'_>, log: &Arc<Log>) -> Outcome<Self> {
-        let mut later = Self::default();
+/// Passes over the records of a table's state, in order, and completes its [`LaterKeys`].
+struct Search<'a> {
+    plan: &'a LogPlan<'a>,
+    later: LaterKeys,
+    hasher: RandomState,
+    recent: HashSet<u64>,
+    /// The records before the later ones.
+    count: u64,
+}
+
+impl<'a> Search<'a> {
+    /// Reads the later keys from the cluster. Returns `None` if the log is no table, or has no later records.
+    fn begin(client: &Client, plan: &'a LogPlan<'a>) -> Outcome<Option<Self>> {
         if !plan.is_table() || plan.later.is_empty() {
-            return Ok(later);
+            return Ok(None);
         }
+        let mut later = LaterKeys::default();
         let start = plan.later.start.max(client.range(&plan.target)?.0);
         let mut found = 0;
         client.scan(&plan.target, rdkafka::Offset::Offset(start), |record| {
@@ -49,33 +59,81 @@ impl LaterKeys {
         })?;
         let counts = plan.lineage.records.zip(plan.state.records);
         later.is_incomplete = counts.is_some_and(|(sent, in_state)| in_state + found < sent);
+        Ok(Some(Self {
+            plan,
+            later,
+            hasher: RandomState::new(),
+            recent: HashSet::new(),
+            count: 0,
+        }))
+    }
+
+    fn add(&mut self, offset: Offset, key: Option<&[u8]>) {
+        let key = key.unwrap_or_default();
+        if let Some(latest) = self.later.keys.get_mut(key) {
+            *latest = Some(offset);
+        }
+        if offset.0 >= self.plan.later.start {
+            return;
+        }
+        self.count += 1;
+        // A compaction that has reached the later values leaves one record for each key before them.
+        self.later.is_uncompacted =
+            self.later.is_uncompacted || !self.recent.insert(self.hasher.hash_one(key));
+        if self.recent.len() > RECENT_KEYS_MAX {
+            self.recent.clear();
+        }
+    }
+
+    fn end(mut self) -> LaterKeys {
+        self.later.is_uncompacted |= Some(self.count) == self.plan.state.records;
+        self.later
+    }
+}
+
+impl LaterKeys {
+    /// What [`Self::read`] would find if the table were copied now. `is_wanted` tells by its key whether a record would be copied.
+    pub(super) fn predict(
+        client: &Client,
+        plan: &LogPlan<'_>,
+        is_wanted: impl Fn(Option<&[u8]>) -> bool,
+        activity: &Activity,
+    ) -> Outcome<Self> {
+        let Some(mut search) = Search::begin(client, plan)? else {
+            return Ok(Self::default());
+        };
+        let (is_selected, end) = (plan.filter(false), plan.offsets.end);
+        let from = plan.offsets.start.0.max(client.range(&plan.target)?.0);
+        if from < end.0 {
+            client.scan(&plan.target, rdkafka::Offset::Offset(from), |record| {
+                let offset = Offset(record.offset());
+                if offset < end && is_selected(offset) && is_wanted(record.key()) {
+                    search.add(offset, record.key());
+                    if search.count % 1000 == 0 {
+                        activity.advance(0, end - offset);
+                    }
+                }
+                Ok(offset.next() < end)
+            })?;
+        }
+        Ok(search.end())
+    }
+
+    /// `log` was just copied whole, and is not compacted yet.
+    pub(super) fn read(client: &Client, plan: &LogPlan<'_>, log: &Arc<Log>) -> Outcome<Self> {
+        let Some(mut search) = Search::begin(client, plan)? else {
+            return Ok(Self::default());
+        };
         let mut cursor = committed_cursor(log, log.start_offset());
-        let hasher = RandomState::new();
-        let mut recent = HashSet::new();
-        let mut count = 0;
         loop {
             let records = cursor.next_records(1000)?;
             if records.is_empty() {
-                break;
+                return Ok(search.end());
             }
             for record in records.iter() {
-                let key = record.key.unwrap_or_default();
-                if let Some(latest) = later.keys.get_mut(key) {
-                    *latest = Some(record.offset);
-                }
-                if record.offset.0 < plan.later.start {
-                    count += 1;
-                    // A compaction that has reached the later values leaves one record for each key before them.
-                    later.is_uncompacted =
-                        later.is_uncompacted || !recent.insert(hasher.hash_one(key));
-                }
-            }
-            if recent.len() > RECENT_KEYS_MAX {
-                recent.clear();
+                search.add(record.offset, record.key);
             }
         }
-        later.is_uncompacted |= Some(count) == plan.state.records;
-        Ok(later)
     }
 
     /// The keys that are either new, or have lost the state's value.

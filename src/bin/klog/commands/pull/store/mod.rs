@@ -92,7 +92,14 @@ impl Puller<'_> {
             )),
         };
         let found = match source {
-            Ok(source) => self.find(clients, &progress_log, &ledger, source, destination)?,
+            Ok(source) => self.find(
+                clients,
+                &progress_log,
+                &ledger,
+                source,
+                destination,
+                activity,
+            )?,
             Err(why) => Err(why),
         };
         let verdict = match found {
@@ -127,6 +134,7 @@ impl Puller<'_> {
         earlier: &Ledger,
         source: String,
         destination: &Destination,
+        activity: &Activity,
     ) -> Outcome<Verdict<Found<'p>>> {
         let state = or_decline!(survey::state_of(earlier, &source, &self.args.topics));
         let dir = or_decline!(self.check_state(client, &state, destination)?);
@@ -134,6 +142,10 @@ impl Puller<'_> {
         let (take_over, ledger) = if self.args.take_over {
             let plans = or_decline!(self.plans(client, &observed, (earlier, &source), &state)?);
             self.check_copies(client, &plans, destination)?;
+            // Unconfirmed progress may belong to an open transaction, which only the fence ends.
+            if !earlier.is_unconfirmed(&source) {
+                self.check_cluster(client, &state, &plans, destination, activity)?;
+            }
             let (take_over, ledger) =
                 TakeOver::claim(self.settings, client, progress_log, &source, dir)?;
             (Some(take_over), ledger)
@@ -245,6 +257,29 @@ impl Puller<'_> {
             .try_for_each(|plan| self.check_copy(client, plan))
     }
 
+    /// Fails if the cluster lacks records that the restore needs. It changes nothing, so a refusal leaves an earlier restore usable, and
+    /// the old pusher running. The copy repeats these checks, because the cluster may delete or compact records meanwhile.
+    fn check_cluster(
+        &self,
+        client: &Client,
+        state: &State,
+        plans: &[LogPlan<'_>],
+        destination: &Destination,
+        activity: &Activity,
+    ) -> Outcome<()> {
+        if self.args.skip_gaps {
+            return Ok(());
+        }
+        let is_resumed = destination.is_unfinished()?;
+        for plan in plans {
+            self.check_gap(client, plan, is_resumed)?;
+            let is_wanted = copy::key_filter(state, plan, &self.args.topics);
+            let later = LaterKeys::predict(client, plan, is_wanted, activity)?;
+            report::check_doubtful_keys(plan, &later, false)?;
+        }
+        Ok(())
+    }
+
     fn restore_found(
         &mut self,
         client: &Client,
@@ -269,6 +304,7 @@ impl Puller<'_> {
             }
             checked => checked?,
         }
+        self.check_cluster(client, &state, &plans, destination, activity)?;
         let is_resumed = destination.is_unfinished()?;
         Restore::begin(&RealFs, dir)?;
         let mut copies = Vec::new();
