@@ -90,6 +90,8 @@ pub(super) enum Loss {
     Recreated,
     /// The cluster refuses a record: skip it.
     Refused,
+    /// The store's state has a topic that is not named: drop it from the state, so that no restore has it.
+    Omitted,
 }
 
 fn rename(text: &str) -> Result<(String, String), String> {

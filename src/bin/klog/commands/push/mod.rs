@@ -28,7 +28,7 @@ use klog::inspect::Selection;
 use klog::io::{Clock, FileSystem, RealFs, SystemClock};
 use klog::log::Log;
 use klog::manager::Manager;
-use klog::store::admin::TIMERS_TOPIC;
+use klog::store::admin::{Restore, TIMERS_TOPIC};
 use klog::types::{TimestampMs, TopicPartition};
 
 use crate::cluster::client::Client;
@@ -57,6 +57,9 @@ impl Verb for PushArgs {
     }
 }
 
+/// How often a follower looks at a directory that is not ready.
+const DIRECTORY_POLL: Duration = Duration::from_millis(250);
+
 /// The logs that cannot be pushed, and why.
 type Stuck = BTreeMap<TopicPartition, Error>;
 
@@ -66,6 +69,10 @@ fn push(args: &PushArgs) -> Exit {
     let dirs = select::split(&args.dir);
     for dir in dirs.iter().filter(|_| args.connect.follow) {
         wait_for(dir);
+    }
+    if await_restore(&dirs, args) {
+        // The memory limit was set before all logs existed.
+        memory::lift();
     }
     let selection = Selection::new(dirs.clone(), Vec::new());
     let manager = match args.local_group {
@@ -131,11 +138,29 @@ fn wait_for(dir: &Path) {
             dir.display()
         );
         while is_missing() {
-            std::thread::park_timeout(Duration::from_millis(250));
+            std::thread::park_timeout(DIRECTORY_POLL);
         }
         // The memory limit was set before its logs existed.
         memory::lift();
     }
+}
+
+/// A follower waits while `klog pull` is restoring a directory, whose logs are not yet known as the source's. Returns whether it has.
+fn await_restore(dirs: &[PathBuf], args: &PushArgs) -> bool {
+    let mut has_waited = false;
+    for dir in dirs.iter().filter(|_| args.connect.follow) {
+        // The opening of the directory reports an error.
+        while Restore::is_unfinished(&RealFs, dir).unwrap_or(false) {
+            if !std::mem::replace(&mut has_waited, true) {
+                eprintln!(
+                    "klog: warning: `klog pull` has not finished restoring {}; waiting for it",
+                    dir.display()
+                );
+            }
+            std::thread::park_timeout(DIRECTORY_POLL);
+        }
+    }
+    has_waited
 }
 
 /// What outlives a session.
@@ -261,6 +286,17 @@ impl Pusher<'_> {
         }
     }
 
+    /// As [`Self::refresh`], but first waits for the end of a restore. That marks the directory before it creates a log, so the check
+    /// follows the refresh.
+    fn refresh_outside_restore(&self) -> Outcome<()> {
+        loop {
+            let refreshed = self.refresh();
+            if !await_restore(&self.dirs, self.args) {
+                return refreshed;
+            }
+        }
+    }
+
     /// Only a failure `at_start` that needs a person ends the push. A full disk, for example, needs the push to continue.
     fn claim_local_group(&mut self, at_start: bool) -> Result<()> {
         let logs = self.logs();
@@ -331,7 +367,7 @@ impl Pusher<'_> {
 
     /// Refreshes the directory. Returns a stream for each log that can be read, and the errors of the others.
     fn streams(&self) -> Outcome<(Vec<Stream>, Stuck)> {
-        self.refresh()?;
+        self.refresh_outside_restore()?;
         let (mut streams, mut stuck) = (Vec::new(), self.failed_logs());
         for log in self.logs() {
             let name = log.partition().clone();

@@ -156,23 +156,25 @@ impl Pusher<'_> {
         }
     }
 
+    /// As [`Self::streams`]. A follower waits for the first log.
+    fn await_streams(&self) -> Outcome<(Vec<Stream>, Stuck)> {
+        loop {
+            let (streams, stuck) = self.streams()?;
+            if !streams.is_empty() || !stuck.is_empty() || !self.args.connect.follow {
+                return Ok((streams, stuck));
+            }
+            std::thread::park_timeout(POLL);
+        }
+    }
+
     fn open(&mut self) -> Outcome<Session> {
         if self.local_group.is_some() {
             // Before connecting, so that a log that is created during an outage shows its lag.
-            self.refresh()?;
+            self.refresh_outside_restore()?;
             self.claim_local_group(false)?;
         }
         let (client, progress_topic) = (self.connect()?, &self.args.progress_topic);
-        let (mut streams, mut stuck) = loop {
-            match self.streams()? {
-                (streams, stuck)
-                    if streams.is_empty() && stuck.is_empty() && self.args.connect.follow =>
-                {
-                    std::thread::park_timeout(POLL);
-                }
-                found => break found,
-            }
-        };
+        let (mut streams, mut stuck) = self.await_streams()?;
         self.sends_states = self.can_send_states();
         let logs = self.watched_logs();
         let timers = self.timers();
@@ -188,6 +190,7 @@ impl Pusher<'_> {
         if self.claimed.is_some() {
             ledger.check_claim(&source, &self.id)?;
         }
+        self.check_keeps_topics(&ledger, &source)?;
         let fed = ledger.targets_of(&source);
         let mut configs = targets::prepare(self.args, &topics, &client, &mut streams, &fed)?;
         set_aside(&mut streams, &mut stuck);
@@ -224,6 +227,8 @@ impl Pusher<'_> {
         }
         let (sender, claim_offset) = self.claim(&ledger, &source, &configs, &ids)?;
         let ledger = Ledger::read_to(&reader, &self.progress_log, claim_offset)?;
+        // The previous pusher may have sent another state meanwhile.
+        self.check_keeps_topics(&ledger, &source)?;
         known.ledger = &ledger;
         // The previous pusher may have sent records that were appended since the last refresh.
         self.refresh()?;

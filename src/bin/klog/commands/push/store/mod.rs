@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use klog::error::{Error, ErrorKind};
 use klog::io::RealFs;
-use klog::store::admin::{GroupProgress, LogSnapshot, Snapshot};
+use klog::store::admin::{GroupProgress, LogSnapshot, Snapshot, TIMERS_TOPIC};
 use klog::types::{Offset, TimestampMs, TopicPartition};
 
 use super::Pusher;
@@ -330,6 +330,36 @@ impl States {
     /// Commits the positions that the transactions could not take, and prints all that have changed.
     pub(super) fn settle_groups(&mut self, pusher: &Pusher<'_>) -> Outcome<()> {
         (self.commits).settle(pusher.settings, pusher.args.connect.follow)
+    }
+}
+
+impl Pusher<'_> {
+    /// A state replaces the previous one as a whole. So this fails if the push leaves out a topic of that state which the store still has.
+    pub(super) fn check_keeps_topics(&self, ledger: &Ledger, source: &str) -> Result<(), Error> {
+        let names_topics = self.sends_states && !self.args.topics.is_empty();
+        if !names_topics || self.args.continue_after.contains(&Loss::Omitted) {
+            return Ok(());
+        }
+        let Ok(latest) = State::decode(&ledger.state_of(source)) else {
+            return Ok(());
+        };
+        let is_present = |log: &TopicPartition| {
+            let found = self.manager.log(log);
+            !found.is_err_and(|e| e.kind() == ErrorKind::UnknownTopicOrPartition)
+        };
+        let logs = latest.logs.keys();
+        let left_out = logs.filter(|log| &*log.topic != TIMERS_TOPIC && !self.is_wanted(log));
+        let topics: BTreeSet<_> = left_out
+            .filter(|log| is_present(log))
+            .map(|log| &*log.topic)
+            .collect();
+        if topics.is_empty() {
+            return Ok(());
+        }
+        Err(Error::invalid_argument(format!(
+            "this push would replace the store's state in the cluster by one without {}, and `klog pull` could no longer restore those; name them too, or name no topic",
+            Vec::from_iter(topics).join(", ")
+        )))
     }
 }
 
