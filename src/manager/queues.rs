@@ -18,7 +18,7 @@ use crate::cleaner::queue::{Head, Needed, QueueCleaner};
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::{Log, note_atomic_writes, with_limits};
-use crate::segment::{BatchScan, Segment};
+use crate::segment::Segment;
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, TopicPartition};
 
 /// What the files of a segment take besides its records, roughly.
@@ -384,9 +384,9 @@ fn count_merged(before: &[Arc<Segment>], chosen: Sparse, end: Offset) -> usize {
 fn count_in(segment: &Arc<Segment>, offsets: &Range<Offset>) -> Result<u64> {
     let bytes = segment.size_bytes();
     let start = segment.position_of(offsets.start, bytes)?.unwrap_or(bytes);
-    let mut scan = BatchScan::headers(Arc::clone(segment.file()), start..bytes);
+    let mut batches = segment.batches_in(start..bytes);
     let mut count = 0;
-    while let Some(header) = scan.next_batch()?.map(|batch| batch.header)
+    while let Some(header) = batches.next().transpose()?.map(|batch| batch.header)
         && header.base_offset < offsets.end
     {
         let inside = header.last_offset.saturating_next().min(offsets.end)

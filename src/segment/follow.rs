@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::scan::{BatchScan, Scanned};
+use super::scan::Scanned;
 use super::write::SegmentWriter;
 use super::{Segment, SegmentOptions};
 use crate::error::Result;
@@ -39,11 +39,8 @@ impl Segment {
     pub fn last_batch(self: &Arc<Self>) -> Result<Option<Scanned>> {
         let entry = self.with_indexes(|indexes| indexes.last_offset())?;
         let position = entry.map_or(0, |e| u64::from(e.position));
-        let mut scan = BatchScan::headers(Arc::clone(&self.file), position..self.size_bytes());
-        let mut last = None;
-        while let Some(scanned) = scan.next_batch()? {
-            last = Some(scanned);
-        }
-        Ok(last)
+        self.batches_in(position..self.size_bytes())
+            .last()
+            .transpose()
     }
 }

@@ -435,14 +435,30 @@ impl Segment {
     /// The offset behind the last whole batch of the file, found from the last index entry on; the base offset if there
     /// is none (log.md 2.13). A size field that no batch can have is CORRUPT_MESSAGE.
     pub fn read_next_offset(self: &Arc<Self>) -> Result<Offset> {
-        let entry = self.with_indexes(|indexes| indexes.last_offset())?;
-        let position = entry.map_or(0, |e| u64::from(e.position));
-        let mut scan = BatchScan::headers(Arc::clone(&self.file), position..self.size_bytes());
-        let mut next = self.base_offset;
-        while let Some(scanned) = scan.next_batch()? {
-            next = scanned.header.last_offset.next();
-        }
-        Ok(next)
+        let last = self.last_batch()?;
+        Ok(last.map_or(self.base_offset, |last| last.header.last_offset.next()))
+    }
+
+    /// The headers of the whole batches at these positions. An error names the file, and ends the walk.
+    pub(crate) fn batches_in(
+        &self,
+        positions: Range<u64>,
+    ) -> impl Iterator<Item = Result<Scanned>> {
+        let mut scan = Some(BatchScan::headers(Arc::clone(&self.file), positions));
+        std::iter::from_fn(move || {
+            let next = scan.as_mut()?.next_batch().transpose()?;
+            Some(next.map_err(|error| {
+                scan = None;
+                let path = self.path(SegmentFileKind::Log);
+                if error.is_corrupt_data() {
+                    error
+                        .in_file(&path)
+                        .context(format_args!("{}", path.display()))
+                } else {
+                    error
+                }
+            }))
+        })
     }
 }
 

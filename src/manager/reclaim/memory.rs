@@ -5,7 +5,6 @@ use std::sync::{Arc, Weak};
 
 use crate::error::Result;
 use crate::log::Log;
-use crate::segment::BatchScan;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 /// Producers expire, and their empty batches with them, so even an unchanged log is compacted again after this time.
@@ -137,8 +136,8 @@ impl LogMemory {
             .iter()
             .take_while(|segment| segment.base_offset() < end)
         {
-            let mut scan = BatchScan::headers(Arc::clone(segment.file()), 0..segment.size_bytes());
-            while let Some(batch) = scan.next_batch()? {
+            for batch in segment.batches_in(0..segment.size_bytes()) {
+                let batch = batch?;
                 if let Some(horizon) = batch
                     .header
                     .delete_horizon()

@@ -339,18 +339,22 @@ impl LogModel {
         }
         let (mut next_of_key, mut next_marker) = (BTreeMap::new(), BTreeMap::new());
         for (&offset, entry) in self.entries.iter_mut().rev() {
+            let is_expired = entry.size == 0 && now - entry.timestamp >= TOMBSTONE_MS;
             let by = match (entry.marker, entry.state) {
                 (Some(_), _) => {
                     next_marker.insert(entry.producer, offset);
                     None
                 }
-                (_, State::Open) => None,
+                // Deleted records hold back no compaction. They are visible again if the log start offset is lost.
+                (_, State::Open) if offset >= self.start => None,
                 _ if entry.key == NULL_KEY => Some(-1),
+                (_, State::Open) => is_expired
+                    .then_some(offset)
+                    .or(next_of_key.get(&entry.key).copied()),
                 (_, State::Aborted) => next_marker.get(&entry.producer).copied(),
                 (_, State::Committed) => {
                     let marker = next_marker.get(&entry.producer).copied();
                     let later = next_of_key.insert(entry.key, marker.unwrap_or(offset));
-                    let is_expired = entry.size == 0 && now - entry.timestamp >= TOMBSTONE_MS;
                     is_expired.then_some(offset).or(later)
                 }
             };

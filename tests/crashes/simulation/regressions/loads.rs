@@ -334,3 +334,41 @@ fn a_lost_log_start_offset_exposes_no_open_transaction() {
         ],
     );
 }
+
+#[test]
+fn a_compaction_names_the_file_that_has_a_corrupt_size_field() {
+    let large = || Run(Append(0, keyed(1, 0, 350), Builder, false));
+    check(
+        &[],
+        &[
+            Run(Configure(0, "cleanup.policy", "compact")),
+            Run(Append(0, keyed(3, 1, 40), Builder, false)),
+            Run(Append(0, keyed(2, 0, 40), Transaction(1), false)),
+            Run(EndTransaction(0, 1, false)),
+            Run(EndTransaction(0, 2, false)),
+            Run(Compact(0, true)),
+            large(),
+            large(),
+            large(),
+            Run(Op::Flip(0, Target::Batch(11), 42, false)),
+            Run(Compact(0, false)),
+        ],
+    );
+}
+
+#[test]
+fn deleted_records_of_an_open_transaction_may_be_compacted() {
+    let checkpoint = Target::Checkpoint("log-start-offset-checkpoint");
+    check(
+        &[],
+        &[
+            Run(Configure(0, "cleanup.policy", "compact")),
+            Run(Append(0, keyed(3, 0, 10), Transaction(1), false)),
+            Run(DeleteRecords(0, 100)),
+            Run(Append(0, keyed(3, 0, 10), Builder, false)),
+            Run(Roll(0)),
+            Run(Compact(0, false)),
+            Run(Op::Flip(0, checkpoint, 3, true)),
+        ],
+    );
+}
