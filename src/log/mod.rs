@@ -46,8 +46,8 @@ use crate::format::uuid::Uuid;
 use crate::types::{TimestampMs, TopicPartition};
 
 pub(crate) use api::{
-    Consumers, LogListener, Losses, Need, Outcome, OwnerDirs, Precondition, Refusal, Refused,
-    WriteItem, write_atomically,
+    Admitted, Consumers, LogListener, Losses, Need, Outcome, OwnerDirs, Precondition, Refusal,
+    Refused, WriteItem, write_atomically,
 };
 pub use api::{CopyStep, Frozen, LastOfProducer, LastOfProducers, LogInfo};
 pub use append_options::{
@@ -85,8 +85,8 @@ pub use segments::SegmentList;
 pub(crate) use segments::with_limits;
 pub use validation::Origin;
 pub(crate) use writer::Slack;
-pub(crate) use writer::Witness;
 pub use writer::{RollInput, RollReason, should_roll};
+pub(crate) use writer::{Witness, request_for};
 pub(crate) use writer_history::{copy_writer_history, read as read_writer_history};
 
 use api::Link;

@@ -23,7 +23,8 @@ impl Manager {
             (item.part.result, item.part.rank) = (None, Rank::Plain);
         }
         self.context.check_writable()?;
-        let losses = Losses::default();
+        let losses = Losses::after(batch.admitted);
+        let chosen = batch.admitted.map(|write| write.rank);
         while let Err(Refusal { error, at, request }) = self.try_write(items) {
             let at = at.map(|(_, item)| item);
             let item = &items[at.unwrap_or(0)];
@@ -32,7 +33,7 @@ impl Manager {
                 continue;
             }
             let rank = self
-                .free_space_for(items, item, batch.rank, error, request, &losses)
+                .free_space_for(items, item, chosen, error, request, &losses)
                 .map_err(|error| {
                     batch.failed_item = at;
                     match at {

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use super::write_queue::Queued;
 use crate::format::builder::BatchBuilder;
 use crate::format::group_notes::Note;
-use crate::io::Rank;
-use crate::log::{AppendResult, Log, Outcome, Witness, WriteItem};
+use crate::log::{Admitted, AppendResult, Log, Outcome, Witness, WriteItem};
 use crate::log_table::{KeyCondition, Table};
 use crate::types::Offset;
 
@@ -31,8 +30,8 @@ use crate::types::Offset;
 pub struct WriteBatch {
     pub(super) items: Vec<Item>,
     pub(super) failed_item: Option<usize>,
-    /// See [`Self::set_rank`].
-    pub(super) rank: Option<Rank>,
+    /// See [`Self::set_admitted`].
+    pub(super) admitted: Option<Admitted>,
     #[expect(clippy::vec_box, reason = "they move in and out of the items")]
     spare: Vec<Box<BatchBuilder>>,
 }
@@ -123,8 +122,8 @@ impl WriteBatch {
     }
 
     /// Decides how far the write may fill its directory, which the manager otherwise infers from the items.
-    pub(crate) fn set_rank(&mut self, rank: Rank) {
-        self.rank = Some(rank);
+    pub(crate) fn set_admitted(&mut self, admitted: Admitted) {
+        self.admitted = Some(admitted);
     }
 
     /// Removes all items.

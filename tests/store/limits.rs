@@ -5,6 +5,7 @@ use klog::store::{Message, Setting, StoreOptions, Topic, admin};
 use klog::{ErrorKind, Store};
 
 use crate::setup::*;
+use crate::support::random::Random;
 
 const LIMIT: u64 = 2 << 20;
 const RECORD_BYTES: usize = 20_000;
@@ -135,6 +136,54 @@ fn a_send_that_its_topic_refuses_deletes_nothing_of_a_ring() {
         );
         assert_eq!(topic_status(process.store(), "r").records, kept);
     }
+}
+
+/// Lets two other topics displace a ring from a store.
+fn displace_a_ring(seed: u64) {
+    let mut random = Random::new(seed);
+    let process = Sim::new().start_with(limited(LIMIT));
+    let store = process.store();
+    let partitions = *random.pick(&[1, 2, 5]);
+    let ring = declare(store, "r", Ring, |options| {
+        options.max_bytes = *random.pick(&[Setting::Keep, Setting::Limit(LIMIT / 8)]);
+    })
+    .unwrap();
+    let [queue, other] =
+        [("q", Queue), ("h", *random.pick(&[History, Table]))].map(|(name, kind)| {
+            declare(store, name, kind, |options| {
+                options.partitions = Some(partitions)
+            })
+            .unwrap()
+        });
+    // The handlers' share follows the size of the queue.
+    let queue_odds = *random.pick(&[2, 30, 1000]);
+    let size_max = *random.pick(&[3_000, 12_000, 40_000]);
+    let (mut refusals, mut step) = (0, 0);
+    while refusals < 40 {
+        step += 1;
+        let topic = match random.below(3) {
+            0 => &ring,
+            _ if random.once_in(queue_odds) => &queue,
+            _ => &other,
+        };
+        let messages = (0..*random.pick(&[1, 1, 5]))
+            .map(|at| Message::new(format!("{step}-{at}"), vec![0; random.below(size_max)]));
+        let (messages, before) = (messages.collect(), topic_status(store, "r").records);
+        if let Err(e) = topic.send_all(messages, NOW) {
+            assert_eq!(e.kind(), ErrorKind::LogFull, "seed {seed}: {e}");
+            assert_eq!(
+                topic_status(store, "r").records,
+                before,
+                "seed {seed}, step {step}: {e}"
+            );
+            refusals += 1;
+        }
+    }
+}
+
+#[test]
+fn no_refused_send_deletes_a_record_of_a_ring() {
+    (0..300).for_each(displace_a_ring);
 }
 
 #[test]

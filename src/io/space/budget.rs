@@ -92,6 +92,8 @@ pub(crate) struct Request {
     pub(crate) rewrite: u64,
     /// How many segments it may start.
     pub(crate) rolls: u64,
+    /// What it may turn out to need besides, if `bytes` is an estimate. No record is deleted for it unless this can be freed too.
+    pub(crate) unknown: u64,
     pub(crate) rank: Rank,
     pub(crate) margin: Margin,
 }
@@ -129,6 +131,8 @@ pub(crate) struct Demand {
     /// The partitions of a store's queues and tables. Each can hold as much garbage as a roll takes before a compaction gains
     /// anything, so the relief reserve must be larger than that.
     pub(crate) partitions: u64,
+    /// Those of them that have taken the space for that roll. Their compaction merges the last two segments, and adds none.
+    pub(crate) merging: u64,
     /// What the relief reserve has in addition, for a store's largest timer and the state of its jobs.
     pub(crate) relief: u64,
 }
@@ -139,6 +143,7 @@ impl Demand {
             rewrite: self.rewrite.max(other.rewrite),
             snapshots: self.snapshots + other.snapshots,
             partitions: self.partitions + other.partitions,
+            merging: self.merging + other.merging,
             relief: self.relief + other.relief,
         }
     }
@@ -234,7 +239,7 @@ impl Budget {
         let upkeep = self.rewrite_headroom(demand.rewrite) + demand.snapshots + small;
         let headroom = self.commit_headroom() + upkeep;
         // The ordinary relief reserve is as large as the small items of upkeep, and covers one partition.
-        let partitions = demand.partitions.saturating_sub(1) * self.roll_bytes();
+        let partitions = demand.partitions.saturating_sub(demand.merging + 1) * self.roll_bytes();
         let reserve = small + partitions.min(self.limit / 8) + demand.relief;
         match rank {
             Rank::Plain => headroom + reserve,

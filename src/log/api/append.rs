@@ -10,7 +10,7 @@ use crate::io::{Borrower, Rank, Request};
 use crate::log::validation::{self, Origin};
 use crate::log::writer::{Attempt, Incoming, RollStep, Witness, check_expected_end};
 use crate::log::{
-    AppendOptions, AppendResult, Log, Losses, ProducerStamp, TxnMarker, WriteDurability,
+    Admitted, AppendOptions, AppendResult, Log, Losses, ProducerStamp, TxnMarker, WriteDurability,
 };
 use crate::state::append_rules::TxnVersion;
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
@@ -20,8 +20,7 @@ use crate::types::{LeaderEpoch, Offset, TimestampMs};
 struct Caller {
     /// Whether the caller syncs a synced append.
     syncs: bool,
-    /// The rank that the caller has chosen for a second attempt, if a plain one finds no space.
-    rank: Option<Rank>,
+    admitted: Option<Admitted>,
 }
 
 /// A condition on the records of a log, which is checked under the append lock before each attempt to write.
@@ -79,15 +78,18 @@ impl Log {
         self.append_witnessed(builder, options, None, None)
     }
 
-    /// As [`Self::append_before_sync`], if `witness` agrees. With a `rank`, that decides how far it may fill the directory.
+    /// As [`Self::append_before_sync`], if `witness` agrees. If it is `admitted`, that decides how far it may fill the directory.
     pub(crate) fn append_witnessed(
         &self,
         builder: &mut BatchBuilder,
         options: &AppendOptions,
         witness: Option<&dyn Witness>,
-        rank: Option<Rank>,
+        admitted: Option<Admitted>,
     ) -> Result<AppendResult> {
-        let caller = Caller { syncs: true, rank };
+        let caller = Caller {
+            syncs: true,
+            admitted,
+        };
         self.append_built(builder, options, self.now(), caller, None, witness)
     }
 
@@ -352,7 +354,7 @@ impl Log {
             .map(TxnVersion::from_number)
             .transpose()?;
         let (mut joined_roll, mut rank) = (false, Rank::Plain);
-        let losses = Losses::default();
+        let losses = Losses::after(caller.admitted);
         let (result, unflushed) = loop {
             let mut writer = self.writer.lock();
             if let Some(condition) = &mut precondition {
@@ -387,7 +389,8 @@ impl Log {
                         .space()
                         .borrowing(Borrower::Tombstones, again);
                 }
-                rank = self.retry_append(error, &incoming, rank, caller.rank, &losses)?;
+                let chosen = caller.admitted.map(|write| write.rank);
+                rank = self.retry_append(error, &incoming, rank, chosen, &losses)?;
             }
         };
         let is_due = result.bytes_appended > 0 && unflushed >= config.flush_messages;

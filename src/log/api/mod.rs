@@ -21,4 +21,4 @@ pub use freeze::Frozen;
 pub use info::{LastOfProducer, LastOfProducers, LogInfo};
 pub(super) use link::Link;
 pub(crate) use link::{Consumers, LogListener, OwnerDirs};
-pub(crate) use space::{Losses, Need, Refused};
+pub(crate) use space::{Admitted, Losses, Need, Refused};

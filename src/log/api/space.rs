@@ -8,7 +8,7 @@ use crate::format::batch::Batch;
 use crate::format::decoder::RecordDecoder;
 use crate::io::{Budget, Rank, Request, Space, Waiters, is_borrowing};
 use crate::log::Log;
-use crate::log::writer::{Incoming, Slack, request_for, roll_bytes_in};
+use crate::log::writer::{Incoming, Slack, merges_when_compacted, request_for, roll_bytes_in};
 use crate::types::Offset;
 
 /// A change for which the manager is asked to free space.
@@ -28,7 +28,20 @@ pub(crate) struct Need<'a> {
 #[derive(Default)]
 pub(crate) struct Losses(Cell<bool>);
 
+/// What a store has decided and done for a write before the first attempt.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Admitted {
+    /// The rank for a second attempt, if a plain one finds no space.
+    pub(crate) rank: Rank,
+    /// Whether unread records were deleted for it.
+    pub(crate) has_losses: bool,
+}
+
 impl Losses {
+    pub(crate) fn after(admitted: Option<Admitted>) -> Self {
+        Self(Cell::new(admitted.is_some_and(|write| write.has_losses)))
+    }
+
     pub(crate) fn note(&self) {
         self.0.set(true);
     }
@@ -177,6 +190,11 @@ impl Log {
         writer.slack()
     }
 
+    /// See [`Demand::merging`](crate::io::Demand::merging).
+    pub(crate) fn merges_when_compacted(&self) -> bool {
+        merges_when_compacted(&self.segments(), &self.config())
+    }
+
     pub(crate) fn trim_zeros(&self) -> Result<()> {
         self.writer.lock().trim_zeros()
     }
@@ -298,10 +316,14 @@ impl Log {
     }
 
     /// Frees space in the directory for a plain write with its margin, and fails as that write would.
-    pub(crate) fn free_dir_space(&self, request: Request) -> Result<()> {
+    pub(crate) fn free_dir_space(&self, request: Request, losses: &Losses) -> Result<()> {
         let health = self.local.health();
+        let need = Need {
+            losses: Some(losses),
+            ..Need::of(self, request)
+        };
         while let Err(error) = health.space().check(&request) {
-            self.ask_for_space(error, Need::of(self, request))?;
+            self.ask_for_space(error, need)?;
         }
         Ok(())
     }

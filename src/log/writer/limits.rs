@@ -5,6 +5,7 @@ use crate::config::{LogConfig, TopicKind};
 use crate::error::{ErrorKind, Result};
 use crate::format::snapshot;
 use crate::io::{Budget, Demand, Hold, Rank, Request, Space, is_essential};
+use crate::log::SegmentList;
 use crate::log::local::LocalLog;
 use crate::types::Offset;
 
@@ -78,6 +79,15 @@ fn is_rewritten_by_store(config: &LogConfig) -> bool {
     matches!(config.kind(), Some(TopicKind::Queue | TopicKind::Table))
 }
 
+/// Whether the last two segments of a table fit into one. Half of it is left for the writes that use the reserve.
+pub(in crate::log) fn merges_when_compacted(segments: &SegmentList, config: &LogConfig) -> bool {
+    let [.., previous, active] = segments.as_slice() else {
+        return false;
+    };
+    config.kind() == Some(TopicKind::Table)
+        && previous.size_bytes() + active.size_bytes() <= u64::from(config.roll_bytes()) / 2
+}
+
 impl WriterGuard<'_> {
     /// Sets space aside, and returns the bytes for [`Self::release_space`]. Fails with LOG_FULL at a limit, and with NO_SPACE on a
     /// full disk.
@@ -127,11 +137,14 @@ impl WriterGuard<'_> {
             .filter(|bytes| *bytes > budget.segment_bytes())
             .unwrap_or(0);
         let is_store = self.state.limits.space().is_store();
-        let partitions = (is_store && is_rewritten_by_store(&self.local.config())).into();
+        let config = self.local.config();
+        let is_rewritten = is_store && is_rewritten_by_store(&config);
+        let merges = is_rewritten && merges_when_compacted(&self.published.segments(), &config);
         self.state.limits.hold.set(Demand {
             rewrite,
             snapshots,
-            partitions,
+            partitions: is_rewritten.into(),
+            merging: merges.into(),
             relief: 0,
         });
     }

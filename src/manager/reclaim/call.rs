@@ -119,6 +119,10 @@ impl<'a> Call<'a> {
         }
     }
 
+    pub(super) fn has_losses(&self) -> bool {
+        self.need.losses.is_some_and(Losses::has_any)
+    }
+
     /// Whether `step` is a split that the call gives up if the disk is full. A segment that is older than the limit may have most of a
     /// log's records, so its loss would be worse than a late refusal.
     pub(super) fn may_do_without(&self, step: Step, log: &LogState) -> bool {
@@ -126,7 +130,7 @@ impl<'a> Call<'a> {
             return false;
         };
         let mut segments = log.segments.iter();
-        self.need.losses.is_some_and(Losses::has_any)
+        self.has_losses()
             && segments.any(|one| one.base == base && one.bytes <= budget.segment_bytes())
     }
 

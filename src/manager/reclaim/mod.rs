@@ -270,6 +270,7 @@ impl Reclaim {
             has_future,
             is_rewriting: false,
             journal_bytes: store.map_or(0, |dir| dir.health().journal().len()),
+            has_losses: call.has_losses(),
         };
         let usage = call.usage();
         (!call.is_met_at(usage)).then_some((state, usage))

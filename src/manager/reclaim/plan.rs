@@ -404,11 +404,8 @@ impl Planner<'_> {
             return Some(Plan::Wait);
         }
         let oversize = self.oversize();
-        // The write is checked again after its rolls, and must not be refused then.
-        let rolls = self.request.rolls * (self.budget.roll_bytes() + self.budget.block)
-            + self.usage.demand.snapshots;
         let mut wanted = self.gap.saturating_sub(oversize);
-        if self.gap == 0 || wanted > 0 && self.deletable() < wanted + rolls {
+        if self.gap == 0 || wanted > 0 && self.deletable() < wanted + self.kept_for_later() {
             return None;
         }
         let mut ends = BTreeMap::new();
@@ -436,6 +433,17 @@ impl Planner<'_> {
                 .into_iter()
                 .map(|(at, end)| (at, Step::DeleteOldest(end)))),
         }
+    }
+
+    /// What must remain deletable. The write is checked again with its exact size and after each roll, and must not be refused
+    /// then. So its first deletion leaves this much, and the later ones may use it.
+    fn kept_for_later(&self) -> u64 {
+        if self.state.has_losses {
+            return 0;
+        }
+        self.request.rolls * (self.budget.roll_bytes() + self.budget.block)
+            + self.usage.demand.snapshots
+            + self.request.unknown
     }
 
     fn is_large(&self, segment: &SegmentState) -> bool {

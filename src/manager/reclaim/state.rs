@@ -19,6 +19,8 @@ pub(super) struct State {
     pub(super) is_rewriting: bool,
     /// The length of a store's journal, which can shrink.
     pub(super) journal_bytes: u64,
+    /// Whether unread records were deleted for this write already.
+    pub(super) has_losses: bool,
 }
 
 #[derive(Debug)]

@@ -48,6 +48,10 @@ impl<'a> Fullness<'a> {
         let mut demand = Hold::new(&space);
         demand.set(Demand {
             partitions: logs.len() as u64,
+            merging: logs
+                .iter()
+                .filter(|log| log.merges_when_compacted())
+                .count() as u64,
             ..Demand::default()
         });
         Ok(Self {

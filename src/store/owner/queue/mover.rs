@@ -17,8 +17,8 @@ use super::letters::dead_letter;
 use super::stored::StoredJobs;
 use super::{JobId, Source};
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::{Rank, Request};
-use crate::log::Log;
+use crate::io::Request;
+use crate::log::{Admitted, Log, Losses};
 use crate::manager::WriteBatch;
 use crate::store::Message;
 use crate::store::owner::commits::{RECHECK, StoredGroup};
@@ -169,7 +169,7 @@ impl LetterMover {
         };
         let log = self.dead_letters.first_log();
         let mut batch = WriteBatch::new();
-        batch.set_rank(admit(group, stored, id, &letter)?);
+        batch.set_admitted(admit(group, stored, id, &letter)?);
         batch.append(log).push(
             letter_time(&letter, log),
             letter.key.as_deref(),
@@ -202,13 +202,18 @@ fn holding_back_expiry(stored: &StoredJobs) -> Vec<JobId> {
     jobs.sources().filter_map(first_of).collect()
 }
 
-/// Frees the space for the move of a job, and returns the rank of its write. Fails if the move must wait.
-fn admit(group: StoredGroup<'_>, stored: &StoredJobs, id: JobId, letter: &Message) -> Result<Rank> {
+/// Frees the space for the move of a job. Fails if the move must wait.
+fn admit(
+    group: StoredGroup<'_>,
+    stored: &StoredJobs,
+    id: JobId,
+    letter: &Message,
+) -> Result<Admitted> {
     let (manager, log) = (stored.context().manager(), stored.log(id.source));
     let added = BATCH_OVERHEAD + added_bytes(letter);
     // The write also has a copy in the journal.
     if manager.space().is_ample(2 * added) {
-        return Ok(Rank::Plain);
+        return Ok(Admitted::default());
     }
     let record = std::iter::once(id.offset..id.offset.next());
     let mut freed = freed_by_finishing(manager, log, group.name(), record).unwrap_or(0);
@@ -232,7 +237,7 @@ fn admit(group: StoredGroup<'_>, stored: &StoredJobs, id: JobId, letter: &Messag
         WriteKind::Adds
     };
     let margin = kind.margin(manager, queued_bytes(group.topic().logs()));
-    log.free_dir_space(if added > freed {
+    let request = if added > freed {
         Request::of(added - freed).leaving(margin)
     } else {
         // Another group may have the same job dead, and then nothing has expired yet. So such moves must return their space one by one.
@@ -240,8 +245,13 @@ fn admit(group: StoredGroup<'_>, stored: &StoredJobs, id: JobId, letter: &Messag
             rank: WriteKind::SettlesLater.rank(false),
             ..Request::default()
         }
-    })?;
-    Ok(kind.rank(false))
+    };
+    let losses = Losses::default();
+    log.free_dir_space(request, &losses)?;
+    Ok(Admitted {
+        rank: kind.rank(false),
+        has_losses: losses.has_any(),
+    })
 }
 
 /// A letter keeps the timestamp of its job, unless that is in the future, which the dead-letter queue might refuse.

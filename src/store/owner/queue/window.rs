@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::stored::StoredJobs;
 use crate::format::group_notes::PAGE_JOBS;
 use crate::io::{Hold, Margin, Request, Space};
+use crate::log::Losses;
 
 /// The largest window. It lets a million jobs wait while others run. The stored state of one log can list slightly more jobs than this.
 pub(super) const UNFINISHED_MAX: usize = 1_040_000;
@@ -61,8 +62,11 @@ fn fits_now(stored: &StoredJobs, added: usize) -> bool {
 /// Whether the group may have `added` more jobs. It frees space for them if it must.
 pub(super) fn admits(stored: &StoredJobs, added: usize) -> bool {
     stored.jobs().unfinished() + added <= UNFINISHED_MAX
-        && request_for(stored, added)
-            .is_none_or(|request| stored.logs()[0].free_dir_space(request).is_ok())
+        && request_for(stored, added).is_none_or(|request| {
+            stored.logs()[0]
+                .free_dir_space(request, &Losses::default())
+                .is_ok()
+        })
 }
 
 /// The fewest records that a read needs space for.

@@ -2,9 +2,10 @@
 //!
 //! The write's records for one topic are a *target*. A *claim* sets space aside under a topic's limit until the write has ended.
 
-use super::Target;
+use super::{Target, chunks_of};
 use crate::error::{ErrorKind, Result};
-use crate::io::{Margin, Rank, Request};
+use crate::io::{Margin, Request};
+use crate::log::{Admitted, Losses};
 use crate::manager::Manager;
 use crate::store::owner::space::{WriteKind, queued_bytes};
 use crate::store::owner::topics::{Claim, TopicWrite};
@@ -21,8 +22,7 @@ pub(crate) struct Kinds {
 
 /// The right to store a write.
 pub(crate) struct Admission<'t> {
-    /// How far the manager lets it fill the store.
-    pub(crate) rank: Rank,
+    pub(crate) admitted: Admitted,
     _claims: Vec<Claim<'t>>,
 }
 
@@ -60,7 +60,7 @@ pub(crate) fn admit_at_once<'t>(
         .iter()
         .map(|target| target.topic.try_claim_space(topic_write(target, kind)));
     Some(Admission {
-        rank: Rank::Plain,
+        admitted: Admitted::default(),
         _claims: claims.collect::<Option<_>>()?,
     })
 }
@@ -83,28 +83,44 @@ pub(crate) fn admit<'t>(
     };
     // The limits that may refuse the write come before those that delete records for it.
     let mut claims = claim(false)?;
-    leave_margin(manager, targets, kinds.in_store)?;
+    let losses = Losses::default();
+    leave_margin(manager, targets, kinds.in_store, &losses)?;
     claims.extend(claim(true)?);
     Ok(Admission {
-        rank: kinds
-            .in_store
-            .rank(targets.iter().all(|target| target.only_deletes)),
+        admitted: Admitted {
+            rank: kinds
+                .in_store
+                .rank(targets.iter().all(|target| target.only_deletes)),
+            has_losses: losses.has_any(),
+        },
         _claims: claims,
     })
 }
 
 /// Frees space for a write and its margin. The write itself then finds out whether it fits, as its exact size is not known before.
-fn leave_margin(manager: &Manager, targets: &[Target<'_>], kind: WriteKind) -> Result<()> {
+fn leave_margin(
+    manager: &Manager,
+    targets: &[Target<'_>],
+    kind: WriteKind,
+    losses: &Losses,
+) -> Result<()> {
     let bytes = targets.iter().map(Target::bytes).sum();
     let Some(first) = targets.first().filter(|_| !manager.space().is_ample(bytes)) else {
         return Ok(());
+    };
+    let request = Request {
+        rolls: chunks_of(targets).count() as u64,
+        rewrite: targets.iter().map(Target::rewrite_bytes).max().unwrap_or(0),
+        // An atomic write also has a copy in the journal.
+        unknown: bytes + COMMIT_BYTES,
+        ..Request::of(bytes)
     };
     let mut margin = margin_for(manager, targets, kind);
     while margin != Margin::default() {
         let refusal = match first
             .topic
             .first_log()
-            .free_dir_space(Request::of(bytes).leaving(margin))
+            .free_dir_space(request.leaving(margin), losses)
         {
             // It may be smaller once it is compressed.
             Err(e) if e.kind() != ErrorKind::RecordListTooLarge => e,

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::builder::BatchBuilder;
+use crate::io::Rank;
+use crate::log::request_for;
 use crate::log::{Log, WriteDurability};
 use crate::store::Message;
 use crate::store::owner::receipts::PlannedSend;
@@ -159,6 +161,23 @@ impl<'w> Target<'w> {
 
     pub(crate) fn bytes(&self) -> u64 {
         self.chunks.iter().map(|chunk| chunk.bytes as u64).sum()
+    }
+
+    /// The most that it adds to one log in a segment that may be rewritten later.
+    pub(super) fn rewrite_bytes(&self) -> u64 {
+        let mut bytes_and_batches = vec![(0, 0); self.topic.logs().len()];
+        for chunk in &self.chunks {
+            let (bytes, batches) = &mut bytes_and_batches[chunk.log_index];
+            *bytes += chunk.bytes as u64;
+            *batches += 1;
+        }
+        let config = self.topic.config();
+        let rewrite = |(bytes, batches)| request_for(bytes, batches, &config, Rank::Plain).rewrite;
+        bytes_and_batches
+            .into_iter()
+            .map(rewrite)
+            .max()
+            .unwrap_or(0)
     }
 }
 

@@ -67,7 +67,7 @@ impl Sends {
         builder.clear();
         chunk.fill(&mut builder, log.now())?;
         let done = log
-            .append_witnessed(&mut builder, &options, witness, Some(admission.rank))
+            .append_witnessed(&mut builder, &options, witness, Some(admission.admitted))
             .map_err(unless_stored)?;
         if builder.capacity_bytes() <= KEPT_BUILDER_BYTES {
             let _ = BUILDER.try_with(|kept| kept.replace(builder));
@@ -110,7 +110,7 @@ impl Sends {
         };
         let admission = admit(manager, &targets, &kinds)?;
         let mut batch = self.new_batch(&targets)?;
-        batch.set_rank(admission.rank);
+        batch.set_admitted(admission.admitted);
         let stored = manager.write(&mut batch);
         stored.map_err(|error| self.at_limit(unless_stored(error)))?;
         self.note_stored(&targets);

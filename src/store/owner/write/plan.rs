@@ -257,7 +257,7 @@ impl Plan<'_> {
             return Ok(self.positions(|_| first));
         }
         let mut batch = self.new_batch()?;
-        batch.set_rank(admission.rank);
+        batch.set_admitted(admission.admitted);
         for acks in acks {
             acks.group
                 .prepare(acks.stored, &acks.finishing, &mut batch)?;

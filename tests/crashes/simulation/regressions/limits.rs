@@ -88,3 +88,22 @@ fn a_move_that_cannot_fit_deletes_no_record() {
         ],
     );
 }
+
+#[test]
+fn a_write_that_has_deleted_records_is_not_refused_after_its_roll() {
+    check(
+        &[DirLimit],
+        &[
+            Run(Configure(0, "compression.type", "gzip")),
+            Run(Configure(2, "klog.on.full", "refuse")),
+            Run(Append(0, keyed(2, 0, 200), Builder, false)),
+            Run(Roll(0)),
+            Run(Append(0, keyed(2, 0, 0), Builder, false)),
+            Run(Roll(0)),
+            Run(Append(0, keyed(1, 0, 10), Transaction(1), false)),
+            Run(EndTransaction(0, 1, false)),
+            Run(Append(2, keyed(3, 2, 40), Conditional, false)),
+            Run(Flood(2)),
+        ],
+    );
+}

@@ -381,6 +381,12 @@ fn fill_empty_and_refill(seed: u64) {
 }
 
 #[test]
+fn compacted_partitions_do_not_pay_twice_for_their_second_segment() {
+    // It has 16 partitions under a limit of 3.4 MB.
+    fill_empty_and_refill(1_798_830_072);
+}
+
+#[test]
 fn a_full_store_can_always_be_emptied() {
     let seeds = Seeds::run(SEEDS, fill_empty_and_refill);
     for bound in Bound::ALL {
