@@ -451,9 +451,7 @@ impl Segment {
                 scan = None;
                 let path = self.path(SegmentFileKind::Log);
                 if error.is_corrupt_data() {
-                    error
-                        .in_file(&path)
-                        .context(format_args!("{}", path.display()))
+                    error.in_file(&path).context(format_args!("{}", path.display()))
                 } else {
                     error
                 }

@@ -99,8 +99,8 @@ impl Segment {
         let position = IndexView::Growing(indexes)
             .floor_offset(max.offset)?
             .map_or(0, |entry| u64::from(entry.position));
-        for scanned in self.batches_in(position..end) {
-            let scanned = scanned?;
+        let mut scan = BatchScan::headers(Arc::clone(&self.file), position..end);
+        while let Some(scanned) = scan.next_batch()? {
             if scanned.header.max_timestamp > max.timestamp {
                 max = MaxTimestamp {
                     timestamp: scanned.header.max_timestamp,

@@ -187,6 +187,42 @@ fn no_refused_send_deletes_a_record_of_a_ring() {
 }
 
 #[test]
+fn a_ring_gives_way_to_a_send_of_many_rows() {
+    let process = Sim::new().start_with(limited(LIMIT));
+    let store = process.store();
+    store.topic("q", Queue).unwrap().send("k", "pending").unwrap();
+    let (ring, table) = (store.topic("r", Ring).unwrap(), store.topic("t", Table).unwrap());
+    for round in 0..3 {
+        for number in 0..100 {
+            ring.send_all(numbered(number), NOW).unwrap();
+        }
+        let rows = (0..200).map(|at| Message::new(format!("{round}-{at}"), vec![0; 600]));
+        table.send_all(rows.collect(), NOW).unwrap();
+    }
+}
+
+#[test]
+fn a_refused_transaction_deletes_nothing_of_a_ring_at_its_own_limit() {
+    let process = Sim::new().start_with(limited(LIMIT));
+    let store = process.store();
+    let ring = declare(store, "r", Ring, |options| options.max_bytes = Setting::Limit(LIMIT / 16)).unwrap();
+    let history = store.topic("h", History).unwrap();
+    for number in 0..50 {
+        history.send_all(numbered(number), NOW).unwrap();
+    }
+    for number in 0..20 {
+        ring.send_all(numbered(number), NOW).unwrap();
+        let kept = topic_status(store, "r").records;
+        let both = store.update(NOW, |tx| {
+            tx.send_all(&ring, numbered(0))?;
+            tx.send(&history, "k", vec![0; 400_000])
+        });
+        fails(both, ErrorKind::LogFull, "topic h");
+        assert_eq!(topic_status(store, "r").records, kept);
+    }
+}
+
+#[test]
 fn a_table_takes_updates_for_ever_and_deletes_when_it_is_full() {
     at_each_limit(Table, |_, topic| {
         for number in 0..200 {

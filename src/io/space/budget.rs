@@ -239,7 +239,9 @@ impl Budget {
         let upkeep = self.rewrite_headroom(demand.rewrite) + demand.snapshots + small;
         let headroom = self.commit_headroom() + upkeep;
         // The ordinary relief reserve is as large as the small items of upkeep, and covers one partition.
-        let partitions = demand.partitions.saturating_sub(demand.merging + 1) * self.roll_bytes();
+        // A merge may still take a block, for the empty active segment.
+        let partitions = demand.partitions.saturating_sub(demand.merging + 1) * self.roll_bytes()
+            + demand.merging * self.block;
         let reserve = small + partitions.min(self.limit / 8) + demand.relief;
         match rank {
             Rank::Plain => headroom + reserve,

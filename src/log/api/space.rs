@@ -191,8 +191,15 @@ impl Log {
     }
 
     /// See [`Demand::merging`](crate::io::Demand::merging).
-    pub(crate) fn merges_when_compacted(&self) -> bool {
-        merges_when_compacted(&self.segments(), &self.config())
+    pub(crate) fn merges_when_compacted(&self, budget: Budget) -> bool {
+        merges_when_compacted(&self.segments(), &self.config(), budget)
+    }
+
+    /// At most how much more headroom the directory keeps after one batch of `bytes`.
+    pub(crate) fn headroom_added_by(&self, bytes: u64) -> u64 {
+        let rewrite = request_for(bytes, 1, &self.config(), Rank::Plain).rewrite;
+        let added = |budget: Budget| budget.rewrite_headroom(rewrite) - budget.rewrite_headroom(0);
+        self.budget().map_or(0, added)
     }
 
     pub(crate) fn trim_zeros(&self) -> Result<()> {

@@ -79,13 +79,16 @@ fn is_rewritten_by_store(config: &LogConfig) -> bool {
     matches!(config.kind(), Some(TopicKind::Queue | TopicKind::Table))
 }
 
-/// Whether the last two segments of a table fit into one. Half of it is left for the writes that use the reserve.
-pub(in crate::log) fn merges_when_compacted(segments: &SegmentList, config: &LogConfig) -> bool {
+/// Whether the last two segments of a table fit into one. Half of it is left for the writes that use the reserve. A table with a
+/// maximum age does not count, because retention may delete the first of them at any time.
+pub(in crate::log) fn merges_when_compacted(segments: &SegmentList, config: &LogConfig, budget: Budget) -> bool {
     let [.., previous, active] = segments.as_slice() else {
         return false;
     };
+    let roll_bytes = budget.segment_bytes().min(config.roll_bytes().into());
     config.kind() == Some(TopicKind::Table)
-        && previous.size_bytes() + active.size_bytes() <= u64::from(config.roll_bytes()) / 2
+        && !config.cleanup_policy.delete
+        && previous.size_bytes() + active.size_bytes() <= roll_bytes / 2
 }
 
 impl WriterGuard<'_> {
@@ -139,7 +142,7 @@ impl WriterGuard<'_> {
         let is_store = self.state.limits.space().is_store();
         let config = self.local.config();
         let is_rewritten = is_store && is_rewritten_by_store(&config);
-        let merges = is_rewritten && merges_when_compacted(&self.published.segments(), &config);
+        let merges = is_rewritten && merges_when_compacted(&self.published.segments(), &config, budget);
         self.state.limits.hold.set(Demand {
             rewrite,
             snapshots,

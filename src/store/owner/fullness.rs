@@ -9,6 +9,7 @@ use crate::error::Result;
 use crate::format::timer;
 use crate::io::{Demand, Hold, Margin, Rank, Space, Usage, free_bytes};
 use crate::log::Log;
+use crate::log::Log;
 use crate::manager::count_files;
 use crate::store::owner::context::Context;
 use crate::store::owner::space::queued_bytes;
@@ -45,13 +46,11 @@ impl<'a> Fullness<'a> {
                 Some(TopicKind::Queue | TopicKind::Table)
             )
         });
+        let merges = |log: &&Arc<Log>| space.any_budget().is_some_and(|budget| log.merges_when_compacted(budget));
         let mut demand = Hold::new(&space);
         demand.set(Demand {
             partitions: logs.len() as u64,
-            merging: logs
-                .iter()
-                .filter(|log| log.merges_when_compacted())
-                .count() as u64,
+            merging: logs.iter().filter(merges).count() as u64,
             ..Demand::default()
         });
         Ok(Self {

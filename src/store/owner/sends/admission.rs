@@ -2,9 +2,9 @@
 //!
 //! The write's records for one topic are a *target*. A *claim* sets space aside under a topic's limit until the write has ended.
 
-use super::{Target, chunks_of};
+use super::Target;
 use crate::error::{ErrorKind, Result};
-use crate::io::{Margin, Request};
+use crate::io::{Margin, Rank, Request};
 use crate::log::{Admitted, Losses};
 use crate::manager::Manager;
 use crate::store::owner::space::{WriteKind, queued_bytes};
@@ -70,6 +70,7 @@ pub(crate) fn admit<'t>(
     manager: &Manager,
     targets: &'t [Target<'_>],
     kinds: &Kinds,
+    is_atomic: bool,
 ) -> Result<Admission<'t>> {
     let claim = |deletes: bool| {
         let all = targets.iter().zip(&kinds.in_topics);
@@ -84,7 +85,7 @@ pub(crate) fn admit<'t>(
     // The limits that may refuse the write come before those that delete records for it.
     let mut claims = claim(false)?;
     let losses = Losses::default();
-    leave_margin(manager, targets, kinds.in_store, &losses)?;
+    leave_margin(manager, targets, kinds.in_store, is_atomic, &losses)?;
     claims.extend(claim(true)?);
     Ok(Admission {
         admitted: Admitted {
@@ -102,26 +103,38 @@ fn leave_margin(
     manager: &Manager,
     targets: &[Target<'_>],
     kind: WriteKind,
+    is_atomic: bool,
     losses: &Losses,
 ) -> Result<()> {
     let bytes = targets.iter().map(Target::bytes).sum();
     let Some(first) = targets.first().filter(|_| !manager.space().is_ample(bytes)) else {
         return Ok(());
     };
+    let log = first.topic.first_log();
     let request = Request {
-        rolls: chunks_of(targets).count() as u64,
-        rewrite: targets.iter().map(Target::rewrite_bytes).max().unwrap_or(0),
-        // An atomic write also has a copy in the journal.
-        unknown: bytes + COMMIT_BYTES,
+        rolls: targets.iter().map(Target::log_count).sum(),
+        unknown: if is_atomic {
+            bytes + COMMIT_BYTES
+        } else {
+            log.headroom_added_by(bytes)
+        },
         ..Request::of(bytes)
     };
+    let is_ring = |target: &&Target<'_>| target.topic.config().deletes_when_full();
+    let must_delete = |ring: &Target<'_>| ring.topic.try_claim_space(topic_write(ring, kind)).is_none();
+    // What a ring deletes at its own limit makes no space for the other topics' records.
+    if kind.rank(false) == Rank::Plain
+        && !targets.iter().all(|target| is_ring(&target))
+        && targets.iter().filter(is_ring).any(must_delete)
+    {
+        let journal = log.dir_health().journal().request_for(request.unknown);
+        let whole = Request { bytes: bytes + journal.bytes, unknown: 0, ..journal };
+        log.free_dir_space(Request { rolls: request.rolls, ..whole }, losses)?;
+        losses.note();
+    }
     let mut margin = margin_for(manager, targets, kind);
     while margin != Margin::default() {
-        let refusal = match first
-            .topic
-            .first_log()
-            .free_dir_space(request.leaving(margin), losses)
-        {
+        let refusal = match log.free_dir_space(request.leaving(margin), losses) {
             // It may be smaller once it is compressed.
             Err(e) if e.kind() != ErrorKind::RecordListTooLarge => e,
             _ => break,

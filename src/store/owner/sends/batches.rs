@@ -3,13 +3,12 @@
 //! A batch is limited by the topic's `max.message.bytes`. In a *table*, which keeps the latest value of each key, batches are far
 //! smaller, because a get must read and verify the whole batch of its record.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::builder::BatchBuilder;
-use crate::io::Rank;
-use crate::log::request_for;
 use crate::log::{Log, WriteDurability};
 use crate::store::Message;
 use crate::store::owner::receipts::PlannedSend;
@@ -163,21 +162,10 @@ impl<'w> Target<'w> {
         self.chunks.iter().map(|chunk| chunk.bytes as u64).sum()
     }
 
-    /// The most that it adds to one log in a segment that may be rewritten later.
-    pub(super) fn rewrite_bytes(&self) -> u64 {
-        let mut bytes_and_batches = vec![(0, 0); self.topic.logs().len()];
-        for chunk in &self.chunks {
-            let (bytes, batches) = &mut bytes_and_batches[chunk.log_index];
-            *bytes += chunk.bytes as u64;
-            *batches += 1;
-        }
-        let config = self.topic.config();
-        let rewrite = |(bytes, batches)| request_for(bytes, batches, &config, Rank::Plain).rewrite;
-        bytes_and_batches
-            .into_iter()
-            .map(rewrite)
-            .max()
-            .unwrap_or(0)
+    /// How many logs it appends to.
+    pub(super) fn log_count(&self) -> u64 {
+        let logs: BTreeSet<_> = self.chunks.iter().map(|chunk| chunk.log_index).collect();
+        logs.len() as u64
     }
 }
 

@@ -108,7 +108,7 @@ impl Sends {
             in_store: kind,
             in_topics: vec![WriteKind::Adds; targets.len()],
         };
-        let admission = admit(manager, &targets, &kinds)?;
+        let admission = admit(manager, &targets, &kinds, true)?;
         let mut batch = self.new_batch(&targets)?;
         batch.set_admitted(admission.admitted);
         let stored = manager.write(&mut batch);

@@ -238,7 +238,7 @@ impl Plan<'_> {
         }
         let manager = self.writes.context.manager();
         let kinds = effect::kinds(manager, &self.targets, acks, self.timers, by_caller);
-        let admission = admit(manager, &self.targets, &kinds);
+        let admission = admit(manager, &self.targets, &kinds, self.only_batch().is_none());
         (
             kinds.in_store,
             admission.and_then(|admission| self.store(acks, &admission)),
