@@ -25,6 +25,16 @@ pub struct Examined {
     pub rewrites_checkpoint: bool,
 }
 
+impl Examined {
+    /// The same as if a segment began at `end`, and the records from there on could not be cleaned. Only for a dry run.
+    pub(crate) fn as_if_split(mut self, end: LogEnd) -> Self {
+        self.end = end;
+        self.cleanable.first_dirty = self.cleanable.first_dirty.min(end.segment_base);
+        self.cleanable.first_uncleanable = end.offset;
+        self
+    }
+}
+
 /// Which of a log's segments is taken for the one that is appended to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Active {

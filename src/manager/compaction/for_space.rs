@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use super::{CleanOptions, Compaction, Roll, Store};
+use crate::cleaner::examine::Active;
 use crate::cleaner::split::split;
 use crate::cleaner::stats::Cleaned;
 use crate::cleaner::watch::CancelCheck;
 use crate::error::{ErrorKind, Result};
 use crate::format::offset_commit::OFFSETS_TOPIC;
-use crate::log::Log;
+use crate::log::{Log, LogEnd};
 use crate::manager::cleaning::Work;
 use crate::manager::{Pass, Task};
 use crate::types::{Offset, TimestampMs};
@@ -79,6 +80,38 @@ impl Compaction {
             },
             Store::Now,
         )
+    }
+
+    /// What a pass would do after a split of the segment at `base`. `position` is that of a batch.
+    pub(in crate::manager) fn preview_split(
+        &self,
+        log: &Arc<Log>,
+        base: Offset,
+        position: u64,
+    ) -> Result<Option<Cleaned>> {
+        let Some(work) = self.cleaning.begin(log.partition())? else {
+            return Err(self.cleaning.not_free(log.partition()));
+        };
+        let examined = self.examine(log, self.dirs.cleaner_offset(log)?, Active::AsItIs)?;
+        let segments = log.segments();
+        let segment = segments
+            .floor(base)
+            .filter(|found| found.base_offset() == base);
+        let next = segment.and_then(|found| found.batches_in(position..found.size_bytes()).next());
+        let Some(next) = next.transpose()? else {
+            return Ok(None);
+        };
+        let examined = examined.as_if_split(LogEnd {
+            offset: next.header.base_offset,
+            segment_base: base,
+            position,
+        });
+        let options = CleanOptions {
+            pass: Some(Pass::DryRun),
+            ..unthrottled()
+        };
+        self.run_pass(log, work, examined, &options, Store::Now)
+            .map(Some)
     }
 
     /// Splits the segment at `base` near `position`.

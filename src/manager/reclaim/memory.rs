@@ -27,6 +27,8 @@ pub(super) struct LogMemory {
     appended: (u64, u64),
     /// The segments that cannot be split.
     corrupt: BTreeSet<Offset>,
+    /// A segment, and a position before which compaction would free less than a split takes.
+    live_below: Option<(Offset, u64)>,
     /// Its cleanable bytes after the last pass.
     clean_bytes: u64,
     has_shrunk: bool,
@@ -102,6 +104,14 @@ impl LogMemory {
 
     pub(super) fn note_corrupt(&mut self, base: Offset) {
         self.corrupt.insert(base);
+    }
+
+    pub(super) fn is_live(&self, base: Offset, position: u64) -> bool {
+        self.live_below == Some((base, position))
+    }
+
+    pub(super) fn note_live(&mut self, base: Offset, position: u64) {
+        self.live_below = Some((base, position));
     }
 
     pub(super) fn clean_bytes(&self) -> u64 {

@@ -8,6 +8,7 @@ use super::plan::Step;
 use super::state::LogState;
 use super::survey::Survey;
 use crate::cleaner::filter::Fate;
+use crate::cleaner::stats::Stats;
 use crate::config::TopicKind;
 use crate::error::Result;
 use crate::format::batch::HEADER_BYTES;
@@ -30,6 +31,14 @@ impl Reclaim {
         roll_bytes: u64,
         memory: &mut Memory,
     ) -> Result<bool> {
+        if let Step::Split(base, position) = step
+            && seen.table.and_then(|table| table.held) == Some((base, position))
+            && position != seen.spent_bytes
+            && !self.is_worth_splitting(log, base, position, roll_bytes)?
+        {
+            memory.of(log).note_live(base, position);
+            return Ok(true);
+        }
         let Some(work) = self.cleaning.begin(log.partition())? else {
             return Err(self.cleaning.not_free(log.partition()));
         };
@@ -185,16 +194,29 @@ impl Reclaim {
         }
         Ok(self.compaction.preview(log)?.is_some_and(|pass| {
             let stats = pass.stats;
-            let tombstones = stats.written_bytes / stats.kept_records().max(1)
-                * stats.records(Fate::KeepTombstone);
             // The files of the roll are deleted again with the last tombstone.
             let is_emptied = log.config().kind().is_some()
                 && log.config().delete_retention_ms == 0
                 && stats.kept_records() == stats.records(Fate::KeepTombstone);
-            stats.read_bytes + tombstones >= stats.written_bytes + roll_bytes
-                || is_emptied
-                || pass.end < log.ends().0.segment_base
+            frees(&stats, roll_bytes) || is_emptied || pass.end < log.ends().0.segment_base
         }))
+    }
+
+    /// Whether compacting the start of a segment would free what its split takes. Splits of many logs that have only live records
+    /// would use up the relief reserve.
+    fn is_worth_splitting(
+        &self,
+        log: &Arc<Log>,
+        base: Offset,
+        position: u64,
+        roll_bytes: u64,
+    ) -> Result<bool> {
+        let rolls = 1 + u64::from(base == log.ends().0.segment_base);
+        match self.compaction.preview_split(log, base, position) {
+            // The split notes that for the next plan.
+            Err(e) if e.is_corrupt_data() => Ok(true),
+            pass => Ok(pass?.is_some_and(|pass| frees(&pass.stats, rolls * roll_bytes))),
+        }
     }
 
     /// Deletes a future log whose move is not running, and whose original is healthy. Another move starts from the beginning.
@@ -210,6 +232,13 @@ impl Reclaim {
             && (self.registry.future(partition))
                 .is_some_and(|now| self.dirs.delete_future(&now).is_ok())
     }
+}
+
+/// Whether a pass frees `bytes`, once the tombstones that it keeps have expired.
+fn frees(stats: &Stats, bytes: u64) -> bool {
+    let tombstones =
+        stats.written_bytes / stats.kept_records().max(1) * stats.records(Fate::KeepTombstone);
+    stats.read_bytes + tombstones >= stats.written_bytes + bytes
 }
 
 /// Returns whether there was a segment below `end`.

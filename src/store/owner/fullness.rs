@@ -9,7 +9,6 @@ use crate::error::Result;
 use crate::format::timer;
 use crate::io::{Demand, Hold, Margin, Rank, Space, Usage, free_bytes};
 use crate::log::Log;
-use crate::log::Log;
 use crate::manager::count_files;
 use crate::store::owner::context::Context;
 use crate::store::owner::space::queued_bytes;
@@ -46,7 +45,11 @@ impl<'a> Fullness<'a> {
                 Some(TopicKind::Queue | TopicKind::Table)
             )
         });
-        let merges = |log: &&Arc<Log>| space.any_budget().is_some_and(|budget| log.merges_when_compacted(budget));
+        let merges = |log: &&Arc<Log>| {
+            space
+                .any_budget()
+                .is_some_and(|budget| log.merges_when_compacted(budget))
+        };
         let mut demand = Hold::new(&space);
         demand.set(Demand {
             partitions: logs.len() as u64,

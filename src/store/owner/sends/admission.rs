@@ -120,18 +120,6 @@ fn leave_margin(
         },
         ..Request::of(bytes)
     };
-    let is_ring = |target: &&Target<'_>| target.topic.config().deletes_when_full();
-    let must_delete = |ring: &Target<'_>| ring.topic.try_claim_space(topic_write(ring, kind)).is_none();
-    // What a ring deletes at its own limit makes no space for the other topics' records.
-    if kind.rank(false) == Rank::Plain
-        && !targets.iter().all(|target| is_ring(&target))
-        && targets.iter().filter(is_ring).any(must_delete)
-    {
-        let journal = log.dir_health().journal().request_for(request.unknown);
-        let whole = Request { bytes: bytes + journal.bytes, unknown: 0, ..journal };
-        log.free_dir_space(Request { rolls: request.rolls, ..whole }, losses)?;
-        losses.note();
-    }
     let mut margin = margin_for(manager, targets, kind);
     while margin != Margin::default() {
         let refusal = match log.free_dir_space(request.leaving(margin), losses) {
@@ -144,6 +132,32 @@ fn leave_margin(
         if margin.whole >= before.whole && margin.half >= before.half {
             return Err(refusal);
         }
+    }
+    let is_ring = |target: &&Target<'_>| target.topic.config().deletes_when_full();
+    let must_delete = |ring: &Target<'_>| {
+        ring.topic
+            .try_claim_space(topic_write(ring, kind))
+            .is_none()
+    };
+    // What a ring deletes at its own limit makes no space for the other topics' records.
+    if kind.rank(false) == Rank::Plain
+        && !targets.iter().all(|target| is_ring(&target))
+        && targets.iter().filter(is_ring).any(must_delete)
+    {
+        let journal = log.dir_health().journal().request_for(request.unknown);
+        let whole = Request {
+            bytes: bytes + journal.bytes,
+            unknown: 0,
+            ..journal
+        };
+        log.free_dir_space(
+            Request {
+                rolls: request.rolls,
+                ..whole
+            },
+            losses,
+        )?;
+        losses.note();
     }
     Ok(())
 }

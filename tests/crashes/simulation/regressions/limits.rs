@@ -1,8 +1,10 @@
 //! Limits that are added to a directory with data.
 
-use super::super::script::Load;
+use klog::format::codec::Codec::Gzip;
+
 use super::super::script::Mode::{Defaults, FewFiles, FullSize, Keys, Logs, OneDir};
 use super::super::script::Op::{Consumer, Limit, Stream, Write};
+use super::super::script::{Load, Via};
 use super::*;
 
 #[test]
@@ -104,6 +106,38 @@ fn a_write_that_has_deleted_records_is_not_refused_after_its_roll() {
             Run(EndTransaction(0, 1, false)),
             Run(Append(2, keyed(3, 2, 40), Conditional, false)),
             Run(Flood(2)),
+        ],
+    );
+}
+
+#[test]
+fn splits_that_free_nothing_do_not_use_up_the_relief_reserve() {
+    let stream = |first, logs, appends, records, via, lag| {
+        Run(Stream(
+            first,
+            Load {
+                logs,
+                appends,
+                records,
+                via,
+                lag,
+            },
+        ))
+    };
+    check(
+        &[FullSize, Defaults, Logs(64), Keys(20)],
+        &[
+            Run(Configure(0, "klog.retention.groups", "g")),
+            Run(Configure(0, "cleanup.policy", "compact")),
+            Run(Configure(3, "klog.retention.groups", "g")),
+            Run(Configure(3, "cleanup.policy", "compact")),
+            Run(Limit(10)),
+            stream(0, 32, 576, keyed(1, 0, 20_000), Idempotent, None),
+            stream(56, 32, 39, keyed(4, 0, 10_000), Builder, Some(5)),
+            Run(Append(35, keyed(40, 500, 5000), Via::Codec(Gzip), true)),
+            Run(Write(53, keyed(1, 1000, 1000), Some(53), false)),
+            stream(29, 2, 100, keyed(1, 100_000, 100_000), Builder, None),
+            Run(Write(29, keyed(1, 0, 1000), Some(29), false)),
         ],
     );
 }
