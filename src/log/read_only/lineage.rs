@@ -20,7 +20,7 @@ use crate::log::local::LogPlace;
 use crate::log::lock_order::{Held, Level};
 use crate::log::properties::PropertiesFile;
 use crate::log::segments::SegmentList;
-use crate::segment::{BatchScan, path_of};
+use crate::segment::{BatchScan, Scanned, path_of};
 use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TimestampMs};
 
@@ -224,8 +224,7 @@ impl Refresher {
         let (start, end) = (self.published.start_offset(), self.published.end_offset());
         let (known, epochs) = (self.writer.lock().epochs().clone(), loaded.epochs.cache());
         let is_replaced = match &seen.last {
-            Some(last) => last_batch_below(&loaded.segments, last.header.last_offset.next())?
-                .is_some_and(|found| replaces(&found, &last.header)),
+            Some(last) => is_replaced_in(&loaded.segments, &last.header)?,
             None => false,
         };
         let by_epoch = if is_replaced || loaded.end < end {
@@ -271,7 +270,7 @@ impl Refresher {
             return Ok(reused);
         }
         let before = last_batch_below(&loaded.segments, reused)?;
-        let gap = before.map_or(Offset::ZERO, |batch| batch.last_offset.next());
+        let gap = before.map_or(Offset::ZERO, |(_, batch)| batch.header.last_offset.next());
         let lowest = seen.writers.history.start_of_writer(reused);
         Ok(gap.max(lowest).max(loaded.log_start).min(reused))
     }
@@ -304,8 +303,19 @@ fn replaces(found: &BatchHeader, known: &BatchHeader) -> bool {
     known.is_v2() && found.last_offset >= known.base_offset && found != known && !is_cleaned
 }
 
-/// The last batch that starts below `offset`, up to any corruption.
-fn last_batch_below(segments: &SegmentList, offset: Offset) -> Result<Option<BatchHeader>> {
+/// Whether another batch has the offsets of the `known` one. A batch that has become corrupt is not another.
+fn is_replaced_in(segments: &SegmentList, known: &BatchHeader) -> Result<bool> {
+    match last_batch_below(segments, known.last_offset.next())? {
+        Some((mut scan, found)) if replaces(&found.header, known) => scan.has_valid_crc(&found),
+        _ => Ok(false),
+    }
+}
+
+/// The last batch that starts below `offset`, up to any corruption, and the scan that has found it.
+fn last_batch_below(
+    segments: &SegmentList,
+    offset: Offset,
+) -> Result<Option<(BatchScan, Scanned)>> {
     for segment in segments.iter().rev().filter(|s| s.base_offset() < offset) {
         let entry = segment.with_indexes(|indexes| indexes.floor_offset(offset + -1))?;
         let bytes = entry.map_or(0, |entry| u64::from(entry.position))..segment.size_bytes();
@@ -313,13 +323,13 @@ fn last_batch_below(segments: &SegmentList, offset: Offset) -> Result<Option<Bat
         let mut last = None;
         loop {
             match scan.next_batch() {
-                Ok(Some(batch)) if batch.header.base_offset < offset => last = Some(batch.header),
+                Ok(Some(batch)) if batch.header.base_offset < offset => last = Some(batch),
                 Err(e) if !e.is_corrupt_data() => return Err(e),
                 _ => break,
             }
         }
-        if last.is_some() {
-            return Ok(last);
+        if let Some(last) = last {
+            return Ok(Some((scan, last)));
         }
     }
     Ok(None)

@@ -426,3 +426,21 @@ fn a_follower_opens_a_log_that_is_truncated_at_the_end_of_its_load() {
         ],
     );
 }
+
+#[test]
+fn a_batch_that_becomes_corrupt_is_no_truncation() {
+    check(
+        &[],
+        &[
+            Run(Append(0, keyed(1, 0, 40), Builder, false)),
+            Run(Roll(0)),
+            Run(Append(0, keyed(3, 1, 0), Builder, false)),
+            Run(Follow(0, 0, 1000, false)),
+            Run(Append(0, keyed(2, 0, 10), Builder, false)),
+            Run(Roll(0)),
+            Run(Op::Flip(0, Target::Batch(24), 69, false)),
+            Run(Follow(0, 1, 1000, true)),
+            Run(Truncate(0, 20)),
+        ],
+    );
+}
