@@ -4,8 +4,12 @@
 //! released. So an item for the command is defined in a private module and exported only here. A method of a released type
 //! would be part of that type's interface; use a function instead.
 
+pub use crate::format::store_file::{Identity, StoreFile};
 pub use crate::store::for_command::{
     check_can_commit, check_not_paused, dead_letters, expired_times, has_dead_letters_of,
     home_topic, is_dead_letter_queue, is_job_id, key_reader, metrics_of_owner, status_of_owner,
 };
-pub use crate::store::owner::{backlog_start, requeued_count};
+pub use crate::store::owner::{
+    Layout, backlog_start, identify, prepare_topic, requeued_count, restored_letter_header,
+    store_file_of,
+};

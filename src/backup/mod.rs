@@ -31,7 +31,7 @@ use crate::inspect::view::{Base, Listing, LiveDir, holders, partitions};
 use crate::inspect::{Selection, ensure_is_dir, is_within};
 use crate::io::{EntryKind, FileSystem, absolute, exists};
 use crate::log::{Finding, FindingKind, check_link};
-use crate::manager::{BrokerView, StoredTopics, read_incomplete, read_stored_limit};
+use crate::manager::{BrokerView, StoredTopics, read_incomplete, read_store_file};
 use crate::types::{Offset, TopicPartition};
 
 use instant::{Bounds, Owner};
@@ -431,7 +431,7 @@ impl<'a> Run<'a> {
         Ok(is_atomic)
     }
 
-    /// Makes the copy of a store a store with the same size limit. After a failure the target may be another store, and keeps its own.
+    /// Makes the copy of a store a store with the same size limit and identity. After a failure the target may be another store, and keeps its own.
     fn copy_store_file(&self, from: usize) -> Result<()> {
         let source = &self.selection.dirs[from];
         if !self.sources[from].is_mirrored || !exists(&*self.fs, &source.join(store_file::FILE))? {
@@ -442,11 +442,7 @@ impl<'a> Run<'a> {
         if self.has_failed && exists(fs, &path)? {
             return Ok(());
         }
-        install::store(
-            fs,
-            &path,
-            &store_file::write(read_stored_limit(&*self.fs, source)?),
-        )
+        install::store(fs, &path, &read_store_file(&*self.fs, source)?.write())
     }
 
     /// Whether the logs that were staged so far split no atomic write.

@@ -1,6 +1,9 @@
-//! `klog.store`, which marks the log directory of a store and holds its size limit, and the names of a store's other files.
+//! `klog.store`, which marks the log directory of a store and holds its size limit and identity, and the names of a store's other files.
+
+use std::fmt::Write;
 
 use super::checksum_line;
+use super::uuid::Uuid;
 use crate::config::parse_properties;
 use crate::error::{Error, ErrorKind, Result};
 
@@ -22,32 +25,71 @@ pub(crate) fn is_session_lock(name: &str) -> bool {
         .is_some_and(|id| id.len() == 16 && u64::from_str_radix(id, 16).is_ok())
 }
 
-pub(crate) fn write(max_bytes: Option<u64>) -> Vec<u8> {
-    let limit = max_bytes.map_or(-1, i128::from);
-    checksum_line::append(&format!(
-        "# Written by klog. Do not edit.\nversion=1\nmax.bytes={limit}\n"
-    ))
+/// Which store a directory has. A backup has the same identity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// Random. A restore from a cluster keeps it.
+    pub store: Uuid,
+    /// Random. Each restore from a cluster draws another.
+    pub generation: Uuid,
 }
 
-/// Returns the size limit. Fails with CORRUPT_STATE, or with UNSUPPORTED if a later release wrote the file.
-pub(crate) fn parse(content: &[u8]) -> Result<Option<u64>> {
-    let corrupt = |what: &str| Error::new(ErrorKind::CorruptState, what);
-    let lines =
-        parse_properties(checksum_line::verify(content)?).map_err(|e| corrupt(e.message()))?;
-    let number = |key| {
-        lines
-            .iter()
-            .find(|line| line.key == key)?
-            .value
-            .parse::<i64>()
-            .ok()
-    };
-    match (number("version"), number("max.bytes")) {
-        (Some(1), Some(limit @ -1..)) => Ok(u64::try_from(limit).ok()),
-        (Some(later @ 2..), _) => Err(Error::new(
-            ErrorKind::Unsupported,
-            format!("unknown version {later}, expected 1; use the release of klog that wrote it"),
-        )),
-        _ => Err(corrupt("version or max.bytes is missing or invalid")),
+impl Identity {
+    /// That of a new store.
+    pub fn random() -> Result<Self> {
+        Ok(Self {
+            store: Uuid::random()?,
+            generation: Uuid::random()?,
+        })
+    }
+}
+
+/// The content of `klog.store`. klog 0.5.0 ignores all but the limit, and drops the rest when it changes that.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StoreFile {
+    /// The size limit.
+    pub max_bytes: Option<u64>,
+    /// Absent if an earlier release has written the file.
+    pub identity: Option<Identity>,
+    /// A hash of where the logs ended after a restore. It reveals whether anybody has appended since.
+    pub restored: Option<u64>,
+}
+
+impl StoreFile {
+    pub(crate) fn write(&self) -> Vec<u8> {
+        let limit = self.max_bytes.map_or(-1, i128::from);
+        let mut text = format!("# Written by klog. Do not edit.\nversion=1\nmax.bytes={limit}\n");
+        if let Some(Identity { store, generation }) = self.identity {
+            let _ = writeln!(text, "id={store}\ngeneration={generation}");
+        }
+        if let Some(hash) = self.restored {
+            let _ = writeln!(text, "restored={hash}");
+        }
+        checksum_line::append(&text)
+    }
+
+    /// Fails with CORRUPT_STATE, or with UNSUPPORTED if a later release wrote the file.
+    pub(crate) fn parse(content: &[u8]) -> Result<Self> {
+        let corrupt = |what: &str| Error::new(ErrorKind::CorruptState, what);
+        let lines =
+            parse_properties(checksum_line::verify(content)?).map_err(|e| corrupt(e.message()))?;
+        let value = |key| Some(&lines.iter().find(|line| line.key == key)?.value);
+        let number = |key| value(key)?.parse::<i64>().ok();
+        let uuid = |key| Uuid::parse(value(key)?).ok();
+        match (number("version"), number("max.bytes")) {
+            (Some(1), Some(limit @ -1..)) => Ok(Self {
+                max_bytes: u64::try_from(limit).ok(),
+                identity: (uuid("id").zip(uuid("generation")))
+                    .map(|(store, generation)| Identity { store, generation }),
+                restored: value("restored").and_then(|hash| hash.parse().ok()),
+            }),
+            (Some(later @ 2..), _) => Err(Error::new(
+                ErrorKind::Unsupported,
+                format!(
+                    "unknown version {later}, expected 1; use the release of klog that wrote it"
+                ),
+            )),
+            _ => Err(corrupt("version or max.bytes is missing or invalid")),
+        }
     }
 }

@@ -8,13 +8,13 @@ use super::cleaning::{Availability, Work};
 use super::compaction::Roll;
 use super::groups::Noted;
 use super::reclaim::TopicNeed;
-use super::{CreateOptions, Manager, Pass};
+use super::{CreateOptions, Manager, Pass, read_store_file};
 use crate::cleaner::erase::{Choice, Erased};
 use crate::cleaner::queue::Needed;
 use crate::config::{Declared, TopicKind, TopicOverrides};
 use crate::error::{Error, Result};
 use crate::format::group_notes::Note;
-use crate::format::store_file;
+use crate::format::store_file::{self, Identity, StoreFile};
 use crate::io::{FileSystem, Space, Usage, replace_file};
 use crate::log::{DirHealth, Log, LogListener, Need, with_limits};
 use crate::types::{Offset, TopicPartition};
@@ -41,14 +41,26 @@ impl Manager {
         self.topics.set_store_groups(topic, groups)
     }
 
+    /// Replaces the limit in `klog.store`. A store that has no identity yet gets one, and so does one whose file is corrupt.
     pub(crate) fn store_limit(&self, dir: &Path, max_bytes: Option<u64>) -> Result<()> {
-        self.essential(|| {
-            replace_file(
-                self.context.fs(),
-                &dir.join(store_file::FILE),
-                &store_file::write(max_bytes),
-            )
-        })
+        let stored = match read_store_file(self.context.fs(), dir) {
+            Err(e) if e.is_io() => return Err(e),
+            stored => stored.unwrap_or_default(),
+        };
+        let identity = Some(stored.identity.map_or_else(Identity::random, Ok)?);
+        self.write_store_file(
+            dir,
+            &StoreFile {
+                max_bytes,
+                identity,
+                ..stored
+            },
+        )
+    }
+
+    pub(crate) fn write_store_file(&self, dir: &Path, file: &StoreFile) -> Result<()> {
+        let path = dir.join(store_file::FILE);
+        self.essential(|| replace_file(self.context.fs(), &path, &file.write()))
     }
 
     /// Runs a small change that may use the reserve and the headroom.

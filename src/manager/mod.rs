@@ -62,7 +62,7 @@ use context::Context;
 use dirs::Dirs;
 pub use dirs::MissingDir;
 pub(crate) use dirs::{
-    ForeignCheckpoint, check_topic_case, count_files, has_moved, read_incomplete,
+    ForeignCheckpoint, check_topic_case, count_files, has_moved, read_incomplete, read_store_file,
     read_stored_limit, remove_tree,
 };
 use groups::Groups;

@@ -451,7 +451,9 @@ impl Segment {
                 scan = None;
                 let path = self.path(SegmentFileKind::Log);
                 if error.is_corrupt_data() {
-                    error.in_file(&path).context(format_args!("{}", path.display()))
+                    error
+                        .in_file(&path)
+                        .context(format_args!("{}", path.display()))
                 } else {
                     error
                 }

@@ -75,9 +75,15 @@ pub(super) fn file(data: &[u8]) {
 }
 
 pub(super) fn file_seeds() -> Vec<Vec<u8>> {
+    const ID: &str = "AAAAAAAAQACAAAAAAAAAEA";
     [(1, -1), (1, 5), (1, 8 << 20), (1, i64::MAX), (2, 0)]
         .map(|(version, limit)| format!("\x01version={version}\nmax.bytes={limit}\n").into_bytes())
-        .into()
+        .into_iter()
+        .chain([
+            format!("\x01version=1\nmax.bytes=-1\nid={ID}\ngeneration={ID}\nrestored=7\n")
+                .into_bytes(),
+        ])
+        .collect()
 }
 
 /// The highest 17 numbers stand for the membership, for pages of errors and for their texts.

@@ -190,8 +190,15 @@ fn no_refused_send_deletes_a_record_of_a_ring() {
 fn a_ring_gives_way_to_a_send_of_many_rows() {
     let process = Sim::new().start_with(limited(LIMIT));
     let store = process.store();
-    store.topic("q", Queue).unwrap().send("k", "pending").unwrap();
-    let (ring, table) = (store.topic("r", Ring).unwrap(), store.topic("t", Table).unwrap());
+    store
+        .topic("q", Queue)
+        .unwrap()
+        .send("k", "pending")
+        .unwrap();
+    let (ring, table) = (
+        store.topic("r", Ring).unwrap(),
+        store.topic("t", Table).unwrap(),
+    );
     for round in 0..3 {
         for number in 0..100 {
             ring.send_all(numbered(number), NOW).unwrap();
@@ -205,7 +212,10 @@ fn a_ring_gives_way_to_a_send_of_many_rows() {
 fn a_refused_transaction_deletes_nothing_of_a_ring_at_its_own_limit() {
     let process = Sim::new().start_with(limited(LIMIT));
     let store = process.store();
-    let ring = declare(store, "r", Ring, |options| options.max_bytes = Setting::Limit(LIMIT / 16)).unwrap();
+    let ring = declare(store, "r", Ring, |options| {
+        options.max_bytes = Setting::Limit(LIMIT / 16)
+    })
+    .unwrap();
     let history = store.topic("h", History).unwrap();
     for number in 0..50 {
         history.send_all(numbered(number), NOW).unwrap();

@@ -146,7 +146,9 @@ pub(super) fn properties(fs: &dyn FileSystem, dir: &Path, report: &mut Report) -
 /// Checks `klog.store`.
 pub(super) fn store(fs: &dyn FileSystem, dir: &Path, report: &mut Report) -> Result<()> {
     let path = dir.join(store_file::FILE);
-    if let Some(Err(e)) = read_small(fs, &path, report)?.map(|bytes| store_file::parse(&bytes)) {
+    if let Some(Err(e)) =
+        read_small(fs, &path, report)?.map(|bytes| store_file::StoreFile::parse(&bytes))
+    {
         report.damage_unless(
             e.kind() == ErrorKind::Unsupported,
             &path,

@@ -81,7 +81,11 @@ fn is_rewritten_by_store(config: &LogConfig) -> bool {
 
 /// Whether the last two segments of a table fit into one. Half of it is left for the writes that use the reserve. A table with a
 /// maximum age does not count, because retention may delete the first of them at any time.
-pub(in crate::log) fn merges_when_compacted(segments: &SegmentList, config: &LogConfig, budget: Budget) -> bool {
+pub(in crate::log) fn merges_when_compacted(
+    segments: &SegmentList,
+    config: &LogConfig,
+    budget: Budget,
+) -> bool {
     let [.., previous, active] = segments.as_slice() else {
         return false;
     };
@@ -142,7 +146,8 @@ impl WriterGuard<'_> {
         let is_store = self.state.limits.space().is_store();
         let config = self.local.config();
         let is_rewritten = is_store && is_rewritten_by_store(&config);
-        let merges = is_rewritten && merges_when_compacted(&self.published.segments(), &config, budget);
+        let merges =
+            is_rewritten && merges_when_compacted(&self.published.segments(), &config, budget);
         self.state.limits.hold.set(Demand {
             rewrite,
             snapshots,

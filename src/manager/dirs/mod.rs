@@ -43,7 +43,7 @@ pub(crate) use foreign_checkpoint::ForeignCheckpoint;
 pub(super) use move_intent::MoveIntent;
 pub(crate) use move_intent::has_moved;
 pub use open::MissingDir;
-pub(crate) use open::{count_files, read_incomplete, read_stored_limit};
+pub(crate) use open::{count_files, read_incomplete, read_store_file, read_stored_limit};
 pub(super) use open::{ensure_any_online, open_dirs};
 
 /// Name of the file that holds a directory's lock.

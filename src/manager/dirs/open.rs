@@ -9,6 +9,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::format::incomplete::{self, Incomplete};
 use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
+use crate::format::store_file::StoreFile;
 use crate::format::{journal, marker, meta_properties, store_file};
 use crate::io::{
     DirEntry, EntryKind, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, Space, SpaceOptions,
@@ -184,9 +185,14 @@ fn open_spaces(
 
 /// The size limit in the directory's `klog.store`, if it has both.
 pub(crate) fn read_stored_limit(fs: &dyn FileSystem, dir: &Path) -> Result<Option<u64>> {
+    read_store_file(fs, dir).map(|file| file.max_bytes)
+}
+
+/// The directory's `klog.store`. A missing one is empty.
+pub(crate) fn read_store_file(fs: &dyn FileSystem, dir: &Path) -> Result<StoreFile> {
     let path = dir.join(store_file::FILE);
-    let parsed =
-        read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, store_file::parse)?.unwrap_or(Ok(None));
+    let parsed = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, StoreFile::parse)?
+        .unwrap_or(Ok(StoreFile::default()));
     parsed.map_err(|e| {
         e.context(format_args!("cannot use {}", path.display()))
             .in_file(&path)

@@ -56,6 +56,7 @@ use gate::Gate;
 use lookup::Indexer;
 pub(super) use open::is_brokers;
 pub(super) use queue::finished_ahead;
+pub use queue::restored_letter_header;
 pub use queue::{Requeued, backlog_start, requeued_count};
 pub(super) use read::MaxAge;
 use recovery::Recovery;
@@ -66,7 +67,10 @@ use timers::TimerThread;
 pub(super) use timers::erase_timers;
 use topics::Catalog;
 pub(super) use topics::{dead_letter_origin, dead_letters_of, is_own_dead_letters};
-pub use transfer::{Declaration, GroupProgress, LogSnapshot, Restore, Snapshot, Unfinished};
+pub use transfer::{
+    Declaration, GroupProgress, Layout, LogSnapshot, Restore, Snapshot, Unfinished, identify,
+    prepare_topic, store_file_of,
+};
 use upkeep::Upkeep;
 
 /// Executes a store's requests until it is *retired* by a close, a failure or a new size limit. Another engine then takes over.

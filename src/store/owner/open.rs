@@ -81,9 +81,7 @@ impl Engine {
         limit: Setting,
         warnings: &Arc<Warnings>,
     ) -> Result<Arc<Self>> {
-        if !options.read_only {
-            check_finished(&*host.fs, &host.dir)?;
-        }
+        check_finished(&*host.fs, &host.dir)?;
         let manager = Manager::open(ManagerOptions {
             access: if options.read_only {
                 Access::ReadOnly
@@ -95,6 +93,10 @@ impl Engine {
             recovery_threads: (!host.has_threads).then_some(0),
             ..ManagerOptions::new(vec![host.dir.clone()], Arc::new(config(options, limit)?))
         })?;
+        if options.read_only {
+            // A reader has no lock, so a restore may have begun during the load.
+            check_finished(&*host.fs, &host.dir)?;
+        }
         let engine = Self::assemble(
             host,
             options,

@@ -115,6 +115,10 @@ impl Fault {
             Code::UnknownMemberId | Code::IllegalGeneration | Code::RebalanceInProgress => {
                 (ErrorKind::Busy, "stop the group's consumers first")
             }
+            Code::GroupIdNotFound => (
+                ErrorKind::InvalidConfig,
+                "the cluster has another type of group with this name, such as a share group; delete that, or give the local group another name",
+            ),
             Code::InvalidTransactionTimeout => {
                 (ErrorKind::InvalidConfig, "lower -X transaction.timeout.ms")
             }

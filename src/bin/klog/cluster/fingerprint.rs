@@ -89,7 +89,11 @@ pub(crate) fn in_range(
 }
 
 pub(crate) fn last_record(log: &Arc<Log>) -> Result<Option<Fingerprint>> {
-    let (mut end, mut step) = (log.end_offset(), 16_i64);
+    last_record_below(log, log.end_offset())
+}
+
+pub(crate) fn last_record_below(log: &Arc<Log>, mut end: Offset) -> Result<Option<Fingerprint>> {
+    let mut step = 16_i64;
     while end > log.start_offset() {
         let from = Offset(end.0.saturating_sub(step));
         if let Some(last) = in_range(log, from..end).try_fold(None, |_, found| found.map(Some))? {

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use crate::cluster::client::{Client, Event, POLL};
 use crate::cluster::fault::{Fault, Outcome, Stopwatch};
 use crate::cluster::fingerprint::Fingerprint;
+use crate::cluster::lineage::Lineage;
 use crate::cluster::new_topic;
 use crate::cluster::state::{self, Parts};
 use crate::output::terminal::warn_once;
@@ -47,75 +48,8 @@ pub(crate) struct Progress {
     pub(crate) target_id: Option<Uuid>,
     /// When the log last had no unsent record, or else when its first push began.
     pub(crate) complete_at: Option<TimestampMs>,
-    /// Present once the log was pushed with the states of its store.
+    /// Present for the log of a store. klog 0.5.0 has it only with states.
     pub(crate) lineage: Option<Lineage>,
-}
-
-/// Which of the cluster's records belong to a store's log. Unlike a state, this is stored with each transaction.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Lineage {
-    /// Random. It changes whenever a local offset may come to mean another record.
-    pub(crate) id: String,
-    /// The earlier records are not from this log.
-    pub(crate) floor: i64,
-    /// How many records were sent since then, if that is known.
-    pub(crate) records: Option<u64>,
-    /// The records that were sent after a state, and that a restore of that state has undone.
-    pub(crate) undone: Vec<Range<i64>>,
-    /// Below this offset, a restore has given the local records the cluster's offsets.
-    pub(crate) restored_below: Offset,
-    /// The ids of the lost logs that it was restored from.
-    pub(crate) replaced: Vec<String>,
-    /// Whether the cluster has records that the log has lost, or may lack some that it has had.
-    pub(crate) has_diverged: bool,
-    /// Whether the pusher of the latest records was also sending states.
-    pub(crate) has_states: bool,
-}
-
-impl Lineage {
-    /// For a log whose first record will be sent to `floor` or beyond.
-    pub(crate) fn starting_at(floor: i64) -> Result<Self> {
-        Ok(Self {
-            floor,
-            records: Some(0),
-            ..Self::default().renewed()?
-        })
-    }
-
-    /// The same records, under other local offsets.
-    pub(crate) fn renewed(self) -> Result<Self> {
-        Ok(Self {
-            id: Uuid::random()?.to_string(),
-            restored_below: Offset::ZERO,
-            ..self
-        })
-    }
-
-    fn encode(&self) -> Value {
-        json!({
-            "id": self.id,
-            "floor": self.floor,
-            "records": self.records,
-            "undone": state::encode_ranges(&self.undone),
-            "restored_below": self.restored_below.0,
-            "replaced": self.replaced,
-            "diverged": self.has_diverged,
-            "states": self.has_states,
-        })
-    }
-
-    fn decode(value: &Value) -> Option<Self> {
-        Some(Self {
-            id: value["id"].as_str()?.to_owned(),
-            floor: value["floor"].as_i64()?,
-            records: value["records"].as_u64(),
-            undone: state::decode_ranges(&value["undone"])?,
-            restored_below: Offset(value["restored_below"].as_i64()?),
-            replaced: state::texts(&value["replaced"])?,
-            has_diverged: value["diverged"].as_bool()?,
-            has_states: value["states"].as_bool()?,
-        })
-    }
 }
 
 /// The key of a [`Progress`].
@@ -137,12 +71,6 @@ impl Progress {
             complete_at: None,
             lineage: None,
         }
-    }
-
-    /// Whether its log was restored from the one with this id.
-    pub(crate) fn has_replaced(&self, log_id: &str) -> bool {
-        let mut replaced = self.lineage.iter().flat_map(|lineage| &lineage.replaced);
-        replaced.any(|id| id == log_id)
     }
 
     /// The cluster's offsets that may have records of the log.
@@ -169,7 +97,7 @@ impl Progress {
             value["complete_at"] = time.0.into();
         }
         if let Some(lineage) = &self.lineage {
-            value["lineage"] = lineage.encode();
+            value["lineage"] = lineage.encode(self.target_range().end);
         }
         value.to_string()
     }
@@ -197,7 +125,7 @@ impl Progress {
                 .ok()?,
             writer: id("writer")?,
             complete_at: value["complete_at"].as_i64().map(TimestampMs),
-            lineage: Lineage::decode(&value["lineage"]),
+            lineage: Lineage::decode(&value["lineage"], value["target_next"].as_i64()?),
         };
         Some((progress, value["place"].as_str()?.to_owned()))
     }
@@ -388,6 +316,26 @@ impl Ledger {
     /// The parts of a source's state.
     pub(crate) fn state_of(&self, source: &str) -> Parts {
         self.states.get(source).cloned().unwrap_or_default()
+    }
+
+    /// The first part of a source's state, if it has one.
+    pub(crate) fn head_of(&self, source: &str) -> Option<&str> {
+        self.states
+            .get(source)?
+            .get(state::HEAD)
+            .map(String::as_str)
+    }
+
+    /// The progress of the other sources that have sent records to a partition.
+    pub(crate) fn others_in<'a>(
+        &'a self,
+        source: &'a str,
+        target: &'a TopicPartition,
+    ) -> impl Iterator<Item = Entry<'a>> {
+        let suffix = format!("-{}", target.partition);
+        self.entries().filter(move |entry| {
+            entry.source != source && entry.target == &*target.topic && entry.log.ends_with(&suffix)
+        })
     }
 
     pub(crate) fn unreadable(&self, key: &str) -> Option<Unreadable> {

@@ -51,15 +51,21 @@ pub(crate) fn of_log(log: &Log, defaults: &TopicConfig, follows: bool) -> (Pairs
         .partition(is_copied)
 }
 
-/// The configuration of the topic for a store's timers, which hold records of up to `message_bytes`.
-pub(crate) fn of_timers(message_bytes: u32) -> Pairs {
-    let message_bytes = message_bytes.saturating_add(64 << 10).min(1 << 30);
-    let segment_bytes = message_bytes.max(50 << 20);
-    vec![
-        ("cleanup.policy", "compact".to_owned()),
-        ("max.message.bytes", message_bytes.to_string()),
-        ("segment.bytes", segment_bytes.to_string()),
-    ]
+/// The configuration of the topic for a store's timers, and one for services that forbid it. The store's topics take records of up to
+/// `message_bytes` so far.
+///
+/// A later topic may take larger ones, and `push` has no ACL to raise the limit. So it is beyond the largest request that a broker
+/// takes by default.
+pub(crate) fn of_timers(message_bytes: u32) -> [Pairs; 2] {
+    let taking = |message_bytes: u32| {
+        vec![
+            ("cleanup.policy", "compact".to_owned()),
+            ("max.message.bytes", message_bytes.to_string()),
+            ("segment.bytes", message_bytes.max(50 << 20).to_string()),
+        ]
+    };
+    let needed = message_bytes.saturating_add(64 << 10).min(1 << 30);
+    [taking(needed.max(128 << 20)), taking(needed)]
 }
 
 /// The configuration of the progress topic, and one for services that forbid it.

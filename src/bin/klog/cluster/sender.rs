@@ -22,6 +22,7 @@ use super::signals;
 use crate::cluster::fault::{Fault, Outcome, SLOW_LINK, Stopwatch, code_of, fatal};
 use crate::cluster::native::{TopicIds, commit_in_transaction, topic_ids};
 use crate::cluster::offset_map::{Run, add_record};
+use crate::cluster::ranges::RangeSet;
 use crate::cluster::settings::{Observer, Settings};
 
 /// rdkafka's own `flush` waits in steps of 100 ms, which would dominate a small transaction.
@@ -45,6 +46,8 @@ struct Acknowledged {
     end: i64,
     /// The records since [`Sender::track`].
     runs: Option<Vec<Run>>,
+    /// The offsets of the records since [`Sender::take_offsets`].
+    offsets: RangeSet,
 }
 
 struct Reports {
@@ -136,6 +139,7 @@ impl ProducerContext for Reports {
         match result {
             Ok(record) => self.with_partition(record.topic(), record.partition(), |known| {
                 known.end = known.end.max(record.offset() + 1);
+                known.offsets.insert(record.offset()..record.offset() + 1);
                 if let Some(runs) = &mut known.runs {
                     add_record(runs, offset, record.offset());
                 }
@@ -409,6 +413,11 @@ impl Sender {
     /// Ends [`Self::track`], and returns the acknowledged records.
     pub(crate) fn take_runs(&self, target: &TopicPartition) -> Option<Vec<Run>> {
         self.with_target(target, |known| known.runs.take())
+    }
+
+    /// Returns the offsets that the partition has given to the records since the last call.
+    pub(crate) fn take_offsets(&self, target: &TopicPartition) -> RangeSet {
+        self.with_target(target, |known| std::mem::take(&mut known.offsets))
     }
 
     fn with_target<T>(

@@ -12,10 +12,12 @@ use klog::format::names::parse_topic_partition;
 use klog::format::uuid::Uuid;
 use klog::store::admin::{Declaration, GroupProgress, LogSnapshot, Unfinished};
 use klog::types::{Offset, TimestampMs, TopicPartition};
+use klog::unstable::Identity;
 use serde_json::{Value, json};
 use siphasher::sip::SipHasher13;
 
 use super::offset_map::{OffsetMap, Place, Run};
+use super::ranges::{Gaps, number};
 
 /// klog 0.4.0 ignores a record of this version without a warning.
 const VERSION: i64 = 2;
@@ -37,6 +39,8 @@ pub(crate) type Parts = BTreeMap<String, String>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct State {
     pub(crate) time: TimestampMs,
+    /// The store that it belongs to, with the generation that may replace it.
+    pub(crate) identity: Option<Identity>,
     pub(crate) max_bytes: Option<u64>,
     /// The topics that the push has named. The timers of others are not sent.
     pub(crate) selection: Vec<String>,
@@ -54,7 +58,7 @@ pub(crate) struct LogState {
     /// The cluster's topic.
     pub(crate) target: String,
     pub(crate) target_id: Option<Uuid>,
-    /// The id of the [`Lineage`](super::ledger::Lineage) that `map` belongs to.
+    /// The id of the [`Lineage`](super::lineage::Lineage) that `map` belongs to.
     pub(crate) lineage: String,
     /// Holds all offsets that `snapshot` names, apart from its end.
     pub(crate) map: OffsetMap,
@@ -63,8 +67,7 @@ pub(crate) struct LogState {
     pub(crate) target_end: i64,
     /// How many records were sent between them, if that is known.
     pub(crate) records: Option<u64>,
-    /// As in the lineage.
-    pub(crate) undone: Vec<Range<i64>>,
+    pub(crate) gaps: Gaps,
     /// By group, the offset that the cluster has with this state. A higher one is from a consumer.
     pub(crate) committed: BTreeMap<String, i64>,
 }
@@ -138,7 +141,7 @@ impl LogState {
             declaration,
             groups,
         } = &self.snapshot;
-        let log = json!({
+        let mut log = json!({
             "version": VERSION,
             "kind": declaration.kind.map(TopicKind::name),
             "config": declaration.config,
@@ -151,8 +154,8 @@ impl LogState {
             "target_floor": self.target_floor,
             "target_end": self.target_end,
             "records": self.records,
-            "undone": encode_ranges(&self.undone),
         });
+        self.gaps.encode(self.target_end, &mut log);
         parts.insert(format!("{HEAD} {name}"), log.to_string());
 
         let runs: Vec<_> = self.map.runs().collect();
@@ -214,7 +217,7 @@ impl LogState {
             target_floor: number(&value["target_floor"])?,
             target_end: number(&value["target_end"])?,
             records: value["records"].as_u64(),
-            undone: decode_ranges(&value["undone"])?,
+            gaps: Gaps::decode(value, number(&value["target_end"])?)?,
             committed: BTreeMap::new(),
         })
     }
@@ -260,29 +263,12 @@ fn page_of(offset: Offset) -> i64 {
     offset.0 / PAGE_OFFSETS
 }
 
-/// No offset is so high that adding another overflows.
-fn number(value: &Value) -> Option<i64> {
-    value
-        .as_i64()
-        .filter(|number| (0..1 << 62).contains(number))
-}
-
 fn text(value: &Value) -> Option<String> {
     value.as_str().map(str::to_owned)
 }
 
 pub(super) fn texts(value: &Value) -> Option<Vec<String>> {
     value.as_array()?.iter().map(text).collect()
-}
-
-pub(super) fn encode_ranges(ranges: &[Range<i64>]) -> Value {
-    let pairs = ranges.iter().map(|range| json!([range.start, range.end]));
-    pairs.collect()
-}
-
-pub(super) fn decode_ranges(value: &Value) -> Option<Vec<Range<i64>>> {
-    let range = |pair: &Value| Some(number(&pair[0])?..number(&pair[1])?);
-    value.as_array()?.iter().map(range).collect()
 }
 
 /// Lists the jobs of each reason as pairs of a first offset and a count.
@@ -327,6 +313,33 @@ fn digest(parts: &Parts) -> u64 {
     hasher.finish()
 }
 
+fn set_identity(head: &mut Value, identity: Option<Identity>) {
+    if let Some(Identity { store, generation }) = identity {
+        head["id"] = store.to_string().into();
+        head["generation"] = generation.to_string().into();
+    }
+}
+
+fn identity_in(head: &Value) -> Option<Identity> {
+    let uuid = |key: &str| Uuid::parse(head[key].as_str()?).ok();
+    Some(Identity {
+        store: uuid("id")?,
+        generation: uuid("generation")?,
+    })
+}
+
+/// The identity in the first part of a state. It counts even if the other parts are unreadable.
+pub(crate) fn identity_of(head: &str) -> Option<Identity> {
+    identity_in(&serde_json::from_str(head).ok()?)
+}
+
+/// The first part of a state, for another generation. The digest does not cover it.
+pub(crate) fn with_identity(head: &str, identity: Identity) -> Option<String> {
+    let mut head = Value::Object(serde_json::from_str(head).ok()?);
+    set_identity(&mut head, Some(identity));
+    Some(head.to_string())
+}
+
 /// Why the parts of a source are not a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NoState {
@@ -341,7 +354,7 @@ impl State {
         for (name, log) in &self.logs {
             log.encode(name, &mut parts);
         }
-        let head = json!({
+        let mut head = json!({
             "version": VERSION,
             "time": self.time.0,
             "max_bytes": self.max_bytes,
@@ -350,6 +363,7 @@ impl State {
             "lacks_timers": self.lacks_timers,
             "digest": digest(&parts),
         });
+        set_identity(&mut head, self.identity);
         parts.insert(HEAD.to_owned(), head.to_string());
         parts
     }
@@ -382,6 +396,7 @@ impl State {
         }
         Some(Self {
             time: TimestampMs(head["time"].as_i64()?),
+            identity: identity_in(head),
             max_bytes: head["max_bytes"].as_u64(),
             selection: texts(&head["selection"])?,
             own_group: text(&head["own_group"]),
@@ -421,6 +436,40 @@ mod tests {
         );
         assert_eq!(log.place_of(group.next).offset, 8210);
         assert_eq!(log.place_of(log.snapshot.offsets.end).offset, 8215);
+    }
+
+    #[test]
+    fn the_identity_and_the_foreign_ranges_are_read_and_written() {
+        let mut state = State::decode(&fixture()).unwrap();
+        let log = state.logs.values_mut().next().unwrap();
+        assert_eq!(
+            (state.identity, log.gaps.known_from),
+            (None, log.target_end)
+        );
+        log.gaps.foreign.extend([8020..8023, 8100..8101]);
+        (log.gaps.known_from, log.gaps.checked_below) = (8000, 107);
+        let identity = Identity {
+            store: Uuid([1; 16]),
+            generation: Uuid([2; 16]),
+        };
+        let mut parts = state.encode();
+        parts.insert(
+            HEAD.to_owned(),
+            with_identity(&parts[HEAD], identity).unwrap(),
+        );
+        for field in [
+            r#""foreign":[8020,3,77,1]"#,
+            r#""known_from":8000"#,
+            r#""checked_below":107"#,
+        ] {
+            assert!(parts["store jobs-0"].contains(field), "{parts:?}");
+        }
+        assert!(
+            parts[HEAD]
+                .contains(r#""generation":"AgICAgICAgICAgICAgICAg","id":"AQEBAQEBAQEBAQEBAQEBAQ""#)
+        );
+        state.identity = Some(identity);
+        assert_eq!(State::decode(&parts), Ok(state));
     }
 
     #[test]

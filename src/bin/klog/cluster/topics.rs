@@ -3,14 +3,17 @@
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
+use klog::error::ErrorKind;
 use rdkafka::admin::{
     AdminClient, AdminOptions, ConfigEntry, NewPartitions, NewTopic, ResourceSpecifier,
     TopicReplication,
 };
+use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use rdkafka::metadata::MetadataTopic;
 
 use super::client::{Client, POLL};
-use super::fault::{Fault, Outcome, Stopwatch};
+use super::fault::{Fault, Outcome, Stopwatch, fatal};
 use super::new_topic::joined;
 use super::settings::{Observer, Settings};
 
@@ -75,7 +78,16 @@ impl Topics {
             .pop()
         {
             Some(Err((_, Code::TopicAlreadyExists))) => {}
-            Some(Err((_, code))) => return Err(fault(KafkaError::AdminOp(code))),
+            Some(Err((_, code))) => {
+                let other = (code == Code::InvalidTopic).then(|| colliding(client, name));
+                let Some(other) = other.flatten() else {
+                    return Err(fault(KafkaError::AdminOp(code)));
+                };
+                let text = format!(
+                    "cannot create topic {name}: it collides with {other}, because Kafka takes '.' and '_' for the same; pass --rename {name}=TARGET"
+                );
+                return fatal(ErrorKind::InvalidConfig, text);
+            }
             _ if config.is_empty() => eprintln!("klog: created topic {name}"),
             _ => eprintln!("klog: created topic {name} with {}", joined(config)),
         }
@@ -123,6 +135,15 @@ impl Topics {
         );
         Ok(TopicConfig(Vec::new()))
     }
+}
+
+/// The topic whose name differs from `name` only in dots and underscores.
+fn colliding(client: &Client, name: &str) -> Option<String> {
+    let all = client.consumer.fetch_metadata(None, client.timeout).ok()?;
+    let mut names = all.topics().iter().map(MetadataTopic::name);
+    let found =
+        names.find(|other| *other != name && other.replace('.', "_") == name.replace('.', "_"));
+    found.map(str::to_owned)
 }
 
 fn wait_for(client: &Client, name: &str, partitions: i32) -> Outcome<i32> {

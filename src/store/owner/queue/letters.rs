@@ -13,6 +13,8 @@ const PARTITION: &str = "klog.partition";
 const OFFSET: &str = "klog.offset";
 const ATTEMPTS: &str = "klog.attempts";
 const ERROR: &str = "klog.error";
+/// The first offset in the id of a restored letter. A double still holds such numbers exactly.
+const RESTORED_IDS: i64 = 1_000_000_000_000_000;
 
 /// The number of attempts and the last error of a dead letter's job.
 pub(crate) struct LastFailure {
@@ -57,6 +59,14 @@ pub(crate) fn restore_identity(letter: &mut Delivery) {
         letter.partition = partition;
         letter.offset = Offset(offset);
     }
+}
+
+/// The name and value of the header that gives a letter a new id when it is restored from a cluster, where it has this `offset`.
+///
+/// The restored jobs have the cluster's offsets, so the letter's old id may be another job's. No log reaches the new one.
+#[must_use]
+pub fn restored_letter_header(offset: Offset) -> (&'static str, String) {
+    (OFFSET, RESTORED_IDS.saturating_add(offset.0).to_string())
 }
 
 pub(crate) fn last_failure(letter: &Message) -> LastFailure {

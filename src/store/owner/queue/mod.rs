@@ -73,6 +73,7 @@ use dead::{DeadJobs, DeadJobsMut};
 use dispatch::Dispatcher;
 pub(crate) use dispatch::Worker;
 pub(crate) use id::{JobId, Source};
+pub use letters::restored_letter_header;
 pub(crate) use letters::{last_failure, restore_identity};
 pub(crate) use load::Purpose;
 use mover::LetterMover;

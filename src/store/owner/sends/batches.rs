@@ -17,7 +17,7 @@ use crate::types::TimestampMs;
 
 const BATCH_HEADER_BYTES: usize = 61;
 /// A get verifies the whole batch of its record, unless that is large and uncompressed.
-const TABLE_BATCH_BYTES: usize = 1024;
+pub(crate) const TABLE_BATCH_BYTES: usize = 1024;
 /// The largest compressed batch of a table that saves a deferred send its sync.
 const COMPRESSED_TABLE_BATCH_BYTES: usize = 32 << 10;
 

@@ -8,6 +8,6 @@
 mod restore;
 mod snapshot;
 
-pub use restore::Restore;
 pub(crate) use restore::check_finished;
+pub use restore::{Layout, Restore, identify, prepare_topic, store_file_of};
 pub use snapshot::{Declaration, GroupProgress, LogSnapshot, Snapshot, Unfinished};

@@ -5,9 +5,9 @@
 //! 1. `lift_limit`, before it opens the log manager.
 //! 2. `begin`, which puts a marker in `klog.incomplete`. That keeps applications out, because they would find groups without offsets
 //!    and repeat all jobs.
-//! 3. For each log, `lift_topic_limit` and, if it has records already, `is_continued_by`. The pull then copies the records.
+//! 3. `prepare_topic` for each topic and, for a log that has records already, `is_continued_by`. The pull then copies the records.
 //! 4. `declare` for each topic, and then `set_group` for each group in each log.
-//! 5. `finish`, which removes the marker.
+//! 5. `identify`, and `finish`, which removes the marker.
 //!
 //! A pull can be repeated in the same directory, to resume after an interruption or to update a backup. It then meets the records and
 //! the two size limits of the earlier restore: that of the whole store, and each topic's own `retention.bytes`.
@@ -16,17 +16,19 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::{Declaration, GroupProgress, Unfinished};
-use crate::config::{ConfigSet, Declared, TopicKind};
+use crate::config::{ConfigSet, Declared, TopicKind, segment_bytes_within};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{MARKS, Marks, Phase};
 use crate::format::incomplete::{FILE, Incomplete, RESTORE};
+use crate::format::store_file::StoreFile;
 use crate::io::{FileSystem, remove_file_if_exists, replace_file};
 use crate::log::Log;
-use crate::manager::{Manager, ManagerOptions, read_incomplete};
+use crate::manager::{CreateOptions, Manager, ManagerOptions, read_incomplete, read_store_file};
 use crate::store::owner::commits::marks_in;
 use crate::store::owner::queue::SourceState;
+use crate::store::owner::sends::TABLE_BATCH_BYTES;
 use crate::store::owner::views::identity;
-use crate::types::Offset;
+use crate::types::{Offset, TopicPartition};
 
 /// Declares copied logs and their groups, between [`Self::begin`] and [`Self::finish`].
 #[derive(Debug)]
@@ -60,6 +62,50 @@ pub(crate) fn check_finished(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
         dir.display()
     );
     Err(Error::new(ErrorKind::CorruptState, text))
+}
+
+/// How a store divides the records of a topic.
+#[derive(Clone, Copy, Debug)]
+pub struct Layout {
+    /// The size at which a segment rolls.
+    pub segment_bytes: u64,
+    /// The size at which a batch ends, if that is less than the topic's limit.
+    pub batch_bytes: Option<usize>,
+}
+
+/// Creates and declares the `partitions` of one topic before their records are copied, but without its size limit. `max_bytes` is
+/// the limit of the store.
+pub fn prepare_topic(
+    manager: &Manager,
+    partitions: &[TopicPartition],
+    declaration: &Declaration,
+    max_bytes: Option<u64>,
+) -> Result<Layout> {
+    let initial = declaration.kind.map(TopicKind::initial_overrides);
+    let create =
+        |name| manager.get_or_create_with(name, &CreateOptions::default(), initial.as_ref());
+    let logs = partitions.iter().map(create).collect::<Result<Vec<_>>>()?;
+    let Some(first) = logs.first() else {
+        return Err(Error::invalid_argument("a topic needs a partition"));
+    };
+    let restore = Restore::new(manager);
+    restore.configure(&logs, declaration)?;
+    let within_store = max_bytes.map_or(u32::MAX, segment_bytes_within);
+    let layout = Layout {
+        segment_bytes: first.config().roll_bytes().min(within_store).into(),
+        batch_bytes: (declaration.kind == Some(TopicKind::Table)).then_some(TABLE_BATCH_BYTES),
+    };
+    restore.lift_topic_limit(first).map(|()| layout)
+}
+
+/// Reads the `klog.store` of a directory. A missing one is empty.
+pub fn store_file_of(fs: &dyn FileSystem, dir: &Path) -> Result<StoreFile> {
+    read_store_file(fs, dir)
+}
+
+/// Replaces the `klog.store` of a directory that is being restored.
+pub fn identify(manager: &Manager, dir: &Path, file: &StoreFile) -> Result<()> {
+    manager.write_store_file(dir, file)
 }
 
 impl<'a> Restore<'a> {
@@ -104,6 +150,20 @@ impl<'a> Restore<'a> {
     /// That stores the topic's *kind* (queue, ring, history or table), its partition count, its configuration and the names of its
     /// groups. A topic without a kind gets only its configuration.
     pub fn declare(&self, logs: &[Arc<Log>], declaration: &Declaration) -> Result<()> {
+        self.configure(logs, declaration)?;
+        for log in logs.iter().filter(|log| log.size_bytes() > 0) {
+            match declaration.kind {
+                // The cluster may still have far more old values than the limit allows.
+                Some(TopicKind::Table) => self.manager.compact_fully(log)?,
+                // A copy has offsets without a record, such as those of transaction markers. They must not count as records.
+                Some(_) => self.manager.note_gaps(log)?,
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn configure(&self, logs: &[Arc<Log>], declaration: &Declaration) -> Result<()> {
         let Some(topic) = logs.first().map(|log| &*log.partition().topic) else {
             return Ok(());
         };
@@ -122,16 +182,7 @@ impl<'a> Restore<'a> {
             partitions: logs.len().try_into().unwrap_or(u32::MAX),
         };
         self.manager.declare_topic(topic, declared, &overrides)?;
-        self.manager.set_store_groups(topic, &declaration.groups)?;
-        for log in logs.iter().filter(|log| log.size_bytes() > 0) {
-            match kind {
-                // The cluster may still have far more old values than the limit allows.
-                TopicKind::Table => self.manager.compact_fully(log)?,
-                // A copy has offsets without a record, such as those of transaction markers. They must not count as records.
-                _ => self.manager.note_gaps(log)?,
-            }
-        }
-        Ok(())
+        self.manager.set_store_groups(topic, &declaration.groups)
     }
 
     /// Whether a group can go from the progress that an earlier restore has stored in `log` to the progress `wanted`.

@@ -12,6 +12,7 @@ use klog::format::builder::{BatchBuilder, BatchOptions};
 use klog::format::codec::Codec;
 use klog::log::{AppendOptions, Log, Origin};
 use klog::types::{LeaderEpoch, Offset, TimestampMs};
+use klog::unstable::{Layout, is_dead_letter_queue, restored_letter_header};
 use rdkafka::message::{BorrowedMessage, Message, Timestamp};
 
 use super::args::PullArgs;
@@ -49,6 +50,10 @@ pub(super) struct LocalCopy {
     batch_bytes: usize,
     pub(super) codec: Codec,
     skips_gaps: bool,
+    /// For a store's log, the size at which it rolls. Its limits, which decide that later, are lifted during the copy.
+    segment_bytes: Option<u64>,
+    /// Whether the records are dead letters that get new ids.
+    renames_letters: bool,
 }
 
 impl LocalCopy {
@@ -78,8 +83,19 @@ impl LocalCopy {
             batch_bytes,
             codec: args.codec.into(),
             skips_gaps: args.skip_gaps,
+            segment_bytes: None,
+            renames_letters: false,
         };
         Ok((copy, expected.map_or(next.max(start), |last| last.offset)))
+    }
+
+    /// Makes this the copy of a store's log.
+    pub(super) fn write_as_store(&mut self, layout: Layout) {
+        let half_segment = usize::try_from(layout.segment_bytes / 2).ok();
+        let limits = layout.batch_bytes.into_iter().chain(half_segment);
+        self.batch_bytes = limits.fold(self.batch_bytes, usize::min);
+        self.segment_bytes = Some(layout.segment_bytes);
+        self.renames_letters = has_letters(&self.log);
     }
 
     pub(super) fn is_verified(&self) -> bool {
@@ -91,7 +107,13 @@ impl LocalCopy {
         if let Some(expected) = self.expected {
             let is_compacted_away =
                 self.may_compact && first.is_none_or(|first| first.offset >= self.next);
-            if first != Some(expected) && !is_compacted_away {
+            // A restore changes a header of each dead letter.
+            let is_same = |first: Fingerprint| {
+                first == expected
+                    || has_letters(&self.log)
+                        && (first.offset, first.timestamp) == (expected.offset, expected.timestamp)
+            };
+            if !first.is_some_and(is_same) && !is_compacted_away {
                 return Err(diverged(
                     &self.log,
                     &format!("offset {} holds another record", expected.offset),
@@ -122,17 +144,29 @@ impl LocalCopy {
             other => (Times::Create, other.to_millis().unwrap_or(-1)),
         };
         let bytes = self.builder.uncompressed_bytes() + record.key_len() + record.payload_len();
-        if times != self.times || bytes > self.batch_bytes || self.delta(offset).is_none() {
+        let ends_batch = times != self.times || bytes > self.batch_bytes;
+        // A store would report the offsets of an empty batch as missed records.
+        if ends_batch && self.builder.record_count() > 0 || self.delta(offset).is_none() {
             self.write_to(offset)?;
-            self.times = times;
         }
-        let Some(headers) = headers_of(record).or_else(|| self.accept_lost_headers(offset)) else {
+        self.times = times;
+        let new_id = self.renames_letters.then(|| restored_letter_header(offset));
+        let Some(mut headers) = headers_of(record).or_else(|| self.accept_lost_headers(offset))
+        else {
             self.write_to(offset)?;
             return Err(Error::invalid_record(format!(
                 "{} offset {offset}: {UNREADABLE}; --skip-gaps copies the record without them",
                 self.log.partition()
             )));
         };
+        if let Some((name, id)) = &new_id {
+            for header in headers
+                .iter_mut()
+                .filter(|header| header.key == name.as_bytes())
+            {
+                header.value = Some(id.as_bytes());
+            }
+        }
         let delta = self.delta(offset).unwrap_or_default();
         self.builder
             .push_at(
@@ -192,6 +226,18 @@ impl LocalCopy {
             if times == Times::Negative {
                 set_base_timestamp(batch, TimestampMs(base.0.wrapping_add(i64::MIN)));
             }
+            let active = self
+                .log
+                .segments()
+                .last()
+                .map_or(0, |active| active.size_bytes());
+            if active > 0
+                && self
+                    .segment_bytes
+                    .is_some_and(|most| active + batch.len() as u64 > most)
+            {
+                self.log.roll()?;
+            }
             let appended = self.log.append_batches(batch, &as_follower);
             let appended = appended.map_err(|e| {
                 e.context(format_args!(
@@ -205,6 +251,10 @@ impl LocalCopy {
         }
         Ok(())
     }
+}
+
+fn has_letters(log: &Log) -> bool {
+    log.config().kind().is_some() && is_dead_letter_queue(&log.partition().topic)
 }
 
 pub(super) fn diverged(log: &Log, why: &str) -> Error {

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
+use klog::error::Error;
 use klog::manager::Manager;
 use klog::types::{Offset, TopicPartition};
 use rdkafka::Offset as Remote;
@@ -31,6 +32,34 @@ pub(super) struct Groups {
     carried: BTreeMap<(String, TopicPartition), Vec<Offset>>,
 }
 
+/// The groups whose positions the cluster refuses. One holds up no other, and a follower only warns of it.
+pub(super) struct Refusals {
+    follows: bool,
+    /// The group and the error with which a single push ends.
+    first: Option<(String, Error)>,
+}
+
+impl Refusals {
+    pub(super) fn new(follows: bool) -> Self {
+        Self {
+            follows,
+            first: None,
+        }
+    }
+
+    pub(super) fn add(&mut self, group: &str, error: Error) {
+        match &self.first {
+            None if !self.follows => self.first = Some((group.to_owned(), error)),
+            Some((first, _)) if first == group => {}
+            _ => warn_once(&format!("group {group}"), format_args!("{error}")),
+        }
+    }
+
+    pub(super) fn end(self) -> Outcome<()> {
+        self.first.map_or(Ok(()), |(_, error)| Err(error.into()))
+    }
+}
+
 impl Groups {
     pub(super) fn except(own: Option<String>) -> Self {
         Self {
@@ -39,8 +68,7 @@ impl Groups {
         }
     }
 
-    /// Carries over the positions that have changed. While following, a group that refuses is only warned about. `shared`
-    /// has the topics that other sources feed too.
+    /// Carries over the positions that have changed. `shared` has the topics that other sources feed too.
     pub(super) fn carry(
         &mut self,
         settings: &Settings,
@@ -50,6 +78,7 @@ impl Groups {
         shared: &BTreeSet<&str>,
         follows: bool,
     ) -> Outcome<()> {
+        let mut refusals = Refusals::new(follows);
         for positions in manager
             .group_offsets(None)?
             .chunk_by(|a, b| a.group == b.group)
@@ -76,8 +105,8 @@ impl Groups {
                 let client = match &mut client {
                     Some(client) => client,
                     none => match connect(settings, group) {
-                        Err(Fault::Fatal(e)) if follows => {
-                            warn_once(&format!("group {group}"), format_args!("{e}"));
+                        Err(Fault::Fatal(e)) => {
+                            refusals.add(group, e);
                             break;
                         }
                         client => none.insert(client?),
@@ -86,9 +115,7 @@ impl Groups {
                 let is_shared = shared.contains(&*target.topic);
                 let offset = first_unread(client, target, &configs[&*target.topic], &feeds);
                 match offset.and_then(|offset| commit(client, group, target, offset, is_shared)) {
-                    Err(Fault::Fatal(e)) if follows => {
-                        warn_once(&format!("group {group}"), format_args!("{e}"));
-                    }
+                    Err(Fault::Fatal(e)) => refusals.add(group, e),
                     committed => {
                         print_position(group, target, committed?);
                         self.carried.insert(key, local);
@@ -96,7 +123,7 @@ impl Groups {
                 }
             }
         }
-        Ok(())
+        refusals.end()
     }
 }
 

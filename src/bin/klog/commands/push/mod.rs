@@ -29,7 +29,7 @@ use klog::io::{Clock, FileSystem, RealFs, SystemClock};
 use klog::log::Log;
 use klog::manager::Manager;
 use klog::store::admin::{Restore, TIMERS_TOPIC};
-use klog::types::{TimestampMs, TopicPartition};
+use klog::types::{Offset, TimestampMs, TopicPartition};
 
 use crate::cluster::client::Client;
 use crate::cluster::fault::{Fault, Outcome, exit_code, with_retries};
@@ -99,6 +99,7 @@ fn push(args: &PushArgs) -> Exit {
         local_group: args.local_group.as_deref().map(LocalGroup::new),
         suspects: BTreeMap::new(),
         held: BTreeMap::new(),
+        reported: BTreeSet::new(),
         batch_bytes_max: 1 << 20,
         retry_pause: settings.timeout,
         refreshed_at: Cell::new(SystemClock.now()),
@@ -187,6 +188,8 @@ struct Pusher<'a> {
     local_group: Option<LocalGroup<'a>>,
     suspects: BTreeMap<TopicPartition, Suspect>,
     held: BTreeMap<TopicPartition, Held>,
+    /// The errors of stuck logs that a follower has printed.
+    reported: BTreeSet<String>,
     /// Lowered when a topic whose limit is unknown refuses a batch.
     batch_bytes_max: i64,
     /// How long a session lasts before it tries stuck logs again.
@@ -205,7 +208,13 @@ impl Pusher<'_> {
 
     fn logs(&self) -> Vec<Arc<Log>> {
         let mut logs = self.manager.logs();
-        logs.retain(|log| self.is_wanted(log.partition()));
+        // A store creates a topic's logs before it stores their kind, which decides the configuration of the target.
+        let is_declared = |log: &Log| {
+            log.config().kind().is_some()
+                || log.end_offset() > Offset::ZERO
+                || crate::store::dir_of(&self.dirs).is_none()
+        };
+        logs.retain(|log| self.is_wanted(log.partition()) && is_declared(log));
         logs
     }
 
@@ -397,15 +406,6 @@ impl Pusher<'_> {
             &self.args.progress_topic,
             &[("isolation.level", "read_uncommitted")],
         )
-    }
-
-    fn source(&self, ledger: &Ledger, streams: &[Stream]) -> Result<String> {
-        if let Some(source) = self.claimed.as_ref().or(self.args.source.as_ref()) {
-            return Ok(source.clone());
-        }
-        let id_of = |log| Stream::new(log, self.args).ok()?.progress.log_id;
-        let ids = self.manager.logs().into_iter().filter_map(id_of).collect();
-        source::name(ledger, &ids, &self.place, streams)
     }
 
     /// Reads the progress topic, if it exists. `client` is from [`Self::connect`], and `reader` reads committed records.

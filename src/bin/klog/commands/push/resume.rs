@@ -6,7 +6,8 @@ use super::stream::Stream;
 use super::{Pusher, source};
 use crate::cluster::client::Client;
 use crate::cluster::fault::Outcome;
-use crate::cluster::ledger::{Ledger, Lineage, Unreadable};
+use crate::cluster::ledger::{Ledger, Unreadable};
+use crate::cluster::lineage::Lineage;
 use crate::cluster::native::TopicIds;
 
 /// What the cluster knows about a source.
@@ -26,7 +27,7 @@ impl Pusher<'_> {
                 // Sending the timers again harms no consumer, and a restore uses only the latest series.
                 stream.problems.warnings.clear();
                 if stream.problems.stuck.take().is_some() || stream.progress.last.is_none() {
-                    stream.restart_timers(known.client.range(&stream.target)?.1)?;
+                    stream.restart(known.client.range(&stream.target)?.1)?;
                 }
             }
         }
@@ -43,6 +44,8 @@ impl Pusher<'_> {
         stream.read_writers()?;
         let id = ids.get(&*stream.target.topic).copied();
         stream.progress.target_id = id.flatten();
+        stream.state.is_restorable = ledger.head_of(source).is_some();
+        let is_store = crate::store::dir_of(&self.dirs).is_some();
         let (name, topic) = (stream.log.partition().clone(), &self.args.progress_topic);
         let key = stream.key(source);
         let (stored, unreadable) = (ledger.progress(&key), ledger.unreadable(&key));
@@ -72,9 +75,12 @@ impl Pusher<'_> {
                 Some(_) => Ok(None),
                 None => source::check_others(ledger, source, stream),
             };
-            if self.sends_states && stream.named_in(self.resume_at).is_none() {
-                let floor = client.range(&stream.target)?.1;
-                stream.progress.lineage = Some(Lineage::starting_at(floor)?);
+            if is_store && !self.args.status {
+                let end = client.range(&stream.target)?.1;
+                stream.progress.lineage = Some(match stream.named_in(self.resume_at) {
+                    None => Lineage::starting_at(end)?,
+                    Some(_) => Lineage::unknown_below(end)?,
+                });
             }
             return Ok(warning.and_then(|warning| {
                 stream.problems.warnings.extend(warning);
@@ -89,7 +95,11 @@ impl Pusher<'_> {
             .then(|| client.range(&stream.target))
             .transpose()?;
         let accepted = &self.args.continue_after;
-        let resumed = stream.resume(progress, end.map(|(_, end)| end), self.resume_at, accepted);
+        let mut progress = progress.clone();
+        if is_store && progress.lineage.is_none() {
+            progress.lineage = Some(Lineage::unknown_below(progress.target_next)?);
+        }
+        let resumed = stream.resume(&progress, end.map(|(_, end)| end), self.resume_at, accepted);
         if stored.is_none() {
             stream.problems.warnings.push(format!(
                 "{topic} has lost the progress of {name}; continuing at offset {}",

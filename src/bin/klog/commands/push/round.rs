@@ -72,6 +72,7 @@ impl Pusher<'_> {
         due.sort_by_key(|at| comes_last(&streams[*at]));
         let starts: Vec<Offset> = streams.iter().map(|stream| stream.progress.next).collect();
         let is_config_fresh = session.age.elapsed() < CONFIG_LIFETIME;
+        let is_exact = self.obstacle_to_states().is_none();
         let mut bytes = 0;
         sender.transaction(|| {
             let mut has_backlog = false;
@@ -99,7 +100,7 @@ impl Pusher<'_> {
             for (stream, start) in streams.iter_mut().zip(starts) {
                 if stream.is_dirty {
                     seen_at.inspect(|time| stream.note_seen(*time));
-                    stream.note_acknowledged(sender, start);
+                    stream.note_acknowledged(sender, start, is_exact);
                     let progress = stream.progress.encode(&self.place);
                     sender.send_text(&self.progress_log, &stream.key(source), &progress)?;
                 }

@@ -1,8 +1,10 @@
 //! Finds pushed records in the cluster by their content, where no [`OffsetMap`](crate::cluster::offset_map::OffsetMap) has them.
 
+use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::ops::Range;
 
+use klog::TopicKind;
 use klog::error::{ErrorKind, Result};
 use klog::log::TimeTarget;
 use klog::types::{Offset, TimestampMs};
@@ -12,8 +14,10 @@ use rdkafka::consumer::Consumer;
 use super::stream::Stream;
 use crate::cluster::client::{Client, POLL, offset_list};
 use crate::cluster::fault::{Fault, Outcome, Stopwatch, fatal};
-use crate::cluster::fingerprint::{Fingerprint, in_range};
+use crate::cluster::fingerprint::{Fingerprint, in_range, last_record_below};
+use crate::cluster::lineage::LostTail;
 use crate::cluster::offset_map::{OffsetMap, Run, add_record};
+use crate::cluster::ranges::RangeSet;
 use crate::cluster::topics::TopicConfig;
 
 /// One search maps up to this many records, so that a lagging group does not need another soon.
@@ -84,6 +88,93 @@ fn find(
     config: &TopicConfig,
     wanted: Fingerprint,
 ) -> Outcome<Option<i64>> {
+    let alike = find_alike(
+        client,
+        stream,
+        config,
+        wanted,
+        stream.progress.next,
+        stream.progress.target_next,
+    )?;
+    // The log may have deleted some of the earlier ones. Counting from the end then finds it, if the log has all later ones.
+    let lineage = stream.progress.lineage.as_ref();
+    let is_exact = lineage
+        .zip(alike.remote.iter().next())
+        .is_some_and(|(lineage, first)| lineage.gaps.known_from <= first.start)
+        && stream.log.config().kind() != Some(TopicKind::Table)
+        && wanted.offset >= klog::inspect::compacted_below(&klog::RealFs, &stream.log)?;
+    let from_end = alike.remote_count().saturating_sub(alike.later + 1);
+    let index = if is_exact {
+        alike.earlier.max(from_end)
+    } else {
+        alike.earlier
+    };
+    Ok(alike.nth(index).or(alike.nth(0)))
+}
+
+/// The cluster's offset after the last record that a log has kept before a lost tail. Returns `None` if that is uncertain.
+pub(super) fn end_of_kept(
+    client: &Client,
+    stream: &Stream,
+    config: &TopicConfig,
+    tail: LostTail,
+) -> Outcome<Option<i64>> {
+    let (log, floor) = (&stream.log, stream.progress.target_range().start);
+    let Some(last) = last_record_below(log, tail.from)? else {
+        return Ok(Some(floor));
+    };
+    if stream
+        .progress
+        .lineage
+        .as_ref()
+        .is_some_and(|lineage| last.offset < lineage.restored_below)
+    {
+        return Ok(Some(last.offset.next().0));
+    }
+    let start = await_markers(client, stream)?;
+    let alike = find_alike(client, stream, config, last, tail.from, tail.target_end)?;
+    // Further identical records may be lost ones, or earlier ones that the log has deleted.
+    let has_all = log.start_offset() == Offset::ZERO
+        && start <= floor
+        && klog::inspect::compacted_below(&klog::RealFs, log)? <= Offset::ZERO;
+    let is_certain = has_all || alike.remote_count() == alike.earlier + 1;
+    Ok(alike
+        .nth(alike.earlier)
+        .filter(|_| is_certain)
+        .map(|offset| offset + 1))
+}
+
+/// The records that have the content and the timestamp of a wanted one.
+struct Alike {
+    /// How many the log has before the wanted one, and after it.
+    earlier: i64,
+    later: i64,
+    /// The cluster's offsets of the log's.
+    remote: RangeSet,
+}
+
+impl Alike {
+    fn remote_count(&self) -> i64 {
+        self.remote
+            .iter()
+            .map(|range| range.end - range.start)
+            .sum()
+    }
+
+    fn nth(&self, index: i64) -> Option<i64> {
+        self.remote.iter().flatten().nth(index.try_into().ok()?)
+    }
+}
+
+/// Searches below `local_end` and `target_end`. After the wanted record, it stops at the first one with a later timestamp.
+fn find_alike(
+    client: &Client,
+    stream: &Stream,
+    config: &TopicConfig,
+    wanted: Fingerprint,
+    local_end: Offset,
+    target_end: i64,
+) -> Outcome<Alike> {
     let (log, target) = (&stream.log, &stream.target);
     let has_time = wanted.timestamp > 0 && keeps_times(config);
     let is_alike = |other: Fingerprint| {
@@ -108,23 +199,37 @@ fn find(
                 rdkafka::topic_partition_list::TopicPartitionListElem::offset,
             );
     }
-    // Identical records are told apart by counting.
-    let mut earlier = 0_u64;
-    for record in in_range(log, local_from..wanted.offset) {
-        earlier += u64::from(is_alike(record?));
+    let is_past = |other: Fingerprint| !has_time || other.timestamp > wanted.timestamp;
+    let mut alike = Alike {
+        earlier: 0,
+        later: 0,
+        remote: RangeSet::default(),
+    };
+    for record in in_range(log, local_from.min(wanted.offset)..local_end) {
+        let record = record?;
+        match record.offset.cmp(&wanted.offset) {
+            Ordering::Less => alike.earlier += i64::from(is_alike(record)),
+            Ordering::Equal => {}
+            Ordering::Greater if is_past(record) => break,
+            Ordering::Greater => alike.later += i64::from(is_alike(record)),
+        }
     }
-    let (mut seen, mut found) = (0, None);
+    let mut seen = 0;
     client.scan(target, from, |record| {
         let record = Fingerprint::remote(record);
-        if is_alike(record) {
-            if seen == 0 || seen == earlier {
-                found = Some(record.offset.0);
+        let at = record.offset.0;
+        if at < target_end && stream.may_have_sent(at) {
+            if seen > alike.earlier && is_past(record) {
+                return Ok(false);
             }
-            seen += 1;
+            if is_alike(record) {
+                alike.remote.insert(at..at + 1);
+                seen += 1;
+            }
         }
-        Ok(seen <= earlier && record.offset.0 + 1 < stream.progress.target_next)
+        Ok(at + 1 < target_end)
     })?;
-    Ok(found)
+    Ok(alike)
 }
 
 /// Where some local offsets are in the cluster.
@@ -208,19 +313,17 @@ impl Scan<'_> {
 
     /// Passes the records that the log may have to `visit`, until that returns false.
     fn run(&self, within: Range<i64>, mut visit: impl FnMut(Fingerprint) -> bool) -> Outcome<()> {
-        let Stream {
-            target, progress, ..
-        } = self.stream;
+        let target = &self.stream.target;
         let start = within.start.max(self.client.range(target)?.0);
         if start >= within.end {
             return Ok(());
         }
-        let undone = progress.lineage.iter().flat_map(|lineage| &lineage.undone);
         self.client.scan(target, Remote::Offset(start), |record| {
             let record = Fingerprint::remote(record);
             let at = record.offset.0;
-            let is_undone = undone.clone().any(|range| range.contains(&at));
-            Ok(at < within.end && (is_undone || visit(record)) && at + 1 < within.end)
+            Ok(at < within.end
+                && (!self.stream.may_have_sent(at) || visit(record))
+                && at + 1 < within.end)
         })
     }
 

@@ -106,7 +106,7 @@ impl Pusher<'_> {
     pub(super) fn session(&mut self, activity: &Activity) -> Outcome<End> {
         let (mut session, follows) = (self.open()?, self.args.connect.follow);
         let mut was_woken = false;
-        let (mut upkeep, mut reported, mut has_worked) = (Stopwatch::start(), Vec::new(), false);
+        let (mut upkeep, mut has_worked) = (Stopwatch::start(), false);
         loop {
             let records = match self.round(&mut session) {
                 Ok(records) => records,
@@ -148,7 +148,7 @@ impl Pusher<'_> {
                     was_woken = waited.elapsed() < POLL;
                 }
             }
-            if follows && self.is_retry_due(&session, &mut reported)
+            if follows && self.is_retry_due(&session)
                 || (follows || session.states.is_some()) && self.have_logs_changed(&session)?
             {
                 return Ok(End::Restart);
@@ -186,11 +186,7 @@ impl Pusher<'_> {
         targets::check_progress_topic(&topics, &client, progress_topic)?;
         let ledger = self.ledger(&client, &reader)?;
         ledger.warn_if_bloated(progress_topic);
-        let source = self.source(&ledger, &streams)?;
-        if self.claimed.is_some() {
-            ledger.check_claim(&source, &self.id)?;
-        }
-        self.check_keeps_topics(&ledger, &source)?;
+        let source = self.choose_source(&ledger, &streams)?;
         let fed = ledger.targets_of(&source);
         let mut configs = targets::prepare(self.args, &topics, &client, &mut streams, &fed)?;
         set_aside(&mut streams, &mut stuck);
@@ -227,29 +223,33 @@ impl Pusher<'_> {
         }
         let (sender, claim_offset) = self.claim(&ledger, &source, &configs, &ids)?;
         let ledger = Ledger::read_to(&reader, &self.progress_log, claim_offset)?;
-        // The previous pusher may have sent another state meanwhile.
-        self.check_keeps_topics(&ledger, &source)?;
         known.ledger = &ledger;
         // The previous pusher may have sent records that were appended since the last refresh.
         self.refresh()?;
+        // It may also have sent another state, or a take-over may have ended.
+        self.refusal(&ledger, &source)?.map_or(Ok(()), Err)?;
+        self.check_keeps_topics(&ledger, &source)?;
         self.resume(&known, &mut streams)?;
         resume::warn(&streams, self.args.connect.follow);
         set_aside(&mut streams, &mut stuck);
         if !has_topic(&streams) {
             fail_with(stuck.values())?;
         }
-        for stream in &mut streams {
-            let config = &configs[&*stream.target.topic];
-            targets::warn_of_retention(stream, config);
-            targets::warn_of_kind(stream, config);
-            stream.problems.suspect = self.suspects.get(stream.log.partition()).cloned();
-        }
+        self.prepare_streams(&reader, &mut streams, &configs)?;
         if self.args.at_least_once {
             client.assign(&[(&self.progress_log, rdkafka::Offset::Offset(claim_offset))])?;
         }
-        let states = self
-            .sends_states
-            .then(|| States::new(reader, &ledger, &source, &mut streams, lacks_timers));
+        let identity = self.directory()?.file.identity;
+        let states = self.sends_states.then(|| {
+            States::new(
+                reader,
+                &ledger,
+                &source,
+                &mut streams,
+                lacks_timers,
+                identity,
+            )
+        });
         Ok(Session {
             states: states.transpose()?,
             sender,
@@ -263,6 +263,37 @@ impl Pusher<'_> {
             budget: TRANSACTION_BYTES_MIN,
             age: Stopwatch::start(),
         })
+    }
+
+    /// Fails if the directory may not push as its source.
+    fn choose_source(&self, ledger: &Ledger, streams: &[Stream]) -> Outcome<String> {
+        let (source, refusal) = self.source(ledger, streams)?;
+        if self.claimed.is_some() {
+            ledger.check_claim(&source, &self.id)?;
+        }
+        refusal.map_or(Ok(()), Err)?;
+        self.check_keeps_topics(ledger, &source)?;
+        self.warn_of_other_state(ledger, &source, streams);
+        Ok(source)
+    }
+
+    /// Completes the streams that were resumed, and warns of their targets. `reader` reads committed records.
+    fn prepare_streams(
+        &self,
+        reader: &Client,
+        streams: &mut [Stream],
+        configs: &BTreeMap<String, TopicConfig>,
+    ) -> Outcome<()> {
+        for stream in streams {
+            let config = &configs[&*stream.target.topic];
+            if self.sends_states {
+                store::undo_lost_tails(reader, stream, config)?;
+            }
+            targets::warn_of_retention(stream, config);
+            targets::warn_of_kind(stream, config);
+            stream.problems.suspect = self.suspects.get(stream.log.partition()).cloned();
+        }
+        Ok(())
     }
 
     /// Fails if this push should not fence a running one: no log can continue, or some cannot and the directory may be an
@@ -416,18 +447,18 @@ impl Pusher<'_> {
         Ok(())
     }
 
-    /// Prints the errors that are not `reported` yet, and returns whether it is time to try their logs again.
-    fn is_retry_due(&mut self, session: &Session, reported: &mut Vec<String>) -> bool {
+    /// Prints the errors that are new, and returns whether it is time to try their logs again.
+    fn is_retry_due(&mut self, session: &Session) -> bool {
         for error in distinct(session.errors()) {
-            if !reported.iter().any(|text| text == error.message()) {
+            if self.reported.insert(error.message().to_owned()) {
                 eprintln!("klog: {}: {error}. The other logs continue", error.kind());
-                reported.push(error.message().to_owned());
             }
         }
         if session.age.elapsed() < self.retry_pause {
             return false;
         }
-        if reported.is_empty() {
+        if session.errors().next().is_none() {
+            self.reported.clear();
             self.retry_pause = self.settings.timeout;
             return false;
         }

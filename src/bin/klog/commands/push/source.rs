@@ -3,20 +3,125 @@
 use std::collections::BTreeSet;
 
 use klog::error::{Error, Result};
+use klog::io::RealFs;
+use klog::unstable::store_file_of;
 
+use super::Pusher;
+use super::args::Loss;
+use super::store::belonging::{Directory, Relation, restore_advice};
 use super::stream::Stream;
 use crate::cluster::fingerprint::in_range;
 use crate::cluster::ledger::{Entry, Ledger};
+use crate::output::terminal::warn_once;
 
-/// Names the source of the directory at `place`. Two pushers that start together on new logs derive the same name.
+impl Pusher<'_> {
+    /// The source of the directory, and why it may not push as that.
+    pub(super) fn source(
+        &self,
+        ledger: &Ledger,
+        streams: &[Stream],
+    ) -> Result<(String, Option<Error>)> {
+        let dir = self.directory()?;
+        let is_of_another = |source: &str| {
+            matches!(
+                dir.relation_to(ledger, source),
+                Some(Relation::Trial | Relation::OtherStore)
+            )
+        };
+        let source = match self.claimed.as_ref().or(self.args.source.as_ref()) {
+            Some(source) => source.clone(),
+            None => {
+                let sources: BTreeSet<_> = ledger.entries().map(|entry| entry.source).collect();
+                let (others, own): (BTreeSet<_>, _) = sources
+                    .into_iter()
+                    .partition(|source| is_of_another(source));
+                let is_replaced =
+                    |source: &&&str| dir.relation_to(ledger, source) == Some(Relation::Replaced);
+                let known = recognise(ledger, &own, &dir.log_ids, &self.place, streams)?;
+                // A new store in the place of another has probably been started before its restore.
+                let is_accepted = self.args.continue_after.contains(&Loss::Recreated)
+                    || !self.args.resume_at.is_empty();
+                let predecessor = ledger.entries().find(|entry| {
+                    let is_new =
+                        || dir.relation_to(ledger, entry.source) == Some(Relation::OtherStore);
+                    entry.place == self.place
+                        && others.contains(entry.source)
+                        && !(is_accepted && is_new())
+                });
+                let found = known
+                    .or(own.iter().find(is_replaced).copied())
+                    .or(predecessor.map(|entry| entry.source));
+                found.map_or_else(|| new_name(&dir.log_ids, &self.place), str::to_owned)
+            }
+        };
+        let refusal = self.refusal(ledger, &source)?;
+        Ok((source, refusal))
+    }
+
+    /// Why the directory may not push as `source`.
+    pub(super) fn refusal(&self, ledger: &Ledger, source: &str) -> Result<Option<Error>> {
+        let relation = self.directory()?.relation_to(ledger, source);
+        Ok(relation.and_then(|relation| relation.refusal(&self.args.dir, source)))
+    }
+
+    pub(super) fn directory(&self) -> Result<Directory> {
+        let id_of = |log| Stream::new(log, self.args).ok()?.progress.log_id;
+        let file = match crate::store::dir_of(&self.dirs).map(|dir| store_file_of(&RealFs, dir)) {
+            Some(Err(e)) if e.is_io() => return Err(e),
+            // The log ids stand in for a corrupt file.
+            file => file.and_then(Result::ok).unwrap_or_default(),
+        };
+        Ok(Directory {
+            file,
+            log_ids: self.manager.logs().into_iter().filter_map(id_of).collect(),
+        })
+    }
+
+    /// Before a store's first push, warns if another store's state has the same topics.
+    pub(super) fn warn_of_other_state(&self, ledger: &Ledger, source: &str, streams: &[Stream]) {
+        if crate::store::dir_of(&self.dirs).is_none() || !ledger.targets_of(source).is_empty() {
+            return;
+        }
+        let is_fed = |target: &str| streams.iter().any(|stream| &*stream.target.topic == target);
+        let mut others = ledger
+            .entries()
+            .filter(|entry| ledger.head_of(entry.source).is_some());
+        if let Some(other) = others.find(|entry| is_fed(entry.target) || entry.place == self.place)
+        {
+            warn_once(
+                "other state",
+                format_args!(
+                    "topic {} belongs to the state of the source {} ({}), and {} is pushed as another store, {source}. {}",
+                    other.target,
+                    other.source,
+                    other.place,
+                    self.args.dir.display(),
+                    restore_advice(other.source)
+                ),
+            );
+        }
+    }
+}
+
+/// Two pushers that start together on new logs derive the same name.
+fn new_name(log_ids: &BTreeSet<String>, place: &str) -> String {
+    let hash = siphasher::sip::SipHasher13::new().hash(place.as_bytes());
+    log_ids
+        .first()
+        .cloned()
+        .unwrap_or_else(|| format!("{hash:016x}"))
+}
+
+/// Finds the directory at `place` among the `candidates`.
 ///
 /// Log ids survive a move, and the place survives re-creation. Logs without ids are recognised by their last pushed record.
-pub(super) fn name(
-    ledger: &Ledger,
+fn recognise<'a>(
+    ledger: &'a Ledger,
+    candidates: &BTreeSet<&str>,
     log_ids: &BTreeSet<String>,
     place: &str,
     streams: &[Stream],
-) -> Result<String> {
+) -> Result<Option<&'a str>> {
     let has_log = |entry: &Entry<'_>| {
         let progress = entry.progress;
         let replaced = progress
@@ -43,11 +148,11 @@ pub(super) fn name(
     for test in tests {
         let sources: BTreeSet<_> = ledger
             .entries()
-            .filter(test)
+            .filter(|entry| candidates.contains(entry.source) && test(entry))
             .map(|entry| entry.source)
             .collect();
         match sources.first() {
-            Some(source) if sources.len() == 1 => return Ok((*source).to_owned()),
+            Some(source) if sources.len() == 1 => return Ok(Some(source)),
             Some(_) => {
                 return Err(Error::invalid_argument(format!(
                     "these logs were pushed as the sources {sources:?}; choose one with --source"
@@ -56,11 +161,7 @@ pub(super) fn name(
             None => {}
         }
     }
-    let hash = siphasher::sip::SipHasher13::new().hash(place.as_bytes());
-    Ok(log_ids
-        .first()
-        .cloned()
-        .unwrap_or_else(|| format!("{hash:016x}")))
+    Ok(None)
 }
 
 /// For a log that is new to `source`: fails if another source has sent it. Returns a warning if one may have.

@@ -33,13 +33,17 @@ impl Pusher<'_> {
         }
         let ledger = self.ledger(&client, &reader)?;
         let (mut streams, failed) = self.streams()?;
+        let (source, refusal) = self.source(&ledger, &streams)?;
         let known = Known {
             client: &client,
             ledger: &ledger,
-            source: &self.source(&ledger, &streams)?,
+            source: &source,
             ids: &client.topic_ids(self.topics_of(streams.iter()))?,
         };
         self.resume(&known, &mut streams)?;
+        for stream in streams.iter_mut().filter(|_| refusal.is_some()) {
+            stream.problems.stuck.clone_from(&refusal);
+        }
         resume::warn(&streams, false);
         if ledger.is_unconfirmed(known.source) {
             eprintln!(

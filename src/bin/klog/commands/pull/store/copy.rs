@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use klog::error::ErrorKind;
 use klog::log::Log;
-use klog::manager::CreateOptions;
 use klog::store::admin::{Restore, timer_topic};
 use klog::types::{Offset, TimestampMs};
+use klog::unstable::Layout;
 use rdkafka::message::Message;
 
 use super::plan::LogPlan;
 use crate::cluster::client::{Client, POLL};
 use crate::cluster::fault::{Activity, Fault, Outcome, Stopwatch, fatal};
-use crate::cluster::fingerprint::{Fingerprint, last_record};
+use crate::cluster::fingerprint::{Fingerprint, in_range, last_record};
 use crate::cluster::state::{State, drops_finished};
 use crate::cluster::tombstones::may_have_expired;
 use crate::cluster::topics::Topics;
@@ -31,7 +31,7 @@ enum Earlier {
 }
 
 /// Returns the start of a partition, once it has committed all that the plan reads.
-fn await_end(client: &Client, plan: &LogPlan<'_>) -> Outcome<Offset> {
+pub(super) fn await_end(client: &Client, plan: &LogPlan<'_>) -> Outcome<Offset> {
     // An end without records is the floor, which a marker or an aborted record may precede.
     let needed = plan.offsets.end.0.max(plan.later.end);
     let waiting = Stopwatch::start();
@@ -67,6 +67,24 @@ fn refuse_gap<T>(gap: &str) -> Outcome<T> {
     fatal(ErrorKind::OffsetOutOfRange, text)
 }
 
+/// Whether an earlier restore has all of the plan's records below its end, and no others. That changes if the store goes back to a
+/// backup. The cluster's partition starts at `start`.
+fn is_prefix(plan: &LogPlan<'_>, log: &Arc<Log>, start: Offset) -> Outcome<bool> {
+    for range in plan
+        .excluded
+        .within(log.start_offset().0..log.end_offset().0)
+    {
+        if in_range(log, Offset(range.start)..Offset(range.end))
+            .next()
+            .transpose()?
+            .is_some()
+        {
+            return Ok(false);
+        }
+    }
+    Ok(log.start_offset() <= plan.offsets.start.max(start))
+}
+
 /// Returns a test of whether the record with a key is copied. A pull of some `topics` leaves out the timers of the others.
 pub(super) fn key_filter(
     state: &State,
@@ -91,8 +109,9 @@ impl Puller<'_> {
         is_resumed: bool,
     ) -> Outcome<()> {
         if let Ok(log) = self.manager.log(plan.name)
-            && let Some(gap) = describe_gap(plan, log.end_offset(), await_end(client, plan)?)
-            && self.earlier_records(plan, &log, is_resumed)? != Earlier::Replaced
+            && let start = await_end(client, plan)?
+            && let Some(gap) = describe_gap(plan, log.end_offset(), start)
+            && self.earlier_records(plan, &log, start, is_resumed)? != Earlier::Replaced
         {
             return refuse_gap(&gap);
         }
@@ -144,7 +163,7 @@ impl Puller<'_> {
         if !plan.is_table() || log.end_offset() == Offset::ZERO {
             return Ok(false);
         }
-        let Some(last) = last_record(log)?.filter(|_| !plan.is_timers() && plan.later.is_empty())
+        let Some(last) = last_record(log)?.filter(|_| !plan.is_timers() && plan.rivals.is_empty())
         else {
             return Ok(true);
         };
@@ -154,11 +173,12 @@ impl Puller<'_> {
         Ok(may_miss_tombstone && log.end_offset() < plan.offsets.end)
     }
 
-    /// Decides what becomes of the records that an earlier restore has copied.
+    /// Decides what becomes of the records that an earlier restore has copied. The cluster's partition starts at `start`.
     fn earlier_records(
         &self,
         plan: &LogPlan<'_>,
         log: &Arc<Log>,
+        start: Offset,
         is_resumed: bool,
     ) -> Outcome<Earlier> {
         if log.end_offset() <= log.start_offset() && self.args.demands_store()
@@ -168,6 +188,9 @@ impl Puller<'_> {
             return Ok(Earlier::Replaced);
         }
         let is_backup = !self.args.demands_store() && !is_resumed;
+        if !is_backup && !is_prefix(plan, log, start)? {
+            return Ok(Earlier::Replaced);
+        }
         if drops_finished(&plan.state.snapshot.declaration) {
             // They lack what was finished then, which a new or rewound group needs.
             let restore = Restore::new(&self.manager);
@@ -184,7 +207,7 @@ impl Puller<'_> {
         })
     }
 
-    /// Opens the log of a plan, and removes the records that it does not keep. The cluster's partition starts at `start`.
+    /// Removes the records that the log of a plan does not keep. The cluster's partition starts at `start`.
     fn prepare_log(
         &self,
         plan: &LogPlan<'_>,
@@ -192,15 +215,14 @@ impl Puller<'_> {
         is_resumed: bool,
     ) -> Outcome<(Arc<Log>, Earlier)> {
         let manager = &self.manager;
-        let log = manager.get_or_create_log(plan.name, &CreateOptions::default())?;
+        let log = manager.log(plan.name)?;
         check_topic_id(&log, plan.state.target_id)?;
-        Restore::new(manager).lift_topic_limit(&log)?;
         // An interrupted restore may have appended corrections.
         if log.end_offset() > plan.offsets.end {
             manager.truncate_to(&log, plan.offsets.end)?;
         }
         let first = plan.offsets.start;
-        let earlier = self.earlier_records(plan, &log, is_resumed)?;
+        let earlier = self.earlier_records(plan, &log, start, is_resumed)?;
         let is_new = earlier == Earlier::Replaced;
         let needed = if is_new { first } else { log.end_offset() };
         let start = start.min(plan.offsets.end);
@@ -223,13 +245,14 @@ impl Puller<'_> {
         &mut self,
         client: &Client,
         state: &State,
-        plan: &LogPlan<'_>,
+        (plan, layout): (&LogPlan<'_>, Layout),
         is_resumed: bool,
         activity: &Activity,
     ) -> Outcome<Arc<Log>> {
         let start = await_end(client, plan)?;
         let (log, earlier) = self.prepare_log(plan, start, is_resumed)?;
         let mut copy = self.continue_copy(client, plan, Arc::clone(&log), start)?;
+        copy.write_as_store(layout);
         if let Some(codec) = plan.declared_codec() {
             copy.codec = codec;
         }
@@ -250,7 +273,9 @@ impl Puller<'_> {
                     }
                     copy.add(record)?;
                 }
-                fetched = offset.next();
+                if !plan.excluded.contains(offset.0) {
+                    fetched = offset.next();
+                }
                 unreported += 1;
                 if unreported == 1000 {
                     activity.advance(std::mem::take(&mut unreported), end - offset);

@@ -1,7 +1,7 @@
-//! The keys of a table that were pushed after its store's latest state.
+//! The *rivals* of a table's state: the cluster's records that a restore leaves out, such as those that were pushed after the state.
 //!
-//! Their later values make the cluster's compaction remove the state's. And once the state is restored, the cluster must get the
-//! state's values again.
+//! They make the cluster's compaction remove the state's earlier values of their keys. And once the state is restored, the cluster must
+//! get those values again.
 
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -13,6 +13,7 @@ use klog::log::{AppendOptions, Log};
 use klog::types::Offset;
 use rdkafka::message::Message;
 
+use super::copy::await_end;
 use super::plan::LogPlan;
 use crate::cluster::client::Client;
 use crate::cluster::fault::{Activity, Outcome};
@@ -21,14 +22,85 @@ use crate::cluster::fingerprint::committed_cursor;
 /// Two values of one key are noticed if at most about this many other keys are between them.
 const RECENT_KEYS_MAX: usize = 1 << 20;
 
+/// The rivals of one key.
+#[derive(Clone, Copy)]
+struct Rival {
+    /// The offset of the last.
+    last: Offset,
+    /// Whether the store itself has sent one.
+    is_own: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Rivals {
+    keys: BTreeMap<Vec<u8>, Rival>,
+    /// The offset of the first.
+    first: Option<Offset>,
+    /// Whether the cluster lacks some of the records after the state, so that `keys` may lack a deleted one.
+    pub(super) is_incomplete: bool,
+}
+
+impl Rivals {
+    /// Reads them from the cluster. Only a table has any.
+    pub(super) fn read(client: &Client, plan: &LogPlan<'_>) -> Outcome<Self> {
+        let mut rivals = Self::default();
+        let from = plan.offsets.start.0.max(plan.state.gaps.checked_below);
+        let ranges: Vec<_> = plan.excluded.within(from..plan.seen_end).collect();
+        let Some((first, last)) = ranges
+            .first()
+            .zip(ranges.last())
+            .filter(|_| plan.is_table())
+        else {
+            return Ok(rivals);
+        };
+        let start = first.start.max(await_end(client, plan)?.0);
+        let mut later = 0;
+        client.scan(&plan.target, rdkafka::Offset::Offset(start), |record| {
+            let (at, last_end) = (record.offset(), last.end);
+            if let Some(key) = record
+                .key()
+                .filter(|_| at < last_end && plan.excluded.contains(at))
+            {
+                let is_own = plan.gaps.undone.contains(at) && !plan.gaps.foreign.contains(at);
+                let rival = rivals.keys.entry(key.to_vec()).or_insert(Rival {
+                    last: Offset(at),
+                    is_own,
+                });
+                *rival = Rival {
+                    last: Offset(at),
+                    is_own: rival.is_own || is_own,
+                };
+                rivals.first.get_or_insert(Offset(at));
+                later += u64::from(is_own && plan.later.contains(&at));
+            }
+            Ok(at + 1 < last_end)
+        })?;
+        // A take-over starts another count.
+        let counts = (plan.lineage.records.zip(plan.state.records))
+            .filter(|_| plan.lineage.id == plan.state.lineage);
+        rivals.is_incomplete = counts.is_some_and(|(sent, in_state)| in_state + later < sent);
+        Ok(rivals)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+}
+
+/// The keys whose last record in the cluster is a rival.
 #[derive(Default)]
 pub(super) struct LaterKeys {
-    /// Each with the offset of its latest record in the restored log.
-    keys: BTreeMap<Vec<u8>, Option<Offset>>,
-    /// Whether the restored log shows that compaction has not reached the later values.
+    keys: BTreeMap<Vec<u8>, LaterKey>,
+    /// Whether the restored log shows that compaction has not reached the rivals.
     is_uncompacted: bool,
-    /// Whether the cluster lacks some of the later records, so that `keys` may lack a deleted one.
-    pub(super) is_incomplete: bool,
+    /// The number of restored records, if they were counted.
+    pub(super) records: Option<u64>,
+}
+
+struct LaterKey {
+    rival: Rival,
+    /// The offset of its latest record in the restored log.
+    latest: Option<Offset>,
 }
 
 /// Passes over the records of a table's state, in order, and completes its [`LaterKeys`].
@@ -37,47 +109,49 @@ struct Search<'a> {
     later: LaterKeys,
     hasher: RandomState,
     recent: HashSet<u64>,
-    /// The records before the later ones.
     count: u64,
+    /// Those of them that the state has counted.
+    count_in_state: u64,
 }
 
 impl<'a> Search<'a> {
-    /// Reads the later keys from the cluster. Returns `None` if the log is no table, or has no later records.
-    fn begin(client: &Client, plan: &'a LogPlan<'a>) -> Outcome<Option<Self>> {
-        if !plan.is_table() || plan.later.is_empty() {
-            return Ok(None);
-        }
-        let mut later = LaterKeys::default();
-        let start = plan.later.start.max(client.range(&plan.target)?.0);
-        let mut found = 0;
-        client.scan(&plan.target, rdkafka::Offset::Offset(start), |record| {
-            if let Some(key) = record.key().filter(|_| record.offset() < plan.later.end) {
-                later.keys.insert(key.to_vec(), None);
-                found += 1;
-            }
-            Ok(record.offset() + 1 < plan.later.end)
-        })?;
-        let counts = plan.lineage.records.zip(plan.state.records);
-        later.is_incomplete = counts.is_some_and(|(sent, in_state)| in_state + found < sent);
-        Ok(Some(Self {
+    /// Returns `None` if the log has no rivals.
+    fn begin(plan: &'a LogPlan<'a>) -> Option<Self> {
+        let keys = plan.rivals.keys.iter();
+        let keys = keys.map(|(key, rival)| {
+            (
+                key.clone(),
+                LaterKey {
+                    rival: *rival,
+                    latest: None,
+                },
+            )
+        });
+        (!plan.rivals.is_empty()).then(|| Self {
             plan,
-            later,
+            later: LaterKeys {
+                keys: keys.collect(),
+                ..LaterKeys::default()
+            },
             hasher: RandomState::new(),
             recent: HashSet::new(),
             count: 0,
-        }))
+            count_in_state: 0,
+        })
     }
 
     fn add(&mut self, offset: Offset, key: Option<&[u8]>) {
         let key = key.unwrap_or_default();
-        if let Some(latest) = self.later.keys.get_mut(key) {
-            *latest = Some(offset);
+        if let Some(later) = self.later.keys.get_mut(key) {
+            later.latest = Some(offset);
         }
-        if offset.0 >= self.plan.later.start {
+        let is_own = !self.plan.gaps.foreign.contains(offset.0);
+        self.count += u64::from(is_own);
+        self.count_in_state += u64::from(is_own && offset.0 < self.plan.state.target_end);
+        if Some(offset) > self.plan.rivals.first {
             return;
         }
-        self.count += 1;
-        // A compaction that has reached the later values leaves one record for each key before them.
+        // A compaction that has reached a rival leaves one record for each key before that.
         self.later.is_uncompacted =
             self.later.is_uncompacted || !self.recent.insert(self.hasher.hash_one(key));
         if self.recent.len() > RECENT_KEYS_MAX {
@@ -86,7 +160,11 @@ impl<'a> Search<'a> {
     }
 
     fn end(mut self) -> LaterKeys {
-        self.later.is_uncompacted |= Some(self.count) == self.plan.state.records;
+        self.later.is_uncompacted |= Some(self.count_in_state) == self.plan.state.records;
+        self.later
+            .keys
+            .retain(|_, key| key.latest < Some(key.rival.last));
+        self.later.records = Some(self.count);
         self.later
     }
 }
@@ -99,7 +177,7 @@ impl LaterKeys {
         is_wanted: impl Fn(Option<&[u8]>) -> bool,
         activity: &Activity,
     ) -> Outcome<Self> {
-        let Some(mut search) = Search::begin(client, plan)? else {
+        let Some(mut search) = Search::begin(plan) else {
             return Ok(Self::default());
         };
         let (is_selected, end) = (plan.filter(false), plan.offsets.end);
@@ -120,8 +198,8 @@ impl LaterKeys {
     }
 
     /// `log` was just copied whole, and is not compacted yet.
-    pub(super) fn read(client: &Client, plan: &LogPlan<'_>, log: &Arc<Log>) -> Outcome<Self> {
-        let Some(mut search) = Search::begin(client, plan)? else {
+    pub(super) fn read(plan: &LogPlan<'_>, log: &Arc<Log>) -> Result<Self> {
+        let Some(mut search) = Search::begin(plan) else {
             return Ok(Self::default());
         };
         let mut cursor = committed_cursor(log, log.start_offset());
@@ -139,7 +217,7 @@ impl LaterKeys {
     /// The keys that are either new, or have lost the state's value.
     pub(super) fn doubtful(&self) -> impl Iterator<Item = &[u8]> {
         let keys = self.keys.iter().filter(|_| !self.is_uncompacted);
-        keys.filter(|(_, latest)| latest.is_none())
+        keys.filter(|(_, key)| key.latest.is_none())
             .map(|(key, _)| &key[..])
     }
 
@@ -154,7 +232,11 @@ impl LaterKeys {
             }
             Result::Ok(())
         };
-        for (key, latest) in &self.keys {
+        for (key, LaterKey { rival, latest }) in &self.keys {
+            // The key is another source's.
+            if latest.is_none() && !rival.is_own {
+                continue;
+            }
             let mut cursor = latest.map(|offset| committed_cursor(log, offset));
             let records = cursor
                 .as_mut()

@@ -5,29 +5,35 @@ mod destination;
 mod later;
 mod plan;
 mod report;
+mod standby;
 mod survey;
 mod take_over;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
 use klog::error::{Error, ErrorKind, Result};
 use klog::io::RealFs;
 use klog::log::Log;
+use klog::manager::Manager;
 use klog::store::admin::{GroupProgress, Restore};
 use klog::types::TopicPartition;
+use klog::unstable::{Layout, prepare_topic};
 
 use super::{Puller, pulled_groups};
 use crate::cluster::client::Client;
 use crate::cluster::fault::{Activity, Fault, Outcome, fatal};
-use crate::cluster::ledger::{Ledger, Lineage};
+use crate::cluster::ledger::Ledger;
+use crate::cluster::lineage::Lineage;
 use crate::cluster::native::Operation;
+use crate::cluster::ranges::{Gaps, RANGES_MAX};
 use crate::cluster::state::State;
 use crate::output::terminal::warn_once;
 pub(super) use destination::Destination;
 use later::LaterKeys;
 use plan::LogPlan;
+use standby::Earlier;
 use survey::{Observed, Verdict};
 use take_over::{Restored, TakeOver};
 
@@ -220,7 +226,7 @@ impl Puller<'_> {
             plans.push(or_decline!(LogPlan::new(client, observed, progress, log)?));
         }
         // Without a state, a pusher may commit positions that belong to the later records.
-        if plans.iter().all(|plan| plan.later.is_empty()) {
+        if !plans.iter().any(LogPlan::has_later_records) {
             for plan in &mut plans {
                 plan.follow_consumers(observed);
             }
@@ -254,7 +260,16 @@ impl Puller<'_> {
         }
         plans
             .iter()
-            .try_for_each(|plan| self.check_copy(client, plan))
+            .try_for_each(|plan| self.check_copy(client, plan))?;
+        // A backup of named topics may also have been continued as a plain copy.
+        match destination
+            .dir
+            .as_ref()
+            .filter(|_| self.args.demands_store())
+        {
+            Some(dir) => Ok(standby::check_unwritten(&self.manager, dir)?),
+            None => Ok(()),
+        }
     }
 
     /// Fails if the cluster lacks records that the restore needs. It changes nothing, so a refusal leaves an earlier restore usable, and
@@ -306,11 +321,14 @@ impl Puller<'_> {
         }
         self.check_cluster(client, &state, &plans, destination, activity)?;
         let is_resumed = destination.is_unfinished()?;
+        let earlier = Earlier::of(&self.manager, dir, is_resumed)?;
         Restore::begin(&RealFs, dir)?;
+        let layouts = prepare_topics(&self.manager, &state)?;
         let mut copies = Vec::new();
         for plan in plans {
-            let log = self.copy_log(client, &state, &plan, is_resumed, activity)?;
-            let later = LaterKeys::read(client, &plan, &log)?;
+            let layout = layouts[&*plan.name.topic];
+            let log = self.copy_log(client, &state, (&plan, layout), is_resumed, activity)?;
+            let later = LaterKeys::read(&plan, &log)?;
             report::check_doubtful_keys(&plan, &later, self.args.skip_gaps)?;
             copies.push(Copied { plan, log, later });
         }
@@ -320,10 +338,13 @@ impl Puller<'_> {
         }
         let restore = Restore::new(&self.manager);
         declare(&restore, &state, &copies)?;
+        let identity = standby::new_generation(state.identity)?;
+        let takes_over = take_over.is_some();
         if let Some(take_over) = take_over {
             self.manager.flush_all()?;
             take_over.finish(
                 &ledger,
+                identity,
                 copies
                     .iter()
                     .map(Copied::as_pushed)
@@ -335,11 +356,30 @@ impl Puller<'_> {
         }
         let logs: Vec<_> = copies.iter().map(|copied| &*copied.log).collect();
         report::warn_of_limits(&logs, state.max_bytes);
+        earlier.replace(&self.manager, dir, &state, identity, takes_over)?;
         restore.finish(&RealFs, dir, state.max_bytes)?;
         let plans: Vec<_> = copies.into_iter().map(|copied| copied.plan).collect();
         report::print(self.args, (&ledger, &source), &state, &plans);
         Ok(Ok(()))
     }
+}
+
+/// Declares the topics before their records are copied, so that these are stored as the store would store them.
+fn prepare_topics<'s>(manager: &Manager, state: &'s State) -> Result<BTreeMap<&'s str, Layout>> {
+    let (mut layouts, logs) = (BTreeMap::new(), Vec::from_iter(&state.logs));
+    for topic in logs.chunk_by(|a, b| a.0.topic == b.0.topic) {
+        let partitions: Vec<_> = topic.iter().map(|(name, _)| (*name).clone()).collect();
+        let (name, log) = topic[0];
+        let layout = prepare_topic(
+            manager,
+            &partitions,
+            &log.snapshot.declaration,
+            state.max_bytes,
+        );
+        let context = |e: Error| e.context(format_args!("declare topic {}", name.topic));
+        layouts.insert(&*name.topic, layout.map_err(context)?);
+    }
+    Ok(layouts)
 }
 
 /// Gives the logs their kinds, limits and groups.
@@ -371,12 +411,21 @@ fn declare(restore: &Restore<'_>, state: &State, copies: &[Copied<'_>]) -> Resul
 impl Copied<'_> {
     fn as_pushed(&self) -> Result<Restored> {
         let plan = &self.plan;
-        let is_counted = plan.lineage.id == plan.state.lineage && !plan.has_moved_on;
+        let mut gaps = Gaps {
+            checked_below: plan.seen_end,
+            ..plan.gaps.clone()
+        };
+        gaps.bound_foreign(RANGES_MAX);
+        let is_exact = gaps.undo([]);
         let lineage = Lineage {
-            records: plan.lineage.records.filter(|_| is_counted),
-            undone: plan.undone(),
+            records: (self.later.records).or(plan
+                .state
+                .records
+                .filter(|_| plan.offsets.end.0 == plan.state.target_end)),
+            gaps,
             restored_below: self.log.end_offset(),
             has_states: true,
+            has_diverged: !is_exact,
             ..Lineage::starting_at(plan.state.target_floor)?
         };
         Ok(Restored {

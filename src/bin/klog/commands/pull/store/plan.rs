@@ -8,10 +8,13 @@ use klog::format::codec::Codec;
 use klog::store::admin::{GroupProgress, TIMERS_TOPIC};
 use klog::types::{Offset, TopicPartition};
 
+use super::later::Rivals;
 use super::survey::{Observed, Verdict, target_of};
 use crate::cluster::client::Client;
 use crate::cluster::fault::Outcome;
-use crate::cluster::ledger::{Ledger, Lineage, progress_key};
+use crate::cluster::ledger::{Entry, Ledger, progress_key};
+use crate::cluster::lineage::Lineage;
+use crate::cluster::ranges::{Gaps, RangeSet};
 use crate::cluster::state::{LogState, Unconsumed, drops_finished};
 use crate::options::args::CodecName;
 
@@ -23,6 +26,13 @@ pub(super) struct LogPlan<'a> {
     pub(super) offsets: Range<Offset>,
     /// What the pusher has sent after the state.
     pub(super) later: Range<i64>,
+    /// Those of the restored log.
+    pub(super) gaps: Gaps,
+    /// The gaps whose records are not copied.
+    pub(super) excluded: RangeSet,
+    /// The end of the cluster's partition when the plan was made.
+    pub(super) seen_end: i64,
+    pub(super) rivals: Rivals,
     /// That of the latest progress.
     pub(super) lineage: Lineage,
     pub(super) groups: Vec<GroupProgress>,
@@ -42,41 +52,65 @@ impl<'a> LogPlan<'a> {
         let target = target_of(name, state);
         let progress = ledger.progress(&progress_key(source, name, &state.target));
         let progress = progress.map(|(progress, _)| progress);
-        let sent_end = progress.map_or(0, |progress| progress.target_next);
+        let lineage = progress
+            .and_then(|progress| progress.lineage.clone())
+            .unwrap_or_default();
         let start = state.place_of(state.snapshot.offsets.start).offset;
+        let others: Vec<_> = ledger.others_in(source, &target).collect();
+        let unknown = start..state.gaps.known_from.min(state.target_end);
+        let overlaps = |other: &&Entry<'_>| {
+            let range = other.progress.target_range();
+            range.start.max(unknown.start) < range.end.min(unknown.end)
+        };
+        if let Some(other) = others.iter().find(overlaps) {
+            return Ok(Err(format!(
+                "the source {} also feeds {target}, and its records cannot be told from those of {source}",
+                other.source
+            )));
+        }
+        // Other clients' records are restored, unless another source's may be among them.
+        let others_end = others
+            .iter()
+            .map(|other| other.progress.target_next)
+            .max()
+            .unwrap_or(0);
+        // An earlier take-over of this state may have included some.
+        let included_end = state.target_end.max(lineage.restored_below.0);
+        let sent_end = progress
+            .map_or(0, |progress| progress.target_next)
+            .max(included_end);
+        let mut gaps = state.gaps.clone();
+        gaps.undone
+            .extend(lineage.gaps.undone.within(state.target_end..included_end));
+        gaps.foreign
+            .extend(lineage.gaps.foreign.within(state.target_end..sent_end));
+        let later = included_end..sent_end;
+        gaps.undone.insert(later.clone());
+        let mut excluded = gaps.undone.clone();
+        excluded.extend(gaps.foreign.iter().filter(|gap| gap.start < others_end));
+        let added = if others_end > sent_end {
+            excluded.insert(sent_end..i64::MAX);
+            None
+        } else {
+            observed.records_from(client, &target, sent_end)?
+        };
+        let end = added.map_or(included_end, |added| added.end);
         let mut plan = Self {
             name,
             state,
-            offsets: Offset(start)..Offset(state.target_end),
-            later: state.target_end..sent_end.max(state.target_end),
-            lineage: progress
-                .and_then(|progress| progress.lineage.clone())
-                .unwrap_or_default(),
+            offsets: Offset(start)..Offset(end),
+            seen_end: observed.end_of(&target).max(sent_end),
+            later,
+            gaps,
+            excluded,
+            lineage,
             groups: Vec::new(),
             lost_jobs: 0,
-            has_moved_on: false,
+            has_moved_on: end > state.target_end,
+            rivals: Rivals::default(),
             target,
         };
-        let suffix = format!("-{}", name.partition);
-        let other = ledger.entries().find(|entry| {
-            let is_same_partition = entry.target == state.target && entry.log.ends_with(&suffix);
-            entry.source != source && is_same_partition && entry.progress.target_next > start
-        });
-        match other {
-            Some(other) if !plan.offsets.is_empty() => {
-                return Ok(Err(format!(
-                    "the source {} also feeds {}, and its records cannot be told from those of {source}",
-                    other.source, plan.target
-                )));
-            }
-            Some(_) => {}
-            None => {
-                if let Some(added) = observed.records_from(client, &plan.target, plan.later.end)? {
-                    plan.offsets.end = Offset(added.end);
-                    plan.has_moved_on = true;
-                }
-            }
-        }
+        plan.rivals = Rivals::read(client, &plan)?;
         let cluster_start = Offset(client.range(&plan.target)?.0);
         for group in &state.snapshot.groups {
             plan.add_group(group, cluster_start);
@@ -140,22 +174,17 @@ impl<'a> LogPlan<'a> {
         CodecName::from_str(name, false).ok().map(Codec::from)
     }
 
-    /// The offsets whose records the restored store never had, or no longer has.
-    pub(super) fn undone(&self) -> Vec<Range<i64>> {
-        let earlier = self
-            .state
+    /// Whether the pusher has sent records after the state, also before an earlier take-over.
+    pub(super) fn has_later_records(&self) -> bool {
+        self.gaps
             .undone
-            .iter()
-            .filter(|range| range.end > self.offsets.start.0);
-        let all = earlier
-            .chain([&self.later])
-            .filter(|range| !range.is_empty());
-        all.cloned().collect()
+            .within(self.state.target_end..i64::MAX)
+            .next()
+            .is_some()
     }
 
     /// Returns a test of whether the record at an offset is copied.
     pub(super) fn filter(&self, keeps_finished: bool) -> impl Fn(Offset) -> bool {
-        let undone = self.undone();
         let needed = if drops_finished(&self.state.snapshot.declaration) && !keeps_finished {
             Unconsumed::of(&self.groups, Offset(self.state.target_end))
         } else {
@@ -163,7 +192,7 @@ impl<'a> LogPlan<'a> {
         };
         move |offset| {
             let is_needed = needed.has_any_in(&(offset..offset.next()));
-            is_needed && !undone.iter().any(|range| range.contains(&offset.0))
+            is_needed && !self.excluded.contains(offset.0)
         }
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn check_doubtful_keys(
             escape(&String::from_utf8_lossy(first))
         ));
     }
-    if later.is_incomplete {
+    if plan.rivals.is_incomplete {
         doubts.push(
             "it has compacted later records, so keys that were deleted later may be missing"
                 .to_owned(),

@@ -11,7 +11,7 @@ use rdkafka::message::Message;
 
 use crate::cluster::client::{Client, POLL};
 use crate::cluster::fault::{Fault, Outcome, Stopwatch};
-use crate::cluster::ledger::{BLOCKED_MAX, Ledger};
+use crate::cluster::ledger::{BLOCKED_MAX, Entry, Ledger};
 use crate::cluster::state::{LogState, NoState, State};
 
 /// How long the markers of a committed transaction may take.
@@ -54,7 +54,11 @@ pub(super) fn read_ledger(
 pub(super) fn choose_source(ledger: &Ledger, topics: &[String]) -> Option<Verdict<String>> {
     let is_named = |target: &str| topics.is_empty() || topics.iter().any(|topic| topic == target);
     let entries = ledger.entries();
-    let stores = entries.filter(|entry| entry.progress.lineage.is_some() && is_named(entry.target));
+    let sends_states = |entry: &Entry<'_>| {
+        let lineage = entry.progress.lineage.as_ref();
+        ledger.head_of(entry.source).is_some() || lineage.is_some_and(|lineage| lineage.has_states)
+    };
+    let stores = entries.filter(|entry| sends_states(entry) && is_named(entry.target));
     let stores: BTreeMap<_, _> = stores.map(|entry| (entry.source, entry.place)).collect();
     let (first, _) = stores.first_key_value()?;
     if stores.len() == 1 {
@@ -127,6 +131,10 @@ impl Observed {
         self.committed.get(group)?.get(target).copied().map(Offset)
     }
 
+    pub(super) fn end_of(&self, target: &TopicPartition) -> i64 {
+        self.ends.get(target).copied().unwrap_or(0)
+    }
+
     /// The offsets from `from` on, if they have any committed record.
     pub(super) fn records_from(
         &self,
@@ -134,7 +142,7 @@ impl Observed {
         target: &TopicPartition,
         from: i64,
     ) -> Outcome<Option<Range<i64>>> {
-        let end = self.ends.get(target).copied().unwrap_or(0);
+        let end = self.end_of(target);
         let mut has_record = false;
         // The marker of the last transaction has one offset.
         if from + 1 < end {
@@ -151,8 +159,8 @@ impl Observed {
 fn committed_offsets(client: &Client, group: &str) -> Outcome<BTreeMap<TopicPartition, i64>> {
     match client.offsets_of_group(group) {
         Ok(offsets) => Ok(offsets),
-        // The state has the group's position too.
-        Err(Code::GroupAuthorizationFailed) => Ok(BTreeMap::new()),
+        // The state has the group's position too. A share group of the same name has no such offsets.
+        Err(Code::GroupAuthorizationFailed | Code::GroupIdNotFound) => Ok(BTreeMap::new()),
         Err(code) => Err(Fault::of(
             format_args!("get the offsets of group {group}"),
             &KafkaError::AdminOp(code),

@@ -7,17 +7,18 @@ use std::sync::Arc;
 use klog::io::{Clock, SystemClock};
 use klog::log::Log;
 use klog::types::{Offset, TopicPartition};
+use klog::unstable::Identity;
 
 use crate::cluster::client::Client;
 use crate::cluster::continuity::Writers;
 use crate::cluster::fault::Outcome;
 use crate::cluster::fingerprint::last_record;
-use crate::cluster::ledger::{
-    Ledger, Lineage, Progress, claim_id, encode_claim, place_of, progress_key,
-};
+use crate::cluster::ledger::{Ledger, Progress, claim_id, encode_claim, place_of, progress_key};
+use crate::cluster::lineage::Lineage;
 use crate::cluster::native::TopicIds;
 use crate::cluster::sender::Sender;
 use crate::cluster::settings::Settings;
+use crate::cluster::state::{HEAD, with_identity};
 
 /// A lost store that turns up again is recognised after this many take-overs.
 const REPLACED_MAX: usize = 8;
@@ -73,8 +74,14 @@ impl<'a> TakeOver<'a> {
         Ok((take_over, ledger))
     }
 
-    /// Replaces the progress of the source. A push then recognises the directory by its log ids, and continues at their ends.
-    pub(super) fn finish(self, ledger: &Ledger, logs: Vec<Restored>) -> Outcome<()> {
+    /// Gives the state to the generation in `identity`, and replaces the progress of the source. A push then continues at the ends of
+    /// the `logs`.
+    pub(super) fn finish(
+        self,
+        ledger: &Ledger,
+        identity: Identity,
+        logs: Vec<Restored>,
+    ) -> Outcome<()> {
         let mut records = BTreeMap::new();
         // The application will create the logs that are younger than the state again.
         for entry in ledger.entries().filter(|entry| entry.source == self.source) {
@@ -114,7 +121,17 @@ impl<'a> TakeOver<'a> {
             };
             records.insert(key, progress);
         }
+        let head = ledger
+            .head_of(&self.source)
+            .and_then(|head| with_identity(head, identity));
         self.sender.transaction(|| {
+            if let Some(head) = &head {
+                self.sender.send_text(
+                    self.progress_log,
+                    &format!("{} {HEAD}", self.source),
+                    head,
+                )?;
+            }
             records.iter().try_for_each(|(key, progress)| {
                 (self.sender).send_text(self.progress_log, key, &progress.encode(&self.place))
             })

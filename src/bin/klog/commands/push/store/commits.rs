@@ -15,8 +15,7 @@ use crate::cluster::client::{Client, offset_list};
 use crate::cluster::fault::{Fault, Outcome};
 use crate::cluster::sender::Sender;
 use crate::cluster::settings::Settings;
-use crate::commands::push::groups::{commit, connect, print_position};
-use crate::output::terminal::warn_once;
+use crate::commands::push::groups::{Refusals, commit, connect, print_position};
 
 #[derive(Default)]
 struct Position {
@@ -158,14 +157,12 @@ impl Commits {
         Ok(())
     }
 
-    /// Makes plain commits of the positions that no transaction has taken, and prints those that have changed. While following, a
-    /// group that refuses is only warned about.
+    /// Makes plain commits of the positions that no transaction has taken, and prints those that have changed.
     pub(super) fn settle(&mut self, settings: &Settings, follows: bool) -> Outcome<()> {
+        let mut refusals = Refusals::new(follows);
         for (name, group) in &mut self.groups {
             match group.settle(settings, name, &self.shared) {
-                Err(Fault::Fatal(e)) if follows => {
-                    warn_once(&format!("group {name}"), format_args!("{e}"));
-                }
+                Err(Fault::Fatal(e)) => refusals.add(name, e),
                 settled => settled?,
             }
             for (target, position) in &mut group.positions {
@@ -176,7 +173,7 @@ impl Commits {
                 }
             }
         }
-        Ok(())
+        refusals.end()
     }
 }
 

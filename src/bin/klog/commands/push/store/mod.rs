@@ -3,6 +3,7 @@
 //! A round sends each log up to its end in a [`Snapshot`], and the transaction that reaches all ends also has the state. A backlog
 //! may take several transactions, of which only the last has one.
 
+pub(super) mod belonging;
 mod commits;
 pub(super) mod leftovers;
 pub(super) mod timers;
@@ -11,14 +12,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
+use klog::TopicKind;
 use klog::error::{Error, ErrorKind};
 use klog::io::RealFs;
 use klog::store::admin::{GroupProgress, LogSnapshot, Snapshot, TIMERS_TOPIC};
 use klog::types::{Offset, TimestampMs, TopicPartition};
+use klog::unstable::Identity;
 
 use super::Pusher;
 use super::args::Loss;
-use super::search::locate;
+use super::search::{end_of_kept, locate};
 use super::stream::{Needs, Stream};
 use crate::cluster::client::Client;
 use crate::cluster::fault::{Fault, Outcome, Stopwatch};
@@ -72,6 +75,7 @@ pub(super) struct States {
     /// Why the last snapshot could not be read or mapped.
     error: Option<Error>,
     lacks_timers: bool,
+    identity: Option<Identity>,
     commits: Commits,
 }
 
@@ -83,19 +87,20 @@ impl States {
         source: &str,
         streams: &mut [Stream],
         lacks_timers: bool,
+        identity: Option<Identity>,
     ) -> Outcome<Self> {
         let parts = ledger.state_of(source);
         let latest = State::decode(&parts).ok();
         for stream in streams {
             let name = stream.log.partition();
             let stored = latest.as_ref().and_then(|state| state.logs.get(name));
-            stream.begin_tracking(stored)?;
+            stream.begin_tracking(stored);
             stream.state.bound = stream.progress.next;
             let selection = latest.as_ref().map(|state| &state.selection);
             if (stream.state.timers.as_ref())
                 .is_some_and(|timers| Some(&timers.topics) != selection)
             {
-                stream.restart_timers(stream.progress.target_range().end)?;
+                stream.restart(stream.progress.target_range().end)?;
             }
         }
         let shared = ledger.targets_of_others(source);
@@ -109,6 +114,7 @@ impl States {
             attempts: 0,
             error: None,
             lacks_timers,
+            identity,
             commits: Commits::new(shared.into_iter().map(str::to_owned).collect()),
         })
     }
@@ -148,7 +154,7 @@ impl States {
             .iter_mut()
             .filter(|stream| stream.must_restart_timers())
         {
-            stream.restart_timers(stream.progress.target_range().end)?;
+            stream.restart(stream.progress.target_range().end)?;
         }
         if self.goal.is_none() && self.is_snapshot_due(pusher) {
             self.take_snapshot(pusher, dir, streams, is_whole);
@@ -265,6 +271,7 @@ impl States {
                 .latest
                 .as_ref()
                 .map_or(TimestampMs::NONE, |state| state.time),
+            identity: self.identity,
             max_bytes: goal.snapshot.max_bytes,
             selection: pusher.args.topics.clone(),
             own_group: pusher.args.local_group.clone(),
@@ -293,10 +300,21 @@ impl States {
             target_floor: pushed.start,
             target_end: pushed.end,
             records: lineage.records,
-            undone: lineage.undone.clone(),
+            gaps: lineage.gaps.clone(),
             committed: BTreeMap::new(),
             snapshot,
         };
+        if log.gaps.is_full()
+            && log.place_of(log.snapshot.offsets.start).offset < log.gaps.known_from
+        {
+            warn_once(
+                &format!("interleaved {}", log.target),
+                format_args!(
+                    "other producers write to topic {} so often that a state cannot list the store's older records. If they are other sources of `klog push`, the store cannot be restored; --rename gives it a topic of its own",
+                    log.target
+                ),
+            );
+        }
         for group in &log.snapshot.groups {
             let offset = log.place_of(group.first_unfinished()).offset;
             let highest = self.commits.want(&group.group, &stream.target, offset);
@@ -313,6 +331,13 @@ impl States {
         progress_log: &TopicPartition,
         source: &str,
     ) -> Outcome<()> {
+        let before = self.latest.iter().flat_map(|latest| latest.logs.keys());
+        for log in before.filter(|log| log.partition == 0 && !state.logs.contains_key(log)) {
+            eprintln!(
+                "klog: topic {} leaves the store's state; its records stay in the cluster",
+                log.topic
+            );
+        }
         let parts = state.encode();
         for (key, value) in &parts {
             if self.parts.get(key) != Some(value) {
@@ -361,6 +386,41 @@ impl Pusher<'_> {
             Vec::from_iter(topics).join(", ")
         )))
     }
+}
+
+/// Takes the records that a log has lost out of its next state.
+pub(super) fn undo_lost_tails(
+    client: &Client,
+    stream: &mut Stream,
+    config: &TopicConfig,
+) -> Outcome<()> {
+    let first_lost = |stream: &Stream| stream.progress.lineage.as_ref()?.lost.first().copied();
+    while let Some(tail) = first_lost(stream) {
+        if stream.log.config().kind() == Some(TopicKind::Table) {
+            if stream.state.timers.is_none() {
+                eprintln!(
+                    "klog: warning: {} is sent again from its start, because the cluster would compact its values away in favour of the lost ones",
+                    stream.log.partition()
+                );
+            }
+            return Ok(stream.restart(stream.progress.target_range().end)?);
+        }
+        let allowed = client.check_allowed(&stream.target.topic, &[Operation::Read]);
+        let first = match allowed.and_then(|()| end_of_kept(client, stream, config, tail)) {
+            // The records can still be pushed, and a restore warns.
+            Err(Fault::Fatal(_)) => None,
+            found => found?,
+        };
+        if let Some(lineage) = &mut stream.progress.lineage {
+            lineage.lost.remove(0);
+            lineage.records = None;
+            let is_exact =
+                first.is_some_and(|first| lineage.gaps.undo(Some(first..tail.target_end)));
+            lineage.has_diverged |= !is_exact;
+        }
+        stream.is_dirty = true;
+    }
+    Ok(())
 }
 
 pub(super) fn warn_of_no_state(why: std::fmt::Arguments<'_>) {

@@ -31,8 +31,12 @@ pub(in crate::commands::push) fn stream(
                 .iter()
                 .filter(|stream| !is_dead_letter_queue(&stream.log.partition().topic))
                 .map(|stream| stream.log.config().max_message_bytes);
-            let config = new_topic::of_timers(sizes.max().unwrap_or(1 << 20));
-            topics.create(client, &name, 1, args.replication_factor, &config)?;
+            let [large, small] = new_topic::of_timers(sizes.max().unwrap_or(1 << 20));
+            let create = |config| topics.create(client, &name, 1, args.replication_factor, config);
+            match create(&large) {
+                Err(Fault::Fatal(_)) => create(&small),
+                created => created,
+            }?;
             client.check_allowed(&name, &[Operation::Write])?;
         }
         Ok(Stream::to(log, TopicPartition::new(&*name, 0))?)

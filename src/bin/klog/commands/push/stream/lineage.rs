@@ -8,10 +8,14 @@ use klog::store::admin::LogSnapshot;
 use klog::types::Offset;
 
 use super::Stream;
-use crate::cluster::ledger::Lineage;
+use crate::cluster::lineage::Lineage;
 use crate::cluster::offset_map::{OffsetMap, Run};
+use crate::cluster::ranges::RANGES_MAX;
 use crate::cluster::sender::Sender;
 use crate::cluster::state::{LogState, Unconsumed, drops_finished};
+
+/// The most foreign ranges of a store that has no state. Many such stores may feed one topic, and each progress record has the ranges.
+const PLAIN_RANGES_MAX: usize = 16;
 
 /// The records of a log that a snapshot needs.
 #[derive(Clone)]
@@ -40,10 +44,9 @@ impl Needs {
 
 impl Stream {
     /// Makes a resumed stream note where its records are. `stored` is its log in the latest state.
-    pub(crate) fn begin_tracking(&mut self, stored: Option<&LogState>) -> Result<()> {
-        let lineage = match &mut self.progress.lineage {
-            Some(lineage) => lineage,
-            none => none.insert(Lineage::default().renewed()?),
+    pub(crate) fn begin_tracking(&mut self, stored: Option<&LogState>) {
+        let Some(lineage) = &self.progress.lineage else {
+            return;
         };
         let stored = stored.filter(|stored| stored.lineage == lineage.id);
         let mut map = stored.map_or_else(OffsetMap::default, |stored| stored.map.clone());
@@ -54,12 +57,13 @@ impl Stream {
         });
         map.truncate(self.progress.next);
         self.state.map = Some(map);
+        self.state.is_restorable = true;
         self.is_dirty |= !lineage.has_states;
-        Ok(())
     }
 
-    /// Adds what the cluster has acknowledged to the progress. The transaction has sent the offsets from `from` on.
-    pub(crate) fn note_acknowledged(&mut self, sender: &Sender, from: Offset) {
+    /// Adds what the cluster has acknowledged to the progress. The transaction has sent the offsets from `from` on. `is_exact` says that
+    /// each of its records is in the target once, and that no other log shares the target.
+    pub(crate) fn note_acknowledged(&mut self, sender: &Sender, from: Offset, is_exact: bool) {
         let before = self.progress.target_range().end;
         if let Some((map, runs)) = self.state.map.as_mut().zip(sender.take_runs(&self.target)) {
             // A check may have moved the stream back, to offsets that were reused.
@@ -69,7 +73,18 @@ impl Stream {
         }
         let progress = &mut self.progress;
         progress.target_next = progress.target_next.max(sender.end_of(&self.target));
+        let sent = sender.take_offsets(&self.target);
         if let Some(lineage) = &mut progress.lineage {
+            if is_exact {
+                lineage.gaps.add_transaction(before, &sent);
+            } else {
+                lineage.gaps.known_from = progress.target_next.max(lineage.gaps.known_from);
+            }
+            lineage.gaps.bound_foreign(if self.state.is_restorable {
+                RANGES_MAX
+            } else {
+                PLAIN_RANGES_MAX
+            });
             lineage.records = lineage.records.map(|records| records + self.records);
             // A push that has sent nothing leaves the latest state valid.
             lineage.has_states =
@@ -77,9 +92,14 @@ impl Stream {
         }
     }
 
-    /// Sends all timers again, after the records that the cluster has. It may have missed a tombstone.
-    pub(crate) fn restart_timers(&mut self, target_end: i64) -> Result<()> {
-        self.progress.lineage = Some(Lineage::starting_at(target_end)?);
+    /// Sends a table or the timers again, after the records that the cluster has. A state then has none of those.
+    pub(crate) fn restart(&mut self, target_end: i64) -> Result<()> {
+        let earlier = self.progress.lineage.take().unwrap_or_default();
+        self.progress.lineage = Some(Lineage {
+            replaced: earlier.replaced,
+            ..Lineage::starting_at(target_end)?
+        });
+        self.progress.complete_at = None;
         self.progress.last = None;
         self.progress.epoch = None;
         self.move_to(self.log.start_offset());
@@ -89,6 +109,12 @@ impl Stream {
         }
         self.is_dirty = true;
         Ok(())
+    }
+
+    /// Whether an offset of the cluster may have one of the log's records.
+    pub(crate) fn may_have_sent(&self, offset: i64) -> bool {
+        let lineage = self.progress.lineage.as_ref();
+        lineage.is_none_or(|lineage| offset >= lineage.floor && !lineage.gaps.contains(offset))
     }
 
     pub(crate) fn must_restart_timers(&self) -> bool {

@@ -67,6 +67,8 @@ pub(super) struct StatePush {
     pub(super) is_outdated: bool,
     /// Present for a store's timers.
     pub(super) timers: Option<Timers>,
+    /// Whether its source has a state, or is about to.
+    pub(super) is_restorable: bool,
 }
 
 impl Default for StatePush {
@@ -78,6 +80,7 @@ impl Default for StatePush {
             needs: None,
             is_outdated: false,
             timers: None,
+            is_restorable: false,
         }
     }
 }

@@ -8,7 +8,8 @@ use super::{Stream, identify};
 use crate::cluster::continuity::Continuity;
 use crate::cluster::fault::{Fault, Outcome};
 use crate::cluster::fingerprint::{Fingerprint, in_range};
-use crate::cluster::ledger::{Lineage, Progress};
+use crate::cluster::ledger::Progress;
+use crate::cluster::lineage::{Lineage, LostTail};
 use crate::commands::push::args::Loss;
 
 const LOST: &str = "the log was truncated, restored from a backup or lost an unflushed tail";
@@ -61,21 +62,6 @@ impl Stream {
         if is_other_log && self.is_copy_of_target() && resume_at.is_empty() {
             return Err(self.copy_refusal());
         }
-        if self
-            .progress
-            .log_id
-            .as_ref()
-            .is_some_and(|id| stored.has_replaced(id))
-            && resume_at.is_empty()
-        {
-            return Err(Error::new(
-                ErrorKind::ProducerFenced,
-                format!(
-                    "{}: `klog pull --take-over` has replaced this store with a restored one. To send its records all the same, give it its own --source NAME",
-                    self.log.partition()
-                ),
-            ));
-        }
         let mismatch = if is_other_log {
             Some(Remedy::Start(Loss::Recreated).of(format!(
                 "the log was re-created after it was pushed up to offset {} (if this is another directory or machine, give it its own --source NAME)",
@@ -122,15 +108,32 @@ impl Stream {
         }
         if let Some(lineage) = stored.lineage.clone() {
             let is_from_start = self.progress.next <= self.log.start_offset();
+            let lost_from = |from| LostTail {
+                from,
+                target_end: stored.target_range().end,
+            };
             self.progress.lineage = Some(match mismatch.remedy {
                 Remedy::Start(Loss::Deleted) if is_from_start => lineage,
-                Remedy::Start(Loss::Recreated) if is_from_start => {
-                    Lineage::starting_at(target_end.unwrap_or(0))?
-                }
-                Remedy::Start(Loss::Recreated) => Lineage::default().renewed()?,
-                _ => Lineage {
+                Remedy::Start(Loss::Recreated) => Lineage {
+                    replaced: lineage.replaced,
+                    ..if is_from_start {
+                        Lineage::starting_at(target_end.unwrap_or(0))?
+                    } else {
+                        Lineage::unknown_below(target_end.unwrap_or(0))?
+                    }
+                },
+                Remedy::Start(_) => Lineage {
                     has_diverged: true,
-                    ..lineage.renewed()?
+                    ..lineage
+                },
+                Remedy::At(first) => Lineage {
+                    has_diverged: lineage.has_diverged
+                        || first.max(self.log.start_offset()) < self.progress.next,
+                    ..lineage.without(lost_from(first.min(self.progress.next)))?
+                },
+                Remedy::Unknown => Lineage {
+                    has_diverged: true,
+                    ..lineage.without(lost_from(self.progress.next))?
                 },
             });
         }
@@ -401,13 +404,18 @@ impl Stream {
             self.log.start_offset(),
             self.log.end_offset(),
         );
+        let restore = if self.state.is_restorable {
+            "To get the store's latest state back instead, run `klog pull --take-over` into a new directory. "
+        } else {
+            ""
+        };
         let remedy = match remedy {
             Remedy::Start(_) => {
                 format!("To send all that the log holds, pass --resume-at {name}=start")
             }
             Remedy::At(first) => {
                 format!(
-                    "To send the new records, pass --resume-at {name}={}",
+                    "{restore}To send the new records, pass --resume-at {name}={}",
                     end.min(*first)
                 )
             }

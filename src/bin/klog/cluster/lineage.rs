@@ -1,0 +1,116 @@
+//! Which of the cluster's records belong to a store's log. Unlike a state, this is stored with each transaction.
+
+use klog::error::Result;
+use klog::format::uuid::Uuid;
+use klog::types::Offset;
+use serde_json::{Value, json};
+
+use super::ranges::{Gaps, number};
+use super::state::texts;
+
+/// Records that a log has lost after they were pushed, and whose place in the cluster is not known yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LostTail {
+    /// The local offset of the first.
+    pub(crate) from: Offset,
+    /// The cluster's offset after the last.
+    pub(crate) target_end: i64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Lineage {
+    /// Random. It changes whenever a local offset may come to mean another record.
+    pub(crate) id: String,
+    /// The earlier records are not from this log.
+    pub(crate) floor: i64,
+    /// How many of the log's records were sent since then, if that is known.
+    pub(crate) records: Option<u64>,
+    pub(crate) gaps: Gaps,
+    /// In ascending order. Finding them takes the ACL Read, so the next push with states does that.
+    pub(crate) lost: Vec<LostTail>,
+    /// Below this offset, a restore has given the local records the cluster's offsets.
+    pub(crate) restored_below: Offset,
+    /// The ids of the lost logs that it was restored from.
+    pub(crate) replaced: Vec<String>,
+    /// Whether the cluster has records that the log has lost, or may lack some that it has had.
+    pub(crate) has_diverged: bool,
+    /// Whether the pusher of the latest records was also sending states.
+    pub(crate) has_states: bool,
+}
+
+impl Lineage {
+    /// For a log whose first record will be sent to `floor` or beyond.
+    pub(crate) fn starting_at(floor: i64) -> Result<Self> {
+        Ok(Self {
+            floor,
+            records: Some(0),
+            ..Self::unknown_below(floor)?
+        })
+    }
+
+    /// For a log that may have any of the records below `end`.
+    pub(crate) fn unknown_below(end: i64) -> Result<Self> {
+        Ok(Self {
+            id: Uuid::random()?.to_string(),
+            gaps: Gaps::known_from(end),
+            ..Self::default()
+        })
+    }
+
+    /// The lineage after the log has lost its `tail`, and reuses those offsets.
+    pub(crate) fn without(mut self, tail: LostTail) -> Result<Self> {
+        self.id = Uuid::random()?.to_string();
+        self.restored_below = self.restored_below.min(tail.from);
+        self.lost.retain(|earlier| earlier.from < tail.from);
+        self.lost.push(tail);
+        if self.lost.len() > super::ranges::RANGES_MAX {
+            self.lost.remove(0);
+            self.has_diverged = true;
+        }
+        Ok(self)
+    }
+
+    /// The log's records end at the cluster's offset `end`.
+    pub(super) fn encode(&self, end: i64) -> Value {
+        let mut value = json!({
+            "id": self.id,
+            "floor": self.floor,
+            "records": self.records,
+            "restored_below": self.restored_below.0,
+            "replaced": self.replaced,
+            "diverged": self.has_diverged,
+            "states": self.has_states,
+        });
+        self.gaps.encode(end, &mut value);
+        if !self.lost.is_empty() {
+            let pairs = self
+                .lost
+                .iter()
+                .map(|tail| json!([tail.from.0, tail.target_end]));
+            value["lost"] = pairs.collect();
+        }
+        value
+    }
+
+    pub(super) fn decode(value: &Value, target_next: i64) -> Option<Self> {
+        let floor = value["floor"].as_i64()?;
+        let tail = |pair: &Value| {
+            Some(LostTail {
+                from: Offset(number(&pair[0])?),
+                target_end: number(&pair[1])?,
+            })
+        };
+        let lost = value["lost"].as_array().into_iter().flatten();
+        Some(Self {
+            id: value["id"].as_str()?.to_owned(),
+            floor,
+            records: value["records"].as_u64(),
+            gaps: Gaps::decode(value, target_next.max(floor))?,
+            lost: lost.map(tail).collect::<Option<_>>()?,
+            restored_below: Offset(value["restored_below"].as_i64()?),
+            replaced: texts(&value["replaced"])?,
+            has_diverged: value["diverged"].as_bool()?,
+            has_states: value["states"].as_bool()?,
+        })
+    }
+}

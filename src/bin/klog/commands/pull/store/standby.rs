@@ -1,0 +1,103 @@
+//! What a restore leaves in `klog.store`: the store's identity, and a *seal* that reveals any later append.
+
+use std::hash::Hasher;
+use std::path::Path;
+
+use klog::error::{Error, ErrorKind, Result};
+use klog::io::RealFs;
+use klog::manager::Manager;
+use klog::unstable::{Identity, StoreFile, identify, store_file_of};
+use siphasher::sip::SipHasher13;
+
+use crate::cluster::continuity::Writers;
+use crate::cluster::state::State;
+use crate::select::OFFSETS_TOPIC;
+
+/// A hash of each log's end offset and last writer. It is stored, so it must not change.
+fn seal_of(manager: &Manager) -> Result<u64> {
+    let mut logs = manager.logs();
+    logs.retain(|log| &*log.partition().topic != OFFSETS_TOPIC);
+    logs.sort_by(|a, b| a.partition().cmp(b.partition()));
+    let mut hasher = SipHasher13::new();
+    for log in logs {
+        let (mut writers, end) = (Writers::new(&log)?, log.end_offset());
+        writers.reload(&log)?;
+        let writer = writers
+            .before(end)
+            .map(|id| id.to_string())
+            .unwrap_or_default();
+        hasher.write(format!("{} {end} {writer}\n", log.partition()).as_bytes());
+    }
+    Ok(hasher.finish())
+}
+
+/// Fails if anybody has appended to an earlier restore. An update would take those records for the cluster's.
+pub(super) fn check_unwritten(manager: &Manager, dir: &Path) -> Result<()> {
+    match store_file_of(&RealFs, dir)?.restored {
+        Some(seal) if seal != seal_of(manager)? => Err(Error::new(
+            ErrorKind::LogEndMismatch,
+            format!(
+                "{} has changed since it was restored: an application has sent records or fired timers there; pull into a new directory",
+                dir.display()
+            ),
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// A restore keeps the store's id. Its generation counts only once a take-over has recorded it in the cluster.
+pub(super) fn new_generation(of_state: Option<Identity>) -> Result<Identity> {
+    let new = Identity::random()?;
+    Ok(Identity {
+        store: of_state.map_or(new.store, |identity| identity.store),
+        ..new
+    })
+}
+
+/// The directory before a restore.
+pub(super) struct Earlier {
+    file: StoreFile,
+    /// Whether its seal was intact, or it had none.
+    is_unwritten: bool,
+}
+
+impl Earlier {
+    /// `is_resumed` tells that an interrupted restore has changed the logs.
+    pub(super) fn of(manager: &Manager, dir: &Path, is_resumed: bool) -> Result<Self> {
+        let file = store_file_of(&RealFs, dir)?;
+        let is_unwritten =
+            is_resumed || file.restored.is_none() || file.restored == Some(seal_of(manager)?);
+        Ok(Self { file, is_unwritten })
+    }
+
+    /// Stores the `identity` and the seal, once the logs are complete.
+    pub(super) fn replace(
+        self,
+        manager: &Manager,
+        dir: &Path,
+        state: &State,
+        identity: Identity,
+        takes_over: bool,
+    ) -> Result<()> {
+        let seal = Some(seal_of(manager)?);
+        // An update that finds nothing new does not make a trial of the store that has taken over.
+        let is_unchanged = !takes_over
+            && self.file.restored == seal
+            && self.file.identity.is_some()
+            && self.file.identity == state.identity;
+        let file = StoreFile {
+            max_bytes: state.max_bytes,
+            identity: if is_unchanged {
+                self.file.identity
+            } else {
+                Some(identity)
+            },
+            restored: if self.is_unwritten {
+                seal
+            } else {
+                self.file.restored
+            },
+        };
+        identify(manager, dir, &file)
+    }
+}
