@@ -21,6 +21,7 @@ mod local_group;
 mod lost_machine;
 mod mistakes;
 mod moving;
+mod operator;
 mod pull;
 mod push;
 mod recovery;

@@ -1,11 +1,16 @@
 //! An operator's step out of order destroys neither the state in the cluster nor an earlier restore.
 
-use klog::TopicKind::History;
+use klog::TopicKind::{History, Queue, Table};
 use klog::io::RealFs;
+use klog::log::CursorOptions;
 use klog::store::admin::Restore;
+use klog::store::{Message, Setting, When};
+use klog::types::Offset;
 
-use crate::site::Site;
+use crate::harness::wait_until;
+use crate::site::{Site, noise};
 use crate::stores::*;
+use crate::support::engine::log;
 
 #[test]
 fn a_push_of_some_topics_does_not_replace_a_state_that_has_more() {
@@ -86,4 +91,249 @@ fn a_follower_waits_for_the_end_of_a_restore() {
     open(&site, "d").named("boot").send("k", "2").unwrap();
     site.assert_committed("boot-0", "1 2");
     assert!(pusher.0.try_wait().unwrap().is_none(), "{}", site.errors());
+}
+
+fn append(site: &Site, dir: &str, topic: &str, value: &str) {
+    let store = open(site, dir);
+    store
+        .topic(topic, History)
+        .unwrap()
+        .send("k", value)
+        .unwrap();
+    store.close().unwrap();
+}
+
+fn history(site: &Site, dir: &str, topic: &str) -> String {
+    values(&records(&open(site, dir).named(topic)))
+}
+
+/// Makes `klog.store` what klog 0.5.0 writes.
+fn drop_identity(site: &Site, dir: &str) {
+    let released = crate::support::fixture::extract("klog-0.5.0-store");
+    std::fs::copy(
+        released.dir.join("klog.store"),
+        site.path(dir).join("klog.store"),
+    )
+    .unwrap();
+}
+
+#[test]
+fn a_store_in_the_place_of_a_lost_one_is_refused_or_becomes_another_source() {
+    let (site, cluster) = (Site::new(), cluster("early"));
+    let push = format!("push d {cluster} --create --groups");
+    append(&site, "d", "early", "a");
+    site.run(&format!("{push} --source lost"));
+    // The log ids stand in for an identity that is lost.
+    drop_identity(&site, "d");
+    append(&site, "d", "early", "b");
+    site.expect(&push, 0, "pushed early-0 records=1 ");
+    std::fs::remove_dir_all(site.path("d")).unwrap();
+
+    append(&site, "d", "early", "too-soon");
+    let advice = "`klog pull DIR --take-over --source lost`";
+    site.expect(&push, 1, advice);
+    site.expect(&format!("push d {cluster} --status"), 1, advice);
+    let unattended = format!("{push} --continue-after recreated");
+    site.expect(&format!("{unattended} --source lost"), 1, advice);
+    site.expect_all(&unattended, 0, &[advice, "pushed early-0 records=1 "]);
+    site.expect_no_warning(&push);
+    site.run(&format!("pull e {cluster} --take-over --source lost"));
+    assert_eq!(history(&site, "e", "early"), "a b");
+}
+
+#[test]
+fn a_store_stays_its_source_when_all_its_topics_are_created_again() {
+    let (site, cluster) = (Site::new(), cluster("anew"));
+    let push = format!("push d {cluster} --create --groups --source s");
+    append(&site, "d", "anew-a", "a");
+    drop_identity(&site, "d");
+    append(&site, "d", "anew-a", "b");
+    site.run(&push);
+    open(&site, "d").delete_topic("anew-a", WAIT).unwrap();
+    append(&site, "d", "anew-b", "c");
+    site.expect(&push, 0, "topic anew-a leaves the store's state");
+}
+
+#[test]
+fn interleaved_sources_are_told_apart_up_to_a_bound() {
+    let (site, cluster) = (Site::new(), cluster("mixed"));
+    let push =
+        |dir: &str, more: &str| format!("push {dir} {cluster} --create --source {dir}{more}");
+    for round in 0..18 {
+        for (dir, more) in [("one", " --groups"), ("two", "")] {
+            append(&site, dir, "mixed", &format!("{dir}{round}"));
+            site.run(&push(dir, more));
+        }
+    }
+    site.run(&format!("pull e {cluster} --source one"));
+    assert_eq!(history(&site, "e", "mixed"), history(&site, "one", "mixed"));
+    // A store without a state has kept fewer ranges.
+    site.expect(
+        &push("two", " --groups"),
+        0,
+        "cannot list the store's older records",
+    );
+    site.expect(
+        &format!("pull f {cluster} --source two"),
+        1,
+        "the source one also feeds mixed-0",
+    );
+}
+
+#[test]
+fn the_commit_of_another_source_finishes_no_job() {
+    let (site, cluster) = (Site::new(), cluster("theirs"));
+    for dir in ["one", "two"] {
+        let store = open(&site, dir);
+        let queue = declare(&store, "theirs", Queue, |options| {
+            options.groups = vec!["theirs".to_owned()]
+        });
+        queue.send("k", dir).unwrap();
+        site.run(&format!(
+            "push {dir} {cluster} --create --groups --source {dir}"
+        ));
+    }
+    site.assert_committed("theirs-0", "one two");
+    site.consume("theirs-0 read_committed theirs resume");
+    site.run(&format!("pull e {cluster} --take-over --source one"));
+    assert_eq!(
+        jobs(&open(&site, "e").named("theirs"), Some("theirs"), None),
+        ["one"]
+    );
+}
+
+#[test]
+fn a_standby_gets_the_records_that_were_later_than_its_state() {
+    let (site, cluster) = (Site::new(), cluster("hole"));
+    let (push, pull) = (
+        format!("push d {cluster} --create"),
+        format!("pull e {cluster} --groups"),
+    );
+    append(&site, "d", "hole", "a");
+    site.run(&format!("{push} --groups"));
+    append(&site, "d", "hole", "b");
+    site.run(&push);
+    site.kafka("put hole-0 k client");
+    site.run(&pull);
+    site.run(&format!("{push} --groups"));
+    site.run(&pull);
+    assert_eq!(history(&site, "e", "hole"), "a b client");
+    // A plain copy may continue it, and another source takes nothing away that a take-over has included.
+    site.run(&format!("pull e hole {cluster}"));
+    site.run(&format!("pull e {cluster} --take-over"));
+    append(&site, "other", "hole", "other");
+    site.run(&format!("push other {cluster}"));
+    append(&site, "e", "hole", "c");
+    site.run(&format!("push e {cluster} --groups"));
+    site.run(&format!("pull f {cluster} --groups"));
+    assert_eq!(history(&site, "f", "hole"), "a b client c");
+}
+
+#[test]
+fn a_standby_can_be_pushed_to_other_topics_after_each_update() {
+    let (site, relay, cluster) = (Site::new(), cluster("relayed"), cluster("relay"));
+    for value in ["a", "b"] {
+        append(&site, "d", "relay", value);
+        site.run(&format!("push d {cluster} --create --groups"));
+        site.run(&format!("pull e {cluster} --groups"));
+        site.run(&format!(
+            "push e {relay} --create --groups --rename relay=relayed"
+        ));
+    }
+    site.assert_committed("relayed-0", "a b");
+}
+
+#[test]
+fn identical_jobs_that_were_finished_do_not_come_back() {
+    let (site, cluster) = (Site::new(), cluster("equal"));
+    let store = open(&site, "d");
+    let queue = declare(&store, "equal", Queue, |options| {
+        options.max_bytes = Setting::Limit(4 << 20)
+    });
+    let reader = queue.subscribe("equal").unwrap();
+    let mut job = Message::unkeyed("x".repeat(1000));
+    job.timestamp = Some(1_700_000_000_000);
+    for _ in 0..20 {
+        queue.send_all(vec![job.clone(); 100], WAIT).unwrap();
+    }
+    site.run(&format!("push d {cluster} --create"));
+    store.ack(drain(&reader)[1499].token, WAIT).unwrap();
+    wait_until(|| records(&queue).len() < 2000);
+    site.run(&format!("push d {cluster} --groups"));
+    site.run(&format!("pull e {cluster} --groups"));
+    assert_eq!(
+        jobs(&open(&site, "e").named("equal"), Some("equal"), None).len(),
+        500
+    );
+}
+
+#[test]
+fn a_restored_store_has_the_batches_and_segments_of_an_ordinary_one() {
+    let (site, cluster) = (Site::new(), cluster("usual"));
+    let store = open(&site, "d");
+    let events = declare(&store, "usual-events", History, |options| {
+        options.max_bytes = Setting::Limit(4 << 20)
+    });
+    let table = store.topic("usual-table", Table).unwrap();
+    for round in 0..3 {
+        for seed in round * 10..(round + 1) * 10 {
+            events.send("k", noise(seed, 100_000)).unwrap();
+        }
+        let rows = (0..100).map(|key| Message::new(format!("{round}-{key}"), noise(key, 100)));
+        table.send_all(rows.collect(), WAIT).unwrap();
+        site.run(&format!("push d {cluster} --create --groups"));
+    }
+    site.run(&format!("pull e {cluster} --groups"));
+    let read = records(&open(&site, "e").named("usual-events"));
+    assert!(read.len() == 30 && read.iter().all(|record| record.missed == 0));
+    let manager = site.home("e").open();
+    let segments = log(&manager, "usual-events-0").segments();
+    assert!(
+        segments
+            .iter()
+            .all(|segment| segment.size_bytes() <= 256 << 10)
+    );
+    let mut cursor = log(&manager, "usual-table-0").cursor(Offset::ZERO, CursorOptions::default());
+    let rows = cursor.next_records(100).unwrap();
+    assert!(rows.batch_of(0).unwrap().size_bytes < 1300);
+}
+
+#[test]
+fn targets_wait_for_a_kind_and_name_a_collision_once() {
+    let (site, cluster) = (Site::new(), cluster("aims"));
+    append(&site, "d", "aims.a", "a");
+    append(&site, "d", "aims_a", "b");
+    // As in the middle of a declaration.
+    let manager = site.home("d").open();
+    log(&manager, "aims-late-0");
+    manager.close().unwrap();
+    let mut pusher = site.spawn(&format!("push d {cluster} --create --follow"));
+    site.wait_for_error(&mut pusher, "it collides with aims.a");
+    site.assert_committed("aims.a-0", "a");
+    append(&site, "d", "aims-late", "c");
+    site.wait_for_error(&mut pusher, "created topic aims-late");
+    site.assert_committed("aims-late-0", "c");
+    assert!(site.overrides("aims-late").contains("retention.ms=-1"));
+    assert_eq!(
+        site.errors().matches("collides").count(),
+        1,
+        "{}",
+        site.errors()
+    );
+}
+
+#[test]
+fn the_topic_of_the_timers_takes_those_of_a_later_topic() {
+    let (site, cluster) = (Site::new(), cluster("bulky"));
+    let store = open(&site, "d");
+    for (name, bytes) in [("bulky-a", 1), ("bulky-b", 2 << 20)] {
+        let queue = declare(&store, name, Queue, |options| {
+            options.config = vec![("max.message.bytes".to_owned(), (bytes + 1000).to_string())];
+        });
+        let later = When::After(std::time::Duration::from_hours(1));
+        queue
+            .send_later(Message::unkeyed(noise(0, bytes)), later, None, WAIT)
+            .unwrap();
+        site.run(&format!("push d {cluster} --create --groups"));
+    }
 }

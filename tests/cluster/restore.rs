@@ -319,11 +319,8 @@ fn the_reason_is_named_if_there_is_no_store_to_restore() {
         1,
         "2 stores were pushed here; choose one with --source: one (",
     );
-    site.expect(
-        &format!("{pull} --source one"),
-        1,
-        "the source two also feeds none-0",
-    );
+    site.run(&format!("pull first {cluster} --source one"));
+    assert_eq!(values(&records(&open(&site, "first").named("none"))), "one");
     site.append("e", "other-0", "x");
     site.expect(
         &format!("{pull} --source two"),

@@ -194,6 +194,10 @@ impl Site {
         String::from_utf8(output.stderr).unwrap()
     }
 
+    pub(crate) fn output(&self, line: &str) -> std::process::Output {
+        self.command(line).output().unwrap()
+    }
+
     pub(crate) fn succeeds(&self, line: &str) -> bool {
         self.command(line).output().unwrap().status.success()
     }

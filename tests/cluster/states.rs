@@ -6,7 +6,7 @@ use std::time::Duration;
 use klog::TopicKind::{History, Queue, Table};
 use klog::io::RealFs;
 use klog::store::admin::Restore;
-use klog::store::{Message, Nack, Setting, When};
+use klog::store::{Message, Nack, Setting, StoreOptions, When};
 use klog::{ErrorKind, Store};
 
 use crate::harness::wait_until;
@@ -118,6 +118,10 @@ fn a_state_that_the_cluster_has_compacted_away_is_not_restored_silently() {
     Restore::begin(&RealFs, &site.path("e")).unwrap();
     let refusal = Store::open(site.path("e")).unwrap_err();
     assert_eq!(refusal.kind(), ErrorKind::CorruptState, "{refusal}");
+    let mut reading = StoreOptions::default();
+    reading.read_only = true;
+    let refusal = Store::open_with(site.path("e"), &reading, WAIT).unwrap_err();
+    assert!(refusal.message().contains("has not finished"), "{refusal}");
     site.expect(&format!("pull e gone {cluster}"), 1, "has not finished");
     site.expect(&format!("{pull} --skip-gaps"), 0, "only later values");
     assert_eq!(get(&open(&site, "e").named("gone"), "k"), "-");

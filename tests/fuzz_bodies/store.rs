@@ -64,14 +64,19 @@ pub(super) fn file(data: &[u8]) {
         },
     );
     put(&disk, &path, &content);
-    match start(&disk) {
+    let opened = start(&disk);
+    let is_opened = opened.is_ok();
+    match opened {
         Ok(process) => assert_eq!(
             process.store().status(&Patience::NONE).unwrap().topics[0].records,
             3
         ),
         Err(error) => assert_eq!(error.kind(), ErrorKind::InvalidConfig),
     }
-    assert_eq!(get(&disk, &path), Some(content));
+    // Only a valid file without an identity is replaced, by one that has it.
+    let stored = get(&disk, &path).unwrap();
+    let has_identity = |bytes: &[u8]| String::from_utf8_lossy(bytes).contains("\ngeneration=");
+    assert!(stored == content || is_opened && has_identity(&stored));
 }
 
 pub(super) fn file_seeds() -> Vec<Vec<u8>> {

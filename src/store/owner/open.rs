@@ -30,9 +30,9 @@ use crate::config::{ConfigSet, Resolved};
 use crate::error::Result;
 use crate::format::names::CLUSTER_METADATA_TOPIC;
 use crate::format::{meta_properties, store_file};
-use crate::io::{FileSystem, Stopwatch, exists};
+use crate::io::{FileSystem, Stopwatch};
 use crate::log::FindingKind;
-use crate::manager::{Access, Manager, ManagerOptions, read_stored_limit};
+use crate::manager::{Access, Manager, ManagerOptions, read_store_file};
 use crate::store::{Setting, StoreOptions};
 
 /// Kafka's defaults suit a broker that runs for months. A store must return space within seconds, and recover quickly after a kill.
@@ -184,12 +184,13 @@ impl Engine {
                 context.warn(format_args!("recovered {place}: {}", finding.text));
             }
         }
-        let stored = read_stored_limit(context.fs(), dir).ok();
+        let file = read_store_file(context.fs(), dir).ok();
+        let stored = file.map(|file| file.max_bytes);
         if limit != Setting::Keep && stored != Some(context.limit()) {
             store_limit(context, context.limit())?;
-        } else if !exists(context.fs(), &dir.join(store_file::FILE))? {
-            // The file marks the directory as a store's. A full disk must not keep consumers out for that.
-            let marked = manager.store_limit(dir, None);
+        } else if let Some(file) = file.filter(|file| file.identity.is_none()) {
+            // The file marks the directory as a store's, and identifies it. A full disk must not keep consumers out for that.
+            let marked = manager.store_limit(dir, file.max_bytes);
             marked.or_else(|e| if e.lacks_space() { Ok(()) } else { Err(e) })?;
         }
         self.sessions.remove_stale_locks();

@@ -326,16 +326,31 @@ impl Ledger {
             .map(String::as_str)
     }
 
-    /// The progress of the other sources that have sent records to a partition.
-    pub(crate) fn others_in<'a>(
-        &'a self,
-        source: &'a str,
-        target: &'a TopicPartition,
-    ) -> impl Iterator<Item = Entry<'a>> {
+    /// The other sources that feed a partition of the topic with `id`, each with the offsets that may have its records.
+    pub(crate) fn others_in(
+        &self,
+        source: &str,
+        target: &TopicPartition,
+        id: Option<Uuid>,
+    ) -> Vec<(&str, Range<i64>)> {
         let suffix = format!("-{}", target.partition);
-        self.entries().filter(move |entry| {
-            entry.source != source && entry.target == &*target.topic && entry.log.ends_with(&suffix)
-        })
+        let feeds = |entry: &Entry<'_>| {
+            let is_same_topic = id.zip(entry.progress.target_id).is_none_or(|(a, b)| a == b);
+            entry.source != source
+                && entry.target == &*target.topic
+                && entry.log.ends_with(&suffix)
+                && is_same_topic
+        };
+        let offsets = |progress: &Progress| match &progress.lineage {
+            Some(lineage) if lineage.is_plain => lineage.began..i64::MAX,
+            Some(lineage) => lineage.began..progress.target_next,
+            None => 0..progress.target_next,
+        };
+        let others = self
+            .entries()
+            .filter(feeds)
+            .map(|entry| (entry.source, offsets(entry.progress)));
+        others.filter(|(_, offsets)| !offsets.is_empty()).collect()
     }
 
     pub(crate) fn unreadable(&self, key: &str) -> Option<Unreadable> {

@@ -5,7 +5,7 @@ use klog::format::uuid::Uuid;
 use klog::types::Offset;
 use serde_json::{Value, json};
 
-use super::ranges::{Gaps, number};
+use super::ranges::{Counts, Gaps, number};
 use super::state::texts;
 
 /// Records that a log has lost after they were pushed, and whose place in the cluster is not known yet.
@@ -23,11 +23,14 @@ pub(crate) struct Lineage {
     pub(crate) id: String,
     /// The earlier records are not from this log.
     pub(crate) floor: i64,
-    /// How many of the log's records were sent since then, if that is known.
-    pub(crate) records: Option<u64>,
+    /// The source has sent nothing to the partition before this offset, for this log or an earlier one of its name.
+    pub(crate) began: i64,
+    pub(crate) counts: Counts,
     pub(crate) gaps: Gaps,
     /// In ascending order. Finding them takes the ACL Read, so the next push with states does that.
     pub(crate) lost: Vec<LostTail>,
+    /// Whether a push without transactions may have sent records after the last that the progress has. No marker follows that one.
+    pub(crate) is_plain: bool,
     /// Below this offset, a restore has given the local records the cluster's offsets.
     pub(crate) restored_below: Offset,
     /// The ids of the lost logs that it was restored from.
@@ -43,7 +46,7 @@ impl Lineage {
     pub(crate) fn starting_at(floor: i64) -> Result<Self> {
         Ok(Self {
             floor,
-            records: Some(0),
+            counts: Counts::ZERO,
             ..Self::unknown_below(floor)?
         })
     }
@@ -52,9 +55,24 @@ impl Lineage {
     pub(crate) fn unknown_below(end: i64) -> Result<Self> {
         Ok(Self {
             id: Uuid::random()?.to_string(),
+            began: end,
             gaps: Gaps::known_from(end),
             ..Self::default()
         })
+    }
+
+    /// Makes this new lineage the successor of an `earlier` one in the same partition.
+    pub(crate) fn after(self, earlier: Self) -> Self {
+        Self {
+            began: self.began.min(earlier.began),
+            counts: Counts {
+                sent: earlier.counts.sent,
+                ..self.counts
+            },
+            is_plain: earlier.is_plain,
+            replaced: earlier.replaced,
+            ..self
+        }
     }
 
     /// The lineage after the log has lost its `tail`, and reuses those offsets.
@@ -75,13 +93,19 @@ impl Lineage {
         let mut value = json!({
             "id": self.id,
             "floor": self.floor,
-            "records": self.records,
             "restored_below": self.restored_below.0,
             "replaced": self.replaced,
             "diverged": self.has_diverged,
             "states": self.has_states,
         });
+        if self.began != self.floor {
+            value["began"] = self.began.into();
+        }
+        self.counts.encode(&mut value);
         self.gaps.encode(end, &mut value);
+        if self.is_plain {
+            value["plain"] = true.into();
+        }
         if !self.lost.is_empty() {
             let pairs = self
                 .lost
@@ -104,9 +128,11 @@ impl Lineage {
         Some(Self {
             id: value["id"].as_str()?.to_owned(),
             floor,
-            records: value["records"].as_u64(),
+            began: value["began"].as_i64().unwrap_or(floor),
+            counts: Counts::decode(value),
             gaps: Gaps::decode(value, target_next.max(floor))?,
             lost: lost.map(tail).collect::<Option<_>>()?,
+            is_plain: value["plain"] == true,
             restored_below: Offset(value["restored_below"].as_i64()?),
             replaced: texts(&value["replaced"])?,
             has_diverged: value["diverged"].as_bool()?,

@@ -92,10 +92,11 @@ impl Gaps {
         self.undone.contains(offset) || self.foreign.contains(offset)
     }
 
-    /// Notes the offsets that one transaction has `sent`. The log's earlier records end at `end`.
-    pub(crate) fn add_transaction(&mut self, end: i64, sent: &RangeSet) {
-        // If a transaction has sent the last record, its marker is among the next offsets. So a gap of one holds nothing else.
-        let mut has_marker = end > self.known_from.max(self.checked_below);
+    /// Notes the offsets that one transaction has `sent`. The log's earlier records end at `end`, and `is_marked` says that a
+    /// transaction has sent the last of them.
+    pub(crate) fn add_transaction(&mut self, end: i64, is_marked: bool, sent: &RangeSet) {
+        // Its marker is among the next offsets. So a gap of one holds nothing else.
+        let mut has_marker = is_marked && end > self.known_from.max(self.checked_below);
         let mut end = end.max(self.known_from);
         for range in sent.iter() {
             if range.start > end + i64::from(has_marker) {
@@ -172,6 +173,47 @@ impl Gaps {
     }
 }
 
+/// How many records a source has sent for a log, as far as that is known. A restore finds out from these whether the cluster has
+/// compacted any.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Counts {
+    pub(crate) sent: Option<u64>,
+    /// Those outside the gaps. A take-over counts them anew.
+    pub(crate) kept: Option<u64>,
+}
+
+impl Counts {
+    pub(crate) const ZERO: Self = Self {
+        sent: Some(0),
+        kept: Some(0),
+    };
+
+    pub(crate) fn add(&mut self, records: u64) {
+        for count in [&mut self.sent, &mut self.kept].into_iter().flatten() {
+            *count += records;
+        }
+    }
+
+    pub(super) fn encode(self, object: &mut Value) {
+        object["records"] = self.sent.into();
+        if self.kept != self.sent {
+            object["kept"] = self.kept.into();
+        }
+    }
+
+    pub(super) fn decode(object: &Value) -> Self {
+        let sent = object["records"].as_u64();
+        Self {
+            sent,
+            kept: object.get("kept").map_or(sent, Value::as_u64),
+        }
+    }
+}
+
+pub(crate) fn overlap(a: &Range<i64>, b: &Range<i64>) -> bool {
+    a.start.max(b.start) < a.end.min(b.end)
+}
+
 /// No offset is so high that adding another overflows.
 pub(super) fn number(value: &Value) -> Option<i64> {
     value
@@ -190,7 +232,7 @@ mod tests {
             match content {
                 'o' => sent.insert(offset..offset + 1),
                 '|' => {
-                    gaps.add_transaction(end, &sent);
+                    gaps.add_transaction(end, true, &sent);
                     end = std::mem::take(&mut sent)
                         .iter()
                         .last()

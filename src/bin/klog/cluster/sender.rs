@@ -159,7 +159,7 @@ pub(crate) struct Sender {
     pub(crate) ids: TopicIds,
     /// The name of the codec that it compresses with.
     pub(crate) codec: String,
-    is_transactional: bool,
+    pub(crate) is_transactional: bool,
     /// Bytes of keys and headers since the last flush.
     uncounted: Cell<usize>,
     timeout: Duration,

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use siphasher::sip::SipHasher13;
 
 use super::offset_map::{OffsetMap, Place, Run};
-use super::ranges::{Gaps, number};
+use super::ranges::{Counts, Gaps, number};
 
 /// klog 0.4.0 ignores a record of this version without a warning.
 const VERSION: i64 = 2;
@@ -65,8 +65,7 @@ pub(crate) struct LogState {
     /// The cluster's offsets of the local offset 0, and of the end.
     pub(crate) target_floor: i64,
     pub(crate) target_end: i64,
-    /// How many records were sent between them, if that is known.
-    pub(crate) records: Option<u64>,
+    pub(crate) counts: Counts,
     pub(crate) gaps: Gaps,
     /// By group, the offset that the cluster has with this state. A higher one is from a consumer.
     pub(crate) committed: BTreeMap<String, i64>,
@@ -135,6 +134,11 @@ impl LogState {
             .unwrap_or(without_record(self.target_floor))
     }
 
+    /// The cluster's offsets that a restore needs, and in which other sources' records cannot be told from the log's.
+    pub(crate) fn unknown_offsets(&self) -> Range<i64> {
+        self.place_of(self.snapshot.offsets.start).offset..self.gaps.known_from.min(self.target_end)
+    }
+
     fn encode(&self, name: &TopicPartition, parts: &mut Parts) {
         let LogSnapshot {
             offsets,
@@ -153,8 +157,8 @@ impl LogState {
             "lineage": self.lineage,
             "target_floor": self.target_floor,
             "target_end": self.target_end,
-            "records": self.records,
         });
+        self.counts.encode(&mut log);
         self.gaps.encode(self.target_end, &mut log);
         parts.insert(format!("{HEAD} {name}"), log.to_string());
 
@@ -216,7 +220,7 @@ impl LogState {
             map: OffsetMap::default(),
             target_floor: number(&value["target_floor"])?,
             target_end: number(&value["target_end"])?,
-            records: value["records"].as_u64(),
+            counts: Counts::decode(value),
             gaps: Gaps::decode(value, number(&value["target_end"])?)?,
             committed: BTreeMap::new(),
         })

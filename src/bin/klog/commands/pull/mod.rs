@@ -120,6 +120,9 @@ fn pull(args: &PullArgs) -> Exit {
             return Ok(());
         }
         destination.check_finished()?;
+        if let Some(dir) = crate::store::dir_of(&select::split(&args.dir)) {
+            store::unseal(&puller.manager, dir)?;
+        }
         puller.session(activity)
     });
     let line = |(partition, records)| {

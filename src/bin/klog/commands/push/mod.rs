@@ -100,6 +100,7 @@ fn push(args: &PushArgs) -> Exit {
         suspects: BTreeMap::new(),
         held: BTreeMap::new(),
         reported: BTreeSet::new(),
+        undeclared: BTreeSet::new(),
         batch_bytes_max: 1 << 20,
         retry_pause: settings.timeout,
         refreshed_at: Cell::new(SystemClock.now()),
@@ -164,6 +165,11 @@ fn await_restore(dirs: &[PathBuf], args: &PushArgs) -> bool {
     has_waited
 }
 
+/// Whether a log has neither a kind nor records.
+fn is_blank(log: &Log) -> bool {
+    log.config().kind().is_none() && log.end_offset() == Offset::ZERO
+}
+
 /// What outlives a session.
 struct Pusher<'a> {
     args: &'a PushArgs,
@@ -190,6 +196,8 @@ struct Pusher<'a> {
     held: BTreeMap<TopicPartition, Held>,
     /// The errors of stuck logs that a follower has printed.
     reported: BTreeSet<String>,
+    /// The topics of a store whose targets are not created yet. Their kind decides the configuration, and is stored after their logs.
+    undeclared: BTreeSet<String>,
     /// Lowered when a topic whose limit is unknown refuses a batch.
     batch_bytes_max: i64,
     /// How long a session lasts before it tries stuck logs again.
@@ -208,13 +216,9 @@ impl Pusher<'_> {
 
     fn logs(&self) -> Vec<Arc<Log>> {
         let mut logs = self.manager.logs();
-        // A store creates a topic's logs before it stores their kind, which decides the configuration of the target.
-        let is_declared = |log: &Log| {
-            log.config().kind().is_some()
-                || log.end_offset() > Offset::ZERO
-                || crate::store::dir_of(&self.dirs).is_none()
-        };
-        logs.retain(|log| self.is_wanted(log.partition()) && is_declared(log));
+        let is_awaited =
+            |log: &Log| self.undeclared.contains(&*log.partition().topic) && is_blank(log);
+        logs.retain(|log| self.is_wanted(log.partition()) && !is_awaited(log));
         logs
     }
 

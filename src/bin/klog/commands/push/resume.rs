@@ -97,8 +97,15 @@ impl Pusher<'_> {
         let accepted = &self.args.continue_after;
         let mut progress = progress.clone();
         if is_store && progress.lineage.is_none() {
-            progress.lineage = Some(Lineage::unknown_below(progress.target_next)?);
+            progress.lineage = Some(Lineage {
+                began: 0,
+                ..Lineage::unknown_below(progress.target_next)?
+            });
         }
+        stream.state.may_repeat = progress
+            .lineage
+            .as_ref()
+            .is_some_and(|lineage| lineage.is_plain);
         let resumed = stream.resume(&progress, end.map(|(_, end)| end), self.resume_at, accepted);
         if stored.is_none() {
             stream.problems.warnings.push(format!(

@@ -1,5 +1,6 @@
 //! One round of `klog push`: a transaction with the next records, their progress, and the state of a store.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use klog::TopicKind;
@@ -11,6 +12,7 @@ use super::session::Session;
 use super::stream::{Sending, Stream};
 use crate::cluster::client::Event;
 use crate::cluster::fault::{Outcome, Stopwatch};
+use crate::cluster::sender::Sender;
 
 /// The size of a transaction adapts within these bounds, so that it commits in time on a slow link too.
 pub(super) const TRANSACTION_BYTES_MIN: usize = 128 << 10;
@@ -51,6 +53,27 @@ impl Pusher<'_> {
         Ok(self.note_committed(&mut session.streams, seen_at))
     }
 
+    /// Records that the streams will send without transactions. A restore then takes no unrecorded record for another client's.
+    pub(super) fn announce_plain(
+        &self,
+        sender: &Sender,
+        source: &str,
+        streams: &mut [Stream],
+    ) -> Outcome<()> {
+        sender.transaction(|| {
+            for stream in streams {
+                if stream.note_plain() {
+                    sender.send_text(
+                        &self.progress_log,
+                        &stream.key(source),
+                        &stream.progress.encode(&self.place),
+                    )?;
+                }
+            }
+            Ok(())
+        })
+    }
+
     /// Returns the budget that the busiest stream has used.
     fn transaction(&self, session: &mut Session, seen_at: Option<TimestampMs>) -> Outcome<usize> {
         let Session {
@@ -72,7 +95,12 @@ impl Pusher<'_> {
         due.sort_by_key(|at| comes_last(&streams[*at]));
         let starts: Vec<Offset> = streams.iter().map(|stream| stream.progress.next).collect();
         let is_config_fresh = session.age.elapsed() < CONFIG_LIFETIME;
-        let is_exact = self.obstacle_to_states().is_none();
+        let is_alone = streams
+            .iter()
+            .map(|stream| &stream.target)
+            .collect::<BTreeSet<_>>()
+            .len()
+            == streams.len();
         let mut bytes = 0;
         sender.transaction(|| {
             let mut has_backlog = false;
@@ -100,7 +128,7 @@ impl Pusher<'_> {
             for (stream, start) in streams.iter_mut().zip(starts) {
                 if stream.is_dirty {
                     seen_at.inspect(|time| stream.note_seen(*time));
-                    stream.note_acknowledged(sender, start, is_exact);
+                    stream.note_acknowledged(sender, start, is_alone);
                     let progress = stream.progress.encode(&self.place);
                     sender.send_text(&self.progress_log, &stream.key(source), &progress)?;
                 }

@@ -88,14 +88,7 @@ fn find(
     config: &TopicConfig,
     wanted: Fingerprint,
 ) -> Outcome<Option<i64>> {
-    let alike = find_alike(
-        client,
-        stream,
-        config,
-        wanted,
-        stream.progress.next,
-        stream.progress.target_next,
-    )?;
+    let alike = find_alike(client, stream, config, wanted, None)?;
     // The log may have deleted some of the earlier ones. Counting from the end then finds it, if the log has all later ones.
     let lineage = stream.progress.lineage.as_ref();
     let is_exact = lineage
@@ -132,7 +125,7 @@ pub(super) fn end_of_kept(
         return Ok(Some(last.offset.next().0));
     }
     let start = await_markers(client, stream)?;
-    let alike = find_alike(client, stream, config, last, tail.from, tail.target_end)?;
+    let alike = find_alike(client, stream, config, last, Some(tail))?;
     // Further identical records may be lost ones, or earlier ones that the log has deleted.
     let has_all = log.start_offset() == Offset::ZERO
         && start <= floor
@@ -166,16 +159,17 @@ impl Alike {
     }
 }
 
-/// Searches below `local_end` and `target_end`. After the wanted record, it stops at the first one with a later timestamp.
+/// Searches up to the end of a lost `tail`. Without one, it stops after the wanted record at the first one with a later timestamp.
 fn find_alike(
     client: &Client,
     stream: &Stream,
     config: &TopicConfig,
     wanted: Fingerprint,
-    local_end: Offset,
-    target_end: i64,
+    tail: Option<LostTail>,
 ) -> Outcome<Alike> {
     let (log, target) = (&stream.log, &stream.target);
+    let local_end = tail.map_or(stream.progress.next, |tail| tail.from);
+    let target_end = tail.map_or(stream.progress.target_next, |tail| tail.target_end);
     let has_time = wanted.timestamp > 0 && keeps_times(config);
     let is_alike = |other: Fingerprint| {
         other.hash == wanted.hash && (!has_time || other.timestamp == wanted.timestamp)
@@ -199,7 +193,8 @@ fn find_alike(
                 rdkafka::topic_partition_list::TopicPartitionListElem::offset,
             );
     }
-    let is_past = |other: Fingerprint| !has_time || other.timestamp > wanted.timestamp;
+    let is_past =
+        |other: Fingerprint| tail.is_none() && (!has_time || other.timestamp > wanted.timestamp);
     let mut alike = Alike {
         earlier: 0,
         later: 0,

@@ -12,7 +12,7 @@ use super::resume::{self, Known};
 use super::round::TRANSACTION_BYTES_MIN;
 use super::store::{self, States};
 use super::stream::{Stream, target_of};
-use super::{Pusher, Stuck, targets};
+use super::{Pusher, Stuck, is_blank, targets};
 use crate::cluster::client::{Client, POLL};
 use crate::cluster::fault::{Activity, Fault, Outcome, Stopwatch};
 use crate::cluster::ledger::{Ledger, encode_claim};
@@ -157,9 +157,23 @@ impl Pusher<'_> {
     }
 
     /// As [`Self::streams`]. A follower waits for the first log.
-    fn await_streams(&self) -> Outcome<(Vec<Stream>, Stuck)> {
+    fn await_streams(&mut self, client: &Client) -> Outcome<(Vec<Stream>, Stuck)> {
         loop {
-            let (streams, stuck) = self.streams()?;
+            self.undeclared.clear();
+            let (mut streams, stuck) = self.streams()?;
+            if self.args.create && crate::store::dir_of(&self.dirs).is_some() {
+                for topic in
+                    streams.chunk_by(|a, b| a.log.partition().topic == b.log.partition().topic)
+                {
+                    if topic.iter().all(|stream| is_blank(&stream.log))
+                        && client.partitions(&topic[0].target.topic)?.is_none()
+                    {
+                        self.undeclared
+                            .insert(topic[0].log.partition().topic.to_string());
+                    }
+                }
+                streams.retain(|stream| !self.undeclared.contains(&*stream.log.partition().topic));
+            }
             if !streams.is_empty() || !stuck.is_empty() || !self.args.connect.follow {
                 return Ok((streams, stuck));
             }
@@ -174,7 +188,7 @@ impl Pusher<'_> {
             self.claim_local_group(false)?;
         }
         let (client, progress_topic) = (self.connect()?, &self.args.progress_topic);
-        let (mut streams, mut stuck) = self.await_streams()?;
+        let (mut streams, mut stuck) = self.await_streams(&client)?;
         self.sends_states = self.can_send_states();
         let logs = self.watched_logs();
         let timers = self.timers();
@@ -237,6 +251,7 @@ impl Pusher<'_> {
         }
         self.prepare_streams(&reader, &mut streams, &configs)?;
         if self.args.at_least_once {
+            self.announce_plain(&sender, &source, &mut streams)?;
             client.assign(&[(&self.progress_log, rdkafka::Offset::Offset(claim_offset))])?;
         }
         let identity = self.directory()?.file.identity;
@@ -287,7 +302,10 @@ impl Pusher<'_> {
         for stream in streams {
             let config = &configs[&*stream.target.topic];
             if self.sends_states {
-                store::undo_lost_tails(reader, stream, config)?;
+                match store::undo_lost_tails(reader, stream, config) {
+                    Err(Fault::Fatal(error)) => stream.problems.stuck = Some(error),
+                    undone => undone?,
+                }
             }
             targets::warn_of_retention(stream, config);
             targets::warn_of_kind(stream, config);

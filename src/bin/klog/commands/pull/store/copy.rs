@@ -12,7 +12,7 @@ use rdkafka::message::Message;
 use super::plan::LogPlan;
 use crate::cluster::client::{Client, POLL};
 use crate::cluster::fault::{Activity, Fault, Outcome, Stopwatch, fatal};
-use crate::cluster::fingerprint::{Fingerprint, in_range, last_record};
+use crate::cluster::fingerprint::{Fingerprint, committed_cursor, last_record};
 use crate::cluster::state::{State, drops_finished};
 use crate::cluster::tombstones::may_have_expired;
 use crate::cluster::topics::Topics;
@@ -67,22 +67,25 @@ fn refuse_gap<T>(gap: &str) -> Outcome<T> {
     fatal(ErrorKind::OffsetOutOfRange, text)
 }
 
-/// Whether an earlier restore has all of the plan's records below its end, and no others. That changes if the store goes back to a
-/// backup. The cluster's partition starts at `start`.
-fn is_prefix(plan: &LogPlan<'_>, log: &Arc<Log>, start: Offset) -> Outcome<bool> {
+/// Where an update continues an earlier restore: at its end, or at its first batch with a record that the store has lost since.
+fn continuation(plan: &LogPlan<'_>, log: &Arc<Log>, earlier: Earlier) -> Outcome<Offset> {
+    let offsets = log.start_offset().0..log.end_offset().0;
     for range in plan
         .excluded
-        .within(log.start_offset().0..log.end_offset().0)
+        .within(offsets)
+        .filter(|_| earlier == Earlier::Trimmed)
     {
-        if in_range(log, Offset(range.start)..Offset(range.end))
-            .next()
-            .transpose()?
-            .is_some()
+        let mut cursor = committed_cursor(log, Offset(range.start));
+        let records = cursor.next_records(1)?;
+        if let Some(batch) = records.batch_of(0)
+            && records
+                .get(0)
+                .is_some_and(|record| record.offset.0 < range.end)
         {
-            return Ok(false);
+            return Ok(batch.base_offset.max(log.start_offset()));
         }
     }
-    Ok(log.start_offset() <= plan.offsets.start.max(start))
+    Ok(log.end_offset())
 }
 
 /// Returns a test of whether the record with a key is copied. A pull of some `topics` leaves out the timers of the others.
@@ -108,14 +111,15 @@ impl Puller<'_> {
         plan: &LogPlan<'_>,
         is_resumed: bool,
     ) -> Outcome<()> {
-        if let Ok(log) = self.manager.log(plan.name)
-            && let start = await_end(client, plan)?
-            && let Some(gap) = describe_gap(plan, log.end_offset(), start)
-            && self.earlier_records(plan, &log, start, is_resumed)? != Earlier::Replaced
-        {
-            return refuse_gap(&gap);
+        let Ok(log) = self.manager.log(plan.name) else {
+            return Ok(());
+        };
+        let start = await_end(client, plan)?;
+        match self.earlier_records(plan, &log, start, is_resumed)? {
+            Earlier::Replaced => Ok(()),
+            earlier => describe_gap(plan, continuation(plan, &log, earlier)?, start)
+                .map_or(Ok(()), |gap| refuse_gap(&gap)),
         }
-        Ok(())
     }
 
     /// Fails unless an existing log is an earlier copy that nobody has appended to.
@@ -188,7 +192,15 @@ impl Puller<'_> {
             return Ok(Earlier::Replaced);
         }
         let is_backup = !self.args.demands_store() && !is_resumed;
-        if !is_backup && !is_prefix(plan, log, start)? {
+        // A store that has gone back to a backup needs older records again. An interrupted take-over may have passed records that a
+        // later state has, to reach those of other clients.
+        let lacks_start = log.start_offset() > plan.offsets.start.max(start);
+        let foreign = plan
+            .gaps
+            .foreign
+            .within(plan.offsets.start.0..log.end_offset().0);
+        let may_have_hole = is_resumed && start <= log.start_offset() && foreign.count() > 0;
+        if !is_backup && (lacks_start || may_have_hole) {
             return Ok(Earlier::Replaced);
         }
         if drops_finished(&plan.state.snapshot.declaration) {
@@ -200,10 +212,12 @@ impl Puller<'_> {
                 }
             }
         }
-        Ok(match log.end_offset() {
-            _ if is_backup => Earlier::Kept,
-            end if end <= plan.offsets.start => Earlier::Replaced,
-            _ => Earlier::Trimmed,
+        Ok(if is_backup {
+            Earlier::Kept
+        } else if continuation(plan, log, Earlier::Trimmed)? <= plan.offsets.start {
+            Earlier::Replaced
+        } else {
+            Earlier::Trimmed
         })
     }
 
@@ -224,7 +238,11 @@ impl Puller<'_> {
         let first = plan.offsets.start;
         let earlier = self.earlier_records(plan, &log, start, is_resumed)?;
         let is_new = earlier == Earlier::Replaced;
-        let needed = if is_new { first } else { log.end_offset() };
+        let needed = if is_new {
+            first
+        } else {
+            continuation(plan, &log, earlier)?
+        };
         let start = start.min(plan.offsets.end);
         if let Some(gap) = describe_gap(plan, needed, start) {
             if !is_new && !self.args.skip_gaps {
@@ -234,8 +252,13 @@ impl Puller<'_> {
         }
         if is_new && log.end_offset().max(first).max(start) > Offset::ZERO {
             manager.truncate_fully(&log, first.max(start), None)?;
-        } else if earlier == Earlier::Trimmed && log.start_offset() < first {
-            manager.delete_records(&log, first)?;
+        } else if earlier == Earlier::Trimmed {
+            if needed < log.end_offset() {
+                manager.truncate_to(&log, needed)?;
+            }
+            if log.start_offset() < first {
+                manager.delete_records(&log, first)?;
+            }
         }
         Ok((log, earlier))
     }

@@ -71,13 +71,11 @@ impl Rivals {
                     is_own: rival.is_own || is_own,
                 };
                 rivals.first.get_or_insert(Offset(at));
-                later += u64::from(is_own && plan.later.contains(&at));
+                later += u64::from(is_own && at >= plan.state.target_end);
             }
             Ok(at + 1 < last_end)
         })?;
-        // A take-over starts another count.
-        let counts = (plan.lineage.records.zip(plan.state.records))
-            .filter(|_| plan.lineage.id == plan.state.lineage);
+        let counts = plan.lineage.counts.sent.zip(plan.state.counts.sent);
         rivals.is_incomplete = counts.is_some_and(|(sent, in_state)| in_state + later < sent);
         Ok(rivals)
     }
@@ -146,7 +144,7 @@ impl<'a> Search<'a> {
             later.latest = Some(offset);
         }
         let is_own = !self.plan.gaps.foreign.contains(offset.0);
-        self.count += u64::from(is_own);
+        self.count += 1;
         self.count_in_state += u64::from(is_own && offset.0 < self.plan.state.target_end);
         if Some(offset) > self.plan.rivals.first {
             return;
@@ -160,7 +158,7 @@ impl<'a> Search<'a> {
     }
 
     fn end(mut self) -> LaterKeys {
-        self.later.is_uncompacted |= Some(self.count_in_state) == self.plan.state.records;
+        self.later.is_uncompacted |= Some(self.count_in_state) == self.plan.state.counts.kept;
         self.later
             .keys
             .retain(|_, key| key.latest < Some(key.rival.last));

@@ -27,13 +27,14 @@ use crate::cluster::fault::{Activity, Fault, Outcome, fatal};
 use crate::cluster::ledger::Ledger;
 use crate::cluster::lineage::Lineage;
 use crate::cluster::native::Operation;
-use crate::cluster::ranges::{Gaps, RANGES_MAX};
+use crate::cluster::ranges::{Counts, Gaps, RANGES_MAX};
 use crate::cluster::state::State;
 use crate::output::terminal::warn_once;
 pub(super) use destination::Destination;
 use later::LaterKeys;
 use plan::LogPlan;
 use standby::Earlier;
+pub(super) use standby::unseal;
 use survey::{Observed, Verdict};
 use take_over::{Restored, TakeOver};
 
@@ -223,7 +224,13 @@ impl Puller<'_> {
     ) -> Outcome<Verdict<Vec<LogPlan<'s>>>> {
         let mut plans = Vec::new();
         for log in &state.logs {
-            plans.push(or_decline!(LogPlan::new(client, observed, progress, log)?));
+            plans.push(or_decline!(LogPlan::new(
+                client,
+                observed,
+                progress,
+                log,
+                self.args.take_over
+            )?));
         }
         // Without a state, a pusher may commit positions that belong to the later records.
         if !plans.iter().any(LogPlan::has_later_records) {
@@ -411,17 +418,26 @@ fn declare(restore: &Restore<'_>, state: &State, copies: &[Copied<'_>]) -> Resul
 impl Copied<'_> {
     fn as_pushed(&self) -> Result<Restored> {
         let plan = &self.plan;
+        // The records of other clients that were copied are the store's now.
+        let left_out = plan
+            .gaps
+            .foreign
+            .iter()
+            .flat_map(|gap| plan.excluded.within(gap));
         let mut gaps = Gaps {
+            foreign: left_out.collect(),
             checked_below: plan.seen_end,
             ..plan.gaps.clone()
         };
         gaps.bound_foreign(RANGES_MAX);
         let is_exact = gaps.undo([]);
+        let uncounted = plan.state.counts.kept.filter(|_| !plan.includes_others());
         let lineage = Lineage {
-            records: (self.later.records).or(plan
-                .state
-                .records
-                .filter(|_| plan.offsets.end.0 == plan.state.target_end)),
+            began: plan.lineage.began.min(plan.state.target_floor),
+            counts: Counts {
+                sent: plan.lineage.counts.sent,
+                kept: self.later.records.or(uncounted),
+            },
             gaps,
             restored_below: self.log.end_offset(),
             has_states: true,

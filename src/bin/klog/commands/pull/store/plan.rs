@@ -12,9 +12,9 @@ use super::later::Rivals;
 use super::survey::{Observed, Verdict, target_of};
 use crate::cluster::client::Client;
 use crate::cluster::fault::Outcome;
-use crate::cluster::ledger::{Entry, Ledger, progress_key};
+use crate::cluster::ledger::{Ledger, progress_key};
 use crate::cluster::lineage::Lineage;
-use crate::cluster::ranges::{Gaps, RangeSet};
+use crate::cluster::ranges::{Gaps, RangeSet, overlap};
 use crate::cluster::state::{LogState, Unconsumed, drops_finished};
 use crate::options::args::CodecName;
 
@@ -40,6 +40,7 @@ pub(super) struct LogPlan<'a> {
     pub(super) lost_jobs: u64,
     /// Whether other clients have appended records, or have advanced a group.
     pub(super) has_moved_on: bool,
+    has_other_sources: bool,
 }
 
 impl<'a> LogPlan<'a> {
@@ -48,6 +49,7 @@ impl<'a> LogPlan<'a> {
         observed: &Observed,
         (ledger, source): (&Ledger, &str),
         (name, state): (&'a TopicPartition, &'a LogState),
+        takes_over: bool,
     ) -> Outcome<Verdict<Self>> {
         let target = target_of(name, state);
         let progress = ledger.progress(&progress_key(source, name, &state.target));
@@ -55,51 +57,52 @@ impl<'a> LogPlan<'a> {
         let lineage = progress
             .and_then(|progress| progress.lineage.clone())
             .unwrap_or_default();
-        let start = state.place_of(state.snapshot.offsets.start).offset;
-        let others: Vec<_> = ledger.others_in(source, &target).collect();
-        let unknown = start..state.gaps.known_from.min(state.target_end);
-        let overlaps = |other: &&Entry<'_>| {
-            let range = other.progress.target_range();
-            range.start.max(unknown.start) < range.end.min(unknown.end)
-        };
-        if let Some(other) = others.iter().find(overlaps) {
+        let others = ledger.others_in(source, &target, state.target_id);
+        if let Some((other, _)) = others
+            .iter()
+            .find(|(_, offsets)| overlap(offsets, &state.unknown_offsets()))
+        {
             return Ok(Err(format!(
-                "the source {} also feeds {target}, and its records cannot be told from those of {source}",
-                other.source
+                "the source {other} also feeds {target}, and its records cannot be told from those of {source}"
             )));
         }
-        // Other clients' records are restored, unless another source's may be among them.
-        let others_end = others
-            .iter()
-            .map(|other| other.progress.target_next)
-            .max()
-            .unwrap_or(0);
-        // An earlier take-over of this state may have included some.
+        // An earlier take-over of this state may have included other clients' records.
         let included_end = state.target_end.max(lineage.restored_below.0);
-        let sent_end = progress
+        let recorded_end = progress
             .map_or(0, |progress| progress.target_next)
             .max(included_end);
+        let seen_end = observed.end_of(&target).max(recorded_end);
+        let later = included_end..if lineage.is_plain {
+            seen_end
+        } else {
+            recorded_end
+        };
         let mut gaps = state.gaps.clone();
         gaps.undone
             .extend(lineage.gaps.undone.within(state.target_end..included_end));
-        gaps.foreign
-            .extend(lineage.gaps.foreign.within(state.target_end..sent_end));
-        let later = included_end..sent_end;
         gaps.undone.insert(later.clone());
+        gaps.foreign
+            .extend(lineage.gaps.foreign.within(state.target_end..recorded_end));
+        gaps.foreign.insert(recorded_end..later.end);
+
+        // Other clients' records are restored, unless another source's may be among them.
+        let is_shared = |gap: &Range<i64>| others.iter().any(|(_, offsets)| overlap(offsets, gap));
         let mut excluded = gaps.undone.clone();
-        excluded.extend(gaps.foreign.iter().filter(|gap| gap.start < others_end));
-        let added = if others_end > sent_end {
-            excluded.insert(sent_end..i64::MAX);
-            None
-        } else {
-            observed.records_from(client, &target, sent_end)?
-        };
-        let end = added.map_or(included_end, |added| added.end);
+        excluded.extend(gaps.foreign.iter().filter(is_shared));
+        let mut end = included_end;
+        if is_shared(&(later.end..i64::MAX)) {
+            excluded.insert(later.end..i64::MAX);
+        } else if later.is_empty() || takes_over {
+            // Without a take-over the later records may still join a state, and an update could not insert them.
+            end = observed
+                .records_from(client, &target, later.end)?
+                .map_or(end, |added| added.end);
+        }
         let mut plan = Self {
             name,
             state,
-            offsets: Offset(start)..Offset(end),
-            seen_end: observed.end_of(&target).max(sent_end),
+            offsets: Offset(state.place_of(state.snapshot.offsets.start).offset)..Offset(end),
+            seen_end,
             later,
             gaps,
             excluded,
@@ -107,6 +110,7 @@ impl<'a> LogPlan<'a> {
             groups: Vec::new(),
             lost_jobs: 0,
             has_moved_on: end > state.target_end,
+            has_other_sources: !others.is_empty(),
             rivals: Rivals::default(),
             target,
         };
@@ -140,8 +144,11 @@ impl<'a> LogPlan<'a> {
         self.groups.push(group);
     }
 
-    /// Moves the groups to where Kafka's consumers have got.
+    /// Moves the groups to where Kafka's consumers have got. The commit of another source says nothing about this one's records.
     pub(super) fn follow_consumers(&mut self, observed: &Observed) {
+        if self.has_other_sources {
+            return;
+        }
         for group in &mut self.groups {
             let pushed = self.state.committed.get(&group.group).copied();
             let committed = observed.committed(&group.group, &self.target);
@@ -172,6 +179,16 @@ impl<'a> LogPlan<'a> {
             .config
             .get("compression.type")?;
         CodecName::from_str(name, false).ok().map(Codec::from)
+    }
+
+    /// Whether other clients' records may be among those that are copied.
+    pub(super) fn includes_others(&self) -> bool {
+        self.offsets.end.0 > self.state.target_end
+            || self
+                .gaps
+                .foreign
+                .iter()
+                .any(|gap| !self.excluded.contains(gap.start))
     }
 
     /// Whether the pusher has sent records after the state, also before an earlier take-over.

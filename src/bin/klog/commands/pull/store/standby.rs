@@ -13,6 +13,9 @@ use crate::cluster::continuity::Writers;
 use crate::cluster::state::State;
 use crate::select::OFFSETS_TOPIC;
 
+/// That of a restore which a plain copy has continued.
+const NO_SEAL: u64 = 0;
+
 /// A hash of each log's end offset and last writer. It is stored, so it must not change.
 fn seal_of(manager: &Manager) -> Result<u64> {
     let mut logs = manager.logs();
@@ -31,18 +34,39 @@ fn seal_of(manager: &Manager) -> Result<u64> {
     Ok(hasher.finish())
 }
 
+fn is_unwritten(manager: &Manager, file: &StoreFile) -> Result<bool> {
+    let seal = file.restored.filter(|seal| *seal != NO_SEAL);
+    Ok(seal.is_none() || seal == Some(seal_of(manager)?))
+}
+
+/// Removes an intact seal before a plain copy continues the logs.
+pub(in crate::commands::pull) fn unseal(manager: &Manager, dir: &Path) -> Result<()> {
+    let file = store_file_of(&RealFs, dir)?;
+    if file.restored.is_some_and(|seal| seal != NO_SEAL) && is_unwritten(manager, &file)? {
+        return identify(
+            manager,
+            dir,
+            &StoreFile {
+                restored: Some(NO_SEAL),
+                ..file
+            },
+        );
+    }
+    Ok(())
+}
+
 /// Fails if anybody has appended to an earlier restore. An update would take those records for the cluster's.
 pub(super) fn check_unwritten(manager: &Manager, dir: &Path) -> Result<()> {
-    match store_file_of(&RealFs, dir)?.restored {
-        Some(seal) if seal != seal_of(manager)? => Err(Error::new(
-            ErrorKind::LogEndMismatch,
-            format!(
-                "{} has changed since it was restored: an application has sent records or fired timers there; pull into a new directory",
-                dir.display()
-            ),
-        )),
-        _ => Ok(()),
+    if is_unwritten(manager, &store_file_of(&RealFs, dir)?)? {
+        return Ok(());
     }
+    Err(Error::new(
+        ErrorKind::LogEndMismatch,
+        format!(
+            "{} has changed since it was restored: an application has sent records or fired timers there; pull into a new directory",
+            dir.display()
+        ),
+    ))
 }
 
 /// A restore keeps the store's id. Its generation counts only once a take-over has recorded it in the cluster.
@@ -65,8 +89,7 @@ impl Earlier {
     /// `is_resumed` tells that an interrupted restore has changed the logs.
     pub(super) fn of(manager: &Manager, dir: &Path, is_resumed: bool) -> Result<Self> {
         let file = store_file_of(&RealFs, dir)?;
-        let is_unwritten =
-            is_resumed || file.restored.is_none() || file.restored == Some(seal_of(manager)?);
+        let is_unwritten = is_resumed || is_unwritten(manager, &file)?;
         Ok(Self { file, is_unwritten })
     }
 
@@ -80,18 +103,15 @@ impl Earlier {
         takes_over: bool,
     ) -> Result<()> {
         let seal = Some(seal_of(manager)?);
-        // An update that finds nothing new does not make a trial of the store that has taken over.
-        let is_unchanged = !takes_over
-            && self.file.restored == seal
-            && self.file.identity.is_some()
-            && self.file.identity == state.identity;
+        // An update keeps the generation of a trial. It makes a trial of the store that has taken over, unless it finds nothing new.
+        let is_kept = |own: &Identity| match state.identity {
+            _ if takes_over => false,
+            Some(present) if present == *own => self.file.restored == seal,
+            present => present.is_none_or(|present| present.store == own.store),
+        };
         let file = StoreFile {
             max_bytes: state.max_bytes,
-            identity: if is_unchanged {
-                self.file.identity
-            } else {
-                Some(identity)
-            },
+            identity: self.file.identity.filter(is_kept).or(Some(identity)),
             restored: if self.is_unwritten {
                 seal
             } else {

@@ -90,6 +90,11 @@ impl<'a> TakeOver<'a> {
                 target_id: entry.progress.target_id,
                 lineage: Some(Lineage {
                     replaced: replaced_by_successor(entry.progress),
+                    began: entry
+                        .progress
+                        .lineage
+                        .as_ref()
+                        .map_or(0, |lineage| lineage.began),
                     ..Lineage::starting_at(entry.progress.target_range().end)?
                 }),
                 ..Progress::new(None, Offset::ZERO)

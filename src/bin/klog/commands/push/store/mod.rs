@@ -9,6 +9,7 @@ pub(super) mod leftovers;
 pub(super) mod timers;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ use crate::cluster::client::Client;
 use crate::cluster::fault::{Fault, Outcome, Stopwatch};
 use crate::cluster::ledger::Ledger;
 use crate::cluster::native::Operation;
+use crate::cluster::ranges::overlap;
 use crate::cluster::sender::Sender;
 use crate::cluster::state::{LogState, Parts, State, drops_finished, named_offsets};
 use crate::cluster::topics::TopicConfig;
@@ -76,6 +78,8 @@ pub(super) struct States {
     error: Option<Error>,
     lacks_timers: bool,
     identity: Option<Identity>,
+    /// By target, the offsets that may have records of each other source.
+    others: BTreeMap<TopicPartition, Vec<Range<i64>>>,
     commits: Commits,
 }
 
@@ -91,7 +95,13 @@ impl States {
     ) -> Outcome<Self> {
         let parts = ledger.state_of(source);
         let latest = State::decode(&parts).ok();
+        let mut others = BTreeMap::new();
         for stream in streams {
+            let feeding = ledger.others_in(source, &stream.target, stream.progress.target_id);
+            others.insert(
+                stream.target.clone(),
+                feeding.into_iter().map(|(_, offsets)| offsets).collect(),
+            );
             let name = stream.log.partition();
             let stored = latest.as_ref().and_then(|state| state.logs.get(name));
             stream.begin_tracking(stored);
@@ -115,6 +125,7 @@ impl States {
             error: None,
             lacks_timers,
             identity,
+            others,
             commits: Commits::new(shared.into_iter().map(str::to_owned).collect()),
         })
     }
@@ -299,18 +310,21 @@ impl States {
             map: map.reduced(named_offsets(&snapshot), RUNS_STORED),
             target_floor: pushed.start,
             target_end: pushed.end,
-            records: lineage.records,
+            counts: lineage.counts,
             gaps: lineage.gaps.clone(),
             committed: BTreeMap::new(),
             snapshot,
         };
-        if log.gaps.is_full()
-            && log.place_of(log.snapshot.offsets.start).offset < log.gaps.known_from
+        let unknown = log.unknown_offsets();
+        let mut others = self.others.get(&stream.target).into_iter().flatten();
+        // Other sources may have begun since the start of this session.
+        if log.gaps.is_full() && !unknown.is_empty()
+            || others.any(|offsets| overlap(offsets, &unknown))
         {
             warn_once(
                 &format!("interleaved {}", log.target),
                 format_args!(
-                    "other producers write to topic {} so often that a state cannot list the store's older records. If they are other sources of `klog push`, the store cannot be restored; --rename gives it a topic of its own",
+                    "other producers write to topic {} too, and the state cannot list the store's older records among theirs. `klog pull` refuses it if they are other sources of `klog push`; --rename gives the store a topic of its own",
                     log.target
                 ),
             );
@@ -405,18 +419,18 @@ pub(super) fn undo_lost_tails(
             }
             return Ok(stream.restart(stream.progress.target_range().end)?);
         }
-        let allowed = client.check_allowed(&stream.target.topic, &[Operation::Read]);
-        let first = match allowed.and_then(|()| end_of_kept(client, stream, config, tail)) {
-            // The records can still be pushed, and a restore warns.
-            Err(Fault::Fatal(_)) => None,
-            found => found?,
-        };
+        client.check_allowed(&stream.target.topic, &[Operation::Read])?;
+        let first = end_of_kept(client, stream, config, tail)?;
         if let Some(lineage) = &mut stream.progress.lineage {
             lineage.lost.remove(0);
-            lineage.records = None;
-            let is_exact =
-                first.is_some_and(|first| lineage.gaps.undo(Some(first..tail.target_end)));
-            lineage.has_diverged |= !is_exact;
+            lineage.counts.kept = None;
+            if !first.is_some_and(|first| lineage.gaps.undo(Some(first..tail.target_end))) {
+                lineage.has_diverged = true;
+                eprintln!(
+                    "klog: warning: cannot tell where the lost records of {} begin in the cluster, so a restore may have them. A new --source NAME sends the store again",
+                    stream.log.partition()
+                );
+            }
         }
         stream.is_dirty = true;
     }

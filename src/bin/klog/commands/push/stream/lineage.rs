@@ -61,9 +61,9 @@ impl Stream {
         self.is_dirty |= !lineage.has_states;
     }
 
-    /// Adds what the cluster has acknowledged to the progress. The transaction has sent the offsets from `from` on. `is_exact` says that
-    /// each of its records is in the target once, and that no other log shares the target.
-    pub(crate) fn note_acknowledged(&mut self, sender: &Sender, from: Offset, is_exact: bool) {
+    /// Adds what the cluster has acknowledged to the progress. The transaction has sent the offsets from `from` on. `is_alone` says that
+    /// no other log of the directory has the same target.
+    pub(crate) fn note_acknowledged(&mut self, sender: &Sender, from: Offset, is_alone: bool) {
         let before = self.progress.target_range().end;
         if let Some((map, runs)) = self.state.map.as_mut().zip(sender.take_runs(&self.target)) {
             // A check may have moved the stream back, to offsets that were reused.
@@ -75,9 +75,17 @@ impl Stream {
         progress.target_next = progress.target_next.max(sender.end_of(&self.target));
         let sent = sender.take_offsets(&self.target);
         if let Some(lineage) = &mut progress.lineage {
-            if is_exact {
-                lineage.gaps.add_transaction(before, &sent);
-            } else {
+            if let Some(first) = sent.iter().next().filter(|_| is_alone) {
+                if std::mem::take(&mut self.state.may_repeat) {
+                    // The records in between may be copies that an interrupted push has sent.
+                    let between = before.max(lineage.gaps.known_from)..first.start;
+                    lineage.has_diverged |= !lineage.gaps.undo(Some(between));
+                }
+                lineage
+                    .gaps
+                    .add_transaction(before, !lineage.is_plain, &sent);
+                lineage.is_plain = !sender.is_transactional;
+            } else if !is_alone {
                 lineage.gaps.known_from = progress.target_next.max(lineage.gaps.known_from);
             }
             lineage.gaps.bound_foreign(if self.state.is_restorable {
@@ -85,7 +93,7 @@ impl Stream {
             } else {
                 PLAIN_RANGES_MAX
             });
-            lineage.records = lineage.records.map(|records| records + self.records);
+            lineage.counts.add(self.records);
             // A push that has sent nothing leaves the latest state valid.
             lineage.has_states =
                 self.state.map.is_some() || lineage.has_states && self.records == 0;
@@ -94,10 +102,10 @@ impl Stream {
 
     /// Sends a table or the timers again, after the records that the cluster has. A state then has none of those.
     pub(crate) fn restart(&mut self, target_end: i64) -> Result<()> {
-        let earlier = self.progress.lineage.take().unwrap_or_default();
-        self.progress.lineage = Some(Lineage {
-            replaced: earlier.replaced,
-            ..Lineage::starting_at(target_end)?
+        let new = Lineage::starting_at(target_end)?;
+        self.progress.lineage = Some(match self.progress.lineage.take() {
+            Some(earlier) => new.after(earlier),
+            None => new,
         });
         self.progress.complete_at = None;
         self.progress.last = None;
@@ -109,6 +117,12 @@ impl Stream {
         }
         self.is_dirty = true;
         Ok(())
+    }
+
+    /// Notes that the stream is about to send without transactions. Returns whether the cluster must first get its progress.
+    pub(crate) fn note_plain(&mut self) -> bool {
+        let lineage = self.progress.lineage.as_mut();
+        lineage.is_some_and(|lineage| !std::mem::replace(&mut lineage.is_plain, true))
     }
 
     /// Whether an offset of the cluster may have one of the log's records.

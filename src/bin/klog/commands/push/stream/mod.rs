@@ -69,6 +69,8 @@ pub(super) struct StatePush {
     pub(super) timers: Option<Timers>,
     /// Whether its source has a state, or is about to.
     pub(super) is_restorable: bool,
+    /// Whether an earlier session may have sent its next records without recording that.
+    pub(super) may_repeat: bool,
 }
 
 impl Default for StatePush {
@@ -81,6 +83,7 @@ impl Default for StatePush {
             is_outdated: false,
             timers: None,
             is_restorable: false,
+            may_repeat: false,
         }
     }
 }

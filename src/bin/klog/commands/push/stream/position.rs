@@ -114,14 +114,12 @@ impl Stream {
             };
             self.progress.lineage = Some(match mismatch.remedy {
                 Remedy::Start(Loss::Deleted) if is_from_start => lineage,
-                Remedy::Start(Loss::Recreated) => Lineage {
-                    replaced: lineage.replaced,
-                    ..if is_from_start {
-                        Lineage::starting_at(target_end.unwrap_or(0))?
-                    } else {
-                        Lineage::unknown_below(target_end.unwrap_or(0))?
-                    }
-                },
+                Remedy::Start(Loss::Recreated) if is_from_start => {
+                    Lineage::starting_at(target_end.unwrap_or(0))?.after(lineage)
+                }
+                Remedy::Start(Loss::Recreated) => {
+                    Lineage::unknown_below(target_end.unwrap_or(0))?.after(lineage)
+                }
                 Remedy::Start(_) => Lineage {
                     has_diverged: true,
                     ..lineage
