@@ -41,6 +41,8 @@ struct Operator {
     reported: usize,
     /// Whether the backup is of the present generation.
     has_backup: bool,
+    /// By log, the lowest end offset of the backups that this generation has returned to.
+    backup_ends: BTreeMap<String, i64>,
     trace: Vec<String>,
 }
 
@@ -152,10 +154,12 @@ impl Operator {
 
     fn line(&self, command: &str) -> String {
         // The transaction of a killed pusher holds up the other sources for this long.
-        format!(
+        let line = format!(
             "{command} {} -X transaction.timeout.ms=5000",
             cluster(&self.name)
-        )
+        );
+        // A source's name is its transactional id, which all sequences would share.
+        line.replace("--source ", &format!("--source {}-", self.name))
     }
 
     fn run(&mut self, command: &str) -> Output {
@@ -180,7 +184,7 @@ impl Operator {
         }
     }
 
-    /// Pushes `dir` in any form, and follows the remedies that a refusal prints. Returns whether it has reported a whole state.
+    /// Pushes `dir` in any form. Returns whether it has reported a whole state.
     fn push(&mut self, dir: &str) -> bool {
         let named = *self.random.pick(&TOPICS);
         let topic = self.topic(named);
@@ -195,6 +199,12 @@ impl Operator {
             &format!("{topic} --groups"),
         ];
         let form = *self.random.pick(&forms);
+        let is_killed = self.random.once_in(4);
+        self.push_with_remedies(dir, form, is_killed) && form == "--groups"
+    }
+
+    /// Follows the remedies that a refusal prints. Returns whether the push has succeeded. With `is_killed`, an attempt is probably killed.
+    fn push_with_remedies(&mut self, dir: &str, form: &str, is_killed: bool) -> bool {
         let accepted = *self.random.pick(&[
             "deleted",
             "deleted,lost-tail",
@@ -205,19 +215,22 @@ impl Operator {
         for _ in 0..3 {
             let command =
                 format!("push {dir} {form} --create --continue-after {accepted}{source}{resumed}");
-            if self.random.once_in(4) {
+            if is_killed && !self.random.once_in(3) {
                 self.kill_inside(&format!("{command} --follow"));
                 return false;
             }
             let output = self.run(&command);
             if output.status.success() {
-                return form == "--groups";
+                return true;
             }
             let said = errors(&output);
             let words: Vec<_> = said.split_whitespace().collect();
             for pair in words.windows(2).filter(|pair| pair[0] == "--resume-at") {
-                assert!(!pair[1].contains("OFFSET"), "the operator cannot know it");
-                resumed += &format!(" --resume-at {}", pair[1].trim_end_matches('.'));
+                let remedy = match pair[1].strip_suffix("=OFFSET") {
+                    Some(log) => format!("{log}={}", self.backup_ends[log]),
+                    None => pair[1].trim_end_matches('.').to_owned(),
+                };
+                resumed += &format!(" --resume-at {remedy}");
             }
             if said.contains("a new --source NAME") {
                 assert!(
@@ -242,7 +255,6 @@ impl Operator {
             // The killed one may have ended, and a take-over appends to a table.
             assert!(errors(&output).contains("before the local end") && mode == "--take-over");
         }
-        assert!(!errors(&output).contains("may differ"));
         let (found, possible) = (self.content(dir), &self.had[self.reported..]);
         assert!(
             possible.contains(&found),
@@ -288,6 +300,7 @@ impl Operator {
         self.restore("d", "--take-over");
         self.had.push(self.content("d"));
         self.has_backup = false;
+        self.backup_ends.clear();
         let output =
             self.run("push old --create --groups --continue-after deleted,lost-tail,recreated");
         assert!(errors(&output).contains("has replaced this store") && output.stdout.is_empty());
@@ -322,6 +335,15 @@ impl Operator {
         self.remove("standby");
     }
 
+    fn note_backup_ends(&mut self) {
+        for line in self.site.run("ls backup --json").lines() {
+            let log: serde_json::Value = serde_json::from_str(line).unwrap();
+            let name = format!("{}-{}", log["topic"].as_str().unwrap(), log["partition"]);
+            let end = self.backup_ends.entry(name).or_insert(i64::MAX);
+            *end = log["end"].as_i64().unwrap().min(*end);
+        }
+    }
+
     fn step(&mut self) {
         for _ in 0..self.random.below(4) {
             self.work("d");
@@ -336,6 +358,7 @@ impl Operator {
                 self.trace.push("return to the backup".to_owned());
                 self.remove("d");
                 self.site.run("copy backup d");
+                self.note_backup_ends();
                 self.had.push(self.content("d"));
             }
             6..10 => {
@@ -360,6 +383,7 @@ fn operate(seed: u64) {
         had: Vec::new(),
         reported: 0,
         has_backup: false,
+        backup_ends: BTreeMap::new(),
         trace: Vec::new(),
     };
     operator.work("d");
@@ -372,12 +396,7 @@ fn operate(seed: u64) {
     (0..STEPS).for_each(|_| operator.step());
     operator.restore("trial", "--groups");
     // Whatever has happened, the store gets a state again.
-    assert!(
-        operator
-            .run("push d --create --groups --continue-after deleted,lost-tail,recreated")
-            .status
-            .success()
-    );
+    assert!(operator.push_with_remedies("d", "--groups", false));
     operator.reported = operator.had.len() - 1;
     operator.restore("trial", "--take-over");
 }

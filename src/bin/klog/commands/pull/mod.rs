@@ -110,6 +110,7 @@ fn pull(args: &PullArgs) -> Exit {
         manager,
         pulled: BTreeMap::new(),
         audits: Audits::default(),
+        claims: store::Claims::default(),
     };
     tell_done(puller.manager.report());
     config_args::warn(puller.manager.report());
@@ -150,6 +151,7 @@ struct Puller<'a> {
     warnings: Warnings,
     pulled: BTreeMap<TopicPartition, u64>,
     audits: Audits,
+    claims: store::Claims,
 }
 
 impl Puller<'_> {

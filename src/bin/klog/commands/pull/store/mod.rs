@@ -36,6 +36,7 @@ use plan::LogPlan;
 use standby::Earlier;
 pub(super) use standby::unseal;
 use survey::{Observed, Verdict};
+pub(super) use take_over::Claims;
 use take_over::{Restored, TakeOver};
 
 /// A source, and what the cluster has of it.
@@ -153,8 +154,14 @@ impl Puller<'_> {
             if !earlier.is_unconfirmed(&source) {
                 self.check_cluster(client, &state, &plans, destination, activity)?;
             }
-            let (take_over, ledger) =
-                TakeOver::claim(self.settings, client, progress_log, &source, dir)?;
+            let (take_over, ledger) = TakeOver::claim(
+                self.settings,
+                client,
+                progress_log,
+                &source,
+                dir,
+                (&self.claims, earlier),
+            )?;
             (Some(take_over), ledger)
         } else {
             (

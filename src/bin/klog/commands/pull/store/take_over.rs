@@ -1,9 +1,11 @@
 //! The cluster's side of `klog pull --take-over`: it fences the pusher of a lost store, and records the restored logs as pushed.
 
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use klog::error::Result;
 use klog::io::{Clock, SystemClock};
 use klog::log::Log;
 use klog::types::{Offset, TopicPartition};
@@ -22,6 +24,7 @@ use crate::cluster::state::{HEAD, with_identity};
 
 /// A lost store that turns up again is recognised after this many take-overs.
 const REPLACED_MAX: usize = 8;
+const LOST_CLAIMS_MAX: u32 = 2;
 
 /// A log whose offsets are the cluster's, and that has all it will get from there.
 pub(super) struct Restored {
@@ -50,6 +53,27 @@ fn replaced_by_successor(lost: &Progress) -> Vec<String> {
         .collect()
 }
 
+/// The claims of one command. It outlasts a pusher that restarts, but two take-overs must not fence each other for ever.
+#[derive(Default)]
+pub(in crate::commands::pull) struct Claims {
+    last: RefCell<Option<String>>,
+    lost: Cell<u32>,
+}
+
+impl Claims {
+    /// Returns the id for a new claim.
+    fn renew(&self, ledger: &Ledger, source: &str, place: &str) -> Result<String> {
+        let id = claim_id(place)?;
+        if let Some(last) = self.last.replace(Some(id.clone()))
+            && let Err(fenced) = ledger.check_claim(source, &last)
+            && self.lost.replace(self.lost.get() + 1) >= LOST_CLAIMS_MAX
+        {
+            return Err(fenced.context("stop the other push or take-over, and run this one again"));
+        }
+        Ok(id)
+    }
+}
+
 impl<'a> TakeOver<'a> {
     /// Ends the open transaction of `source`, and makes its pusher exit. Returns the final progress too.
     pub(super) fn claim(
@@ -58,11 +82,13 @@ impl<'a> TakeOver<'a> {
         progress_log: &'a TopicPartition,
         source: &str,
         dir: &Path,
+        (claims, earlier): (&Claims, &Ledger),
     ) -> Outcome<(Self, Ledger)> {
         let place = place_of(dir)?;
+        let id = claims.renew(earlier, source, &place)?;
         let transactional_id = format!("klog-push-{source}");
         let sender = Sender::new(settings, Some(&transactional_id), 1 << 19, TopicIds::new())?;
-        let claim = encode_claim(&claim_id(&place)?, false);
+        let claim = encode_claim(&id, false);
         sender.transaction(|| sender.send_text(progress_log, source, &claim))?;
         let ledger = Ledger::read_to(reader, progress_log, sender.end_of(progress_log) - 1)?;
         let take_over = Self {

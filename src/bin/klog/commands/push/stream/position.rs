@@ -418,7 +418,7 @@ impl Stream {
                 )
             }
             Remedy::Unknown => format!(
-                "Pass --resume-at {name}=OFFSET with the first lost offset, from {start} to {end}; after a restore, that is the end offset of the backup. A lower offset repeats records, and a higher one skips records. If this directory is a clone, give it its own --source NAME"
+                "{restore}Pass --resume-at {name}=OFFSET with the first lost offset, from {start} to {end}; after a restore, that is the end offset of the backup. A lower offset repeats records, and a higher one skips records. If this directory is a clone, give it its own --source NAME"
             ),
         };
         Error::new(
