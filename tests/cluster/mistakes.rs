@@ -337,3 +337,76 @@ fn the_topic_of_the_timers_takes_those_of_a_later_topic() {
         site.run(&format!("push d {cluster} --create --groups"));
     }
 }
+
+#[test]
+fn a_table_that_goes_back_sends_the_keys_of_its_lost_records_again() {
+    let (site, cluster) = (Site::new(), cluster("keys"));
+    let push = format!("push d {cluster} --create --groups --continue-after lost-tail");
+    let write = |rows: &[(&str, &str)]| {
+        let store = open(&site, "d");
+        let rows = rows.iter().map(|(key, value)| Message::new(*key, *value));
+        store
+            .topic("keys", Table)
+            .unwrap()
+            .send_all(rows.collect(), WAIT)
+            .unwrap();
+        store.close().unwrap();
+    };
+    write(&[("a", "a1"), ("b", "b1"), ("c", "c1")]);
+    site.run("copy d backup");
+    write(&[("a", "lost"), ("b", "lost"), ("new", "lost")]);
+    site.run(&push);
+    std::fs::remove_dir_all(site.path("d")).unwrap();
+    site.run("copy backup d");
+    write(&[("b", "b2")]);
+    site.expect(
+        &format!("{push} --resume-at keys-0=3"),
+        0,
+        "pushed keys-0 records=3 ",
+    );
+    site.run(&format!("pull plain keys {cluster}"));
+    site.run(&format!("pull e {cluster} --groups"));
+    let table = open(&site, "e").named("keys");
+    for (key, value) in [("a", "a1"), ("b", "b2"), ("c", "c1"), ("new", "-")] {
+        assert_eq!(get(&table, key), value);
+        let in_cluster = site
+            .output(&format!("get plain keys {key} --template %v"))
+            .stdout;
+        assert_eq!(text(Some(&in_cluster)).trim(), value.trim_matches('-'));
+    }
+
+    // The old directory's table must not replace those values, under any name.
+    site.run(&format!("pull f {cluster} --take-over"));
+    site.expect(
+        &format!("{push} --source old"),
+        1,
+        "pass --rename keys=TARGET",
+    );
+    site.run(&format!("{push} --source old --rename keys=keys-old"));
+    Restore::begin(&RealFs, &site.path("f")).unwrap();
+    site.expect(&format!("push f {cluster} --groups"), 1, "has not finished");
+}
+
+#[test]
+fn a_backup_by_name_has_the_records_of_all_sources() {
+    let (site, cluster) = (Site::new(), cluster("both"));
+    for (dir, more) in [("one", " --groups"), ("two", "")] {
+        append(&site, dir, "both", dir);
+        site.run(&format!("push {dir} {cluster} --create{more}"));
+    }
+    site.assert_committed("both-0", "one two");
+    let parts = ["this is a plain copy", "both-0 records=2 "];
+    site.expect_all(&format!("pull e both {cluster} --groups"), 0, &parts);
+}
+
+#[test]
+fn what_clients_append_after_a_push_without_transactions_is_restored() {
+    let (site, cluster) = (Site::new(), cluster("bulk"));
+    append(&site, "d", "bulk", "a");
+    site.run(&format!("push d {cluster} --create --at-least-once"));
+    site.run(&format!("push d {cluster} --groups"));
+    site.kafka("put bulk-0 k b");
+    site.kafka("put bulk-0 k c");
+    site.run(&format!("pull e {cluster} --groups"));
+    assert_eq!(history(&site, "e", "bulk"), "a b c");
+}

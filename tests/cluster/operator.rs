@@ -232,6 +232,12 @@ impl Operator {
                 };
                 resumed += &format!(" --resume-at {remedy}");
             }
+            for pair in words.windows(2).filter(|pair| pair[0] == "--rename") {
+                let renamed = pair[1]
+                    .strip_suffix("=TARGET")
+                    .map(|topic| format!(" --rename {topic}={topic}{}", self.number));
+                resumed += &renamed.unwrap_or_default();
+            }
             if said.contains("a new --source NAME") {
                 assert!(
                     dir != "d" || self.had.is_empty(),

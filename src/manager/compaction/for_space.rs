@@ -82,13 +82,13 @@ impl Compaction {
         )
     }
 
-    /// What a pass would do after a split of the segment at `base`. `position` is that of a batch.
+    /// What a pass would do after a split of the segment at `base`. `position` is that of a batch, whose offset is returned too.
     pub(in crate::manager) fn preview_split(
         &self,
         log: &Arc<Log>,
         base: Offset,
         position: u64,
-    ) -> Result<Option<Cleaned>> {
+    ) -> Result<Option<(Cleaned, Offset)>> {
         let Some(work) = self.cleaning.begin(log.partition())? else {
             return Err(self.cleaning.not_free(log.partition()));
         };
@@ -111,7 +111,7 @@ impl Compaction {
             ..unthrottled()
         };
         self.run_pass(log, work, examined, &options, Store::Now)
-            .map(Some)
+            .map(|pass| Some((pass, next.header.base_offset)))
     }
 
     /// Splits the segment at `base` near `position`.

@@ -27,8 +27,8 @@ pub(super) struct LogMemory {
     appended: (u64, u64),
     /// The segments that cannot be split.
     corrupt: BTreeSet<Offset>,
-    /// A segment, and a position before which compaction would free less than a split takes.
-    live_below: Option<(Offset, u64)>,
+    /// Until this time, compacting a segment up to a position would free less than its split takes.
+    live_below: Option<(TimestampMs, (Offset, u64))>,
     /// Its cleanable bytes after the last pass.
     clean_bytes: u64,
     has_shrunk: bool,
@@ -106,12 +106,14 @@ impl LogMemory {
         self.corrupt.insert(base);
     }
 
-    pub(super) fn is_live(&self, base: Offset, position: u64) -> bool {
-        self.live_below == Some((base, position))
+    pub(super) fn is_live(&self, base: Offset, position: u64, now: TimestampMs) -> bool {
+        self.live_below
+            .is_some_and(|(until, place)| place == (base, position) && now < until)
     }
 
-    pub(super) fn note_live(&mut self, base: Offset, position: u64) {
-        self.live_below = Some((base, position));
+    pub(super) fn note_live(&mut self, base: Offset, position: u64, now: TimestampMs) {
+        let until = TimestampMs(now.0.saturating_add(SETTLED_MS_MAX));
+        self.live_below = Some((until, (base, position)));
     }
 
     pub(super) fn clean_bytes(&self) -> u64 {

@@ -8,7 +8,7 @@ use super::plan::Step;
 use super::state::LogState;
 use super::survey::Survey;
 use crate::cleaner::filter::Fate;
-use crate::cleaner::stats::Stats;
+use crate::cleaner::stats::{Cleaned, Stats};
 use crate::config::TopicKind;
 use crate::error::Result;
 use crate::format::batch::HEADER_BYTES;
@@ -34,9 +34,9 @@ impl Reclaim {
         if let Step::Split(base, position) = step
             && seen.table.and_then(|table| table.held) == Some((base, position))
             && position != seen.spent_bytes
-            && !self.is_worth_splitting(log, base, position, roll_bytes)?
+            && !self.is_worth_splitting(log, base, position, roll_bytes, memory.of(log))?
         {
-            memory.of(log).note_live(base, position);
+            memory.of(log).note_live(base, position, log.now());
             return Ok(true);
         }
         let Some(work) = self.cleaning.begin(log.partition())? else {
@@ -210,12 +210,17 @@ impl Reclaim {
         base: Offset,
         position: u64,
         roll_bytes: u64,
+        memory: &LogMemory,
     ) -> Result<bool> {
         let rolls = 1 + u64::from(base == log.ends().0.segment_base);
+        // The tombstones of the earlier segments expire without the split too.
+        let cost = rolls * roll_bytes + memory.tombstone_bytes();
+        // A pass that has filled its offset map has not seen all.
+        let gains = |(pass, end): (Cleaned, Offset)| frees(&pass.stats, cost) || pass.end < end;
         match self.compaction.preview_split(log, base, position) {
             // The split notes that for the next plan.
             Err(e) if e.is_corrupt_data() => Ok(true),
-            pass => Ok(pass?.is_some_and(|pass| frees(&pass.stats, rolls * roll_bytes))),
+            pass => Ok(pass?.is_some_and(gains)),
         }
     }
 

@@ -256,8 +256,10 @@ impl<'a> Survey<'a> {
             has_changed: cleanable > 0 && !memory.is_settled(self.log, end),
             clean_bytes: memory.clean_bytes(),
             dirty_bytes: cleanable.saturating_sub(memory.clean_bytes()),
-            held: (held > 0 && !memory.is_corrupt(end) && !memory.is_live(end, held))
-                .then_some((end, held)),
+            held: (held > 0
+                && !memory.is_corrupt(end)
+                && !memory.is_live(end, held, self.log.now()))
+            .then_some((end, held)),
         });
         Ok(())
     }

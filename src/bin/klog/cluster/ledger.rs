@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use crate::cluster::client::{Client, Event, POLL};
 use crate::cluster::fault::{Fault, Outcome, Stopwatch};
 use crate::cluster::fingerprint::Fingerprint;
-use crate::cluster::lineage::Lineage;
+use crate::cluster::lineage::{End, Lineage};
 use crate::cluster::new_topic;
 use crate::cluster::state::{self, Parts};
 use crate::output::terminal::warn_once;
@@ -342,7 +342,7 @@ impl Ledger {
                 && is_same_topic
         };
         let offsets = |progress: &Progress| match &progress.lineage {
-            Some(lineage) if lineage.is_plain => lineage.began..i64::MAX,
+            Some(lineage) if lineage.end == End::Open => lineage.began..i64::MAX,
             Some(lineage) => lineage.began..progress.target_next,
             None => 0..progress.target_next,
         };
@@ -351,6 +351,13 @@ impl Ledger {
             .filter(feeds)
             .map(|entry| (entry.source, offsets(entry.progress)));
         others.filter(|(_, offsets)| !offsets.is_empty()).collect()
+    }
+
+    /// Takes the progress of all sources but `source` from a `newer` ledger.
+    pub(crate) fn update_others(&mut self, source: &str, newer: Self) {
+        let is_other = |(key, _): &(String, _)| key.split(' ').next() != Some(source);
+        self.progress
+            .extend(newer.progress.into_iter().filter(is_other));
     }
 
     pub(crate) fn unreadable(&self, key: &str) -> Option<Unreadable> {

@@ -13,8 +13,22 @@ use super::state::texts;
 pub(crate) struct LostTail {
     /// The local offset of the first.
     pub(crate) from: Offset,
+    /// How many local offsets they had.
+    pub(crate) offsets: u64,
     /// The cluster's offset after the last.
     pub(crate) target_end: i64,
+}
+
+/// What follows the last record that the progress has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum End {
+    /// The marker of its transaction, sooner or later.
+    #[default]
+    Marked,
+    /// Nothing of this source.
+    Unmarked,
+    /// Perhaps more of the log's records: a push without transactions is running, or was interrupted.
+    Open,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,8 +43,7 @@ pub(crate) struct Lineage {
     pub(crate) gaps: Gaps,
     /// In ascending order. Finding them takes the ACL Read, so the next push with states does that.
     pub(crate) lost: Vec<LostTail>,
-    /// Whether a push without transactions may have sent records after the last that the progress has. No marker follows that one.
-    pub(crate) is_plain: bool,
+    pub(crate) end: End,
     /// Below this offset, a restore has given the local records the cluster's offsets.
     pub(crate) restored_below: Offset,
     /// The ids of the lost logs that it was restored from.
@@ -69,7 +82,7 @@ impl Lineage {
                 sent: earlier.counts.sent,
                 ..self.counts
             },
-            is_plain: earlier.is_plain,
+            end: earlier.end,
             replaced: earlier.replaced,
             ..self
         }
@@ -103,25 +116,28 @@ impl Lineage {
         }
         self.counts.encode(&mut value);
         self.gaps.encode(end, &mut value);
-        if self.is_plain {
-            value["plain"] = true.into();
+        match self.end {
+            End::Marked => {}
+            End::Unmarked => value["end"] = "unmarked".into(),
+            End::Open => value["end"] = "open".into(),
         }
         if !self.lost.is_empty() {
-            let pairs = self
+            let lists = self
                 .lost
                 .iter()
-                .map(|tail| json!([tail.from.0, tail.target_end]));
-            value["lost"] = pairs.collect();
+                .map(|tail| json!([tail.from.0, tail.offsets, tail.target_end]));
+            value["lost"] = lists.collect();
         }
         value
     }
 
     pub(super) fn decode(value: &Value, target_next: i64) -> Option<Self> {
         let floor = value["floor"].as_i64()?;
-        let tail = |pair: &Value| {
+        let tail = |list: &Value| {
             Some(LostTail {
-                from: Offset(number(&pair[0])?),
-                target_end: number(&pair[1])?,
+                from: Offset(number(&list[0])?),
+                offsets: list[1].as_u64()?,
+                target_end: number(&list[2])?,
             })
         };
         let lost = value["lost"].as_array().into_iter().flatten();
@@ -132,7 +148,11 @@ impl Lineage {
             counts: Counts::decode(value),
             gaps: Gaps::decode(value, target_next.max(floor))?,
             lost: lost.map(tail).collect::<Option<_>>()?,
-            is_plain: value["plain"] == true,
+            end: match value["end"].as_str() {
+                None => End::Marked,
+                Some("unmarked") => End::Unmarked,
+                Some(_) => End::Open,
+            },
             restored_below: Offset(value["restored_below"].as_i64()?),
             replaced: texts(&value["replaced"])?,
             has_diverged: value["diverged"].as_bool()?,

@@ -118,6 +118,29 @@ impl Gaps {
         self.undone.keep_last(RANGES_MAX).is_none()
     }
 
+    /// Makes space by dropping the older foreign ranges that a restore would copy in any case. `others` has the offsets that other
+    /// sources had written to after those ranges were noted. Returns whether it has dropped any.
+    pub(crate) fn prune(&mut self, others: &[Range<i64>]) -> bool {
+        let count = self.foreign.0.len();
+        let Some(recent) = count
+            .checked_sub(RANGES_MAX / 8)
+            .map(|at| self.foreign.0[at].start)
+        else {
+            return false;
+        };
+        let undone = &self.undone;
+        self.foreign.0.retain(|gap| {
+            gap.start >= recent
+                || others.iter().any(|offsets| overlap(offsets, gap))
+                || undone.within(gap.clone()).next().is_some()
+        });
+        self.foreign.0.len() < count
+    }
+
+    pub(crate) fn foreign_count(&self) -> usize {
+        self.foreign.0.len()
+    }
+
     /// Whether older foreign ranges are being forgotten.
     pub(crate) fn is_full(&self) -> bool {
         self.foreign.0.len() >= RANGES_MAX
@@ -264,6 +287,20 @@ mod tests {
             gaps.encode(10, &mut object);
             assert_eq!(Gaps::decode(&object, 10), Some(gaps));
         }
+    }
+
+    #[test]
+    fn the_ranges_of_other_sources_outlast_those_of_clients() {
+        let mut gaps = Gaps::default();
+        let others = [100..105, 200..201];
+        for start in (0..100_000).step_by(10) {
+            gaps.foreign.insert(start..start + 5);
+            if gaps.foreign_count() > RANGES_MAX / 2 {
+                assert!(gaps.prune(&others));
+            }
+            gaps.bound_foreign(RANGES_MAX);
+        }
+        assert!(gaps.contains(104) && gaps.contains(200) && gaps.known_from == 0);
     }
 
     #[test]

@@ -230,6 +230,17 @@ impl Sender {
                     .begin_transaction()
                     .map_err(|e| Fault::of("begin a transaction", &e))?;
             }
+            // Nobody takes those of the progress topic.
+            for known in self
+                .producer
+                .context()
+                .acknowledged
+                .lock()
+                .values_mut()
+                .flat_map(BTreeMap::values_mut)
+            {
+                known.offsets = RangeSet::default();
+            }
             match work().and_then(|()| self.flush()) {
                 Ok(()) if self.is_transactional => self
                     .producer
@@ -295,9 +306,9 @@ impl Sender {
         )
     }
 
-    pub(crate) fn send_tombstone(&self, target: &TopicPartition, key: &str) -> Outcome<()> {
+    pub(crate) fn send_tombstone(&self, target: &TopicPartition, key: &[u8]) -> Outcome<()> {
         let record = BaseRecord::with_opaque_to(&target.topic, 0);
-        self.enqueue(target, record.key(key.as_bytes()))
+        self.enqueue(target, record.key(key))
     }
 
     fn enqueue(

@@ -32,7 +32,7 @@ use klog::store::admin::{Restore, TIMERS_TOPIC};
 use klog::types::{Offset, TimestampMs, TopicPartition};
 
 use crate::cluster::client::Client;
-use crate::cluster::fault::{Fault, Outcome, exit_code, with_retries};
+use crate::cluster::fault::{Fault, Outcome, exit_code, fatal, with_retries};
 use crate::cluster::ledger::{Ledger, Progress, claim_id, place_of};
 use crate::cluster::settings::Settings;
 use crate::cluster::signals;
@@ -151,7 +151,7 @@ fn wait_for(dir: &Path) {
 fn await_restore(dirs: &[PathBuf], args: &PushArgs) -> bool {
     let mut has_waited = false;
     for dir in dirs.iter().filter(|_| args.connect.follow) {
-        // The opening of the directory reports an error.
+        // The opening of the directory reports an I/O error.
         while Restore::is_unfinished(&RealFs, dir).unwrap_or(false) {
             if !std::mem::replace(&mut has_waited, true) {
                 eprintln!(
@@ -304,9 +304,19 @@ impl Pusher<'_> {
     fn refresh_outside_restore(&self) -> Outcome<()> {
         loop {
             let refreshed = self.refresh();
-            if !await_restore(&self.dirs, self.args) {
-                return refreshed;
+            if await_restore(&self.dirs, self.args) {
+                continue;
             }
+            for dir in self.dirs.iter().filter(|_| !self.args.connect.follow) {
+                if Restore::is_unfinished(&RealFs, dir)? {
+                    let text = format!(
+                        "`klog pull` has not finished restoring {}; run it again",
+                        dir.display()
+                    );
+                    return fatal(ErrorKind::CorruptState, text);
+                }
+            }
+            return refreshed;
         }
     }
 

@@ -82,6 +82,9 @@ impl Pusher<'_> {
                     Some(_) => Lineage::unknown_below(end)?,
                 });
             }
+            if let Some(error) = self.rivalry(ledger, source, stream)? {
+                return Ok(Err(error));
+            }
             return Ok(warning.and_then(|warning| {
                 stream.problems.warnings.extend(warning);
                 stream.begin(self.resume_at)
@@ -102,11 +105,14 @@ impl Pusher<'_> {
                 ..Lineage::unknown_below(progress.target_next)?
             });
         }
-        stream.state.may_repeat = progress
-            .lineage
-            .as_ref()
-            .is_some_and(|lineage| lineage.is_plain);
         let resumed = stream.resume(&progress, end.map(|(_, end)| end), self.resume_at, accepted);
+        if let Some((_, end)) = end {
+            let others = ledger.others_in(source, &stream.target, stream.progress.target_id);
+            stream.catch_up(
+                end,
+                &Vec::from_iter(others.into_iter().map(|(_, offsets)| offsets)),
+            );
+        }
         if stored.is_none() {
             stream.problems.warnings.push(format!(
                 "{topic} has lost the progress of {name}; continuing at offset {}",

@@ -12,6 +12,7 @@ use super::session::Session;
 use super::stream::{Sending, Stream};
 use crate::cluster::client::Event;
 use crate::cluster::fault::{Outcome, Stopwatch};
+use crate::cluster::lineage::End;
 use crate::cluster::sender::Sender;
 
 /// The size of a transaction adapts within these bounds, so that it commits in time on a slow link too.
@@ -53,16 +54,17 @@ impl Pusher<'_> {
         Ok(self.note_committed(&mut session.streams, seen_at))
     }
 
-    /// Records that the streams will send without transactions. A restore then takes no unrecorded record for another client's.
-    pub(super) fn announce_plain(
+    /// Records that a push without transactions begins or ends. Meanwhile a restore takes no unrecorded record for another client's.
+    pub(super) fn announce(
         &self,
         sender: &Sender,
         source: &str,
         streams: &mut [Stream],
+        end: End,
     ) -> Outcome<()> {
         sender.transaction(|| {
             for stream in streams {
-                if stream.note_plain() {
+                if stream.set_end(end) {
                     sender.send_text(
                         &self.progress_log,
                         &stream.key(source),
@@ -103,6 +105,9 @@ impl Pusher<'_> {
             == streams.len();
         let mut bytes = 0;
         sender.transaction(|| {
+            streams
+                .iter_mut()
+                .try_for_each(|stream| stream.send_corrections(sender))?;
             let mut has_backlog = false;
             for at in &due {
                 let stream = &mut streams[*at];

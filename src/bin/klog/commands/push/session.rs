@@ -16,6 +16,7 @@ use super::{Pusher, Stuck, is_blank, targets};
 use crate::cluster::client::{Client, POLL};
 use crate::cluster::fault::{Activity, Fault, Outcome, Stopwatch};
 use crate::cluster::ledger::{Ledger, encode_claim};
+use crate::cluster::lineage;
 use crate::cluster::native::{Operation, TopicIds};
 use crate::cluster::sender::{Refusal, Sender};
 use crate::cluster::topics::{TopicConfig, Topics};
@@ -131,6 +132,14 @@ impl Pusher<'_> {
                     .for_each(Stream::warn_of_open_transaction);
             }
             if is_done || !has_topic(&session.streams) {
+                if self.args.at_least_once {
+                    self.announce(
+                        &session.sender,
+                        &session.source,
+                        &mut session.streams,
+                        lineage::End::Unmarked,
+                    )?;
+                }
                 return fail_with(session.errors()).map(|()| End::Done);
             }
             if unsent == 0 {
@@ -148,7 +157,8 @@ impl Pusher<'_> {
                     was_woken = waited.elapsed() < POLL;
                 }
             }
-            if follows && self.is_retry_due(&session)
+            if session.streams.iter().any(Stream::needs_pruning)
+                || follows && self.is_retry_due(&session)
                 || (follows || session.states.is_some()) && self.have_logs_changed(&session)?
             {
                 return Ok(End::Restart);
@@ -249,9 +259,9 @@ impl Pusher<'_> {
         if !has_topic(&streams) {
             fail_with(stuck.values())?;
         }
-        self.prepare_streams(&reader, &mut streams, &configs)?;
+        self.prepare_streams(&reader, &mut streams, &configs, stuck.is_empty())?;
         if self.args.at_least_once {
-            self.announce_plain(&sender, &source, &mut streams)?;
+            self.announce(&sender, &source, &mut streams, lineage::End::Open)?;
             client.assign(&[(&self.progress_log, rdkafka::Offset::Offset(claim_offset))])?;
         }
         let identity = self.directory()?.file.identity;
@@ -292,18 +302,23 @@ impl Pusher<'_> {
         Ok(source)
     }
 
-    /// Completes the streams that were resumed, and warns of their targets. `reader` reads committed records.
+    /// Completes the streams that were resumed, and warns of their targets. `reader` reads committed records. `is_whole` says
+    /// that no log is stuck.
     fn prepare_streams(
         &self,
         reader: &Client,
         streams: &mut [Stream],
         configs: &BTreeMap<String, TopicConfig>,
+        mut is_whole: bool,
     ) -> Outcome<()> {
         for stream in streams {
             let config = &configs[&*stream.target.topic];
-            if self.sends_states {
-                match store::undo_lost_tails(reader, stream, config) {
-                    Err(Fault::Fatal(error)) => stream.problems.stuck = Some(error),
+            // What a table sends again would only harm the latest state, if no other can follow.
+            if self.sends_states && is_whole {
+                match store::lost_tail::undo(reader, stream, config) {
+                    Err(Fault::Fatal(error)) => {
+                        (stream.problems.stuck, is_whole) = (Some(error), false)
+                    }
                     undone => undone?,
                 }
             }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use klog::TopicKind;
 use klog::error::{Error, Result};
 use klog::io::RealFs;
 use klog::unstable::store_file_of;
@@ -75,6 +76,38 @@ impl Pusher<'_> {
             file,
             log_ids: self.manager.logs().into_iter().filter_map(id_of).collect(),
         })
+    }
+
+    /// Why a table may not begin to feed its target: that is in the state of a store with the same keys, and the cluster would compact
+    /// the state's values away.
+    pub(super) fn rivalry(
+        &self,
+        ledger: &Ledger,
+        source: &str,
+        stream: &Stream,
+    ) -> Result<Option<Error>> {
+        let (topic, target) = (&stream.log.partition().topic, &*stream.target.topic);
+        if stream.log.config().kind() != Some(TopicKind::Table) {
+            return Ok(None);
+        }
+        let dir = self.directory()?;
+        let is_rival = |entry: &Entry<'_>| match dir.relation_to(ledger, entry.source) {
+            Some(Relation::Replaced | Relation::Trial) => true,
+            Some(Relation::OtherStore) => {
+                entry.place == self.place && !self.args.continue_after.contains(&Loss::Recreated)
+            }
+            Some(Relation::Present) | None => false,
+        };
+        let mut others = ledger
+            .entries()
+            .filter(|entry| entry.source != source && entry.target == target);
+        let same_topic = |entry: &Entry<'_>| entry.progress.target_id == stream.progress.target_id;
+        Ok(others.find(|entry| same_topic(entry) && is_rival(entry)).map(|other| {
+            Error::invalid_argument(format!(
+                "topic {target} is a table in the state of the source {}, whose values these would replace; pass --rename {topic}=TARGET",
+                other.source
+            ))
+        }))
     }
 
     /// Before a store's first push, warns if another store's state has the same topics.

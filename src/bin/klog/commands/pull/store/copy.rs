@@ -5,7 +5,7 @@ use std::sync::Arc;
 use klog::error::ErrorKind;
 use klog::log::Log;
 use klog::store::admin::{Restore, timer_topic};
-use klog::types::{Offset, TimestampMs};
+use klog::types::{Offset, TimestampMs, TopicPartition};
 use klog::unstable::Layout;
 use rdkafka::message::Message;
 
@@ -33,17 +33,24 @@ enum Earlier {
 /// Returns the start of a partition, once it has committed all that the plan reads.
 pub(super) fn await_end(client: &Client, plan: &LogPlan<'_>) -> Outcome<Offset> {
     // An end without records is the floor, which a marker or an aborted record may precede.
-    let needed = plan.offsets.end.0.max(plan.later.end);
+    await_offset(client, &plan.target, plan.offsets.end.0.max(plan.later.end))
+}
+
+/// Returns the start of a partition, once it has committed all offsets below `needed`.
+pub(super) fn await_offset(
+    client: &Client,
+    target: &TopicPartition,
+    needed: i64,
+) -> Outcome<Offset> {
     let waiting = Stopwatch::start();
     loop {
-        let (start, end) = client.range(&plan.target)?;
+        let (start, end) = client.range(target)?;
         if end >= needed {
             return Ok(Offset(start));
         }
         if waiting.elapsed() >= client.timeout {
             return Err(Fault::Transient(format!(
-                "{} ends at offset {end}, but was pushed up to {needed}: a transaction is open, or the cluster has lost records",
-                plan.target
+                "{target} ends at offset {end}, but was pushed up to {needed}: a transaction is open, or the cluster has lost records",
             )));
         }
         std::thread::park_timeout(POLL);

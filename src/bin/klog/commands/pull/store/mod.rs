@@ -147,7 +147,7 @@ impl Puller<'_> {
         let state = or_decline!(survey::state_of(earlier, &source, &self.args.topics));
         let dir = or_decline!(self.check_state(client, &state, destination)?);
         let observed = Observed::read(client, &state)?;
-        let (take_over, ledger) = if self.args.take_over {
+        let (take_over, mut ledger) = if self.args.take_over {
             let plans = or_decline!(self.plans(client, &observed, (earlier, &source), &state)?);
             self.check_copies(client, &plans, destination)?;
             // Unconfirmed progress may belong to an open transaction, which only the fence ends.
@@ -169,8 +169,12 @@ impl Puller<'_> {
                 survey::read_ledger(clients, progress_log, Some(&source))?,
             )
         };
+        let state = or_decline!(survey::state_of(&ledger, &source, &self.args.topics));
+        if observed.await_open_gaps(client, &state)? {
+            ledger.update_others(&source, survey::read_ledger(clients, progress_log, None)?);
+        }
         Ok(Ok(Found {
-            state: or_decline!(survey::state_of(&ledger, &source, &self.args.topics)),
+            state,
             source,
             ledger,
             observed,
@@ -246,7 +250,9 @@ impl Puller<'_> {
             }
         }
         let is_outdated = |plan: &&LogPlan<'_>| {
-            plan.has_moved_on || !plan.later.is_empty() && !plan.lineage.has_states
+            plan.has_moved_on
+                || plan.omits_others
+                || !plan.later.is_empty() && !plan.lineage.has_states
         };
         if let Some(plan) = plans
             .iter()
@@ -254,7 +260,7 @@ impl Puller<'_> {
             .filter(|_| !self.args.demands_store())
         {
             return Ok(Err(format!(
-                "{} has changed since the store's latest state; without topic names, pull restores the store all the same",
+                "{} has changed since the store's latest state, or has other sources; without topic names, pull restores the store all the same",
                 plan.target
             )));
         }
@@ -447,6 +453,8 @@ impl Copied<'_> {
             },
             gaps,
             restored_below: self.log.end_offset(),
+            // The broker does not fence a push without transactions, so that may still send a round.
+            end: plan.lineage.end,
             has_states: true,
             has_diverged: !is_exact,
             ..Lineage::starting_at(plan.state.target_floor)?

@@ -13,7 +13,7 @@ use super::survey::{Observed, Verdict, target_of};
 use crate::cluster::client::Client;
 use crate::cluster::fault::Outcome;
 use crate::cluster::ledger::{Ledger, progress_key};
-use crate::cluster::lineage::Lineage;
+use crate::cluster::lineage::{End, Lineage};
 use crate::cluster::ranges::{Gaps, RangeSet, overlap};
 use crate::cluster::state::{LogState, Unconsumed, drops_finished};
 use crate::options::args::CodecName;
@@ -40,7 +40,10 @@ pub(super) struct LogPlan<'a> {
     pub(super) lost_jobs: u64,
     /// Whether other clients have appended records, or have advanced a group.
     pub(super) has_moved_on: bool,
-    has_other_sources: bool,
+    /// Whether another source feeds any partition of its topic.
+    is_shared: bool,
+    /// Whether records of another source are left out.
+    pub(super) omits_others: bool,
 }
 
 impl<'a> LogPlan<'a> {
@@ -72,7 +75,7 @@ impl<'a> LogPlan<'a> {
             .map_or(0, |progress| progress.target_next)
             .max(included_end);
         let seen_end = observed.end_of(&target).max(recorded_end);
-        let later = included_end..if lineage.is_plain {
+        let later = included_end..if lineage.end == End::Open {
             seen_end
         } else {
             recorded_end
@@ -89,6 +92,7 @@ impl<'a> LogPlan<'a> {
         let is_shared = |gap: &Range<i64>| others.iter().any(|(_, offsets)| overlap(offsets, gap));
         let mut excluded = gaps.undone.clone();
         excluded.extend(gaps.foreign.iter().filter(is_shared));
+        let start = state.place_of(state.snapshot.offsets.start).offset;
         let mut end = included_end;
         if is_shared(&(later.end..i64::MAX)) {
             excluded.insert(later.end..i64::MAX);
@@ -101,7 +105,7 @@ impl<'a> LogPlan<'a> {
         let mut plan = Self {
             name,
             state,
-            offsets: Offset(state.place_of(state.snapshot.offsets.start).offset)..Offset(end),
+            offsets: Offset(start)..Offset(end),
             seen_end,
             later,
             gaps,
@@ -110,7 +114,8 @@ impl<'a> LogPlan<'a> {
             groups: Vec::new(),
             lost_jobs: 0,
             has_moved_on: end > state.target_end,
-            has_other_sources: !others.is_empty(),
+            is_shared: ledger.targets_of_others(source).contains(&*state.target),
+            omits_others: others.iter().any(|(_, offsets)| offsets.end > start),
             rivals: Rivals::default(),
             target,
         };
@@ -146,7 +151,7 @@ impl<'a> LogPlan<'a> {
 
     /// Moves the groups to where Kafka's consumers have got. The commit of another source says nothing about this one's records.
     pub(super) fn follow_consumers(&mut self, observed: &Observed) {
-        if self.has_other_sources {
+        if self.is_shared {
             return;
         }
         for group in &mut self.groups {

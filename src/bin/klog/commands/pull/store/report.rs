@@ -132,6 +132,12 @@ fn warn_of_log(plan: &LogPlan<'_>) {
             "klog: warning: {name} may differ from the lost log: its push has skipped records, missed tombstones or resumed at another offset"
         );
     }
+    if plan.omits_others {
+        eprintln!(
+            "klog: {name} lacks what other sources have pushed to {}",
+            plan.target
+        );
+    }
     if plan.has_moved_on {
         eprintln!("klog: {name} includes what other clients have produced or consumed since");
     }

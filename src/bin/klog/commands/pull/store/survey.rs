@@ -9,6 +9,7 @@ use klog::unstable::home_topic;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::message::Message;
 
+use super::copy::await_offset;
 use crate::cluster::client::{Client, POLL};
 use crate::cluster::fault::{Fault, Outcome, Stopwatch};
 use crate::cluster::ledger::{BLOCKED_MAX, Entry, Ledger};
@@ -129,6 +130,26 @@ impl Observed {
 
     pub(super) fn committed(&self, group: &str, target: &TopicPartition) -> Option<Offset> {
         self.committed.get(group)?.get(target).copied().map(Offset)
+    }
+
+    /// Waits for the transactions that were open in the foreign ranges of a state, and returns whether there may have been any. Only
+    /// their progress tells whether they are another source's.
+    pub(super) fn await_open_gaps(&self, client: &Client, state: &State) -> Outcome<bool> {
+        let mut has_waited = false;
+        for (name, log) in &state.logs {
+            let target = target_of(name, log);
+            if log
+                .gaps
+                .foreign
+                .within(self.end_of(&target)..i64::MAX)
+                .next()
+                .is_some()
+            {
+                await_offset(client, &target, log.target_end)?;
+                has_waited = true;
+            }
+        }
+        Ok(has_waited)
     }
 
     pub(super) fn end_of(&self, target: &TopicPartition) -> i64 {

@@ -45,15 +45,19 @@ impl Directory {
                 .map(|entry| entry.progress)
         };
         let is_own = |id: &String| self.log_ids.contains(id);
-        let is_replaced = all()
-            .flat_map(|progress| &progress.lineage)
-            .flat_map(|lineage| &lineage.replaced)
-            .any(is_own);
+        let replaced = || {
+            all()
+                .flat_map(|progress| &progress.lineage)
+                .flat_map(|lineage| &lineage.replaced)
+        };
+        let is_replaced = replaced().any(is_own);
         Some(match same_store {
             Some((state, own)) if state == own => Relation::Present,
             _ if is_replaced => Relation::Replaced,
             Some(_) if self.file.restored.is_some() => Relation::Trial,
-            Some(_) => Relation::Replaced,
+            Some(_) if replaced().next().is_some() => Relation::Replaced,
+            // A restore of this store has been pushed here before the store itself.
+            Some(_) => Relation::OtherStore,
             None if all().flat_map(|progress| &progress.log_id).any(is_own) => Relation::Present,
             None => Relation::OtherStore,
         })
@@ -63,7 +67,10 @@ impl Directory {
 impl Relation {
     /// Why `dir` may not push as `source`. No remedy here touches the state.
     pub(in crate::commands::push) fn refusal(self, dir: &Path, source: &str) -> Option<Error> {
-        let (dir, apart) = (dir.display(), "give it a new --source NAME");
+        let (dir, apart) = (
+            dir.display(),
+            "give it a new --source NAME, and its tables other targets with --rename",
+        );
         let (kind, text) = match self {
             Self::Present => return None,
             Self::Replaced => (

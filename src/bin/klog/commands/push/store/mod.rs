@@ -6,6 +6,7 @@
 pub(super) mod belonging;
 mod commits;
 pub(super) mod leftovers;
+pub(super) mod lost_tail;
 pub(super) mod timers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +14,6 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-use klog::TopicKind;
 use klog::error::{Error, ErrorKind};
 use klog::io::RealFs;
 use klog::store::admin::{GroupProgress, LogSnapshot, Snapshot, TIMERS_TOPIC};
@@ -22,7 +22,7 @@ use klog::unstable::Identity;
 
 use super::Pusher;
 use super::args::Loss;
-use super::search::{end_of_kept, locate};
+use super::search::locate;
 use super::stream::{Needs, Stream};
 use crate::cluster::client::Client;
 use crate::cluster::fault::{Fault, Outcome, Stopwatch};
@@ -359,7 +359,7 @@ impl States {
             }
         }
         for key in self.parts.keys().filter(|key| !parts.contains_key(*key)) {
-            sender.send_tombstone(progress_log, &format!("{source} {key}"))?;
+            sender.send_tombstone(progress_log, format!("{source} {key}").as_bytes())?;
         }
         self.parts = parts;
         self.latest = Some(state);
@@ -400,41 +400,6 @@ impl Pusher<'_> {
             Vec::from_iter(topics).join(", ")
         )))
     }
-}
-
-/// Takes the records that a log has lost out of its next state.
-pub(super) fn undo_lost_tails(
-    client: &Client,
-    stream: &mut Stream,
-    config: &TopicConfig,
-) -> Outcome<()> {
-    let first_lost = |stream: &Stream| stream.progress.lineage.as_ref()?.lost.first().copied();
-    while let Some(tail) = first_lost(stream) {
-        if stream.log.config().kind() == Some(TopicKind::Table) {
-            if stream.state.timers.is_none() {
-                eprintln!(
-                    "klog: warning: {} is sent again from its start, because the cluster would compact its values away in favour of the lost ones",
-                    stream.log.partition()
-                );
-            }
-            return Ok(stream.restart(stream.progress.target_range().end)?);
-        }
-        client.check_allowed(&stream.target.topic, &[Operation::Read])?;
-        let first = end_of_kept(client, stream, config, tail)?;
-        if let Some(lineage) = &mut stream.progress.lineage {
-            lineage.lost.remove(0);
-            lineage.counts.kept = None;
-            if !first.is_some_and(|first| lineage.gaps.undo(Some(first..tail.target_end))) {
-                lineage.has_diverged = true;
-                eprintln!(
-                    "klog: warning: cannot tell where the lost records of {} begin in the cluster, so a restore may have them. A new --source NAME sends the store again",
-                    stream.log.partition()
-                );
-            }
-        }
-        stream.is_dirty = true;
-    }
-    Ok(())
 }
 
 pub(super) fn warn_of_no_state(why: std::fmt::Arguments<'_>) {

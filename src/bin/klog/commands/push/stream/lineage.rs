@@ -1,5 +1,6 @@
 //! Keeps track of which records in the cluster belong to a store's log, and where they are.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use klog::TopicKind;
@@ -8,7 +9,9 @@ use klog::store::admin::LogSnapshot;
 use klog::types::Offset;
 
 use super::Stream;
-use crate::cluster::lineage::Lineage;
+use crate::cluster::fault::Outcome;
+use crate::cluster::fingerprint::committed_cursor;
+use crate::cluster::lineage::{End, Lineage};
 use crate::cluster::offset_map::{OffsetMap, Run};
 use crate::cluster::ranges::RANGES_MAX;
 use crate::cluster::sender::Sender;
@@ -16,6 +19,9 @@ use crate::cluster::state::{LogState, Unconsumed, drops_finished};
 
 /// The most foreign ranges of a store that has no state. Many such stores may feed one topic, and each progress record has the ranges.
 const PLAIN_RANGES_MAX: usize = 16;
+
+/// The keys that a table must send again, each with the offset of its latest record. A key without one gets a tombstone.
+pub(crate) type Corrections = BTreeMap<Vec<u8>, Option<Offset>>;
 
 /// The records of a log that a snapshot needs.
 #[derive(Clone)]
@@ -75,16 +81,13 @@ impl Stream {
         progress.target_next = progress.target_next.max(sender.end_of(&self.target));
         let sent = sender.take_offsets(&self.target);
         if let Some(lineage) = &mut progress.lineage {
-            if let Some(first) = sent.iter().next().filter(|_| is_alone) {
-                if std::mem::take(&mut self.state.may_repeat) {
-                    // The records in between may be copies that an interrupted push has sent.
-                    let between = before.max(lineage.gaps.known_from)..first.start;
-                    lineage.has_diverged |= !lineage.gaps.undo(Some(between));
-                }
+            if is_alone && sent.iter().next().is_some() {
                 lineage
                     .gaps
-                    .add_transaction(before, !lineage.is_plain, &sent);
-                lineage.is_plain = !sender.is_transactional;
+                    .add_transaction(before, lineage.end == End::Marked, &sent);
+                if sender.is_transactional {
+                    lineage.end = End::Marked;
+                }
             } else if !is_alone {
                 lineage.gaps.known_from = progress.target_next.max(lineage.gaps.known_from);
             }
@@ -107,6 +110,7 @@ impl Stream {
             Some(earlier) => new.after(earlier),
             None => new,
         });
+        self.state.corrections.clear();
         self.progress.complete_at = None;
         self.progress.last = None;
         self.progress.epoch = None;
@@ -119,10 +123,66 @@ impl Stream {
         Ok(())
     }
 
-    /// Notes that the stream is about to send without transactions. Returns whether the cluster must first get its progress.
-    pub(crate) fn note_plain(&mut self) -> bool {
+    /// Completes the lineage of a resumed stream. The cluster's partition ends at `end`, and `others` has the offsets of other sources.
+    pub(crate) fn catch_up(&mut self, end: i64, others: &[Range<i64>]) {
+        let recorded = self.progress.target_range().end;
+        let Some(lineage) = &mut self.progress.lineage else {
+            return;
+        };
+        if lineage.end == End::Open {
+            // These may be records that an interrupted push has sent, and that will be sent again.
+            let unrecorded = recorded.max(lineage.gaps.known_from)..end;
+            lineage.gaps.foreign.insert(unrecorded.clone());
+            lineage.has_diverged |= !lineage.gaps.undo(Some(unrecorded));
+            lineage.end = End::Unmarked;
+            self.progress.target_next = recorded.max(end);
+            self.is_dirty = true;
+        }
+        if lineage.gaps.prune(others) {
+            lineage.counts.kept = None;
+        }
+        self.state.ranges_at_start = lineage.gaps.foreign_count();
+    }
+
+    /// Whether a new session should prune the foreign ranges, before the bound drops one of another source.
+    pub(crate) fn needs_pruning(&self) -> bool {
+        let count = self
+            .progress
+            .lineage
+            .as_ref()
+            .map_or(0, |lineage| lineage.gaps.foreign_count());
+        count >= self.state.ranges_at_start + RANGES_MAX / 2
+    }
+
+    /// Returns whether that has changed the progress.
+    pub(crate) fn set_end(&mut self, end: End) -> bool {
         let lineage = self.progress.lineage.as_mut();
-        lineage.is_some_and(|lineage| !std::mem::replace(&mut lineage.is_plain, true))
+        lineage.is_some_and(|lineage| std::mem::replace(&mut lineage.end, end) != end)
+    }
+
+    /// Sends the corrections. They have no local offsets of their own, so they must be acknowledged before other records are tracked.
+    pub(crate) fn send_corrections(&mut self, sender: &Sender) -> Outcome<()> {
+        if self.state.corrections.is_empty() {
+            return Ok(());
+        }
+        for (key, latest) in std::mem::take(&mut self.state.corrections) {
+            let Some(offset) = latest else {
+                sender.send_tombstone(&self.target, &key)?;
+                self.records += 1;
+                continue;
+            };
+            let mut cursor = committed_cursor(&self.log, offset);
+            // If it has been compacted away since, a later record of its key will follow.
+            if let Some(record) = cursor
+                .next_records(1)?
+                .get(0)
+                .filter(|record| record.offset == offset)
+            {
+                sender.send(&self.target, &record)?;
+                self.records += 1;
+            }
+        }
+        sender.flush()
     }
 
     /// Whether an offset of the cluster may have one of the log's records.

@@ -20,7 +20,7 @@ use crate::cluster::fingerprint::Fingerprint;
 use crate::cluster::ledger::{Progress, progress_key};
 use crate::cluster::offset_map::OffsetMap;
 
-pub(super) use lineage::Needs;
+pub(super) use lineage::{Corrections, Needs};
 pub(super) use position::ResumeAt;
 pub(super) use send::Sending;
 
@@ -69,8 +69,9 @@ pub(super) struct StatePush {
     pub(super) timers: Option<Timers>,
     /// Whether its source has a state, or is about to.
     pub(super) is_restorable: bool,
-    /// Whether an earlier session may have sent its next records without recording that.
-    pub(super) may_repeat: bool,
+    pub(super) corrections: Corrections,
+    /// How many foreign ranges its lineage had at the start of the session.
+    pub(super) ranges_at_start: usize,
 }
 
 impl Default for StatePush {
@@ -83,7 +84,8 @@ impl Default for StatePush {
             is_outdated: false,
             timers: None,
             is_restorable: false,
-            may_repeat: false,
+            corrections: Corrections::new(),
+            ranges_at_start: 0,
         }
     }
 }

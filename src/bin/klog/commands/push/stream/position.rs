@@ -108,8 +108,9 @@ impl Stream {
         }
         if let Some(lineage) = stored.lineage.clone() {
             let is_from_start = self.progress.next <= self.log.start_offset();
-            let lost_from = |from| LostTail {
+            let lost_from = |from: Offset| LostTail {
                 from,
+                offsets: (stored.next - from).try_into().unwrap_or(0),
                 target_end: stored.target_range().end,
             };
             self.progress.lineage = Some(match mismatch.remedy {
