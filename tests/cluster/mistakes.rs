@@ -156,17 +156,17 @@ fn a_store_stays_its_source_when_all_its_topics_are_created_again() {
 
 #[test]
 fn interleaved_sources_are_told_apart_up_to_a_bound() {
-    let (site, cluster) = (Site::new(), cluster("mixed"));
+    let (site, cluster) = (Site::new(), cluster("woven"));
     let push =
         |dir: &str, more: &str| format!("push {dir} {cluster} --create --source {dir}{more}");
     for round in 0..18 {
         for (dir, more) in [("one", " --groups"), ("two", "")] {
-            append(&site, dir, "mixed", &format!("{dir}{round}"));
+            append(&site, dir, "woven", &format!("{dir}{round}"));
             site.run(&push(dir, more));
         }
     }
     site.run(&format!("pull e {cluster} --source one"));
-    assert_eq!(history(&site, "e", "mixed"), history(&site, "one", "mixed"));
+    assert_eq!(history(&site, "e", "woven"), history(&site, "one", "woven"));
     // A store without a state has kept fewer ranges.
     site.expect(
         &push("two", " --groups"),
@@ -176,7 +176,7 @@ fn interleaved_sources_are_told_apart_up_to_a_bound() {
     site.expect(
         &format!("pull f {cluster} --source two"),
         1,
-        "the source one also feeds mixed-0",
+        "the source one also feeds woven-0",
     );
 }
 
