@@ -5,7 +5,7 @@ use klog::format::uuid::Uuid;
 use klog::types::Offset;
 use serde_json::{Value, json};
 
-use super::ranges::{Counts, Gaps, number};
+use super::ranges::{Counts, Gaps, RangeSet, number};
 use super::state::texts;
 
 /// Records that a log has lost after they were pushed, and whose place in the cluster is not known yet.
@@ -43,6 +43,10 @@ pub(crate) struct Lineage {
     pub(crate) gaps: Gaps,
     /// In ascending order. Finding them takes the ACL Read, so the next push with states does that.
     pub(crate) lost: Vec<LostTail>,
+    /// The cluster's offsets of a table's corrections. They are the log's records, but not in its order.
+    pub(crate) corrected: RangeSet,
+    /// Local offsets that the log no longer had when their records were undone with a lost tail. An older backup may bring them back.
+    pub(crate) dropped: RangeSet,
     pub(crate) end: End,
     /// Below this offset, a restore has given the local records the cluster's offsets.
     pub(crate) restored_below: Offset,
@@ -116,6 +120,11 @@ impl Lineage {
         }
         self.counts.encode(&mut value);
         self.gaps.encode(end, &mut value);
+        for (key, ranges) in [("corrected", &self.corrected), ("dropped", &self.dropped)] {
+            if ranges.iter().next().is_some() {
+                value[key] = ranges.encode();
+            }
+        }
         match self.end {
             End::Marked => {}
             End::Unmarked => value["end"] = "unmarked".into(),
@@ -140,6 +149,11 @@ impl Lineage {
                 target_end: number(&list[2])?,
             })
         };
+        let ranges = |key| {
+            value
+                .get(key)
+                .map_or(Some(RangeSet::default()), RangeSet::decode)
+        };
         let lost = value["lost"].as_array().into_iter().flatten();
         Some(Self {
             id: value["id"].as_str()?.to_owned(),
@@ -153,6 +167,8 @@ impl Lineage {
                 Some("unmarked") => End::Unmarked,
                 Some(_) => End::Open,
             },
+            corrected: ranges("corrected")?,
+            dropped: ranges("dropped")?,
             restored_below: Offset(value["restored_below"].as_i64()?),
             replaced: texts(&value["replaced"])?,
             has_diverged: value["diverged"].as_bool()?,

@@ -45,8 +45,31 @@ impl RangeSet {
         self.iter().map(inside).filter(|range| !range.is_empty())
     }
 
+    /// The parts of `offsets` that are in no range.
+    pub(crate) fn missing_in(&self, offsets: Range<i64>) -> Vec<Range<i64>> {
+        let (mut missing, mut next) = (Vec::new(), offsets.start);
+        for range in self.within(offsets.clone()) {
+            missing.push(next..range.start);
+            next = range.end;
+        }
+        missing.push(next..offsets.end);
+        missing.retain(|range| !range.is_empty());
+        missing
+    }
+
+    pub(super) fn encode(&self) -> Value {
+        self.iter()
+            .map(|range| json!([range.start, range.end]))
+            .collect()
+    }
+
+    pub(super) fn decode(pairs: &Value) -> Option<Self> {
+        let range = |pair: &Value| Some(number(&pair[0])?..number(&pair[1])?);
+        pairs.as_array()?.iter().map(range).collect()
+    }
+
     /// Keeps the last `count` ranges. Returns the end of those that it has dropped.
-    fn keep_last(&mut self, count: usize) -> Option<i64> {
+    pub(crate) fn keep_last(&mut self, count: usize) -> Option<i64> {
         let dropped = self.0.drain(..self.0.len().saturating_sub(count));
         dropped.last().map(|range| range.end)
     }
@@ -148,11 +171,7 @@ impl Gaps {
 
     /// Adds its fields to `object`. The log's records end at `end`.
     pub(super) fn encode(&self, end: i64, object: &mut Value) {
-        let pairs = self
-            .undone
-            .iter()
-            .map(|range| json!([range.start, range.end]));
-        object["undone"] = pairs.collect();
+        object["undone"] = self.undone.encode();
         if self.known_from != end {
             object["known_from"] = self.known_from.into();
         }
@@ -174,10 +193,8 @@ impl Gaps {
 
     pub(super) fn decode(object: &Value, end: i64) -> Option<Self> {
         let or = |key: &str, default| object.get(key).map_or(Some(default), number);
-        let range = |pair: &Value| Some(number(&pair[0])?..number(&pair[1])?);
-        let undone = object["undone"].as_array()?.iter().map(range);
         let mut gaps = Self {
-            undone: undone.collect::<Option<_>>()?,
+            undone: RangeSet::decode(&object["undone"])?,
             foreign: RangeSet::default(),
             known_from: or("known_from", end)?,
             checked_below: or("checked_below", 0)?,

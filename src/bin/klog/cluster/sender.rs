@@ -46,7 +46,7 @@ struct Acknowledged {
     end: i64,
     /// The records since [`Sender::track`].
     runs: Option<Vec<Run>>,
-    /// The offsets of the records since [`Sender::take_offsets`].
+    /// The offsets of the records of this transaction.
     offsets: RangeSet,
 }
 
@@ -230,7 +230,6 @@ impl Sender {
                     .begin_transaction()
                     .map_err(|e| Fault::of("begin a transaction", &e))?;
             }
-            // Nobody takes those of the progress topic.
             for known in self
                 .producer
                 .context()
@@ -426,9 +425,9 @@ impl Sender {
         self.with_target(target, |known| known.runs.take())
     }
 
-    /// Returns the offsets that the partition has given to the records since the last call.
-    pub(crate) fn take_offsets(&self, target: &TopicPartition) -> RangeSet {
-        self.with_target(target, |known| std::mem::take(&mut known.offsets))
+    /// The offsets that the partition has given to the records of this transaction.
+    pub(crate) fn offsets_in(&self, target: &TopicPartition) -> RangeSet {
+        self.with_target(target, |known| known.offsets.clone())
     }
 
     fn with_target<T>(

@@ -100,6 +100,7 @@ fn push(args: &PushArgs) -> Exit {
         suspects: BTreeMap::new(),
         held: BTreeMap::new(),
         reported: BTreeSet::new(),
+        attempts_to_correct: 0,
         undeclared: BTreeSet::new(),
         batch_bytes_max: 1 << 20,
         retry_pause: settings.timeout,
@@ -196,6 +197,8 @@ struct Pusher<'a> {
     held: BTreeMap<TopicPartition, Held>,
     /// The errors of stuck logs that a follower has printed.
     reported: BTreeSet<String>,
+    /// The sessions since the last commit that have had corrections to send.
+    attempts_to_correct: u32,
     /// The topics of a store whose targets are not created yet. Their kind decides the configuration, and is stored after their logs.
     undeclared: BTreeSet<String>,
     /// Lowered when a topic whose limit is unknown refuses a batch.

@@ -12,7 +12,6 @@ use super::session::Session;
 use super::stream::{Sending, Stream};
 use crate::cluster::client::Event;
 use crate::cluster::fault::{Outcome, Stopwatch};
-use crate::cluster::lineage::End;
 use crate::cluster::sender::Sender;
 
 /// The size of a transaction adapts within these bounds, so that it commits in time on a slow link too.
@@ -54,26 +53,15 @@ impl Pusher<'_> {
         Ok(self.note_committed(&mut session.streams, seen_at))
     }
 
-    /// Records that a push without transactions begins or ends. Meanwhile a restore takes no unrecorded record for another client's.
-    pub(super) fn announce(
-        &self,
-        sender: &Sender,
-        source: &str,
-        streams: &mut [Stream],
-        end: End,
-    ) -> Outcome<()> {
-        sender.transaction(|| {
-            for stream in streams {
-                if stream.set_end(end) {
-                    sender.send_text(
-                        &self.progress_log,
-                        &stream.key(source),
-                        &stream.progress.encode(&self.place),
-                    )?;
-                }
+    /// See [`Stream::open_end`].
+    fn announce(&self, sender: &Sender, source: &str, streams: &mut [Stream]) -> Outcome<()> {
+        for stream in streams.iter_mut().filter(|stream| stream.unsent() > 0) {
+            if stream.open_end() {
+                let progress = stream.progress.encode(&self.place);
+                sender.send_text(&self.progress_log, &stream.key(source), &progress)?;
             }
-            Ok(())
-        })
+        }
+        sender.flush()
     }
 
     /// Returns the budget that the busiest stream has used.
@@ -108,6 +96,9 @@ impl Pusher<'_> {
             streams
                 .iter_mut()
                 .try_for_each(|stream| stream.send_corrections(sender))?;
+            if self.args.at_least_once {
+                self.announce(sender, source, streams)?;
+            }
             let mut has_backlog = false;
             for at in &due {
                 let stream = &mut streams[*at];
@@ -151,6 +142,7 @@ impl Pusher<'_> {
     /// Returns the number of records that the round has committed.
     fn note_committed(&mut self, streams: &mut [Stream], seen_at: Option<TimestampMs>) -> u64 {
         self.resume_at = &[];
+        self.attempts_to_correct = 0;
         let records = streams.iter().map(|stream| stream.records).sum();
         for stream in streams {
             seen_at.inspect(|time| stream.note_seen(*time));

@@ -14,7 +14,7 @@ use rdkafka::consumer::Consumer;
 use super::stream::Stream;
 use crate::cluster::client::{Client, POLL, offset_list};
 use crate::cluster::fault::{Fault, Outcome, Stopwatch, fatal};
-use crate::cluster::fingerprint::{Fingerprint, in_range, last_record_below};
+use crate::cluster::fingerprint::{Fingerprint, in_range};
 use crate::cluster::lineage::LostTail;
 use crate::cluster::offset_map::{OffsetMap, Run, add_record};
 use crate::cluster::ranges::RangeSet;
@@ -105,15 +105,16 @@ fn find(
     Ok(alike.nth(index).or(alike.nth(0)))
 }
 
-/// The cluster's offset after the last record that a log has kept before a lost tail. Returns `None` if that is uncertain.
+/// The cluster's offset after the `last` record that a log has kept before a lost tail. Returns `None` if that is uncertain.
 pub(super) fn end_of_kept(
     client: &Client,
     stream: &Stream,
     config: &TopicConfig,
+    last: Option<Fingerprint>,
     tail: LostTail,
 ) -> Outcome<Option<i64>> {
     let (log, floor) = (&stream.log, stream.progress.target_range().start);
-    let Some(last) = last_record_below(log, tail.from)? else {
+    let Some(last) = last else {
         return Ok(Some(floor));
     };
     if stream

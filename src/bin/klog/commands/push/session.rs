@@ -16,7 +16,6 @@ use super::{Pusher, Stuck, is_blank, targets};
 use crate::cluster::client::{Client, POLL};
 use crate::cluster::fault::{Activity, Fault, Outcome, Stopwatch};
 use crate::cluster::ledger::{Ledger, encode_claim};
-use crate::cluster::lineage;
 use crate::cluster::native::{Operation, TopicIds};
 use crate::cluster::sender::{Refusal, Sender};
 use crate::cluster::topics::{TopicConfig, Topics};
@@ -132,14 +131,6 @@ impl Pusher<'_> {
                     .for_each(Stream::warn_of_open_transaction);
             }
             if is_done || !has_topic(&session.streams) {
-                if self.args.at_least_once {
-                    self.announce(
-                        &session.sender,
-                        &session.source,
-                        &mut session.streams,
-                        lineage::End::Unmarked,
-                    )?;
-                }
                 return fail_with(session.errors()).map(|()| End::Done);
             }
             if unsent == 0 {
@@ -261,7 +252,6 @@ impl Pusher<'_> {
         }
         self.prepare_streams(&reader, &mut streams, &configs, stuck.is_empty())?;
         if self.args.at_least_once {
-            self.announce(&sender, &source, &mut streams, lineage::End::Open)?;
             client.assign(&[(&self.progress_log, rdkafka::Offset::Offset(claim_offset))])?;
         }
         let identity = self.directory()?.file.identity;
@@ -305,23 +295,18 @@ impl Pusher<'_> {
     /// Completes the streams that were resumed, and warns of their targets. `reader` reads committed records. `is_whole` says
     /// that no log is stuck.
     fn prepare_streams(
-        &self,
+        &mut self,
         reader: &Client,
         streams: &mut [Stream],
         configs: &BTreeMap<String, TopicConfig>,
-        mut is_whole: bool,
+        is_whole: bool,
     ) -> Outcome<()> {
+        // What a table sends again would only harm the latest state, if no other can follow.
+        if self.sends_states && is_whole {
+            store::lost_tail::undo_all(reader, streams, configs, &mut self.attempts_to_correct)?;
+        }
         for stream in streams {
             let config = &configs[&*stream.target.topic];
-            // What a table sends again would only harm the latest state, if no other can follow.
-            if self.sends_states && is_whole {
-                match store::lost_tail::undo(reader, stream, config) {
-                    Err(Fault::Fatal(error)) => {
-                        (stream.problems.stuck, is_whole) = (Some(error), false)
-                    }
-                    undone => undone?,
-                }
-            }
             targets::warn_of_retention(stream, config);
             targets::warn_of_kind(stream, config);
             stream.problems.suspect = self.suspects.get(stream.log.partition()).cloned();

@@ -96,7 +96,9 @@ impl Pusher<'_> {
             Some(Relation::OtherStore) => {
                 entry.place == self.place && !self.args.continue_after.contains(&Loss::Recreated)
             }
-            Some(Relation::Present) | None => false,
+            // A backup or a clone, which has other values than those that were pushed.
+            Some(Relation::Present) => !stream.continues(entry.progress),
+            None => false,
         };
         let mut others = ledger
             .entries()

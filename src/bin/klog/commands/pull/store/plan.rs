@@ -40,8 +40,6 @@ pub(super) struct LogPlan<'a> {
     pub(super) lost_jobs: u64,
     /// Whether other clients have appended records, or have advanced a group.
     pub(super) has_moved_on: bool,
-    /// Whether another source feeds any partition of its topic.
-    is_shared: bool,
     /// Whether records of another source are left out.
     pub(super) omits_others: bool,
 }
@@ -93,13 +91,15 @@ impl<'a> LogPlan<'a> {
         let mut excluded = gaps.undone.clone();
         excluded.extend(gaps.foreign.iter().filter(is_shared));
         let start = state.place_of(state.snapshot.offsets.start).offset;
+        let is_marked =
+            lineage.end == End::Marked && later.end > lineage.gaps.checked_below.max(lineage.floor);
         let mut end = included_end;
         if is_shared(&(later.end..i64::MAX)) {
             excluded.insert(later.end..i64::MAX);
         } else if later.is_empty() || takes_over {
             // Without a take-over the later records may still join a state, and an update could not insert them.
             end = observed
-                .records_from(client, &target, later.end)?
+                .records_from(client, &target, later.end, is_marked)?
                 .map_or(end, |added| added.end);
         }
         let mut plan = Self {
@@ -114,7 +114,6 @@ impl<'a> LogPlan<'a> {
             groups: Vec::new(),
             lost_jobs: 0,
             has_moved_on: end > state.target_end,
-            is_shared: ledger.targets_of_others(source).contains(&*state.target),
             omits_others: others.iter().any(|(_, offsets)| offsets.end > start),
             rivals: Rivals::default(),
             target,
@@ -151,7 +150,7 @@ impl<'a> LogPlan<'a> {
 
     /// Moves the groups to where Kafka's consumers have got. The commit of another source says nothing about this one's records.
     pub(super) fn follow_consumers(&mut self, observed: &Observed) {
-        if self.is_shared {
+        if self.omits_others {
             return;
         }
         for group in &mut self.groups {

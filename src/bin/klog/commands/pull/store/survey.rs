@@ -156,17 +156,17 @@ impl Observed {
         self.ends.get(target).copied().unwrap_or(0)
     }
 
-    /// The offsets from `from` on, if they have any committed record.
+    /// The offsets from `from` on, if they have any committed record. `is_marked` says that one of them is a marker.
     pub(super) fn records_from(
         &self,
         client: &Client,
         target: &TopicPartition,
         from: i64,
+        is_marked: bool,
     ) -> Outcome<Option<Range<i64>>> {
         let end = self.end_of(target);
         let mut has_record = false;
-        // The marker of the last transaction has one offset.
-        if from + 1 < end {
+        if from + i64::from(is_marked) < end {
             let from = from.max(client.range(target)?.0);
             client.scan(target, rdkafka::Offset::Offset(from), |record| {
                 has_record = record.offset() < end;

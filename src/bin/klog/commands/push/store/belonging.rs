@@ -52,8 +52,9 @@ impl Directory {
         };
         let is_replaced = replaced().any(is_own);
         Some(match same_store {
-            Some((state, own)) if state == own => Relation::Present,
+            // A take-over by klog 0.5.0 leaves the identity as it is.
             _ if is_replaced => Relation::Replaced,
+            Some((state, own)) if state == own => Relation::Present,
             Some(_) if self.file.restored.is_some() => Relation::Trial,
             Some(_) if replaced().next().is_some() => Relation::Replaced,
             // A restore of this store has been pushed here before the store itself.
@@ -69,7 +70,7 @@ impl Relation {
     pub(in crate::commands::push) fn refusal(self, dir: &Path, source: &str) -> Option<Error> {
         let (dir, apart) = (
             dir.display(),
-            "give it a new --source NAME, and its tables other targets with --rename",
+            "give it a new --source NAME, and other targets with --rename",
         );
         let (kind, text) = match self {
             Self::Present => return None,

@@ -45,6 +45,8 @@ pub(super) struct Commits {
     groups: BTreeMap<String, Group>,
     /// The topics that other sources feed too. Their positions are never advanced.
     shared: BTreeSet<String>,
+    /// By group of such a topic, the offsets that the cluster had. This store may have committed them before it was rewound.
+    found: BTreeMap<String, BTreeMap<TopicPartition, i64>>,
 }
 
 fn committed_offsets(client: &Client, group: &str) -> Outcome<BTreeMap<TopicPartition, i64>> {
@@ -63,6 +65,7 @@ impl Commits {
         Self {
             groups: BTreeMap::new(),
             shared,
+            found: BTreeMap::new(),
         }
     }
 
@@ -74,7 +77,10 @@ impl Commits {
         target: &TopicPartition,
         start: i64,
     ) -> Outcome<()> {
-        if self.groups.contains_key(name) || self.shared.contains(&*target.topic) {
+        if self.shared.contains(&*target.topic) {
+            return self.note_found(settings, name);
+        }
+        if self.groups.contains_key(name) {
             return Ok(());
         }
         let mut group = Group::default();
@@ -114,13 +120,35 @@ impl Commits {
         Ok(())
     }
 
+    fn note_found(&mut self, settings: &Settings, name: &str) -> Outcome<()> {
+        if !self.found.contains_key(name) {
+            let offsets =
+                match connect(settings, name).and_then(|client| committed_offsets(&client, name)) {
+                    // `settle` reports it.
+                    Err(Fault::Fatal(_)) => BTreeMap::new(),
+                    offsets => offsets?,
+                };
+            self.found.insert(name.to_owned(), offsets);
+        }
+        Ok(())
+    }
+
     /// Returns the offset that the cluster will then have, as far as that is known. It is higher after a rewind.
     pub(super) fn want(&mut self, group: &str, target: &TopicPartition, offset: i64) -> i64 {
+        let found = self
+            .found
+            .get(group)
+            .and_then(|offsets| offsets.get(target));
+        let found = found
+            .copied()
+            .filter(|_| self.shared.contains(&*target.topic));
         let group = self.groups.entry(group.to_owned()).or_default();
         let position = group.positions.entry(target.clone()).or_default();
         position.wanted = Some(offset);
         position.settled.take_if(|settled| *settled < offset);
-        position.own[0].map_or(offset, |own| own.max(offset))
+        position.own[0]
+            .max(found)
+            .map_or(offset, |own| own.max(offset))
     }
 
     /// Adds the wanted positions of the idle groups to the open transaction. None is moved back.

@@ -10,25 +10,61 @@ use klog::types::Offset;
 use rdkafka::message::Message;
 
 use crate::cluster::client::Client;
-use crate::cluster::fault::Outcome;
-use crate::cluster::fingerprint::committed_cursor;
+use crate::cluster::fault::{Fault, Outcome};
+use crate::cluster::fingerprint::{committed_cursor, last_record_below};
 use crate::cluster::lineage::LostTail;
 use crate::cluster::native::Operation;
+use crate::cluster::ranges::RANGES_MAX;
 use crate::cluster::topics::TopicConfig;
 use crate::commands::push::search::end_of_kept;
 use crate::commands::push::stream::{Corrections, Stream};
 
 /// The most bytes of corrections. They must fit into one transaction.
 const CORRECTED_BYTES_MAX: usize = 4 << 20;
+/// After this many sessions a table is sent whole instead. That copes with a refused record and with a slow link.
+const ATTEMPTS_MAX: u32 = 2;
 /// What a correction counts for besides its key and value.
 const RECORD_BYTES: usize = 32;
 
-pub(in crate::commands::push) fn undo(
+/// Changes no stream unless all can continue; the one that cannot is then stuck. `attempts` counts the sessions that have corrections.
+pub(in crate::commands::push) fn undo_all(
+    client: &Client,
+    streams: &mut [Stream],
+    configs: &BTreeMap<String, TopicConfig>,
+    attempts: &mut u32,
+) -> Outcome<()> {
+    let mut changed = streams.to_vec();
+    for (stream, original) in changed.iter_mut().zip(&mut *streams) {
+        match undo(
+            client,
+            stream,
+            &configs[&*stream.target.topic],
+            *attempts < ATTEMPTS_MAX,
+        ) {
+            Err(Fault::Fatal(error)) => {
+                original.problems.stuck = Some(error);
+                return Ok(());
+            }
+            undone => undone?,
+        }
+    }
+    *attempts += u32::from(
+        changed
+            .iter()
+            .any(|stream| !stream.state.corrections.is_empty()),
+    );
+    streams.swap_with_slice(&mut changed);
+    Ok(())
+}
+
+fn undo(
     client: &Client,
     stream: &mut Stream,
     config: &TopicConfig,
+    may_correct: bool,
 ) -> Outcome<()> {
     let first_lost = |stream: &Stream| stream.progress.lineage.as_ref()?.lost.first().copied();
+    let is_table = stream.log.config().kind() == Some(TopicKind::Table);
     while let Some(tail) = first_lost(stream) {
         let name = stream.log.partition().clone();
         // The pusher may not read the timers in the cluster, and sending them again harms no consumer.
@@ -36,38 +72,50 @@ pub(in crate::commands::push) fn undo(
             return Ok(stream.restart(stream.progress.target_range().end)?);
         }
         client.check_allowed(&stream.target.topic, &[Operation::Read])?;
-        let lost = end_of_kept(client, stream, config, tail)?.map(|first| first..tail.target_end);
-        if stream.log.config().kind() == Some(TopicKind::Table) {
+        let kept = last_record_below(&stream.log, tail.from)?;
+        let lost =
+            end_of_kept(client, stream, config, kept, tail)?.map(|first| first..tail.target_end);
+        if is_table {
             let found = lost
                 .clone()
+                .filter(|_| may_correct)
                 .map(|lost| corrections(client, stream, tail, lost));
             let Some(corrections) = found.transpose()?.flatten() else {
                 eprintln!(
-                    "klog: warning: {name} is sent again from its start, because the keys of its lost records are too many or unknown"
+                    "klog: warning: {name} is sent again from its start, because the keys of its lost records cannot be corrected alone"
                 );
                 return Ok(stream.restart(stream.progress.target_range().end)?);
             };
             stream.state.corrections.extend(corrections);
         }
-        if let Some(lineage) = &mut stream.progress.lineage {
-            lineage.lost.remove(0);
-            lineage.counts.kept = lineage
-                .counts
-                .kept
-                .and_then(|kept| kept.checked_sub(tail.offsets));
-            if !lost.is_some_and(|lost| lineage.gaps.undo(Some(lost))) {
-                lineage.has_diverged = true;
-                eprintln!(
-                    "klog: warning: cannot tell where the lost records of {name} begin in the cluster, so a restore may have them"
-                );
-            }
-        }
+        let Some(lineage) = &mut stream.progress.lineage else {
+            break;
+        };
+        lineage.lost.remove(0);
         stream.is_dirty = true;
+        let Some(lost) = lost else {
+            lineage.has_diverged = true;
+            eprintln!(
+                "klog: warning: cannot tell where the lost records of {name} begin in the cluster, so a restore may have them"
+            );
+            continue;
+        };
+        let has_corrections = lineage.corrected.within(lost.clone()).next().is_some();
+        let counted = lineage.counts.kept.filter(|_| is_table && !has_corrections);
+        lineage.counts.kept = counted.and_then(|kept| kept.checked_sub(tail.offsets));
+        if !is_table {
+            lineage
+                .dropped
+                .insert(kept.map_or(0, |last| last.offset.next().0)..tail.from.0);
+        }
+        let own = lineage.gaps.foreign.missing_in(lost);
+        let is_exact = lineage.gaps.undo(own) & lineage.dropped.keep_last(RANGES_MAX).is_none();
+        lineage.has_diverged |= !is_exact;
     }
     Ok(())
 }
 
-/// The keys of the `lost` records that the table has not written since. Returns `None` if the cluster may lack one, or they are too large.
+/// The keys of the `lost` records that the table has not sent since. Returns `None` if the cluster may lack one, or they are too large.
 fn corrections(
     client: &Client,
     stream: &Stream,
@@ -77,6 +125,8 @@ fn corrections(
     // By key, the offset and the size of its latest record.
     let mut latest = BTreeMap::<_, Option<(Offset, usize)>>::new();
     let (mut count, mut bytes) = (0, 0);
+    let lineage = stream.progress.lineage.as_ref();
+    let is_correction = |at| lineage.is_some_and(|lineage| lineage.corrected.contains(at));
     if client.range(&stream.target)?.0 > lost.start {
         return Ok(None);
     }
@@ -87,9 +137,9 @@ fn corrections(
             let at = record.offset();
             if let Some(key) = record
                 .key()
-                .filter(|_| at < lost.end && stream.may_have_sent(at))
+                .filter(|_| at < lost.end && (stream.may_have_sent(at) || is_correction(at)))
             {
-                count += 1;
+                count += u64::from(!is_correction(at));
                 if latest.insert(key.to_vec(), None).is_none() {
                     bytes += RECORD_BYTES + key.len();
                 }
@@ -104,7 +154,10 @@ fn corrections(
             break;
         }
         for record in records.iter() {
-            if let Some(found) = record.key.and_then(|key| latest.get_mut(key)) {
+            // An unsent record may be lost too before it corrects its key. It counts only if compaction has left no earlier one.
+            if let Some(found) = record.key.and_then(|key| latest.get_mut(key))
+                && (record.offset < stream.progress.next || found.is_none())
+            {
                 *found = Some((record.offset, record.value.map_or(0, <[u8]>::len)));
             }
         }

@@ -175,6 +175,13 @@ impl States {
         };
         for stream in streams {
             let snapshot = &goal.snapshot.logs[stream.log.partition()];
+            if stream.needs_dropped() {
+                eprintln!(
+                    "klog: warning: {} is sent again from its start, because it has gone back to records that an earlier state has given up",
+                    stream.log.partition()
+                );
+                stream.restart(stream.progress.target_range().end)?;
+            }
             match map_pushed(
                 &self.client,
                 stream,

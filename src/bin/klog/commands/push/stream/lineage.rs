@@ -10,7 +10,7 @@ use klog::types::Offset;
 
 use super::Stream;
 use crate::cluster::fault::Outcome;
-use crate::cluster::fingerprint::committed_cursor;
+use crate::cluster::fingerprint::{committed_cursor, in_range};
 use crate::cluster::lineage::{End, Lineage};
 use crate::cluster::offset_map::{OffsetMap, Run};
 use crate::cluster::ranges::RANGES_MAX;
@@ -79,7 +79,7 @@ impl Stream {
         }
         let progress = &mut self.progress;
         progress.target_next = progress.target_next.max(sender.end_of(&self.target));
-        let sent = sender.take_offsets(&self.target);
+        let sent = sender.offsets_in(&self.target);
         if let Some(lineage) = &mut progress.lineage {
             if is_alone && sent.iter().next().is_some() {
                 lineage
@@ -97,13 +97,16 @@ impl Stream {
                 PLAIN_RANGES_MAX
             });
             lineage.counts.add(self.records);
+            if lineage.end == End::Open {
+                lineage.end = End::Unmarked;
+            }
             // A push that has sent nothing leaves the latest state valid.
             lineage.has_states =
                 self.state.map.is_some() || lineage.has_states && self.records == 0;
         }
     }
 
-    /// Sends a table or the timers again, after the records that the cluster has. A state then has none of those.
+    /// Sends the log again, after the records that the cluster has. A state then has none of those.
     pub(crate) fn restart(&mut self, target_end: i64) -> Result<()> {
         let new = Lineage::starting_at(target_end)?;
         self.progress.lineage = Some(match self.progress.lineage.take() {
@@ -151,13 +154,16 @@ impl Stream {
             .lineage
             .as_ref()
             .map_or(0, |lineage| lineage.gaps.foreign_count());
-        count >= self.state.ranges_at_start + RANGES_MAX / 2
+        // Each session gets half of what is left, until that is not worth another.
+        let left = RANGES_MAX.saturating_sub(self.state.ranges_at_start);
+        left >= RANGES_MAX / 16 && count >= self.state.ranges_at_start + left / 2
     }
 
-    /// Returns whether that has changed the progress.
-    pub(crate) fn set_end(&mut self, end: End) -> bool {
+    /// Notes that records will follow without a transaction. Returns whether the cluster must get that progress first, so that a restore
+    /// takes no unrecorded one for another client's.
+    pub(crate) fn open_end(&mut self) -> bool {
         let lineage = self.progress.lineage.as_mut();
-        lineage.is_some_and(|lineage| std::mem::replace(&mut lineage.end, end) != end)
+        lineage.map(|lineage| lineage.end = End::Open).is_some()
     }
 
     /// Sends the corrections. They have no local offsets of their own, so they must be acknowledged before other records are tracked.
@@ -182,13 +188,46 @@ impl Stream {
                 self.records += 1;
             }
         }
-        sender.flush()
+        sender.flush()?;
+        if let Some(lineage) = &mut self.progress.lineage {
+            lineage
+                .corrected
+                .extend(sender.offsets_in(&self.target).iter());
+            lineage.has_diverged |= lineage.corrected.keep_last(RANGES_MAX).is_some();
+        }
+        Ok(())
     }
 
-    /// Whether an offset of the cluster may have one of the log's records.
+    /// Whether the snapshot needs records that an earlier state has given up.
+    pub(crate) fn needs_dropped(&self) -> bool {
+        let Some((lineage, needs)) = self
+            .progress
+            .lineage
+            .as_ref()
+            .zip(self.state.needs.as_ref())
+        else {
+            return false;
+        };
+        let is_back = |offsets: Range<Offset>| {
+            needs.records.has_any_in(&offsets)
+                && in_range(&self.log, offsets)
+                    .next()
+                    .is_some_and(|found| found.is_ok())
+        };
+        lineage
+            .dropped
+            .iter()
+            .any(|range| is_back(Offset(range.start)..Offset(range.end)))
+    }
+
+    /// Whether an offset of the cluster may have one of the log's records, in its order.
     pub(crate) fn may_have_sent(&self, offset: i64) -> bool {
         let lineage = self.progress.lineage.as_ref();
-        lineage.is_none_or(|lineage| offset >= lineage.floor && !lineage.gaps.contains(offset))
+        lineage.is_none_or(|lineage| {
+            offset >= lineage.floor
+                && !lineage.gaps.contains(offset)
+                && !lineage.corrected.contains(offset)
+        })
     }
 
     pub(crate) fn must_restart_timers(&self) -> bool {

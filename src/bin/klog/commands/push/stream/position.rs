@@ -45,6 +45,14 @@ impl Stream {
         self.continuity(&self.progress) == Continuity::Unproven
     }
 
+    /// Whether the log has what was pushed as `progress`, or is another log.
+    pub(crate) fn continues(&self, progress: &Progress) -> bool {
+        progress.log_id != self.progress.log_id
+            || self.mismatch(progress).is_ok_and(|found| {
+                found.is_none_or(|found| matches!(found.remedy, Remedy::Start(_)))
+            })
+    }
+
     fn continuity(&self, progress: &Progress) -> Continuity {
         self.writers.compare(progress.next, progress.writer)
     }
