@@ -27,7 +27,7 @@ pub struct Examined {
 
 impl Examined {
     /// The same as if a segment began at `end`, and the records from there on could not be cleaned. Only for a dry run.
-    pub(crate) fn as_if_split(mut self, end: LogEnd) -> Self {
+    pub(crate) fn split_at(mut self, end: LogEnd) -> Self {
         self.end = end;
         self.cleanable.first_dirty = self.cleanable.first_dirty.min(end.segment_base);
         self.cleanable.first_uncleanable = end.offset;

@@ -186,7 +186,7 @@ fn the_commit_of_another_source_finishes_no_job() {
     for dir in ["one", "two"] {
         let store = open(&site, dir);
         let queue = declare(&store, "theirs", Queue, |options| {
-            options.groups = vec!["theirs".to_owned()]
+            options.groups = vec!["theirs".to_owned()];
         });
         queue.send("k", dir).unwrap();
         site.run(&format!(
@@ -248,7 +248,7 @@ fn identical_jobs_that_were_finished_do_not_come_back() {
     let (site, cluster) = (Site::new(), cluster("equal"));
     let store = open(&site, "d");
     let queue = declare(&store, "equal", Queue, |options| {
-        options.max_bytes = Setting::Limit(4 << 20)
+        options.max_bytes = Setting::Limit(4 << 20);
     });
     let reader = queue.subscribe("equal").unwrap();
     let mut job = Message::unkeyed("x".repeat(1000));
@@ -272,7 +272,7 @@ fn a_restored_store_has_the_batches_and_segments_of_an_ordinary_one() {
     let (site, cluster) = (Site::new(), cluster("usual"));
     let store = open(&site, "d");
     let events = declare(&store, "usual-events", History, |options| {
-        options.max_bytes = Setting::Limit(4 << 20)
+        options.max_bytes = Setting::Limit(4 << 20);
     });
     let table = store.topic("usual-table", Table).unwrap();
     for round in 0..3 {

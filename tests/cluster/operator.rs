@@ -230,7 +230,7 @@ impl Operator {
                     Some(log) => format!("{log}={}", self.backup_ends[log]),
                     None => pair[1].trim_end_matches('.').to_owned(),
                 };
-                resumed += &format!(" --resume-at {remedy}");
+                resumed.extend([" --resume-at ", &remedy]);
             }
             for pair in words.windows(2).filter(|pair| pair[0] == "--rename") {
                 let renamed = pair[1]

@@ -151,7 +151,7 @@ fn displace_a_ring(seed: u64) {
     let [queue, other] =
         [("q", Queue), ("h", *random.pick(&[History, Table]))].map(|(name, kind)| {
             declare(store, name, kind, |options| {
-                options.partitions = Some(partitions)
+                options.partitions = Some(partitions);
             })
             .unwrap()
         });
@@ -213,7 +213,7 @@ fn a_refused_transaction_deletes_nothing_of_a_ring_at_its_own_limit() {
     let process = Sim::new().start_with(limited(LIMIT));
     let store = process.store();
     let ring = declare(store, "r", Ring, |options| {
-        options.max_bytes = Setting::Limit(LIMIT / 16)
+        options.max_bytes = Setting::Limit(LIMIT / 16);
     })
     .unwrap();
     let history = store.topic("h", History).unwrap();

@@ -101,7 +101,7 @@ impl Compaction {
         let Some(next) = next.transpose()? else {
             return Ok(None);
         };
-        let examined = examined.as_if_split(LogEnd {
+        let examined = examined.split_at(LogEnd {
             offset: next.header.base_offset,
             segment_base: base,
             position,

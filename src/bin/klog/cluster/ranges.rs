@@ -70,8 +70,8 @@ impl RangeSet {
 
     /// Keeps the last `count` ranges. Returns the end of those that it has dropped.
     pub(crate) fn keep_last(&mut self, count: usize) -> Option<i64> {
-        let dropped = self.0.drain(..self.0.len().saturating_sub(count));
-        dropped.last().map(|range| range.end)
+        let mut dropped = self.0.drain(..self.0.len().saturating_sub(count));
+        dropped.next_back().map(|range| range.end)
     }
 }
 

@@ -50,10 +50,8 @@ pub(super) struct LocalCopy {
     batch_bytes: usize,
     pub(super) codec: Codec,
     skips_gaps: bool,
-    /// For a store's log, the size at which it rolls. Its limits, which decide that later, are lifted during the copy.
+    /// Present for a store's log, and the size at which that rolls. Its limits, which decide that later, are lifted during the copy.
     segment_bytes: Option<u64>,
-    /// Whether the records are dead letters that get new ids.
-    renames_letters: bool,
 }
 
 impl LocalCopy {
@@ -84,7 +82,6 @@ impl LocalCopy {
             codec: args.codec.into(),
             skips_gaps: args.skip_gaps,
             segment_bytes: None,
-            renames_letters: false,
         };
         Ok((copy, expected.map_or(next.max(start), |last| last.offset)))
     }
@@ -95,7 +92,6 @@ impl LocalCopy {
         let limits = layout.batch_bytes.into_iter().chain(half_segment);
         self.batch_bytes = limits.fold(self.batch_bytes, usize::min);
         self.segment_bytes = Some(layout.segment_bytes);
-        self.renames_letters = has_letters(&self.log);
     }
 
     pub(super) fn is_verified(&self) -> bool {
@@ -150,7 +146,8 @@ impl LocalCopy {
             self.write_to(offset)?;
         }
         self.times = times;
-        let new_id = self.renames_letters.then(|| restored_letter_header(offset));
+        let gets_id = self.segment_bytes.is_some() && has_letters(&self.log);
+        let new_id = gets_id.then(|| restored_letter_header(offset));
         let Some(mut headers) = headers_of(record).or_else(|| self.accept_lost_headers(offset))
         else {
             self.write_to(offset)?;

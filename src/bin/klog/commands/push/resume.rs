@@ -108,10 +108,8 @@ impl Pusher<'_> {
         let resumed = stream.resume(&progress, end.map(|(_, end)| end), self.resume_at, accepted);
         if let Some((_, end)) = end {
             let others = ledger.others_in(source, &stream.target, stream.progress.target_id);
-            stream.catch_up(
-                end,
-                &Vec::from_iter(others.into_iter().map(|(_, offsets)| offsets)),
-            );
+            let offsets: Vec<_> = others.into_iter().map(|(_, offsets)| offsets).collect();
+            stream.catch_up(end, &offsets);
         }
         if stored.is_none() {
             stream.problems.warnings.push(format!(

@@ -22,6 +22,15 @@ impl Pusher<'_> {
         ledger: &Ledger,
         streams: &[Stream],
     ) -> Result<(String, Option<Error>)> {
+        let source = match self.claimed.as_ref().or(self.args.source.as_ref()) {
+            Some(source) => source.clone(),
+            None => self.default_source(ledger, streams)?,
+        };
+        let refusal = self.refusal(ledger, &source)?;
+        Ok((source, refusal))
+    }
+
+    fn default_source(&self, ledger: &Ledger, streams: &[Stream]) -> Result<String> {
         let dir = self.directory()?;
         let is_of_another = |source: &str| {
             matches!(
@@ -29,34 +38,24 @@ impl Pusher<'_> {
                 Some(Relation::Trial | Relation::OtherStore)
             )
         };
-        let source = match self.claimed.as_ref().or(self.args.source.as_ref()) {
-            Some(source) => source.clone(),
-            None => {
-                let sources: BTreeSet<_> = ledger.entries().map(|entry| entry.source).collect();
-                let (others, own): (BTreeSet<_>, _) = sources
-                    .into_iter()
-                    .partition(|source| is_of_another(source));
-                let is_replaced =
-                    |source: &&&str| dir.relation_to(ledger, source) == Some(Relation::Replaced);
-                let known = recognise(ledger, &own, &dir.log_ids, &self.place, streams)?;
-                // A new store in the place of another has probably been started before its restore.
-                let is_accepted = self.args.continue_after.contains(&Loss::Recreated)
-                    || !self.args.resume_at.is_empty();
-                let predecessor = ledger.entries().find(|entry| {
-                    let is_new =
-                        || dir.relation_to(ledger, entry.source) == Some(Relation::OtherStore);
-                    entry.place == self.place
-                        && others.contains(entry.source)
-                        && !(is_accepted && is_new())
-                });
-                let found = known
-                    .or(own.iter().find(is_replaced).copied())
-                    .or(predecessor.map(|entry| entry.source));
-                found.map_or_else(|| new_name(&dir.log_ids, &self.place), str::to_owned)
-            }
-        };
-        let refusal = self.refusal(ledger, &source)?;
-        Ok((source, refusal))
+        let sources: BTreeSet<_> = ledger.entries().map(|entry| entry.source).collect();
+        let (others, own): (BTreeSet<_>, _) = sources
+            .into_iter()
+            .partition(|source| is_of_another(source));
+        let is_replaced =
+            |source: &&&str| dir.relation_to(ledger, source) == Some(Relation::Replaced);
+        let known = recognise(ledger, &own, &dir.log_ids, &self.place, streams)?;
+        // A new store in the place of another has probably been started before its restore.
+        let is_accepted =
+            self.args.continue_after.contains(&Loss::Recreated) || !self.args.resume_at.is_empty();
+        let predecessor = ledger.entries().find(|entry| {
+            let is_new = || dir.relation_to(ledger, entry.source) == Some(Relation::OtherStore);
+            entry.place == self.place && others.contains(entry.source) && !(is_accepted && is_new())
+        });
+        let found = known
+            .or(own.iter().find(is_replaced).copied())
+            .or(predecessor.map(|entry| entry.source));
+        Ok(found.map_or_else(|| new_name(&dir.log_ids, &self.place), str::to_owned))
     }
 
     /// Why the directory may not push as `source`.

@@ -174,9 +174,9 @@ impl Puller<'_> {
             ledger.update_others(&source, survey::read_ledger(clients, progress_log, None)?);
         }
         Ok(Ok(Found {
-            state,
             source,
             ledger,
+            state,
             observed,
             take_over,
         }))

@@ -57,10 +57,9 @@ impl Directory {
             Some((state, own)) if state == own => Relation::Present,
             Some(_) if self.file.restored.is_some() => Relation::Trial,
             Some(_) if replaced().next().is_some() => Relation::Replaced,
-            // A restore of this store has been pushed here before the store itself.
-            Some(_) => Relation::OtherStore,
-            None if all().flat_map(|progress| &progress.log_id).any(is_own) => Relation::Present,
-            None => Relation::OtherStore,
+            _ if all().flat_map(|progress| &progress.log_id).any(is_own) => Relation::Present,
+            // Also if a restore of this store has been pushed here before the store itself.
+            _ => Relation::OtherStore,
         })
     }
 }
