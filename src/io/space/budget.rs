@@ -19,8 +19,6 @@ const COMMIT_BLOCKS: u64 = 32;
 const CHECKPOINT_BLOCKS: u64 = 8;
 /// The `.log`, the indexes and the producer snapshot of a new segment.
 const ROLL_BLOCKS: u64 = 4;
-/// What a restart adds to a log: the indexes of its active segment, and a producer snapshot.
-const RESTART_BLOCKS: u64 = 3;
 /// What the files of a new log take.
 const NEW_LOG_BLOCKS: u64 = 10;
 /// See [`Budget::extent_bytes`].
@@ -135,9 +133,6 @@ pub(crate) struct Demand {
     pub(crate) partitions: u64,
     /// Those of them that have taken the space for that roll. Their compaction merges the last two segments, and adds none.
     pub(crate) merging: u64,
-    /// Outside a store, the logs, and those of them that take writes which free space.
-    pub(crate) logs: u64,
-    pub(crate) relieved_logs: u64,
     /// What the relief reserve has in addition, for a store's largest timer and the state of its jobs.
     pub(crate) relief: u64,
 }
@@ -149,8 +144,6 @@ impl Demand {
             snapshots: self.snapshots + other.snapshots,
             partitions: self.partitions + other.partitions,
             merging: self.merging + other.merging,
-            logs: self.logs + other.logs,
-            relieved_logs: self.relieved_logs + other.relieved_logs,
             relief: self.relief + other.relief,
         }
     }
@@ -249,12 +242,7 @@ impl Budget {
         // A merge may still take a block, for the empty active segment.
         let partitions = demand.partitions.saturating_sub(demand.merging + 1) * self.roll_bytes()
             + demand.merging * self.block;
-        // A restart must not take the reserve. A store that is opened full borrows the headroom instead.
-        let restart = u64::from(demand.relieved_logs > 0)
-            * demand.logs.saturating_sub(1)
-            * RESTART_BLOCKS
-            * self.block;
-        let reserve = small + (partitions + restart).min(self.limit / 8) + demand.relief;
+        let reserve = small + partitions.min(self.limit / 8) + demand.relief;
         match rank {
             Rank::Plain => headroom + reserve,
             Rank::Retained => headroom + reserve - small / 2,

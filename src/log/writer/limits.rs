@@ -3,7 +3,6 @@
 use super::WriterGuard;
 use crate::config::{LogConfig, TopicKind};
 use crate::error::{ErrorKind, Result};
-use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::snapshot;
 use crate::io::{Budget, Demand, Hold, Rank, Request, Space, is_essential};
 use crate::log::SegmentList;
@@ -149,16 +148,11 @@ impl WriterGuard<'_> {
         let is_rewritten = is_store && is_rewritten_by_store(&config);
         let merges =
             is_rewritten && merges_when_compacted(&self.published.segments(), &config, budget);
-        let is_offsets_log = &*self.local.partition().topic == OFFSETS_TOPIC;
-        let takes_relief =
-            config.cleanup_policy.compact && !is_offsets_log || !config.retention_groups.is_empty();
         self.state.limits.hold.set(Demand {
             rewrite,
             snapshots,
             partitions: is_rewritten.into(),
             merging: merges.into(),
-            logs: (!is_store).into(),
-            relieved_logs: (!is_store && takes_relief).into(),
             relief: 0,
         });
     }

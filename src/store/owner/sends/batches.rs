@@ -12,12 +12,10 @@ use crate::format::builder::BatchBuilder;
 use crate::log::{Log, WriteDurability};
 use crate::store::Message;
 use crate::store::owner::receipts::PlannedSend;
-use crate::store::owner::topics::Topic;
+use crate::store::owner::topics::{TABLE_BATCH_BYTES, Topic};
 use crate::types::TimestampMs;
 
 const BATCH_HEADER_BYTES: usize = 61;
-/// A get verifies the whole batch of its record, unless that is large and uncompressed.
-pub(crate) const TABLE_BATCH_BYTES: usize = 1024;
 /// The largest compressed batch of a table that saves a deferred send its sync.
 const COMPRESSED_TABLE_BATCH_BYTES: usize = 32 << 10;
 

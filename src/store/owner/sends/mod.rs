@@ -25,7 +25,7 @@ use crate::store::protocol::outcome_unknown;
 use crate::types::Offset;
 
 pub(crate) use admission::{Admission, Kinds, admit, admit_at_once};
-pub(crate) use batches::{Chunk, TABLE_BATCH_BYTES, Target, chunks_of};
+pub(crate) use batches::{Chunk, Target, chunks_of};
 
 /// A thread keeps its builder for the next send, unless a large one has made it grow beyond this.
 const KEPT_BUILDER_BYTES: usize = 256 << 10;

@@ -32,6 +32,9 @@ pub(crate) use names::{
 pub(crate) use quota::{Claim, TopicWrite};
 pub(crate) use topic::{Topic, log_id};
 
+/// The size of a table's batches. A get verifies the whole batch of its record, unless that is large and uncompressed.
+pub(crate) const TABLE_BATCH_BYTES: usize = 1024;
+
 pub(crate) struct Catalog {
     context: Arc<Context>,
     loaded: RwLock<BTreeMap<String, Arc<Topic>>>,

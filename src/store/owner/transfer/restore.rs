@@ -26,7 +26,7 @@ use crate::log::Log;
 use crate::manager::{CreateOptions, Manager, ManagerOptions, read_incomplete, read_store_file};
 use crate::store::owner::commits::marks_in;
 use crate::store::owner::queue::SourceState;
-use crate::store::owner::sends::TABLE_BATCH_BYTES;
+use crate::store::owner::topics::TABLE_BATCH_BYTES;
 use crate::store::owner::views::identity;
 use crate::types::{Offset, TopicPartition};
 
