@@ -95,8 +95,6 @@ struct State {
     demand: Demand,
     /// See [`Usage::excess`].
     excess: u64,
-    /// The same, from [`Ledger::excuse_restart`].
-    restart_excess: u64,
     /// Whether the directory has lacked the headroom for a rewrite since it was opened.
     is_crowded: bool,
     /// The running rewrites, which may reach the limit, and what they may take beyond it.
@@ -184,7 +182,7 @@ impl Ledger {
     fn limit_usage_of(&self, state: &State) -> Option<Usage> {
         self.limit.map(|budget| Usage {
             demand: state.demand,
-            excess: state.excess.max(state.restart_excess),
+            excess: state.excess,
             is_crowded: self.is_crowded(state),
             ..Usage::of(budget, budget.limit, self.taken.load(SeqCst))
         })
@@ -455,21 +453,6 @@ impl Ledger {
         self.accept_excess(&mut state);
     }
 
-    /// Keeps the files of a close or a recovery from using up the relief reserve of a full directory. Call it once the logs are loaded.
-    ///
-    /// Those are a snapshot and two indexes for each log, of which one is usually empty. They now count in addition to
-    /// [`BLOCKS_PER_DIR`], which no file takes until the next close. So that much is excused, as far as the headroom is then idle.
-    pub(super) fn excuse_restart(&self) {
-        let Some(budget) = self.limit else { return };
-        let mut state = self.state.lock();
-        let dirs = state.entries.values().filter(|entry| entry.is_dir).count() as u64;
-        let margin = budget.commit_headroom() / 2;
-        let counted_twice = dirs * BLOCKS_PER_DIR * self.block + margin.min(dirs * self.block);
-        let idle =
-            (budget.limit - self.ordinary_ceiling(Rank::Relief { loan: 0 })).saturating_sub(margin);
-        state.restart_excess = self.excess_of(&state).min(counted_twice).min(idle);
-    }
-
     /// How far writes of a rank may fill the directory under its limit, if nothing needs more than the ordinary headroom.
     fn ordinary_ceiling(&self, rank: Rank) -> u64 {
         self.least_usage()
@@ -532,9 +515,7 @@ impl Ledger {
         state.used -= bytes;
         state.record_bytes -= u64::from(entry.is_segment) * bytes;
         self.taken.fetch_sub(bytes, SeqCst);
-        let beyond = self.excess_of(state);
-        (state.excess, state.restart_excess) =
-            (state.excess.min(beyond), state.restart_excess.min(beyond));
+        state.excess = state.excess.min(self.excess_of(state));
         state.is_crowded = state.is_crowded && self.lacks_headroom(state);
         self.publish(state);
     }
@@ -548,9 +529,7 @@ impl Ledger {
         } else {
             budget.limit - budget.commit_headroom()
         };
-        if state.used.saturating_add(bytes)
-            <= ceiling + state.excess.max(state.restart_excess) + state.overdraft
-        {
+        if state.used.saturating_add(bytes) <= ceiling + state.excess + state.overdraft {
             return Ok(());
         }
         let (name, limit) = (path.display(), budget.limit);
