@@ -174,6 +174,35 @@ fn a_full_table_takes_tombstones_whatever_the_producers_do() {
 }
 
 #[test]
+fn full_tables_of_many_partitions_can_be_emptied_after_restarts_and_under_a_new_limit() {
+    for (count, is_new_limit) in [(16, false), (64, false), (16, true), (64, true)] {
+        let disk = disk();
+        let home = limited(TABLE);
+        let mut manager = if is_new_limit {
+            open(&unlimited().set(TABLE.0, TABLE.1), &disk)
+        } else {
+            open(&home, &disk)
+        };
+        let logs = partitions(&manager, count);
+        let puts = (0..2200).map_while(|key| put(&logs[key % count], key, 4000).ok());
+        let keys = puts.count();
+        let mut logs = Vec::new();
+        for key in 0..keys {
+            if key < 4 || key % 500 == 0 {
+                manager.close().unwrap();
+                manager = open(&home, &disk);
+                logs = partitions(&manager, count);
+            }
+            let deleted = logs[key % count].append_one(Some(&key.to_be_bytes()), None);
+            deleted.unwrap_or_else(|e| panic!("{count} {is_new_limit} {key}: {e}"));
+            assert!(is_new_limit || key % 50 > 0 || du(&disk) <= LIMIT);
+        }
+        let (refilled, _) = fill(|key| put(&logs[key % count], keys + key, 4000));
+        assert!(refilled > 1000 && du(&disk) <= LIMIT, "{count} {refilled}");
+    }
+}
+
+#[test]
 fn tombstones_are_named_until_they_expire() {
     let home = limited(TABLE).set("delete.retention.ms", HOUR / 2);
     let manager = open(&home, &disk());

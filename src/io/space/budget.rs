@@ -283,8 +283,8 @@ pub(crate) struct Usage {
     pub(crate) capacity: u64,
     /// The files, and the running writes.
     pub(crate) taken: u64,
-    /// By how much a directory that was too large when it was opened still exceeds what plain writes may use. Other writes have
-    /// their share on top of that.
+    /// By how much a directory that was too large when it was opened, or that the files of its restart have filled, still exceeds what
+    /// plain writes may use. Other writes have their share on top of that.
     pub(crate) excess: u64,
     /// Whether it has lacked its headroom since it was opened. Its rewrites may then exceed the limit while they run.
     pub(crate) is_crowded: bool,

@@ -18,6 +18,8 @@ use crate::io::{EntryKind, FileSystem};
 
 /// The producer snapshot and the temporary file that closing a log may add.
 const BLOCKS_PER_DIR: u64 = 2;
+/// What a log has after a restart and may lack before: a producer snapshot, and the indexes of its active segment.
+const RESTART_BLOCKS: u64 = 3;
 
 /// Whether `path` is inside the directory `dir`.
 pub(super) fn is_below(path: &OsStr, dir: &OsStr) -> bool {
@@ -93,8 +95,12 @@ struct State {
     /// What each hold needs beyond the ordinary headroom, and their total.
     demands: BTreeMap<u64, Demand>,
     demand: Demand,
-    /// See [`Usage::excess`].
+    /// The sum of [`BLOCKS_PER_DIR`]. Writes must leave it free, but no file has it yet.
+    allowances: u64,
+    /// By how much the files of a directory that was too large when it was opened still exceed what plain writes may use.
     excess: u64,
+    /// See [`Ledger::excuse_restart`].
+    restart_excess: u64,
     /// Whether the directory has lacked the headroom for a rewrite since it was opened.
     is_crowded: bool,
     /// The running rewrites, which may reach the limit, and what they may take beyond it.
@@ -108,6 +114,14 @@ struct State {
 }
 
 impl State {
+    /// See [`Usage::excess`].
+    fn excused(&self) -> u64 {
+        match self.excess {
+            0 => self.restart_excess,
+            excess => excess + self.allowances,
+        }
+    }
+
     fn add(&mut self, entry: &Entry, bytes: u64) {
         self.used += bytes;
         self.record_bytes += u64::from(entry.is_segment) * bytes;
@@ -182,7 +196,7 @@ impl Ledger {
     fn limit_usage_of(&self, state: &State) -> Option<Usage> {
         self.limit.map(|budget| Usage {
             demand: state.demand,
-            excess: state.excess,
+            excess: state.excused(),
             is_crowded: self.is_crowded(state),
             ..Usage::of(budget, budget.limit, self.taken.load(SeqCst))
         })
@@ -453,6 +467,23 @@ impl Ledger {
         self.accept_excess(&mut state);
     }
 
+    /// Keeps the files of a close or a recovery from using up the relief reserve. Call it once the logs are loaded.
+    ///
+    /// Reserving those files instead would take capacity that earlier releases had. Most of what is excused is counted twice, as files
+    /// and as the allowances for the next close.
+    pub(super) fn excuse_restart(&self) {
+        let mut state = self.state.lock();
+        state.restart_excess = state.allowances / BLOCKS_PER_DIR * RESTART_BLOCKS;
+        self.reduce_restart_excess(&mut state);
+    }
+
+    /// It lasts only until plain writes fit again.
+    fn reduce_restart_excess(&self, state: &mut State) {
+        let beyond =
+            (state.used + state.allowances).saturating_sub(self.plain_ceiling.load(SeqCst));
+        state.restart_excess = state.restart_excess.min(beyond);
+    }
+
     /// How far writes of a rank may fill the directory under its limit, if nothing needs more than the ordinary headroom.
     fn ordinary_ceiling(&self, rank: Rank) -> u64 {
         self.least_usage()
@@ -497,6 +528,7 @@ impl Ledger {
             is_segment: !is_dir && path.file_name().is_some_and(is_segment_name),
         });
         state.add(&entry, bytes);
+        state.allowances += self.allowance(&entry);
         self.taken.fetch_add(bytes + self.allowance(&entry), SeqCst);
         if let Some(replaced) = state.entries.insert(path.into(), Arc::clone(&entry)) {
             self.discard(state, &replaced);
@@ -507,6 +539,7 @@ impl Ledger {
 
     fn discard(&self, state: &mut State, entry: &Entry) {
         let bytes = entry.bytes.swap(REMOVED, SeqCst);
+        state.allowances -= self.allowance(entry);
         self.taken.fetch_sub(self.allowance(entry), SeqCst);
         self.credit(state, entry, bytes);
     }
@@ -518,6 +551,7 @@ impl Ledger {
         state.excess = state.excess.min(self.excess_of(state));
         state.is_crowded = state.is_crowded && self.lacks_headroom(state);
         self.publish(state);
+        self.reduce_restart_excess(state);
     }
 
     fn check_fits(&self, state: &State, bytes: u64, path: &Path) -> Result<()> {

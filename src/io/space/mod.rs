@@ -257,6 +257,13 @@ impl Space {
         Ok(())
     }
 
+    /// Call it once the directory's logs are loaded. A store that is opened full borrows its headroom instead.
+    pub(crate) fn note_loaded(&self) {
+        if let Some(ledger) = self.ledger.get().filter(|_| !self.is_store()) {
+            ledger.excuse_restart();
+        }
+    }
+
     pub(crate) fn is_store(&self) -> bool {
         self.is_store.load(SeqCst)
     }

@@ -111,6 +111,28 @@ fn a_write_that_has_deleted_records_is_not_refused_after_its_roll() {
 }
 
 #[test]
+fn the_files_of_a_recovery_do_not_use_up_the_relief_reserve() {
+    let load = Load {
+        logs: 16,
+        appends: 230,
+        records: keyed(10, 500, 4000),
+        via: Idempotent,
+        lag: Some(1),
+    };
+    check(
+        &[FullSize, Defaults, Logs(16), Keys(100_000), OneDir],
+        &[
+            Run(Configure(0, "cleanup.policy", "compact")),
+            Run(Configure(3, "klog.on.full", "delete")),
+            Run(Limit(8)),
+            Run(Stream(0, load)),
+            Run(PowerCut(964)),
+            Run(Append(4, keyed(40, 0, 0), Builder, false)),
+        ],
+    );
+}
+
+#[test]
 fn splits_that_free_nothing_do_not_use_up_the_relief_reserve() {
     let stream = |first, logs, appends, records, via, lag| {
         Run(Stream(
