@@ -122,7 +122,7 @@ impl Manager {
             return Ok(Rank::Essential);
         }
         if request.rank == Rank::Plain && log.has_relief_for(&error) {
-            let next = chosen.or_else(|| brings_relief(items).then_some(Rank::Relief { loan: 0 }));
+            let next = chosen.or_else(|| relief_rank(items));
             if let Some(next) = next.filter(|next| *next != Rank::Plain) {
                 return Ok(next);
             }
@@ -303,9 +303,12 @@ fn appends(items: &[Item]) -> impl Iterator<Item = &Item> {
         .filter(|item| item.commit.is_none() && item.builder.record_count() > 0)
 }
 
-/// Whether a write advances a group that holds records, or appends only tombstones.
-fn brings_relief(items: &[Item]) -> bool {
+/// The rank of a write that appends only tombstones, or advances a group that holds records.
+fn relief_rank(items: &[Item]) -> Option<Rank> {
+    if appends(items).all(|item| item.part.only_deletes()) {
+        return Some(Rank::Relief { loan: 0 });
+    }
     let mut commits = items.iter().filter_map(|item| item.commit.as_ref());
-    commits.any(|commit| commit.log.advances_hold(&commit.group, commit.offset))
-        || appends(items).all(|item| item.part.only_deletes())
+    let advances = commits.any(|commit| commit.log.advances_hold(&commit.group, commit.offset));
+    advances.then_some(Rank::Advance { loan: 0 })
 }

@@ -267,8 +267,6 @@ impl Manager {
         }
         let context = Arc::new(Context::new(&options, custody));
         let (registry, dirs, stored) = startup::load(&mut options, &context, &mut report)?;
-        dirs.online()
-            .for_each(|dir| dir.health().space().note_loaded());
         let broker = &options.config.broker;
         let schedule = Schedule::new(broker, context.clock().monotonic());
         let cleaning = Arc::new(Cleaning::new(&context, broker));

@@ -15,6 +15,7 @@ use klog::{
 use crate::limits::{commit, disk, du, unlimited};
 use crate::machine::{HOUR, open};
 use crate::support::engine::{Home, log, offsets, t0};
+use crate::support::random::Random;
 
 const LIMIT: u64 = 8 << 20;
 const QUEUE: (&str, &str) = ("klog.retention.groups", "g");
@@ -173,33 +174,119 @@ fn a_full_table_takes_tombstones_whatever_the_producers_do() {
     assert!(next > full + 3300, "{full} {next}");
 }
 
+/// A table of `count` partitions with values of 4000 bytes, as many as `home` takes of 2200. Returns their number.
+fn fill_table(home: &Home, disk: &SimFs, count: usize) -> usize {
+    let manager = open(home, disk);
+    let logs = partitions(&manager, count);
+    let puts = (0..2200).map_while(|key| put(&logs[key % count], key, 4000).ok());
+    let keys = puts.count();
+    manager.close().unwrap();
+    keys
+}
+
 #[test]
-fn full_tables_of_many_partitions_can_be_emptied_after_restarts_and_under_a_new_limit() {
-    for (count, is_new_limit) in [(16, false), (64, false), (16, true), (64, true)] {
-        let disk = disk();
-        let home = limited(TABLE);
-        let mut manager = if is_new_limit {
-            open(&unlimited().set(TABLE.0, TABLE.1), &disk)
+fn a_full_table_can_be_emptied_across_restarts_and_under_any_new_limit() {
+    let mut random = Random::new(1);
+    for round in 0..24 {
+        let (disk, count) = (disk(), [1, 16, 64][round % 3]);
+        let (is_new_limit, table) = (round >= 3, || unlimited().set(TABLE.0, TABLE.1));
+        let keys = fill_table(
+            &if is_new_limit {
+                table()
+            } else {
+                limited(TABLE)
+            },
+            &disk,
+            count,
+        );
+        let limit = if is_new_limit {
+            du(&disk) / 1000 * (950 + random.below(250) as u64)
         } else {
-            open(&home, &disk)
+            LIMIT
         };
-        let logs = partitions(&manager, count);
-        let puts = (0..2200).map_while(|key| put(&logs[key % count], key, 4000).ok());
-        let keys = puts.count();
-        let mut logs = Vec::new();
+        let home = table().set_broker("klog.dir.max.bytes", limit);
+        let mut manager = open(&home, &disk);
         for key in 0..keys {
-            if key < 4 || key % 500 == 0 {
+            if key < 3 || random.once_in(if key < 300 { 50 } else { 1000 }) {
                 manager.close().unwrap();
                 manager = open(&home, &disk);
-                logs = partitions(&manager, count);
             }
-            let deleted = logs[key % count].append_one(Some(&key.to_be_bytes()), None);
-            deleted.unwrap_or_else(|e| panic!("{count} {is_new_limit} {key}: {e}"));
-            assert!(is_new_limit || key % 50 > 0 || du(&disk) <= LIMIT);
+            let log = log(&manager, &format!("t-{}", key % count));
+            let deleted = log.append_one(Some(&key.to_be_bytes()), None);
+            deleted.unwrap_or_else(|e| panic!("round {round}, key {key}: {e}"));
+            assert!(is_new_limit || key % 100 > 0 || du(&disk) <= limit);
         }
+        let logs = partitions(&manager, count);
         let (refilled, _) = fill(|key| put(&logs[key % count], keys + key, 4000));
-        assert!(refilled > 1000 && du(&disk) <= LIMIT, "{count} {refilled}");
+        assert!(refilled > 1000 && du(&disk) <= limit, "round {round}");
     }
+}
+
+#[test]
+fn tombstones_that_free_nothing_do_not_renew_their_reserve() {
+    let full = [1, 16, 48, 56, 64, 72, 100].map(|count| (count, false));
+    for (count, is_new_limit) in full.into_iter().chain([(1, true), (16, true)]) {
+        let (disk, home) = (disk(), limited(TABLE));
+        if is_new_limit {
+            let small = unlimited().set("internal.segment.bytes", 400_000);
+            fill_table(&small.set(TABLE.0, TABLE.1), &disk, count);
+        } else {
+            fill_table(&home, &disk, count);
+        }
+        // A directory beyond its limit gets the reserve again at each start.
+        let (starts, most) = if is_new_limit {
+            (1, du(&disk) + LIMIT / 8)
+        } else {
+            (8, LIMIT)
+        };
+        for start in 0..starts {
+            let manager = open(&home, &disk);
+            let logs = partitions(&manager, count);
+            fill(|number| {
+                assert!(number < 2000, "{count} {is_new_limit}");
+                let key = format!("{start} {number:1000}");
+                logs[number % count].append_one(Some(key.as_bytes()), None)
+            });
+            manager.close().unwrap();
+            assert!(du(&disk) <= most, "{count} {is_new_limit} {start}");
+        }
+    }
+}
+
+#[test]
+fn tombstones_leave_the_space_that_the_next_close_needs() {
+    for value in [&[7][..], &[7; 3000]] {
+        delete_large_keys(value, 0);
+        delete_large_keys(value, 100_000);
+    }
+}
+
+/// Deletes the keys from `first` on in a full table, with restarts in between.
+fn delete_large_keys(value: &[u8], first: usize) {
+    let (disk, home) = (disk(), limited(TABLE));
+    let key = |number: usize| format!("{number:1000}");
+    let mut deleted = 0;
+    for start in 0..6 {
+        let manager = open(&home, &disk);
+        let logs = partitions(&manager, 64);
+        let write = |number: usize, value| {
+            logs[number % 64].append_one(Some(key(number).as_bytes()), value)
+        };
+        if start == 0 {
+            fill(|number| write(number, Some(value)));
+        }
+        for _ in 0..1000 * start.min(1) {
+            match write(first + deleted, None) {
+                Ok(_) => deleted += 1,
+                Err(e) if e.kind() == ErrorKind::LogFull => break,
+                Err(e) => panic!("{e}"),
+            }
+        }
+        logs.iter().for_each(|log| log.flush().unwrap());
+        manager.close().unwrap();
+        assert!(du(&disk) <= LIMIT);
+    }
+    assert!(deleted > 50, "{deleted}");
 }
 
 #[test]

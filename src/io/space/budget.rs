@@ -39,7 +39,9 @@ pub(crate) enum Rank {
     /// A store's write that stores values, and frees at least as much. That is an estimate, so it leaves a part of the relief
     /// reserve to the tombstones.
     Settle { loan: u64 },
-    /// Tombstones, and outside a store the writes that advance a group in `klog.retention.groups`.
+    /// Outside a store, a write that advances a group in `klog.retention.groups`. Also a roll that a program asks for.
+    Advance { loan: u64 },
+    /// Tombstones.
     Relief { loan: u64 },
     /// An atomic write that only commits.
     Essential,
@@ -49,7 +51,7 @@ impl Rank {
     /// `None` for a rank that gets no loans.
     pub(crate) fn loan(self) -> Option<u64> {
         match self {
-            Self::Settle { loan } | Self::Relief { loan } => Some(loan),
+            Self::Settle { loan } | Self::Advance { loan } | Self::Relief { loan } => Some(loan),
             Self::Plain | Self::Retained | Self::Essential => None,
         }
     }
@@ -57,6 +59,7 @@ impl Rank {
     pub(crate) fn with_loan(self, loan: u64) -> Self {
         match self {
             Self::Settle { .. } => Self::Settle { loan },
+            Self::Advance { .. } => Self::Advance { loan },
             Self::Relief { .. } => Self::Relief { loan },
             Self::Plain | Self::Retained | Self::Essential => self,
         }
@@ -247,7 +250,7 @@ impl Budget {
             Rank::Plain => headroom + reserve,
             Rank::Retained => headroom + reserve - small / 2,
             Rank::Settle { loan } => (headroom + small / 4).saturating_sub(loan),
-            Rank::Relief { loan } => headroom.saturating_sub(loan),
+            Rank::Advance { loan } | Rank::Relief { loan } => headroom.saturating_sub(loan),
             Rank::Essential => 0,
         }
     }
@@ -283,9 +286,11 @@ pub(crate) struct Usage {
     pub(crate) capacity: u64,
     /// The files, and the running writes.
     pub(crate) taken: u64,
-    /// By how much a directory that was too large when it was opened, or that the files of its restart have filled, still exceeds what
-    /// plain writes may use. Other writes have their share on top of that.
+    /// By how much a directory that was too large when it was opened still exceeds what plain writes may use. Other writes have
+    /// their share on top of that.
     pub(crate) excess: u64,
+    /// The same for tombstones alone, once the planner has [renewed](super::Space::renew_reserve) their reserve.
+    pub(crate) tombstone_excess: u64,
     /// Whether it has lacked its headroom since it was opened. Its rewrites may then exceed the limit while they run.
     pub(crate) is_crowded: bool,
 }
@@ -299,6 +304,7 @@ impl Usage {
             capacity,
             taken,
             excess: 0,
+            tombstone_excess: 0,
             is_crowded: false,
         }
     }
@@ -321,10 +327,11 @@ impl Usage {
 
     /// How many bytes must be freed for a write.
     pub(crate) fn shortfall(&self, request: &Request) -> u64 {
-        let excess = if request.rank == Rank::Plain {
-            0
-        } else {
-            self.excess
+        let excess = match request.rank {
+            Rank::Plain => 0,
+            // A loan comes out of the same headroom.
+            Rank::Relief { loan } => self.excess.max(self.tombstone_excess.saturating_sub(loan)),
+            _ => self.excess,
         };
         let Self { budget, demand, .. } = *self;
         let kept = budget.kept(demand, request.rank) + budget.margin_bytes(request.margin);

@@ -18,8 +18,6 @@ use crate::io::{EntryKind, FileSystem};
 
 /// The producer snapshot and the temporary file that closing a log may add.
 const BLOCKS_PER_DIR: u64 = 2;
-/// What a log has after a restart and may lack before: a producer snapshot, and the indexes of its active segment.
-const RESTART_BLOCKS: u64 = 3;
 
 /// Whether `path` is inside the directory `dir`.
 pub(super) fn is_below(path: &OsStr, dir: &OsStr) -> bool {
@@ -97,10 +95,9 @@ struct State {
     demand: Demand,
     /// The sum of [`BLOCKS_PER_DIR`]. Writes must leave it free, but no file has it yet.
     allowances: u64,
-    /// By how much the files of a directory that was too large when it was opened still exceed what plain writes may use.
+    /// See [`Usage::excess`] and [`Usage::tombstone_excess`].
     excess: u64,
-    /// See [`Ledger::excuse_restart`].
-    restart_excess: u64,
+    tombstone_excess: u64,
     /// Whether the directory has lacked the headroom for a rewrite since it was opened.
     is_crowded: bool,
     /// The running rewrites, which may reach the limit, and what they may take beyond it.
@@ -114,14 +111,6 @@ struct State {
 }
 
 impl State {
-    /// See [`Usage::excess`].
-    fn excused(&self) -> u64 {
-        match self.excess {
-            0 => self.restart_excess,
-            excess => excess + self.allowances,
-        }
-    }
-
     fn add(&mut self, entry: &Entry, bytes: u64) {
         self.used += bytes;
         self.record_bytes += u64::from(entry.is_segment) * bytes;
@@ -196,7 +185,8 @@ impl Ledger {
     fn limit_usage_of(&self, state: &State) -> Option<Usage> {
         self.limit.map(|budget| Usage {
             demand: state.demand,
-            excess: state.excused(),
+            excess: state.excess,
+            tombstone_excess: state.tombstone_excess,
             is_crowded: self.is_crowded(state),
             ..Usage::of(budget, budget.limit, self.taken.load(SeqCst))
         })
@@ -432,11 +422,15 @@ impl Ledger {
         bytes
     }
 
-    pub(super) fn end_rewrite(&self, overdraft: u64) {
+    pub(super) fn end_rewrite(&self, rewrite: u64, overdraft: u64) {
         let mut state = self.state.lock();
         state.rewrites -= 1;
         state.overdraft -= overdraft;
-        if overdraft > 0 {
+        // Splitting an older segment adds files, once. Any other rewrite would renew the reserve each time that it is used up.
+        if self
+            .limit
+            .is_some_and(|budget| rewrite > budget.segment_bytes())
+        {
             self.accept_excess(&mut state);
         }
     }
@@ -467,21 +461,21 @@ impl Ledger {
         self.accept_excess(&mut state);
     }
 
-    /// Keeps the files of a close or a recovery from using up the relief reserve. Call it once the logs are loaded.
-    ///
-    /// Reserving those files instead would take capacity that earlier releases had. Most of what is excused is counted twice, as files
-    /// and as the allowances for the next close.
-    pub(super) fn excuse_restart(&self) {
+    pub(super) fn renew_reserve(&self, transient: u64) -> bool {
+        let Some(budget) = self.limit else {
+            return false;
+        };
         let mut state = self.state.lock();
-        state.restart_excess = state.allowances / BLOCKS_PER_DIR * RESTART_BLOCKS;
-        self.reduce_restart_excess(&mut state);
-    }
-
-    /// It lasts only until plain writes fit again.
-    fn reduce_restart_excess(&self, state: &mut State) {
-        let beyond =
-            (state.used + state.allowances).saturating_sub(self.plain_ceiling.load(SeqCst));
-        state.restart_excess = state.restart_excess.min(beyond);
+        let before = state.excess.max(state.tombstone_excess);
+        let wanted = self.excess_of(&state).saturating_sub(transient);
+        // The headroom for a rewrite is all that the limit can spare. Only older data needs more, and may exceed the limit for it.
+        let spare = state.allowances + budget.segment_bytes() + budget.obsolete_commit_bytes();
+        if wanted > spare && state.is_crowded {
+            state.excess = state.excess.max(wanted);
+        } else {
+            state.tombstone_excess = state.tombstone_excess.max(wanted.min(spare));
+        }
+        state.excess.max(state.tombstone_excess) > before
     }
 
     /// How far writes of a rank may fill the directory under its limit, if nothing needs more than the ordinary headroom.
@@ -506,9 +500,7 @@ impl Ledger {
     }
 
     fn excess_of(&self, state: &State) -> u64 {
-        state
-            .used
-            .saturating_sub(self.ordinary_ceiling(Rank::Plain))
+        (state.used + state.allowances).saturating_sub(self.ordinary_ceiling(Rank::Plain))
     }
 
     fn blocks_of(&self, len: u64) -> u64 {
@@ -549,9 +541,9 @@ impl Ledger {
         state.record_bytes -= u64::from(entry.is_segment) * bytes;
         self.taken.fetch_sub(bytes, SeqCst);
         state.excess = state.excess.min(self.excess_of(state));
+        state.tombstone_excess = state.tombstone_excess.min(self.excess_of(state));
         state.is_crowded = state.is_crowded && self.lacks_headroom(state);
         self.publish(state);
-        self.reduce_restart_excess(state);
     }
 
     fn check_fits(&self, state: &State, bytes: u64, path: &Path) -> Result<()> {
@@ -563,7 +555,8 @@ impl Ledger {
         } else {
             budget.limit - budget.commit_headroom()
         };
-        if state.used.saturating_add(bytes) <= ceiling + state.excess + state.overdraft {
+        let excess = state.excess.saturating_sub(state.allowances);
+        if state.used.saturating_add(bytes) <= ceiling + excess + state.overdraft {
             return Ok(());
         }
         let (name, limit) = (path.display(), budget.limit);

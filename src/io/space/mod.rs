@@ -257,11 +257,10 @@ impl Space {
         Ok(())
     }
 
-    /// Call it once the directory's logs are loaded. A store that is opened full borrows its headroom instead.
-    pub(crate) fn note_loaded(&self) {
-        if let Some(ledger) = self.ledger.get().filter(|_| !self.is_store()) {
-            ledger.excuse_restart();
-        }
+    /// Gives tombstones their reserve on top of the present use under the limit, less the `transient` bytes. Returns whether they have
+    /// gained space. The files of a restart, or values that are older than the limit, may have filled the reserve.
+    pub(crate) fn renew_reserve(&self, transient: u64) -> bool {
+        (self.ledger.get()).is_some_and(|ledger| ledger.renew_reserve(transient))
     }
 
     pub(crate) fn is_store(&self) -> bool {
@@ -423,7 +422,7 @@ impl Space {
         };
         let overdraft = ledger.begin_rewrite(bytes);
         let outcome = self.borrowing(Borrower::Compaction, rewrite);
-        ledger.end_rewrite(overdraft);
+        ledger.end_rewrite(bytes, overdraft);
         outcome
     }
 

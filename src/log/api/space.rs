@@ -265,7 +265,7 @@ impl Log {
         self.local.check_changeable()?;
         let mut request = Request {
             bytes: budget.roll_bytes(),
-            rank: Rank::Relief { loan: 0 },
+            rank: Rank::Advance { loan: 0 },
             ..Request::default()
         };
         let space = Arc::clone(self.local.health().space());

@@ -10,6 +10,7 @@ mod plan;
 mod state;
 mod steps;
 mod survey;
+mod tombstones;
 mod too_large;
 
 use std::sync::Arc;
@@ -243,6 +244,11 @@ impl Reclaim {
                     if let Shortage::Limit(dir) = call.shortage
                         && usage.is_some_and(|usage| usage.budget.bound == Bound::Limit)
                     {
+                        if matches!(call.need.request.rank, Rank::Relief { .. })
+                            && tombstones::renew_reserve(dir, &logs, memory)
+                        {
+                            continue;
+                        }
                         too_large::check(dir, &state, &call.need)?;
                     }
                     return Ok(Verdict::Refuse(reason));

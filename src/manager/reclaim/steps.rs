@@ -7,6 +7,7 @@ use super::memory::{LogMemory, Memory};
 use super::plan::Step;
 use super::state::LogState;
 use super::survey::Survey;
+use super::tombstones;
 use crate::cleaner::filter::Fate;
 use crate::cleaner::stats::{Cleaned, Stats};
 use crate::config::TopicKind;
@@ -198,7 +199,14 @@ impl Reclaim {
             let is_emptied = log.config().kind().is_some()
                 && log.config().delete_retention_ms == 0
                 && stats.kept_records() == stats.records(Fate::KeepTombstone);
-            frees(&stats, roll_bytes) || is_emptied || pass.end < log.ends().0.segment_base
+            // The estimate takes a tombstone to be as large as a value, which would make each few of them pay for a roll.
+            let is_paid = || {
+                let active = tombstones::bytes_from(log, log.ends().0.segment_base);
+                stats.read_bytes + active.unwrap_or(0) >= stats.written_bytes + roll_bytes
+            };
+            frees(&stats, roll_bytes) && is_paid()
+                || is_emptied
+                || pass.end < log.ends().0.segment_base
         }))
     }
 
