@@ -1,4 +1,5 @@
-//! `klog.store`, which marks the log directory of a store and holds its size limit and identity, and the names of a store's other files.
+//! `klog.store`, which marks the log directory of a store and holds its size limit, identity and deleted topics, and the
+//! names of a store's other files.
 
 use std::fmt::Write;
 
@@ -6,6 +7,7 @@ use super::checksum_line;
 use super::uuid::Uuid;
 use crate::config::parse_properties;
 use crate::error::{Error, ErrorKind, Result};
+use crate::types::TimestampMs;
 
 pub(crate) const FILE: &str = "klog.store";
 pub(crate) const SOCKET: &str = "klog.socket";
@@ -14,6 +16,8 @@ pub(crate) const OWNER_LOCK: &str = "klog.owner.lock";
 /// Separates the topic from the group in the name of a dead-letter queue.
 pub(crate) const DEAD_LETTERS: &str = ".dead.";
 const SESSION_PREFIX: &str = "klog.session.";
+/// With so many deleted topics, the file still fits in one block.
+const DELETED_MAX: usize = 100;
 
 /// The file that a handle locks while it may hold records.
 pub(crate) fn session_lock(session: u64) -> String {
@@ -44,8 +48,45 @@ impl Identity {
     }
 }
 
+/// The latest topics that a store has deleted. They tell a deletion from a return to a backup that never had the topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DeletedTopics(Vec<Deletion>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Deletion {
+    /// That of the topic's first partition.
+    log_id: Uuid,
+    time: TimestampMs,
+}
+
+impl DeletedTopics {
+    pub(crate) fn add(&mut self, log_id: Uuid, time: TimestampMs) {
+        self.0.retain(|earlier| earlier.log_id != log_id);
+        self.0.push(Deletion { log_id, time });
+        self.0.drain(..self.0.len().saturating_sub(DELETED_MAX));
+    }
+
+    /// Whether the store may have deleted a topic that existed at `time`. It has if the topic is listed, and may have if the list no
+    /// longer reaches back so far.
+    pub fn may_include(&self, log_id: Uuid, time: TimestampMs) -> bool {
+        self.0.iter().any(|deletion| deletion.log_id == log_id)
+            || self.0.len() >= DELETED_MAX && self.0[0].time >= time
+    }
+
+    fn parse(text: &str) -> Self {
+        let deletion = |entry: &str| {
+            let (log_id, time) = entry.split_once('@')?;
+            Some(Deletion {
+                log_id: Uuid::parse(log_id).ok()?,
+                time: TimestampMs(time.parse().ok()?),
+            })
+        };
+        Self(text.split(',').filter_map(deletion).collect())
+    }
+}
+
 /// The content of `klog.store`. klog 0.5.0 ignores all but the limit, and drops the rest when it changes that.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreFile {
     /// The size limit.
     pub max_bytes: Option<u64>,
@@ -53,6 +94,8 @@ pub struct StoreFile {
     pub identity: Option<Identity>,
     /// A hash of where the logs ended after a restore. It reveals whether anybody has appended since.
     pub restored: Option<u64>,
+    /// For `klog push`.
+    pub deleted: DeletedTopics,
 }
 
 impl StoreFile {
@@ -64,6 +107,11 @@ impl StoreFile {
         }
         if let Some(hash) = self.restored {
             let _ = writeln!(text, "restored={hash}");
+        }
+        if !self.deleted.0.is_empty() {
+            let entry = |deletion: &Deletion| format!("{}@{}", deletion.log_id, deletion.time.0);
+            let entries: Vec<_> = self.deleted.0.iter().map(entry).collect();
+            let _ = writeln!(text, "deleted={}", entries.join(","));
         }
         checksum_line::append(&text)
     }
@@ -82,6 +130,7 @@ impl StoreFile {
                 identity: (uuid("id").zip(uuid("generation")))
                     .map(|(store, generation)| Identity { store, generation }),
                 restored: value("restored").and_then(|hash| hash.parse().ok()),
+                deleted: DeletedTopics::parse(value("deleted").map_or("", |text| text)),
             }),
             (Some(later @ 2..), _) => Err(Error::new(
                 ErrorKind::Unsupported,
@@ -90,6 +139,32 @@ impl StoreFile {
                 ),
             )),
             _ => Err(corrupt("version or max.bytes is missing or invalid")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_of_deleted_topics_is_bounded() {
+        let mut file = StoreFile {
+            max_bytes: Some(1 << 62),
+            identity: Some(Identity::random().unwrap()),
+            restored: Some(u64::MAX),
+            deleted: DeletedTopics::default(),
+        };
+        let at = |number: u8| TimestampMs(1_800_000_000_000 + i64::from(number));
+        for number in 1..=150 {
+            file.deleted.add(Uuid([number; 16]), at(number));
+            assert!(file.write().len() <= 4096);
+            assert_eq!(StoreFile::parse(&file.write()).unwrap(), file);
+            for deleted in 1..=number {
+                assert!(file.deleted.may_include(Uuid([deleted; 16]), at(deleted)));
+            }
+            let recently = at(number.saturating_sub(98));
+            assert!(!file.deleted.may_include(Uuid([200; 16]), recently));
         }
     }
 }

@@ -8,14 +8,14 @@ use super::cleaning::{Availability, Work};
 use super::compaction::Roll;
 use super::groups::Noted;
 use super::reclaim::TopicNeed;
-use super::{CreateOptions, Manager, Pass, read_store_file};
+use super::{CreateOptions, Manager, Pass};
 use crate::cleaner::erase::{Choice, Erased};
 use crate::cleaner::queue::Needed;
 use crate::config::{Declared, TopicKind, TopicOverrides};
 use crate::error::{Error, Result};
 use crate::format::group_notes::Note;
-use crate::format::store_file::{self, Identity, StoreFile};
-use crate::io::{FileSystem, Space, Usage, replace_file};
+use crate::format::store_file::StoreFile;
+use crate::io::{FileSystem, Space, Usage};
 use crate::log::{DirHealth, Log, LogListener, Need, with_limits};
 use crate::types::{Offset, TopicPartition};
 
@@ -41,26 +41,13 @@ impl Manager {
         self.topics.set_store_groups(topic, groups)
     }
 
-    /// Replaces the limit in `klog.store`. A store that has no identity yet gets one, and so does one whose file is corrupt.
+    /// Replaces the limit in `klog.store`.
     pub(crate) fn store_limit(&self, dir: &Path, max_bytes: Option<u64>) -> Result<()> {
-        let stored = match read_store_file(self.context.fs(), dir) {
-            Err(e) if e.is_io() => return Err(e),
-            stored => stored.unwrap_or_default(),
-        };
-        let identity = Some(stored.identity.map_or_else(Identity::random, Ok)?);
-        self.write_store_file(
-            dir,
-            &StoreFile {
-                max_bytes,
-                identity,
-                ..stored
-            },
-        )
+        self.dirs.store_limit(&self.context, dir, max_bytes)
     }
 
     pub(crate) fn write_store_file(&self, dir: &Path, file: &StoreFile) -> Result<()> {
-        let path = dir.join(store_file::FILE);
-        self.essential(|| replace_file(self.context.fs(), &path, &file.write()))
+        self.dirs.replace_store_file(&self.context, dir, file)
     }
 
     /// Runs a small change that may use the reserve and the headroom.

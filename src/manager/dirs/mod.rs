@@ -10,6 +10,7 @@ mod meta;
 mod move_intent;
 mod open;
 mod outdated;
+mod store_file;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -57,6 +58,8 @@ pub(super) struct Dirs {
     cleaner_offsets: Mutex<BTreeMap<PathBuf, Buffered>>,
     /// Held from the rename of a future log until it is unregistered. A closed one has no lock of its own.
     removing_future: Mutex<()>,
+    /// Held while `klog.store` is read, changed and written.
+    changing_store_file: Mutex<()>,
     deletions: Deletions,
     registry: Arc<Registry>,
 }
@@ -71,6 +74,7 @@ impl Dirs {
             all,
             cleaner_offsets: Mutex::default(),
             removing_future: Mutex::default(),
+            changing_store_file: Mutex::default(),
             deletions: deletions.inherited(),
             registry: Arc::clone(logs),
         }

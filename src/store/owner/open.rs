@@ -185,7 +185,7 @@ impl Engine {
             }
         }
         let file = read_store_file(context.fs(), dir).ok();
-        let stored = file.map(|file| file.max_bytes);
+        let stored = file.as_ref().map(|file| file.max_bytes);
         if limit != Setting::Keep && stored != Some(context.limit()) {
             store_limit(context, context.limit())?;
         } else if let Some(file) = file.filter(|file| file.identity.is_none()) {
