@@ -41,6 +41,143 @@ fn a_push_of_some_topics_does_not_replace_a_state_that_has_more() {
 }
 
 #[test]
+fn a_topic_leaves_the_state_only_if_it_was_deleted() {
+    let (site, cluster) = (Site::new(), cluster("fewer"));
+    let push = format!("push d {cluster} --create --groups --continue-after lost-tail,recreated");
+    for name in ["fewer-a", "fewer-b", "fewer-c"] {
+        append(&site, "d", name, "1");
+    }
+    site.run("copy d backup");
+    drop_identity(&site, "backup");
+    append(&site, "d", "fewer-later", "2");
+    site.run(&push);
+    std::fs::remove_dir_all(site.path("d")).unwrap();
+    site.run("copy backup d");
+    site.run("delete-topic d fewer-b --apply");
+    let one = format!("push d fewer-a {cluster} --groups");
+    site.expect(&one, 1, "without fewer-c,");
+    site.expect_all(&push, 1, &["without fewer-later,", "pull --take-over"]);
+    site.run(&format!("pull e {cluster} --groups"));
+    assert_eq!(history(&site, "e", "fewer-later"), "2");
+    site.run(&format!("{push},omitted"));
+
+    // A backup knows of the deletions before it.
+    open(&site, "d").delete_topic("fewer-c", WAIT).unwrap();
+    site.run("copy d moved");
+    let moved = format!("push moved {cluster} --groups");
+    site.expect(&moved, 0, "topic fewer-c leaves the store's state");
+}
+
+#[test]
+fn a_colliding_name_holds_up_no_state() {
+    let (site, cluster) = (Site::new(), cluster("clash"));
+    let push = format!("push d {cluster} --create --groups");
+    let store = open(&site, "d");
+    for name in ["clash.a", "clash_a"] {
+        let queue = declare(&store, name, Queue, |options| {
+            options.groups = vec!["clash".to_owned()];
+        });
+        queue.send("k", "job").unwrap();
+        let later = When::After(std::time::Duration::from_hours(1));
+        queue
+            .send_later(Message::unkeyed("timer"), later, None, WAIT)
+            .unwrap();
+    }
+    store.close().unwrap();
+    site.expect(&push, 1, "it collides with clash.a");
+    // Also from another place.
+    std::fs::rename(site.path("d"), site.path("moved")).unwrap();
+    let push = push.replace("push d", "push moved");
+    open(&site, "moved")
+        .named("clash.a")
+        .send("k", "more")
+        .unwrap();
+    let said = text(Some(&site.output(&push).stderr));
+    assert_eq!(said.matches("collides").count(), 1, "{said}");
+    assert!(!said.contains("without consistent states"), "{said}");
+    let listed = |dir, name| jobs(&open(&site, dir).named(name), Some("clash"), None).join(" ");
+    site.expect(&format!("pull e {cluster} --groups"), 0, "a topic clash_a,");
+    assert_eq!(listed("e", "clash.a"), listed("moved", "clash.a"));
+
+    site.run(&format!("{push} --rename clash_a=clash-b"));
+    site.run(&format!("pull f {cluster} --groups"));
+    assert_eq!(listed("f", "clash_a"), listed("moved", "clash_a"));
+    assert_eq!(
+        jobs(&open(&site, "f").named("clash_a"), None, None),
+        ["timer"]
+    );
+    // Now the state has it, and must keep it.
+    site.expect(&push, 1, "without consistent states");
+    site.run(&format!("pull g {cluster} --groups"));
+    assert!(site.path("g/clash_a-0").exists());
+}
+
+#[test]
+fn timers_that_were_pushed_for_fewer_topics_without_a_state_are_sent_again() {
+    let (site, cluster) = (Site::new(), cluster("sifted"));
+    let push = format!("push d {cluster} --create --groups");
+    let store = open(&site, "d");
+    let schedule = |name| {
+        let later = When::After(std::time::Duration::from_hours(1));
+        let queue = store.topic(name, Queue).unwrap();
+        queue.send("k", "job").unwrap();
+        queue
+            .send_later(Message::unkeyed(name), later, None, WAIT)
+            .unwrap();
+    };
+    ["sifted-mail", "sifted.a"].into_iter().for_each(schedule);
+    site.run(&push);
+    ["sifted_a", "sifted-mail"].into_iter().for_each(schedule);
+    site.run("delete-records d sifted-mail-0 --before 2 --apply");
+    site.expect(&push, 1, "deleted locally");
+    site.run(&format!(
+        "{push} --rename sifted_a=sifted-b --continue-after deleted"
+    ));
+    site.run(&format!("pull e {cluster} --groups"));
+    let timers = |name| jobs(&open(&site, "e").named(name), None, None).len();
+    assert_eq!(
+        ["sifted-mail", "sifted.a", "sifted_a"].map(timers),
+        [2, 1, 1]
+    );
+}
+
+#[test]
+fn a_lost_tail_among_identical_records_is_not_restored() {
+    // A state records where its last transactions are. After more of them the log is sent again.
+    for (name, pushes, sent) in [("alike-a", 1, 0), ("alike-b", 17, 3)] {
+        let (site, cluster) = (Site::new(), cluster(name));
+        let push = format!("push d {cluster} --create --groups --continue-after lost-tail");
+        let send = |count| {
+            let mut record = Message::new("k", "v");
+            record.timestamp = Some(1_700_000_000_000);
+            let store = open(&site, "d");
+            let topic = store.topic(name, History).unwrap();
+            topic.send_all(vec![record; count], WAIT).unwrap();
+            store.close().unwrap();
+        };
+        send(3);
+        site.run(&push);
+        send(2);
+        site.run("copy d backup");
+        site.run(&push);
+        let by_name = format!("pull named {name} {cluster} --groups");
+        site.run(&by_name);
+        for _ in 0..pushes {
+            send(1);
+            site.run(&push);
+        }
+        std::fs::remove_dir_all(site.path("d")).unwrap();
+        site.run("copy backup d");
+        site.run(&format!("delete-records d {name}-0 --before 2 --apply"));
+        let resume = format!("{push} --resume-at {name}-0=5");
+        site.expect(&resume, 0, &format!("pushed {name}-0 records={sent} "));
+        site.run(&format!("pull e {cluster} --groups"));
+        assert_eq!(history(&site, "e", name), "v v v");
+        assert_eq!(site.said(&by_name).contains("has it twice"), sent > 0);
+    }
+}
+
+#[test]
 fn an_update_that_would_have_a_gap_leaves_the_earlier_restore_as_it_is() {
     let (site, cluster) = (Site::new(), cluster("holed"));
     let (push, pull) = (
@@ -326,7 +463,13 @@ fn targets_wait_for_a_kind_and_name_a_collision_once() {
 fn the_topic_of_the_timers_takes_those_of_a_later_topic() {
     let (site, cluster) = (Site::new(), cluster("bulky"));
     let store = open(&site, "d");
-    for (name, bytes) in [("bulky-a", 1), ("bulky-b", 2 << 20)] {
+    let timers = "bulky.progress-timers-bulky";
+    for (name, bytes) in [("bulky-a", 1), ("bulky-b", 2 << 20), ("bulky-c", 3 << 20)] {
+        if name == "bulky-c" {
+            // As klog 0.5.0 has created it, with a later change by the operator.
+            site.kafka(&format!("alter TOPIC {timers} max.message.bytes 2200000"));
+            site.kafka(&format!("alter TOPIC {timers} segment.ms 7200000"));
+        }
         let queue = declare(&store, name, Queue, |options| {
             options.config = vec![("max.message.bytes".to_owned(), (bytes + 1000).to_string())];
         });
@@ -334,8 +477,11 @@ fn the_topic_of_the_timers_takes_those_of_a_later_topic() {
         queue
             .send_later(Message::unkeyed(noise(0, bytes)), later, None, WAIT)
             .unwrap();
-        site.run(&format!("push d {cluster} --create --groups"));
+        site.run(&format!(
+            "push d {cluster} --create --groups --source bulky"
+        ));
     }
+    assert!(site.overrides(timers).contains("segment.ms=7200000"));
 }
 
 #[test]

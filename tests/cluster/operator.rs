@@ -26,6 +26,8 @@ struct Content {
     jobs: BTreeSet<String>,
     dead: BTreeSet<String>,
     timers: BTreeSet<String>,
+    /// The topics that come and go.
+    extras: BTreeSet<String>,
 }
 
 struct Operator {
@@ -43,6 +45,8 @@ struct Operator {
     has_backup: bool,
     /// By log, the lowest end offset of the backups that this generation has returned to.
     backup_ends: BTreeMap<String, i64>,
+    /// The topics that a state may lack: they were deleted, or the operator has given them up.
+    given_up: BTreeSet<String>,
     trace: Vec<String>,
 }
 
@@ -106,7 +110,37 @@ impl Operator {
                 .into_iter()
                 .collect(),
             timers: jobs(&queue, None, None).into_iter().collect(),
+            extras: (store.status(WAIT).unwrap().topics.into_iter())
+                .map(|topic| topic.name)
+                .filter(|name| name.starts_with(&self.topic("extra")))
+                .collect(),
         }
+    }
+
+    /// The application creates a topic, or deletes one.
+    fn change_topics(&mut self) {
+        self.number += 1;
+        let (extras, store) = (self.content("d").extras, open(&self.site, "d"));
+        if let Some(name) = extras.first().filter(|_| self.random.once_in(3)) {
+            self.trace.push(format!("delete {name}"));
+            store.delete_topic(name, WAIT).unwrap();
+            self.given_up.insert(name.clone());
+        } else {
+            let name = self.topic(&format!("extra{}", self.number));
+            self.trace.push(format!("create {name}"));
+            store.topic(&name, History).unwrap().send("k", "v").unwrap();
+        }
+        store.close().unwrap();
+        self.had.push(self.content("d"));
+    }
+
+    /// A push has reported the present content as the state.
+    fn note_reported(&mut self) {
+        let (before, now) = (&self.had[self.reported], self.had.last().unwrap());
+        for name in before.extras.difference(&now.extras) {
+            assert!(self.given_up.contains(name), "{name} has left the state");
+        }
+        self.reported = self.had.len() - 1;
     }
 
     /// Runs the application in `dir` for one transaction, or to reject a job.
@@ -212,7 +246,7 @@ impl Operator {
         ]);
         let mut source = (*self.random.pick(&["", " --source main"])).to_owned();
         let mut resumed = String::new();
-        for _ in 0..3 {
+        for _ in 0..4 {
             let command =
                 format!("push {dir} {form} --create --continue-after {accepted}{source}{resumed}");
             if is_killed && !self.random.once_in(3) {
@@ -238,15 +272,20 @@ impl Operator {
                     .map(|topic| format!(" --rename {topic}={topic}{}", self.number));
                 resumed += &renamed.unwrap_or_default();
             }
-            if said.contains("a new --source NAME") {
+            if said.contains("pass --continue-after omitted") {
+                let names = words.iter().map(|word| word.trim_end_matches(','));
+                self.given_up.extend(names.map(str::to_owned));
+                resumed += " --continue-after omitted";
+            } else if said.contains("a new --source NAME") {
                 assert!(
                     dir != "d" || self.had.is_empty(),
                     "the present generation is refused"
                 );
                 source = format!(" --source other{}", self.number);
-            } else if resumed.is_empty() {
-                assert!(said.contains("name them too"), "a refusal has no remedy");
+            } else if said.contains("name them too") {
                 break;
+            } else {
+                assert!(!resumed.is_empty(), "a refusal has no remedy");
             }
         }
         false
@@ -354,10 +393,13 @@ impl Operator {
         for _ in 0..self.random.below(4) {
             self.work("d");
         }
+        if self.random.once_in(3) {
+            self.change_topics();
+        }
         match self.random.below(14) {
             0..6 => {
                 if self.push("d") {
-                    self.reported = self.had.len() - 1;
+                    self.note_reported();
                 }
             }
             6..9 if self.has_backup => {
@@ -390,6 +432,7 @@ fn operate(seed: u64) {
         reported: 0,
         has_backup: false,
         backup_ends: BTreeMap::new(),
+        given_up: BTreeSet::new(),
         trace: Vec::new(),
     };
     operator.work("d");
@@ -403,7 +446,7 @@ fn operate(seed: u64) {
     operator.restore("trial", "--groups");
     // Whatever has happened, the store gets a state again.
     assert!(operator.push_with_remedies("d", "--groups", false));
-    operator.reported = operator.had.len() - 1;
+    operator.note_reported();
     operator.restore("trial", "--take-over");
 }
 

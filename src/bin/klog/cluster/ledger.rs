@@ -21,7 +21,7 @@ use crate::cluster::fault::{Fault, Outcome, Stopwatch};
 use crate::cluster::fingerprint::Fingerprint;
 use crate::cluster::lineage::{End, Lineage};
 use crate::cluster::new_topic;
-use crate::cluster::state::{self, Parts};
+use crate::cluster::state::{self, Parts, State};
 use crate::output::terminal::warn_once;
 
 const VERSION: i64 = 1;
@@ -265,7 +265,11 @@ impl Ledger {
         }
     }
 
-    fn apply(&mut self, key: &str, value: Option<&[u8]>) -> std::result::Result<(), Unreadable> {
+    pub(crate) fn apply(
+        &mut self,
+        key: &str,
+        value: Option<&[u8]>,
+    ) -> std::result::Result<(), Unreadable> {
         if let Some((source, part)) = key.split_once(' ')
             && part.split(' ').next() == Some(state::HEAD)
         {
@@ -316,6 +320,11 @@ impl Ledger {
     /// The parts of a source's state.
     pub(crate) fn state_of(&self, source: &str) -> Parts {
         self.states.get(source).cloned().unwrap_or_default()
+    }
+
+    /// A source's state, if it has one that can be read.
+    pub(crate) fn latest_state(&self, source: &str) -> Option<State> {
+        State::decode(self.states.get(source)?).ok()
     }
 
     /// The first part of a source's state, if it has one.

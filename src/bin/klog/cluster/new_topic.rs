@@ -54,7 +54,7 @@ pub(crate) fn of_log(log: &Log, defaults: &TopicConfig, follows: bool) -> (Pairs
 /// The configuration of the topic for a store's timers, and one for services that forbid it. The store's topics take records of up to
 /// `message_bytes` so far.
 ///
-/// A later topic may take larger ones, and `push` has no ACL to raise the limit. So it is beyond the largest request that a broker
+/// A later topic may take larger ones, and `push` may have no ACL to raise the limit. So it is beyond the largest request that a broker
 /// takes by default.
 pub(crate) fn of_timers(message_bytes: u32) -> [Pairs; 2] {
     let taking = |message_bytes: u32| {

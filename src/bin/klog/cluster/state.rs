@@ -48,6 +48,8 @@ pub(crate) struct State {
     pub(crate) own_group: Option<String>,
     /// Whether the store has timers that could not be sent.
     pub(crate) lacks_timers: bool,
+    /// The topics that the cluster can never take under their names.
+    pub(crate) lacks_topics: Vec<String>,
     pub(crate) logs: BTreeMap<TopicPartition, LogState>,
 }
 
@@ -367,6 +369,9 @@ impl State {
             "lacks_timers": self.lacks_timers,
             "digest": digest(&parts),
         });
+        if !self.lacks_topics.is_empty() {
+            head["lacks_topics"] = json!(self.lacks_topics);
+        }
         set_identity(&mut head, self.identity);
         parts.insert(HEAD.to_owned(), head.to_string());
         parts
@@ -405,6 +410,7 @@ impl State {
             selection: texts(&head["selection"])?,
             own_group: text(&head["own_group"]),
             lacks_timers: head["lacks_timers"].as_bool()?,
+            lacks_topics: texts(&head["lacks_topics"]).unwrap_or_default(),
             logs,
         })
     }

@@ -5,8 +5,8 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use klog::error::ErrorKind;
 use rdkafka::admin::{
-    AdminClient, AdminOptions, ConfigEntry, NewPartitions, NewTopic, ResourceSpecifier,
-    TopicReplication,
+    AdminClient, AdminOptions, AlterConfig, ConfigEntry, ConfigSource, NewPartitions, NewTopic,
+    ResourceSpecifier, TopicReplication,
 };
 use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
@@ -54,7 +54,8 @@ impl Topics {
         })
     }
 
-    /// Creates a topic unless it exists, and waits until `client` sees it. Returns its partition count.
+    /// Creates a topic unless it exists, and waits until `client` sees it. Returns its partition count. Fails with INVALID_TOPIC if
+    /// the name collides with another.
     pub(crate) fn create(
         &self,
         client: &Client,
@@ -86,7 +87,7 @@ impl Topics {
                 let text = format!(
                     "cannot create topic {name}: it collides with {other}, because Kafka takes '.' and '_' for the same; pass --rename {name}=TARGET"
                 );
-                return fatal(ErrorKind::InvalidConfig, text);
+                return fatal(ErrorKind::InvalidTopic, text);
             }
             _ if config.is_empty() => eprintln!("klog: created topic {name}"),
             _ => eprintln!("klog: created topic {name} with {}", joined(config)),
@@ -108,6 +109,33 @@ impl Topics {
             _ => eprintln!("klog: topic {name} now has {partitions} partitions"),
         }
         wait_for(client, name, partitions)
+    }
+
+    /// Sets some keys of a topic that has the configuration `present`.
+    pub(crate) fn alter(
+        &self,
+        name: &str,
+        present: &TopicConfig,
+        changes: &[(&str, String)],
+    ) -> Outcome<()> {
+        let acl = format!("AlterConfigs on topic {name}");
+        let fault = |e| Fault::needing(format_args!("configure topic {name}"), &e, &acl);
+        // The request replaces all overrides.
+        let overrides = (present.0.iter())
+            .filter(|entry| entry.source == ConfigSource::DynamicTopic)
+            .filter_map(|entry| Some((&*entry.name, entry.value.as_ref()?)));
+        let request = overrides
+            .chain(changes.iter().map(|(key, value)| (*key, value)))
+            .fold(
+                AlterConfig::new(ResourceSpecifier::Topic(name)),
+                |request, (key, value)| request.set(key, value),
+            );
+        let altered = block_on(self.admin.alter_configs([&request], &self.options));
+        if let Some(Err((_, code))) = altered.map_err(fault)?.pop() {
+            return Err(fault(KafkaError::AdminOp(code)));
+        }
+        eprintln!("klog: topic {name} now has {}", joined(changes));
+        Ok(())
     }
 
     pub(crate) fn config(&self, name: &str) -> Outcome<TopicConfig> {

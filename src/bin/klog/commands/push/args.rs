@@ -90,7 +90,7 @@ pub(super) enum Loss {
     Recreated,
     /// The cluster refuses a record: skip it.
     Refused,
-    /// The store's state has a topic that is not named: drop it from the state, so that no restore has it.
+    /// The store's state has a topic that is not named, or is missing: drop it from the state, so that no restore has it.
     Omitted,
 }
 

@@ -105,26 +105,15 @@ fn find(
     Ok(alike.nth(index).or(alike.nth(0)))
 }
 
-/// The cluster's offset after the `last` record that a log has kept before a lost tail. Returns `None` if that is uncertain.
-pub(super) fn end_of_kept(
+/// The cluster's offset of the `last` record that a log has kept before a lost tail. Returns `None` if that is uncertain.
+pub(super) fn search_kept(
     client: &Client,
     stream: &Stream,
     config: &TopicConfig,
-    last: Option<Fingerprint>,
+    last: Fingerprint,
     tail: LostTail,
 ) -> Outcome<Option<i64>> {
     let (log, floor) = (&stream.log, stream.progress.target_range().start);
-    let Some(last) = last else {
-        return Ok(Some(floor));
-    };
-    if stream
-        .progress
-        .lineage
-        .as_ref()
-        .is_some_and(|lineage| last.offset < lineage.restored_below)
-    {
-        return Ok(Some(last.offset.next().0));
-    }
     let start = await_markers(client, stream)?;
     let alike = find_alike(client, stream, config, last, Some(tail))?;
     // Further identical records may be lost ones, or earlier ones that the log has deleted.
@@ -132,10 +121,7 @@ pub(super) fn end_of_kept(
         && start <= floor
         && klog::inspect::compacted_below(&klog::RealFs, log)? <= Offset::ZERO;
     let is_certain = has_all || alike.remote_count() == alike.earlier + 1;
-    Ok(alike
-        .nth(alike.earlier)
-        .filter(|_| is_certain)
-        .map(|offset| offset + 1))
+    Ok(alike.nth(alike.earlier).filter(|_| is_certain))
 }
 
 /// The records that have the content and the timestamp of a wanted one.

@@ -10,6 +10,8 @@ use klog::log::Log;
 use super::refusal::Suspect;
 use super::resume::{self, Known};
 use super::round::TRANSACTION_BYTES_MIN;
+use super::store::lost_tail::undo_all;
+use super::store::scope::{Scope, take_omitted};
 use super::store::{self, States};
 use super::stream::{Stream, target_of};
 use super::{Pusher, Stuck, is_blank, targets};
@@ -44,6 +46,8 @@ pub(super) struct Session {
     pub(super) streams: Vec<Stream>,
     /// The logs that have no stream.
     pub(super) stuck: Stuck,
+    /// The same, for those that the states leave out.
+    omitted: Stuck,
     pub(super) states: Option<States>,
     pub(super) budget: usize,
     pub(super) age: Stopwatch,
@@ -51,6 +55,11 @@ pub(super) struct Session {
 
 impl Session {
     fn errors(&self) -> impl Iterator<Item = &Error> {
+        self.omitted.values().chain(self.obstacles())
+    }
+
+    /// The errors that hold up the states.
+    fn obstacles(&self) -> impl Iterator<Item = &Error> {
         let of_streams = self
             .streams
             .iter()
@@ -59,7 +68,7 @@ impl Session {
     }
 
     fn awaits_state(&self) -> bool {
-        self.states.as_ref().is_some_and(States::is_expected) && self.errors().next().is_none()
+        self.states.as_ref().is_some_and(States::is_expected) && self.obstacles().next().is_none()
     }
 }
 
@@ -213,11 +222,10 @@ impl Pusher<'_> {
         match timers {
             Some(Ok(log)) => {
                 let cluster = (&topics, &client);
-                if let Some(stream) =
+                if let Some((stream, config)) =
                     store::timers::stream(self.args, cluster, &source, log, &streams)?
                 {
-                    let name = &*stream.target.topic;
-                    configs.insert(name.to_owned(), topics.config(name)?);
+                    configs.insert(stream.target.topic.to_string(), config);
                     streams.push(stream);
                     lacks_timers = false;
                 }
@@ -250,18 +258,29 @@ impl Pusher<'_> {
         if !has_topic(&streams) {
             fail_with(stuck.values())?;
         }
-        self.prepare_streams(&reader, &mut streams, &configs, stuck.is_empty())?;
+        let mut omitted = Stuck::new();
+        let latest = ledger.latest_state(&source);
+        if self.sends_states {
+            omitted = take_omitted(&mut stuck, latest.as_ref());
+            // What a table sends again would only harm the latest state, if no other can follow.
+            if stuck.is_empty() {
+                let attempts = &mut self.attempts_to_correct;
+                undo_all(&reader, &mut streams, &configs, latest.as_ref(), attempts)?;
+            }
+        }
+        self.prepare_streams(&mut streams, &configs);
         if self.args.at_least_once {
             client.assign(&[(&self.progress_log, rdkafka::Offset::Offset(claim_offset))])?;
         }
         let identity = self.directory()?.file.identity;
-        let states = self.sends_states.then(|| {
+        let scope = Scope::new(self.args, &streams, &omitted, lacks_timers);
+        let states = (self.sends_states).then(|| {
             States::new(
                 reader,
-                &ledger,
-                &source,
+                (&ledger, &source),
+                latest,
                 &mut streams,
-                lacks_timers,
+                scope,
                 identity,
             )
         });
@@ -275,6 +294,7 @@ impl Pusher<'_> {
             logs,
             streams,
             stuck,
+            omitted,
             budget: TRANSACTION_BYTES_MIN,
             age: Stopwatch::start(),
         })
@@ -292,26 +312,14 @@ impl Pusher<'_> {
         Ok(source)
     }
 
-    /// Completes the streams that were resumed, and warns of their targets. `reader` reads committed records. `is_whole` says
-    /// that no log is stuck.
-    fn prepare_streams(
-        &mut self,
-        reader: &Client,
-        streams: &mut [Stream],
-        configs: &BTreeMap<String, TopicConfig>,
-        is_whole: bool,
-    ) -> Outcome<()> {
-        // What a table sends again would only harm the latest state, if no other can follow.
-        if self.sends_states && is_whole {
-            store::lost_tail::undo_all(reader, streams, configs, &mut self.attempts_to_correct)?;
-        }
+    /// Completes the streams that were resumed, and warns of their targets.
+    fn prepare_streams(&self, streams: &mut [Stream], configs: &BTreeMap<String, TopicConfig>) {
         for stream in streams {
             let config = &configs[&*stream.target.topic];
             targets::warn_of_retention(stream, config);
             targets::warn_of_kind(stream, config);
             stream.problems.suspect = self.suspects.get(stream.log.partition()).cloned();
         }
-        Ok(())
     }
 
     /// Fails if this push should not fence a running one: no log can continue, or some cannot and the directory may be an
@@ -326,7 +334,11 @@ impl Pusher<'_> {
         self.resume(known, &mut streams)?;
         set_aside(&mut streams, &mut stuck);
         let claim = known.ledger.claim(known.source);
-        if !has_topic(&streams) || claim.is_some_and(|claim| claim.place() != self.place) {
+        if !has_topic(&streams) {
+            fail_with(stuck.values())?;
+        }
+        if claim.is_some_and(|claim| claim.place() != self.place) {
+            take_omitted(&mut stuck, known.ledger.latest_state(known.source).as_ref());
             fail_with(stuck.values())?;
         }
         Ok(())
@@ -425,7 +437,7 @@ impl Pusher<'_> {
         session
             .sender
             .check_unchanged(self.topics_of(session.streams.iter()))?;
-        let is_stuck = session.errors().next().is_some();
+        let is_stuck = session.obstacles().next().is_some();
         if let Some(states) = &mut session.states {
             states.settle_groups(self)?;
             match states.obstacle() {

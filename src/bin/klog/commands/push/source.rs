@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use klog::TopicKind;
 use klog::error::{Error, Result};
 use klog::io::RealFs;
-use klog::unstable::store_file_of;
+use klog::unstable::{StoreFile, store_file_of};
 
 use super::Pusher;
 use super::args::Loss;
@@ -64,15 +64,18 @@ impl Pusher<'_> {
         Ok(relation.and_then(|relation| relation.refusal(&self.args.dir, source)))
     }
 
+    pub(super) fn store_file(&self) -> Result<StoreFile> {
+        match crate::store::dir_of(&self.dirs).map(|dir| store_file_of(&RealFs, dir)) {
+            Some(Err(e)) if e.is_io() => Err(e),
+            // The log ids stand in for a corrupt file.
+            file => Ok(file.and_then(Result::ok).unwrap_or_default()),
+        }
+    }
+
     pub(super) fn directory(&self) -> Result<Directory> {
         let id_of = |log| Stream::new(log, self.args).ok()?.progress.log_id;
-        let file = match crate::store::dir_of(&self.dirs).map(|dir| store_file_of(&RealFs, dir)) {
-            Some(Err(e)) if e.is_io() => return Err(e),
-            // The log ids stand in for a corrupt file.
-            file => file.and_then(Result::ok).unwrap_or_default(),
-        };
         Ok(Directory {
-            file,
+            file: self.store_file()?,
             log_ids: self.manager.logs().into_iter().filter_map(id_of).collect(),
         })
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klog::error::{Error, ErrorKind};
 use klog::types::{Offset, TimestampMs};
+use klog::unstable::home_topic;
 use rdkafka::consumer::Consumer;
 
 use super::args::PushArgs;
@@ -32,14 +33,24 @@ pub(super) fn prepare(
             .or_default()
             .push(stream);
     }
+    let mut collisions = BTreeMap::<String, Error>::new();
     for (name, mut streams) in by_topic {
         streams.sort_by_key(|stream| std::cmp::Reverse(stream.target.partition));
         let needed = streams[0].target.partition.saturating_add(1);
-        let count = match provide(args, topics, client, streams[0], fed.contains(&*name)) {
+        let topic = streams[0].log.partition().topic.to_string();
+        let provided = match collisions.get(home_topic(&topic)) {
+            // A dead-letter queue is of no use without its topic, and would take the name from that of the other.
+            Some(error) if !fed.contains(&*name) => Err(Fault::Fatal(error.clone())),
+            _ => provide(args, topics, client, streams[0], fed.contains(&*name)),
+        };
+        let count = match provided {
             Ok(count) => count,
             Err(Fault::Fatal(error)) => {
                 for stream in streams {
                     stream.problems.stuck = Some(error.clone());
+                }
+                if error.kind() == ErrorKind::InvalidTopic {
+                    collisions.insert(topic, error);
                 }
                 continue;
             }

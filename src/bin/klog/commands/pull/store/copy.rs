@@ -257,6 +257,12 @@ impl Puller<'_> {
             }
             eprintln!("klog: warning: {gap}");
         }
+        if earlier == Earlier::Kept && !plan.is_table() && needed.0 <= plan.state.target_floor {
+            eprintln!(
+                "klog: warning: {} was pushed again from its start, so this backup now has it twice; pull into a new directory to have it once",
+                plan.name
+            );
+        }
         if is_new && log.end_offset().max(first).max(start) > Offset::ZERO {
             manager.truncate_fully(&log, first.max(start), None)?;
         } else if earlier == Earlier::Trimmed {

@@ -68,6 +68,11 @@ pub(super) fn print(
         eprintln!("klog: warning: the store had timers, but the cluster has refused them");
     }
     if args.topics.is_empty() {
+        for topic in &state.lacks_topics {
+            eprintln!(
+                "klog: warning: the store had a topic {topic}, but the cluster has refused its name"
+            );
+        }
         let restored: BTreeSet<_> = state.logs.keys().map(ToString::to_string).collect();
         let entries = ledger.entries().filter(|entry| entry.source == source);
         let others =

@@ -117,6 +117,7 @@ impl Earlier {
             } else {
                 self.file.restored
             },
+            ..StoreFile::default()
         };
         identify(manager, dir, &file)
     }

@@ -169,3 +169,28 @@ impl<'a> TakeOver<'a> {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_take_over_that_is_fenced_again_and_again_gives_up() {
+        let (claims, mut ledger) = (Claims::default(), Ledger::default());
+        let mut renew = |winner: Option<&str>| {
+            let id = claims.renew(&ledger, "source", "place")?;
+            let claim = encode_claim(winner.unwrap_or(&id), false);
+            assert!(ledger.apply("source", Some(claim.as_bytes())).is_ok());
+            Result::Ok(())
+        };
+        // Its own retries do not count.
+        (0..10).for_each(|_| renew(None).unwrap());
+        (0..=LOST_CLAIMS_MAX).for_each(|_| renew(Some("other")).unwrap());
+        assert!(
+            renew(None)
+                .unwrap_err()
+                .message()
+                .contains("stop the other")
+        );
+    }
+}

@@ -1,6 +1,7 @@
 //! Takes the records that a log has lost after they were pushed out of its next state.
 //!
 //! In a table that is not enough, because the cluster compacts earlier values away in favour of the lost ones. So their keys are sent again.
+//! A log whose lost records cannot be found with certainty is sent again from its start, so a state never has them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,8 +16,9 @@ use crate::cluster::fingerprint::{committed_cursor, last_record_below};
 use crate::cluster::lineage::LostTail;
 use crate::cluster::native::Operation;
 use crate::cluster::ranges::RANGES_MAX;
+use crate::cluster::state::{LogState, State};
 use crate::cluster::topics::TopicConfig;
-use crate::commands::push::search::end_of_kept;
+use crate::commands::push::search::search_kept;
 use crate::commands::push::stream::{Corrections, Stream};
 
 /// The most bytes of corrections. They must fit into one transaction.
@@ -31,14 +33,17 @@ pub(in crate::commands::push) fn undo_all(
     client: &Client,
     streams: &mut [Stream],
     configs: &BTreeMap<String, TopicConfig>,
+    latest: Option<&State>,
     attempts: &mut u32,
 ) -> Outcome<()> {
     let mut changed = streams.to_vec();
     for (stream, original) in changed.iter_mut().zip(&mut *streams) {
+        let stored = latest.and_then(|state| state.logs.get(stream.log.partition()));
         match undo(
             client,
             stream,
             &configs[&*stream.target.topic],
+            stored,
             *attempts < ATTEMPTS_MAX,
         ) {
             Err(Fault::Fatal(error)) => {
@@ -61,30 +66,38 @@ fn undo(
     client: &Client,
     stream: &mut Stream,
     config: &TopicConfig,
+    stored: Option<&LogState>,
     may_correct: bool,
 ) -> Outcome<()> {
     let first_lost = |stream: &Stream| stream.progress.lineage.as_ref()?.lost.first().copied();
     let is_table = stream.log.config().kind() == Some(TopicKind::Table);
     while let Some(tail) = first_lost(stream) {
-        let name = stream.log.partition().clone();
         // The pusher may not read the timers in the cluster, and sending them again harms no consumer.
         if stream.state.timers.is_some() {
             return Ok(stream.restart(stream.progress.target_range().end)?);
         }
         client.check_allowed(&stream.target.topic, &[Operation::Read])?;
         let kept = last_record_below(&stream.log, tail.from)?;
-        let lost =
-            end_of_kept(client, stream, config, kept, tail)?.map(|first| first..tail.target_end);
+        let first = match kept {
+            None => Some(stream.progress.target_range().start),
+            // The cluster has deleted all of them.
+            Some(_) if !is_table && client.range(&stream.target)?.0 >= tail.target_end => {
+                Some(tail.target_end)
+            }
+            Some(last) => match recorded_place(stream, stored, last.offset) {
+                Some(place) => Some(place + 1),
+                None => search_kept(client, stream, config, last, tail)?.map(|place| place + 1),
+            },
+        };
+        let Some(lost) = first.map(|first| first..tail.target_end) else {
+            return Ok(stream.send_again("the cluster does not show where its lost records begin")?);
+        };
         if is_table {
-            let found = lost
-                .clone()
-                .filter(|_| may_correct)
-                .map(|lost| corrections(client, stream, tail, lost));
+            let found = may_correct.then(|| corrections(client, stream, tail, lost.clone()));
             let Some(corrections) = found.transpose()?.flatten() else {
-                eprintln!(
-                    "klog: warning: {name} is sent again from its start, because the keys of its lost records cannot be corrected alone"
+                return Ok(
+                    stream.send_again("the keys of its lost records cannot be corrected alone")?
                 );
-                return Ok(stream.restart(stream.progress.target_range().end)?);
             };
             stream.state.corrections.extend(corrections);
         }
@@ -93,13 +106,6 @@ fn undo(
         };
         lineage.lost.remove(0);
         stream.is_dirty = true;
-        let Some(lost) = lost else {
-            lineage.has_diverged = true;
-            eprintln!(
-                "klog: warning: cannot tell where the lost records of {name} begin in the cluster, so a restore may have them"
-            );
-            continue;
-        };
         let has_corrections = lineage.corrected.within(lost.clone()).next().is_some();
         let counted = lineage.counts.kept.filter(|_| is_table && !has_corrections);
         lineage.counts.kept = counted.and_then(|kept| kept.checked_sub(tail.offsets));
@@ -113,6 +119,21 @@ fn undo(
         lineage.has_diverged |= !is_exact;
     }
     Ok(())
+}
+
+/// The cluster's offset of a record that the log has kept, if a restore or the latest state has recorded it.
+fn recorded_place(stream: &Stream, stored: Option<&LogState>, local: Offset) -> Option<i64> {
+    let lineage = stream.progress.lineage.as_ref()?;
+    if local < lineage.restored_below {
+        return Some(local.0);
+    }
+    let stored = stored.filter(|stored| {
+        stored.target == *stream.target.topic && stored.target_id == stream.progress.target_id
+    })?;
+    let place = stored.map.get(local).filter(|place| place.has_record)?;
+    // The state may be of an earlier use of the local offset. That record is then undone, or precedes a take-over or a new start.
+    let since = lineage.restored_below.0.max(lineage.gaps.known_from);
+    (place.offset >= since && stream.may_have_sent(place.offset)).then_some(place.offset)
 }
 
 /// The keys of the `lost` records that the table has not sent since. Returns `None` if the cluster may lack one, or they are too large.

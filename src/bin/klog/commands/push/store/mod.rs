@@ -7,6 +7,7 @@ pub(super) mod belonging;
 mod commits;
 pub(super) mod leftovers;
 pub(super) mod lost_tail;
+pub(super) mod scope;
 pub(super) mod timers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,7 @@ use std::time::Duration;
 
 use klog::error::{Error, ErrorKind};
 use klog::io::RealFs;
-use klog::store::admin::{GroupProgress, LogSnapshot, Snapshot, TIMERS_TOPIC};
+use klog::store::admin::{GroupProgress, LogSnapshot, Snapshot};
 use klog::types::{Offset, TimestampMs, TopicPartition};
 use klog::unstable::Identity;
 
@@ -34,6 +35,7 @@ use crate::cluster::state::{LogState, Parts, State, drops_finished, named_offset
 use crate::cluster::topics::TopicConfig;
 use crate::output::terminal::warn_once;
 use commits::Commits;
+use scope::Scope;
 
 /// A snapshot is taken after this time even if no log has grown, for limits and for consumer processes. If none can be taken for so
 /// long, the records are sent without a state.
@@ -76,7 +78,7 @@ pub(super) struct States {
     attempts: u32,
     /// Why the last snapshot could not be read or mapped.
     error: Option<Error>,
-    lacks_timers: bool,
+    scope: Scope,
     identity: Option<Identity>,
     /// By target, the offsets that may have records of each other source.
     others: BTreeMap<TopicPartition, Vec<Range<i64>>>,
@@ -84,17 +86,16 @@ pub(super) struct States {
 }
 
 impl States {
-    /// Continues after the state that `ledger` has. The streams have been resumed.
+    /// Continues after `latest`, the state that `ledger` has. The streams have been resumed.
     pub(super) fn new(
         client: Client,
-        ledger: &Ledger,
-        source: &str,
+        (ledger, source): (&Ledger, &str),
+        latest: Option<State>,
         streams: &mut [Stream],
-        lacks_timers: bool,
+        scope: Scope,
         identity: Option<Identity>,
     ) -> Outcome<Self> {
         let parts = ledger.state_of(source);
-        let latest = State::decode(&parts).ok();
         let mut others = BTreeMap::new();
         for stream in streams {
             let feeding = ledger.others_in(source, &stream.target, stream.progress.target_id);
@@ -106,11 +107,15 @@ impl States {
             let stored = latest.as_ref().and_then(|state| state.logs.get(name));
             stream.begin_tracking(stored);
             stream.state.bound = stream.progress.next;
-            let selection = latest.as_ref().map(|state| &state.selection);
-            if (stream.state.timers.as_ref())
-                .is_some_and(|timers| Some(&timers.topics) != selection)
-            {
-                stream.restart(stream.progress.target_range().end)?;
+            if let Some(timers) = &mut stream.state.timers {
+                timers.topics.clone_from(&scope.selection);
+                // Only a state tells which topics a series of timers has.
+                let series = stream.progress.lineage.as_ref().map(|lineage| &lineage.id);
+                if stored.map(|stored| &stored.lineage) != series
+                    || latest.as_ref().map(|state| &state.selection) != Some(&scope.selection)
+                {
+                    stream.restart(stream.progress.target_range().end)?;
+                }
             }
         }
         let shared = ledger.targets_of_others(source);
@@ -123,7 +128,7 @@ impl States {
             failing: None,
             attempts: 0,
             error: None,
-            lacks_timers,
+            scope,
             identity,
             others,
             commits: Commits::new(shared.into_iter().map(str::to_owned).collect()),
@@ -176,11 +181,8 @@ impl States {
         for stream in streams {
             let snapshot = &goal.snapshot.logs[stream.log.partition()];
             if stream.needs_dropped() {
-                eprintln!(
-                    "klog: warning: {} is sent again from its start, because it has gone back to records that an earlier state has given up",
-                    stream.log.partition()
-                );
-                stream.restart(stream.progress.target_range().end)?;
+                stream
+                    .send_again("it has gone back to records that an earlier state has given up")?;
             }
             match map_pushed(
                 &self.client,
@@ -291,9 +293,10 @@ impl States {
                 .map_or(TimestampMs::NONE, |state| state.time),
             identity: self.identity,
             max_bytes: goal.snapshot.max_bytes,
-            selection: pusher.args.topics.clone(),
+            selection: self.scope.selection.clone(),
             own_group: pusher.args.local_group.clone(),
-            lacks_timers: self.lacks_timers,
+            lacks_timers: self.scope.lacks_timers,
+            lacks_topics: self.scope.lacks_topics.clone(),
             logs,
         };
         if self.latest.as_ref() == Some(&state) {
@@ -376,36 +379,6 @@ impl States {
     /// Commits the positions that the transactions could not take, and prints all that have changed.
     pub(super) fn settle_groups(&mut self, pusher: &Pusher<'_>) -> Outcome<()> {
         (self.commits).settle(pusher.settings, pusher.args.connect.follow)
-    }
-}
-
-impl Pusher<'_> {
-    /// A state replaces the previous one as a whole. So this fails if the push leaves out a topic of that state which the store still has.
-    pub(super) fn check_keeps_topics(&self, ledger: &Ledger, source: &str) -> Result<(), Error> {
-        let names_topics = self.sends_states && !self.args.topics.is_empty();
-        if !names_topics || self.args.continue_after.contains(&Loss::Omitted) {
-            return Ok(());
-        }
-        let Ok(latest) = State::decode(&ledger.state_of(source)) else {
-            return Ok(());
-        };
-        let is_present = |log: &TopicPartition| {
-            let found = self.manager.log(log);
-            !found.is_err_and(|e| e.kind() == ErrorKind::UnknownTopicOrPartition)
-        };
-        let logs = latest.logs.keys();
-        let left_out = logs.filter(|log| &*log.topic != TIMERS_TOPIC && !self.is_wanted(log));
-        let topics: BTreeSet<_> = left_out
-            .filter(|log| is_present(log))
-            .map(|log| &*log.topic)
-            .collect();
-        if topics.is_empty() {
-            return Ok(());
-        }
-        Err(Error::invalid_argument(format!(
-            "this push would replace the store's state in the cluster by one without {}, and `klog pull` could no longer restore those; name them too, or name no topic",
-            Vec::from_iter(topics).join(", ")
-        )))
     }
 }
 

@@ -126,6 +126,13 @@ impl Stream {
         Ok(())
     }
 
+    /// Warns, and [restarts](Self::restart) a log whose records in the cluster can no longer make up a state.
+    pub(crate) fn send_again(&mut self, why: &str) -> Result<()> {
+        let name = self.log.partition();
+        eprintln!("klog: warning: {name} is sent again from its start, because {why}");
+        self.restart(self.progress.target_range().end)
+    }
+
     /// Completes the lineage of a resumed stream. The cluster's partition ends at `end`, and `others` has the offsets of other sources.
     pub(crate) fn catch_up(&mut self, end: i64, others: &[Range<i64>]) {
         let recorded = self.progress.target_range().end;

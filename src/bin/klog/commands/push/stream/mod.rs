@@ -35,7 +35,7 @@ pub(super) struct Held {
     is_reported: bool,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Timers {
     /// The topics whose timers are sent, or none for all.
     pub(super) topics: Vec<String>,
