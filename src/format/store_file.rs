@@ -70,7 +70,8 @@ impl DeletedTopics {
     /// longer reaches back so far.
     pub fn may_include(&self, log_id: Uuid, time: TimestampMs) -> bool {
         self.0.iter().any(|deletion| deletion.log_id == log_id)
-            || self.0.len() >= DELETED_MAX && self.0[0].time >= time
+            || self.0.len() >= DELETED_MAX
+                && self.0.first().is_some_and(|oldest| oldest.time >= time)
     }
 
     fn parse(text: &str) -> Self {

@@ -113,9 +113,9 @@ fn a_colliding_name_holds_up_no_state() {
 }
 
 #[test]
-fn timers_that_were_pushed_for_fewer_topics_without_a_state_are_sent_again() {
+fn timers_wait_while_no_state_can_follow() {
     let (site, cluster) = (Site::new(), cluster("sifted"));
-    let push = format!("push d {cluster} --create --groups");
+    let push = format!("push d {cluster} --create --groups --source sifted");
     let store = open(&site, "d");
     let schedule = |name| {
         let later = When::After(std::time::Duration::from_hours(1));
@@ -129,7 +129,11 @@ fn timers_that_were_pushed_for_fewer_topics_without_a_state_are_sent_again() {
     site.run(&push);
     ["sifted_a", "sifted-mail"].into_iter().for_each(schedule);
     site.run("delete-records d sifted-mail-0 --before 2 --apply");
+    let timers_topic = "sifted.progress-timers-sifted-0 read_uncommitted";
+    let before = site.consume(timers_topic);
     site.expect(&push, 1, "deleted locally");
+    // Later values would let the cluster compact those of the state away.
+    assert_eq!(site.consume(timers_topic), before);
     site.run(&format!(
         "{push} --rename sifted_a=sifted-b --continue-after deleted"
     ));
@@ -139,6 +143,49 @@ fn timers_that_were_pushed_for_fewer_topics_without_a_state_are_sent_again() {
         ["sifted-mail", "sifted.a", "sifted_a"].map(timers),
         [2, 1, 1]
     );
+}
+
+#[test]
+fn a_state_keeps_a_partition_that_was_removed_by_hand() {
+    let (site, cluster) = (Site::new(), cluster("halved"));
+    let push = format!("push d {cluster} --create --groups");
+    let store = open(&site, "d");
+    let topic = declare(&store, "halved", History, |options| {
+        options.partitions = Some(2)
+    });
+    (0..10).for_each(|key| _ = topic.send(key.to_string(), "v").unwrap());
+    store.close().unwrap();
+    site.run(&push);
+    std::fs::remove_dir_all(site.path("d/halved-1")).unwrap();
+    site.expect(&push, 1, "lists no deletion");
+}
+
+#[test]
+fn a_lost_tail_that_the_cluster_has_deleted_is_not_mistaken_for_later_records() {
+    let (site, cluster) = (Site::new(), cluster("stale"));
+    let push = format!("push d {cluster} --create --continue-after lost-tail");
+    let replace_from = |offset: i64, values: &str| {
+        let manager = site.home("d").open();
+        manager
+            .truncate_to(&log(&manager, "stale-0"), Offset(offset))
+            .unwrap();
+        manager.close().unwrap();
+        values
+            .split(' ')
+            .for_each(|value| append(&site, "d", "stale", value));
+    };
+    for value in ["a0", "a1", "a2", "a3"] {
+        append(&site, "d", "stale", value);
+    }
+    site.run(&format!("{push} --groups"));
+    site.assert_committed("stale-0", "a0 a1 a2 a3");
+    replace_from(1, "b1 b2 b3");
+    site.kafka("trim stale 0 5");
+    site.run(&push);
+    replace_from(3, "c3");
+    site.expect(&format!("{push} --groups"), 0, "pushed stale-0 records=1 ");
+    site.run(&format!("pull e {cluster} --groups"));
+    assert_eq!(history(&site, "e", "stale"), "b1 b2 c3");
 }
 
 #[test]
@@ -173,7 +220,7 @@ fn a_lost_tail_among_identical_records_is_not_restored() {
         site.expect(&resume, 0, &format!("pushed {name}-0 records={sent} "));
         site.run(&format!("pull e {cluster} --groups"));
         assert_eq!(history(&site, "e", name), "v v v");
-        assert_eq!(site.said(&by_name).contains("has it twice"), sent > 0);
+        assert_eq!(site.said(&by_name).contains("some twice"), sent > 0);
     }
 }
 

@@ -166,7 +166,7 @@ impl Gaps {
 
     /// Whether older foreign ranges are being forgotten.
     pub(crate) fn is_full(&self) -> bool {
-        self.foreign.0.len() >= RANGES_MAX
+        self.foreign_count() >= RANGES_MAX
     }
 
     /// Adds its fields to `object`. The log's records end at `end`.

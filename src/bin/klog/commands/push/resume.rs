@@ -27,7 +27,7 @@ impl Pusher<'_> {
                 // Sending the timers again harms no consumer, and a restore uses only the latest series.
                 stream.problems.warnings.clear();
                 if stream.problems.stuck.take().is_some() || stream.progress.last.is_none() {
-                    stream.restart(known.client.range(&stream.target)?.1)?;
+                    stream.restart_at(known.client.range(&stream.target)?.1)?;
                 }
             }
         }

@@ -267,6 +267,10 @@ impl Pusher<'_> {
                 let attempts = &mut self.attempts_to_correct;
                 undo_all(&reader, &mut streams, &configs, latest.as_ref(), attempts)?;
             }
+            // So would later timers, which serve only a state.
+            if !stuck.is_empty() || streams.iter().any(|stream| stream.problems.stuck.is_some()) {
+                streams.retain(|stream| stream.state.timers.is_none());
+            }
         }
         self.prepare_streams(&mut streams, &configs);
         if self.args.at_least_once {

@@ -259,7 +259,7 @@ impl Puller<'_> {
         }
         if earlier == Earlier::Kept && !plan.is_table() && needed.0 <= plan.state.target_floor {
             eprintln!(
-                "klog: warning: {} was pushed again from its start, so this backup now has it twice; pull into a new directory to have it once",
+                "klog: warning: {} was re-created or pushed again from its start. This backup keeps its earlier records, so it may have some twice",
                 plan.name
             );
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use klog::error::{Error, ErrorKind, Result};
 use klog::io::{Clock, SystemClock};
 use klog::log::{Log, escape};
+use klog::unstable::home_topic;
 
 use super::later::LaterKeys;
 use super::plan::LogPlan;
@@ -67,12 +68,15 @@ pub(super) fn print(
     if state.lacks_timers {
         eprintln!("klog: warning: the store had timers, but the cluster has refused them");
     }
-    if args.topics.is_empty() {
-        for topic in &state.lacks_topics {
+    for topic in &state.lacks_topics {
+        let mut restored = state.logs.keys();
+        if args.topics.is_empty() || restored.any(|log| *log.topic == *home_topic(topic)) {
             eprintln!(
                 "klog: warning: the store had a topic {topic}, but the cluster has refused its name"
             );
         }
+    }
+    if args.topics.is_empty() {
         let restored: BTreeSet<_> = state.logs.keys().map(ToString::to_string).collect();
         let entries = ledger.entries().filter(|entry| entry.source == source);
         let others =

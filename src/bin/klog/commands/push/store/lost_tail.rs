@@ -69,23 +69,23 @@ fn undo(
     stored: Option<&LogState>,
     may_correct: bool,
 ) -> Outcome<()> {
+    // The pusher may not read the timers in the cluster, so it sends them all again.
+    if stream.state.timers.is_some() {
+        return Ok(());
+    }
     let first_lost = |stream: &Stream| stream.progress.lineage.as_ref()?.lost.first().copied();
     let is_table = stream.log.config().kind() == Some(TopicKind::Table);
     while let Some(tail) = first_lost(stream) {
-        // The pusher may not read the timers in the cluster, and sending them again harms no consumer.
-        if stream.state.timers.is_some() {
-            return Ok(stream.restart(stream.progress.target_range().end)?);
-        }
         client.check_allowed(&stream.target.topic, &[Operation::Read])?;
         let kept = last_record_below(&stream.log, tail.from)?;
         let first = match kept {
             None => Some(stream.progress.target_range().start),
-            // The cluster has deleted all of them.
-            Some(_) if !is_table && client.range(&stream.target)?.0 >= tail.target_end => {
-                Some(tail.target_end)
-            }
             Some(last) => match recorded_place(stream, stored, last.offset) {
                 Some(place) => Some(place + 1),
+                None if !is_table && client.range(&stream.target)?.0 >= tail.target_end => {
+                    stream.forget_below(tail.target_end);
+                    Some(tail.target_end)
+                }
                 None => search_kept(client, stream, config, last, tail)?.map(|place| place + 1),
             },
         };

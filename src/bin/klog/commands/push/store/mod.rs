@@ -109,12 +109,16 @@ impl States {
             stream.state.bound = stream.progress.next;
             if let Some(timers) = &mut stream.state.timers {
                 timers.topics.clone_from(&scope.selection);
-                // Only a state tells which topics a series of timers has.
-                let series = stream.progress.lineage.as_ref().map(|lineage| &lineage.id);
-                if stored.map(|stored| &stored.lineage) != series
+                // Only a state tells which topics a series of timers has, and a take-over continues that series.
+                let is_continued = stream.progress.lineage.as_ref().is_some_and(|lineage| {
+                    lineage.lost.is_empty()
+                        && (lineage.restored_below > Offset::ZERO
+                            || stored.is_some_and(|stored| stored.lineage == lineage.id))
+                });
+                if !is_continued
                     || latest.as_ref().map(|state| &state.selection) != Some(&scope.selection)
                 {
-                    stream.restart(stream.progress.target_range().end)?;
+                    stream.restart()?;
                 }
             }
         }
@@ -170,7 +174,7 @@ impl States {
             .iter_mut()
             .filter(|stream| stream.must_restart_timers())
         {
-            stream.restart(stream.progress.target_range().end)?;
+            stream.restart()?;
         }
         if self.goal.is_none() && self.is_snapshot_due(pusher) {
             self.take_snapshot(pusher, dir, streams, is_whole);

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use klog::error::{Error, ErrorKind, Result};
 use klog::format::uuid::Uuid;
 use klog::store::admin::TIMERS_TOPIC;
-use klog::types::TopicPartition;
+use klog::types::{Offset, TopicPartition};
 
 use crate::cluster::fault::Outcome;
 use crate::cluster::ledger::{Ledger, progress_key};
@@ -76,7 +76,11 @@ impl Pusher<'_> {
             // Another pusher may have sent a topic that is younger than the last refresh.
             self.refresh()?;
         }
-        let absent = logs().filter(|log| log.partition == 0 && self.lacks(log));
+        // The declaration of a topic removes empty partitions that it does not need.
+        let matters = |log: &TopicPartition| {
+            log.partition == 0 || latest.logs[log].snapshot.offsets.end > Offset::ZERO
+        };
+        let absent = logs().filter(|log| matters(log) && self.lacks(log));
         let missing = self.never_deleted(absent, &latest, ledger, source)?;
         let unnamed = topics_of(logs().filter(|log| !self.is_wanted(log) && !self.lacks(log)));
         // The remedy for missing topics would drop the unnamed ones too, so those come first.
@@ -85,7 +89,7 @@ impl Pusher<'_> {
             (ErrorKind::InvalidArgument, unnamed, remedy)
         } else if !missing.is_empty() {
             let remedy = format!(
-                "{} lacks them, and lists no deletion. If they were removed on purpose, by hand or by klog 0.5.0, pass --continue-after omitted. If this is an older backup, `klog pull --take-over` into a new directory gets the store's latest state back",
+                "{} lacks logs of them, and lists no deletion. If they were removed on purpose, by hand or by klog 0.5.0, pass --continue-after omitted. If this is an older backup, `klog pull --take-over` into a new directory gets the store's latest state back",
                 self.args.dir.display()
             );
             (ErrorKind::LogEndMismatch, missing, remedy)
@@ -119,7 +123,8 @@ impl Pusher<'_> {
         // A deletion is listed before it is made, so the file is read after the refresh.
         let file = self.store_file()?;
         let pushed_id = |log: &TopicPartition| {
-            let key = progress_key(source, log, &latest.logs[log].target);
+            let first = TopicPartition::new(&*log.topic, 0);
+            let key = progress_key(source, &first, &latest.logs[log].target);
             let (id, _partition) = ledger.progress(&key)?.0.log_id.as_ref()?.split_once('.')?;
             Uuid::parse(id).ok()
         };

@@ -107,7 +107,12 @@ impl Stream {
     }
 
     /// Sends the log again, after the records that the cluster has. A state then has none of those.
-    pub(crate) fn restart(&mut self, target_end: i64) -> Result<()> {
+    pub(crate) fn restart(&mut self) -> Result<()> {
+        self.restart_at(self.progress.target_range().end)
+    }
+
+    /// As [`Self::restart`], in a partition that ends at `target_end`.
+    pub(crate) fn restart_at(&mut self, target_end: i64) -> Result<()> {
         let new = Lineage::starting_at(target_end)?;
         self.progress.lineage = Some(match self.progress.lineage.take() {
             Some(earlier) => new.after(earlier),
@@ -130,7 +135,15 @@ impl Stream {
     pub(crate) fn send_again(&mut self, why: &str) -> Result<()> {
         let name = self.log.partition();
         eprintln!("klog: warning: {name} is sent again from its start, because {why}");
-        self.restart(self.progress.target_range().end)
+        self.restart()
+    }
+
+    /// Notes that the cluster has deleted a lost tail whose place is unknown. An earlier restore may still have it.
+    pub(crate) fn forget_below(&mut self, target_end: i64) {
+        self.note_divergence();
+        if let Some(lineage) = &mut self.progress.lineage {
+            lineage.gaps.known_from = lineage.gaps.known_from.max(target_end);
+        }
     }
 
     /// Completes the lineage of a resumed stream. The cluster's partition ends at `end`, and `others` has the offsets of other sources.
