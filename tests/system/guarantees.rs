@@ -282,7 +282,9 @@ fn delete_large_keys(value: &[u8], first: usize) {
                 Err(e) => panic!("{e}"),
             }
         }
-        logs.iter().for_each(|log| log.flush().unwrap());
+        for log in &logs {
+            log.flush().unwrap();
+        }
         manager.close().unwrap();
         assert!(du(&disk) <= LIMIT);
     }

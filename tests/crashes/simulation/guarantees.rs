@@ -258,6 +258,18 @@ impl World {
                 .sum::<u64>()
     }
 
+    pub(super) fn note_live_bytes(&mut self) {
+        if self.limit.is_some() && self.has(Mode::FullSize) && self.running.request.bytes > 0 {
+            self.running.earlier_live_bytes = [0, 1].map(|dir| self.most_live_bytes(dir));
+        }
+    }
+
+    /// The most that a directory has had during the running operation, as far as that is known.
+    fn most_live_bytes(&self, dir: usize) -> u64 {
+        self.live_bytes(dir)
+            .max(self.running.earlier_live_bytes[dir])
+    }
+
     /// The logs that lose unread records only to the limit.
     pub(super) fn ring_starts(&self) -> Vec<RingStart> {
         let is_ring = |&log: &usize| {
@@ -366,10 +378,10 @@ impl World {
             _ if self.running.inner_count > 0
                 && self.running.ops.iter().any(|op| matches!(op, Op::Move(..))) =>
             {
-                self.live_bytes(0) + self.live_bytes(1)
+                self.most_live_bytes(0) + self.most_live_bytes(1)
             }
-            Some(dir) => self.live_bytes(dir),
-            None => self.live_bytes(0).max(self.live_bytes(1)),
+            Some(dir) => self.most_live_bytes(dir),
+            None => self.most_live_bytes(0).max(self.most_live_bytes(1)),
         };
         if live + 2 * bytes <= limit / 2 {
             return Rule::SizeLimit.broken(format!(

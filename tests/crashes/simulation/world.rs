@@ -84,6 +84,8 @@ pub(super) struct Running {
     paused: Option<(Arc<Gate>, Arc<Process>)>,
     /// How many inner operations have run.
     pub(super) inner_count: usize,
+    /// By directory, the most live bytes before one of them. The paused call may have decided on a refusal by then.
+    pub(super) earlier_live_bytes: [u64; 2],
     pub(super) faults: Faults,
     /// What the running call writes.
     pub(super) request: Request,
@@ -380,6 +382,7 @@ impl World {
             };
             gate.set_may_block(true);
             self.running.inner_count += 1;
+            self.note_live_bytes();
             let observe = |world: &mut Self| {
                 if op.class() != Class::Fault && world.is_model_exact() {
                     world.observe(Loss::Nothing)?;

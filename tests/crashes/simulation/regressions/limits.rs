@@ -111,6 +111,47 @@ fn a_write_that_has_deleted_records_is_not_refused_after_its_roll() {
 }
 
 #[test]
+fn a_move_may_be_refused_for_records_that_are_consumed_before_it_returns() {
+    let stream = |first, logs, appends, records, via, lag| {
+        let load = Load {
+            logs,
+            appends,
+            records,
+            via,
+            lag,
+        };
+        Stream(first, load)
+    };
+    check(
+        &[FullSize, Defaults, Logs(2), OneDir],
+        &[
+            Run(Configure(0, "klog.retention.groups", "g")),
+            Run(stream(0, 1, 8, keyed(90, 500, 10_000), Builder, Some(1))),
+            Run(Limit(8)),
+            Run(stream(0, 1, 5, keyed(90, 9_999_999, 10_000), Builder, None)),
+            Run(stream(
+                1,
+                2,
+                8,
+                keyed(30, 500, 10_000),
+                Via::Encoded,
+                Some(1),
+            )),
+            At(3, PowerCut(440)),
+            Run(Append(0, keyed(1, 9_999_999, 1_048_480), Builder, true)),
+            Run(stream(1, 2, 80, keyed(1, 100_000, 100_000), Builder, None)),
+            Run(Move(0, None)),
+            Run(Wait(61_000)),
+            Run(Move(1, None)),
+            At(
+                29,
+                stream(1, 2, 62, keyed(1, 9_999_999, 40_000), Builder, Some(1)),
+            ),
+        ],
+    );
+}
+
+#[test]
 fn the_files_of_a_recovery_do_not_use_up_the_relief_reserve() {
     let load = Load {
         logs: 16,
