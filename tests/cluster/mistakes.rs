@@ -143,6 +143,14 @@ fn timers_wait_while_no_state_can_follow() {
         ["sifted-mail", "sifted.a", "sifted_a"].map(timers),
         [2, 1, 1]
     );
+
+    // The same if a log gets stuck while it is sent.
+    site.kafka("alter TOPIC sifted.a max.message.bytes 2000");
+    store.named("sifted.a").send("k", noise(0, 5000)).unwrap();
+    schedule("sifted-mail");
+    let said = site.output(&format!("{push} --rename sifted_a=sifted-b"));
+    assert!(text(Some(&said.stdout)).contains("pushed __klog_timers-0 records=0 "));
+    assert!(text(Some(&said.stderr)).contains("max.message.bytes"));
 }
 
 #[test]
@@ -156,8 +164,16 @@ fn a_state_keeps_a_partition_that_was_removed_by_hand() {
     (0..10).for_each(|key| _ = topic.send(key.to_string(), "v").unwrap());
     store.close().unwrap();
     site.run(&push);
+    site.run("copy d backup");
     std::fs::remove_dir_all(site.path("d/halved-1")).unwrap();
     site.expect(&push, 1, "lists no deletion");
+
+    // The topic may be created again with fewer.
+    site.run("delete-topic backup halved --apply");
+    append(&site, "backup", "halved", "new");
+    let again = format!("push backup {cluster} --continue-after recreated");
+    site.run(&again);
+    site.run(&format!("{again} --groups"));
 }
 
 #[test]

@@ -31,6 +31,7 @@ impl Pusher<'_> {
             session.ledger.replay(&record);
         }
         session.ledger.check_claim(&session.source, &self.id)?;
+        session.hold_timers_back();
         let mut seen_at = Some(self.refreshed_at.get());
         if let Some(states) = &mut session.states {
             let is_whole = || session.stuck.is_empty() && self.has_logs(&session.logs);
@@ -50,7 +51,9 @@ impl Pusher<'_> {
             sender
                 .transaction(|| states.send(state, sender, &self.progress_log, &session.source))?;
         }
-        Ok(self.note_committed(&mut session.streams, seen_at))
+        let records = self.note_committed(&mut session.streams, seen_at);
+        session.hold_timers_back();
+        Ok(records)
     }
 
     /// See [`Stream::open_end`].
@@ -101,8 +104,11 @@ impl Pusher<'_> {
             }
             let mut has_backlog = false;
             for at in &due {
+                // The timers are the last. See `hold_timers_back`.
+                let is_held = streams[*at].state.timers.is_some()
+                    && streams.iter().any(|stream| stream.problems.stuck.is_some());
                 let stream = &mut streams[*at];
-                if has_backlog && comes_last(stream) {
+                if is_held || has_backlog && comes_last(stream) {
                     break;
                 }
                 let policy = configs[&*stream.target.topic].get("cleanup.policy");

@@ -67,6 +67,13 @@ impl Session {
         self.stuck.values().chain(of_streams)
     }
 
+    /// Timers serve only a state. While none can follow, later ones would let the cluster compact those of the latest state away.
+    pub(super) fn hold_timers_back(&mut self) {
+        if self.obstacles().next().is_some() {
+            self.streams.retain(|stream| stream.state.timers.is_none());
+        }
+    }
+
     fn awaits_state(&self) -> bool {
         self.states.as_ref().is_some_and(States::is_expected) && self.obstacles().next().is_none()
     }
@@ -219,19 +226,13 @@ impl Pusher<'_> {
         }
         targets::create_progress_topic(self.args, &topics, &client)?;
         let mut lacks_timers = timers.is_some();
-        match timers {
-            Some(Ok(log)) => {
-                let cluster = (&topics, &client);
-                if let Some((stream, config)) =
-                    store::timers::stream(self.args, cluster, &source, log, &streams)?
-                {
-                    configs.insert(stream.target.topic.to_string(), config);
-                    streams.push(stream);
-                    lacks_timers = false;
-                }
-            }
-            Some(Err(error)) => store::timers::warn_of_omission(&error),
-            None => {}
+        if let Some(log) = timers
+            && let Some((stream, config)) =
+                store::timers::stream(self.args, (&topics, &client), &source, log, &streams)?
+        {
+            configs.insert(stream.target.topic.to_string(), config);
+            streams.push(stream);
+            lacks_timers = false;
         }
         drop(topics);
         let ids = targets::ids_of(&client, self.topics_of(streams.iter()))?;
@@ -262,15 +263,11 @@ impl Pusher<'_> {
         let latest = ledger.latest_state(&source);
         if self.sends_states {
             omitted = take_omitted(&mut stuck, latest.as_ref());
-            // What a table sends again would only harm the latest state, if no other can follow.
-            if stuck.is_empty() {
-                let attempts = &mut self.attempts_to_correct;
-                undo_all(&reader, &mut streams, &configs, latest.as_ref(), attempts)?;
-            }
-            // So would later timers, which serve only a state.
-            if !stuck.is_empty() || streams.iter().any(|stream| stream.problems.stuck.is_some()) {
-                streams.retain(|stream| stream.state.timers.is_none());
-            }
+        }
+        // What a table sends again would only harm the latest state, if no other can follow.
+        if self.sends_states && stuck.is_empty() {
+            let attempts = &mut self.attempts_to_correct;
+            undo_all(&reader, &mut streams, &configs, latest.as_ref(), attempts)?;
         }
         self.prepare_streams(&mut streams, &configs);
         if self.args.at_least_once {

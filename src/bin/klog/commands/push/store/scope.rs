@@ -76,11 +76,7 @@ impl Pusher<'_> {
             // Another pusher may have sent a topic that is younger than the last refresh.
             self.refresh()?;
         }
-        // The declaration of a topic removes empty partitions that it does not need.
-        let matters = |log: &TopicPartition| {
-            log.partition == 0 || latest.logs[log].snapshot.offsets.end > Offset::ZERO
-        };
-        let absent = logs().filter(|log| matters(log) && self.lacks(log));
+        let absent = logs().filter(|log| self.lacks(log));
         let missing = self.never_deleted(absent, &latest, ledger, source)?;
         let unnamed = topics_of(logs().filter(|log| !self.is_wanted(log) && !self.lacks(log)));
         // The remedy for missing topics would drop the unnamed ones too, so those come first.
@@ -122,10 +118,19 @@ impl Pusher<'_> {
         }
         // A deletion is listed before it is made, so the file is read after the refresh.
         let file = self.store_file()?;
+        // The id of its topic's first partition, if a deletion must have listed that.
         let pushed_id = |log: &TopicPartition| {
             let first = TopicPartition::new(&*log.topic, 0);
-            let key = progress_key(source, &first, &latest.logs[log].target);
-            let (id, _partition) = ledger.progress(&key)?.0.log_id.as_ref()?.split_once('.')?;
+            let stored = latest.logs.get(&first)?;
+            let (progress, _) = ledger.progress(&progress_key(source, &first, &stored.target))?;
+            // A topic may be created again with fewer partitions, and its declaration removes empty ones that it does not need.
+            let is_new = progress.lineage.as_ref()?.id != stored.lineage;
+            if log.partition > 0
+                && (is_new || latest.logs[log].snapshot.offsets.end == Offset::ZERO)
+            {
+                return None;
+            }
+            let (id, _partition) = progress.log_id.as_ref()?.split_once('.')?;
             Uuid::parse(id).ok()
         };
         Ok(topics_of(absent.filter(|log| {

@@ -19,13 +19,13 @@ use crate::output::terminal::warn_once;
 /// How long a new configuration may take to reach the brokers.
 const SPREAD: Duration = Duration::from_secs(5);
 
-/// The stream of the timers' `log` beside the `others`, and the configuration of its target. If the cluster refuses that topic, this
-/// warns and returns `None`.
+/// The stream of the timers' `log` beside the `others`, and the configuration of its target. If the log has failed or the
+/// cluster refuses that topic, this warns and returns `None`.
 pub(in crate::commands::push) fn stream(
     args: &PushArgs,
     (topics, client): (&Topics, &Client),
     source: &str,
-    log: Arc<Log>,
+    log: klog::Result<Arc<Log>>,
     others: &[Stream],
 ) -> Outcome<Option<(Stream, TopicConfig)>> {
     let name = format!("{}-timers-{source}", args.progress_topic);
@@ -35,6 +35,7 @@ pub(in crate::commands::push) fn stream(
         .map(|stream| stream.log.config().max_message_bytes);
     let message_bytes = sizes.max().unwrap_or(1 << 20);
     let provide = || {
+        let log = log?;
         client.check_allowed(&name, &[Operation::Write])?;
         if client.partitions(&name)?.is_none() {
             configure(message_bytes, |config| {
@@ -79,8 +80,8 @@ fn raise_limit(topics: &Topics, name: &str, message_bytes: u32) -> Outcome<Topic
         return Ok(config);
     }
     let raise = |wanted: &Pairs| {
-        let is_higher = |(key, value): &(&str, String)| value.parse().ok() > config.number(key);
-        let raised: Pairs = wanted.iter().cloned().filter(is_higher).collect();
+        let is_higher = |(key, value): &&(&str, String)| value.parse().ok() > config.number(key);
+        let raised: Pairs = wanted.iter().filter(is_higher).cloned().collect();
         topics.alter(name, &config, &raised)
     };
     // A service may reject the request with any error, and smaller timers must not wait for that.
@@ -104,7 +105,7 @@ fn raise_limit(topics: &Topics, name: &str, message_bytes: u32) -> Outcome<Topic
     Ok(config)
 }
 
-pub(in crate::commands::push) fn warn_of_omission(error: &klog::Error) {
+fn warn_of_omission(error: &klog::Error) {
     warn_once(
         "timers",
         format_args!("the store's timers are not pushed, so a restore will lack them: {error}"),

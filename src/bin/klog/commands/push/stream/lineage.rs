@@ -138,14 +138,6 @@ impl Stream {
         self.restart()
     }
 
-    /// Notes that the cluster has deleted a lost tail whose place is unknown. An earlier restore may still have it.
-    pub(crate) fn forget_below(&mut self, target_end: i64) {
-        self.note_divergence();
-        if let Some(lineage) = &mut self.progress.lineage {
-            lineage.gaps.known_from = lineage.gaps.known_from.max(target_end);
-        }
-    }
-
     /// Completes the lineage of a resumed stream. The cluster's partition ends at `end`, and `others` has the offsets of other sources.
     pub(crate) fn catch_up(&mut self, end: i64, others: &[Range<i64>]) {
         let recorded = self.progress.target_range().end;
@@ -278,7 +270,7 @@ impl Stream {
     }
 
     /// Notes that the cluster's records no longer add up to the log.
-    pub(super) fn note_divergence(&mut self) {
+    pub(crate) fn note_divergence(&mut self) {
         if let Some(lineage) = &mut self.progress.lineage {
             lineage.has_diverged = true;
         }
