@@ -159,7 +159,7 @@ fn a_state_keeps_a_partition_that_was_removed_by_hand() {
     let push = format!("push d {cluster} --create --groups");
     let store = open(&site, "d");
     let topic = declare(&store, "halved", History, |options| {
-        options.partitions = Some(2)
+        options.partitions = Some(2);
     });
     (0..10).for_each(|key| _ = topic.send(key.to_string(), "v").unwrap());
     store.close().unwrap();

@@ -83,9 +83,13 @@ fn undo(
             Some(last) => match recorded_place(stream, stored, last.offset) {
                 Some(place) => Some(place + 1),
                 None if !is_table && client.range(&stream.target)?.0 >= tail.target_end => {
-                    // The cluster has deleted them all, but an earlier restore may have them.
+                    // The cluster has deleted them all, but an earlier restore may have them. Those that the state maps are undone.
                     stream.note_divergence();
-                    Some(tail.target_end)
+                    let runs = stored.iter().flat_map(|stored| stored.map.runs());
+                    let recorded = runs
+                        .filter(|run| run.local.start >= tail.from)
+                        .find_map(|run| recorded_place(stream, stored, run.local.start));
+                    Some(recorded.unwrap_or(tail.target_end))
                 }
                 None => search_kept(client, stream, config, last, tail)?.map(|place| place + 1),
             },
@@ -132,11 +136,9 @@ fn recorded_place(stream: &Stream, stored: Option<&LogState>, local: Offset) -> 
         stored.target == *stream.target.topic && stored.target_id == stream.progress.target_id
     })?;
     let place = stored.map.get(local).filter(|place| place.has_record)?;
-    // The state may be of an earlier use of the local offset. That record is then undone or precedes a take-over or a new start,
-    // unless the lineage has diverged.
+    // The state may be of an earlier use of the local offset. That record is then undone, or precedes a take-over or a new start.
     let since = lineage.restored_below.0.max(lineage.gaps.known_from);
-    (!lineage.has_diverged && place.offset >= since && stream.may_have_sent(place.offset))
-        .then_some(place.offset)
+    (place.offset >= since && stream.may_have_sent(place.offset)).then_some(place.offset)
 }
 
 /// The keys of the `lost` records that the table has not sent since. Returns `None` if the cluster may lack one, or they are too large.
