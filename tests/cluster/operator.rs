@@ -295,7 +295,27 @@ impl Operator {
     fn restore(&mut self, dir: &str, mode: &str) {
         let command = format!("pull {dir} {mode} --source main");
         self.maybe_kill_inside(&command);
-        let output = self.run(&command);
+        let logs = |own: &Self| {
+            let path = own.site.path(dir);
+            path.exists().then(|| files_below(&path))
+        };
+        let before = logs(self);
+        let mut output = self.run(&command);
+        if errors(&output).contains("a store needs a new directory") {
+            // An update deletes no topic.
+            let path = self.site.path(dir);
+            assert!(
+                self.given_up
+                    .iter()
+                    .any(|name| path.join(format!("{name}-0")).exists())
+            );
+            assert!(
+                logs(self) == before,
+                "a refused restore has changed something"
+            );
+            self.remove(dir);
+            output = self.run(&command);
+        }
         if !output.status.success() {
             // The killed one may have ended, and a take-over appends to a table.
             assert!(errors(&output).contains("before the local end") && mode == "--take-over");
