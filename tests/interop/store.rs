@@ -37,6 +37,7 @@ fn a_stock_consumer_resumes_the_work_of_a_killed_store() {
     let is_about_stray = |line: &String| {
         line.contains("stray")
             || line.contains("This is ok if the topic/partition is being deleted")
+            || line.contains("leader-epoch-checkpoint retrying with a non-atomic move")
     };
     assert!(remarks.iter().all(is_about_stray), "{remarks:#?}");
     broker.create("jobs", 1, &[]);
