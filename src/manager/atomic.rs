@@ -132,8 +132,13 @@ impl Manager {
         } else {
             0
         };
+        let tombstones: Vec<_> = appends(items)
+            .filter(|_| matches!(request.rank, Rank::Relief { .. }))
+            .map(|item| (&*item.part.log, item.part.encoded()))
+            .collect();
         let need = Need {
             losses: Some(losses),
+            tombstones: &tombstones,
             ..Need::of(log, request)
         };
         self.reclaim

@@ -175,3 +175,28 @@ fn a_failed_plan_does_not_move_workers_past_the_jobs_that_it_has_rewound() {
         assert_eq!(waiting.lines().count(), 7, "{waiting}");
     });
 }
+
+#[test]
+fn tombstones_of_absent_keys_do_not_enlarge_a_store_at_each_start() {
+    let (site, store) = Site::new();
+    let table = store.topic("t", TopicKind::Table).unwrap();
+    let put = |key: &u32| table.send_all(vec![Message::new(key.to_string(), [7; 2000])], ENDLESS);
+    let keys = (0..).take_while(|key| put(key).is_ok()).count();
+    store.close().unwrap();
+    let size = || -> u64 {
+        let du = Command::new("du").arg("-sk").arg(site.path("d")).output();
+        let text = String::from_utf8(du.unwrap().stdout).unwrap();
+        text.split('\t').next().unwrap().parse::<u64>().unwrap() << 10
+    };
+    // The table alone takes the reserve of this limit, and a part of its headroom.
+    let limit = 7_801_405;
+    site.run(&format!("config d --max-bytes {limit}"), "");
+    for start in 0..4 {
+        let lines = (0..1000).map(|key| format!("{start}-{key:01000} \\N\n"));
+        let append = "append d t --template %k|%v --batch-bytes 100";
+        let input = lines.collect::<String>().replace(' ', "|");
+        site.feed(append, &input, 1, "klog.dir.max.bytes");
+        assert!(size() <= limit, "start {start}: {}", size());
+    }
+    assert!(keys > 3000, "{keys}");
+}

@@ -25,3 +25,4 @@ mod resuming;
 mod soak;
 mod space;
 mod terminal;
+mod tombstones;

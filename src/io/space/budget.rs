@@ -289,7 +289,10 @@ pub(crate) struct Usage {
     /// By how much a directory that was too large when it was opened still exceeds what plain writes may use. Other writes have
     /// their share on top of that.
     pub(crate) excess: u64,
-    /// The same for tombstones alone, once the planner has [renewed](super::Space::renew_reserve) their reserve.
+    /// Whether tombstones get that too. One of them must first be known to delete a value. Otherwise tombstones that free nothing
+    /// would enlarge the directory at each start.
+    pub(crate) deletes_values: bool,
+    /// What any tombstones have on top, once the planner has [renewed](super::Space::renew_reserve) their reserve.
     pub(crate) tombstone_excess: u64,
     /// Whether it has lacked its headroom since it was opened. Its rewrites may then exceed the limit while they run.
     pub(crate) is_crowded: bool,
@@ -304,6 +307,7 @@ impl Usage {
             capacity,
             taken,
             excess: 0,
+            deletes_values: false,
             tombstone_excess: 0,
             is_crowded: false,
         }
@@ -329,8 +333,11 @@ impl Usage {
     pub(crate) fn shortfall(&self, request: &Request) -> u64 {
         let excess = match request.rank {
             Rank::Plain => 0,
-            // A loan comes out of the same headroom.
-            Rank::Relief { loan } => self.excess.max(self.tombstone_excess.saturating_sub(loan)),
+            Rank::Relief { loan } => {
+                // A loan comes out of the same headroom.
+                let renewed = self.tombstone_excess.saturating_sub(loan);
+                renewed.max(if self.deletes_values { self.excess } else { 0 })
+            }
             _ => self.excess,
         };
         let Self { budget, demand, .. } = *self;

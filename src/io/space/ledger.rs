@@ -83,6 +83,7 @@ pub(super) struct Ledger {
 }
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct State {
     entries: Entries,
     /// The sum of the entries, and the fixed part.
@@ -95,11 +96,14 @@ struct State {
     demand: Demand,
     /// The sum of [`BLOCKS_PER_DIR`]. Writes must leave it free, but no file has it yet.
     allowances: u64,
-    /// See [`Usage::excess`] and [`Usage::tombstone_excess`].
+    /// See [`Usage::excess`], [`Usage::deletes_values`] and [`Usage::tombstone_excess`].
     excess: u64,
+    deletes_values: bool,
     tombstone_excess: u64,
     /// Whether the directory has lacked the headroom for a rewrite since it was opened.
     is_crowded: bool,
+    /// Whether the manager is closing. No commit follows, so the files of the close may use the headroom for commits.
+    is_closing: bool,
     /// The running rewrites, which may reach the limit, and what they may take beyond it.
     rewrites: u32,
     overdraft: u64,
@@ -186,6 +190,7 @@ impl Ledger {
         self.limit.map(|budget| Usage {
             demand: state.demand,
             excess: state.excess,
+            deletes_values: state.deletes_values,
             tombstone_excess: state.tombstone_excess,
             is_crowded: self.is_crowded(state),
             ..Usage::of(budget, budget.limit, self.taken.load(SeqCst))
@@ -466,16 +471,25 @@ impl Ledger {
             return false;
         };
         let mut state = self.state.lock();
-        let before = state.excess.max(state.tombstone_excess);
-        let wanted = self.excess_of(&state).saturating_sub(transient);
+        let mut wanted = self.excess_of(&state).saturating_sub(transient);
         // The headroom for a rewrite is all that the limit can spare. Only older data needs more, and may exceed the limit for it.
         let spare = state.allowances + budget.segment_bytes() + budget.obsolete_commit_bytes();
         if wanted > spare && state.is_crowded {
             state.excess = state.excess.max(wanted);
         } else {
-            state.tombstone_excess = state.tombstone_excess.max(wanted.min(spare));
+            wanted = wanted.min(spare);
         }
-        state.excess.max(state.tombstone_excess) > before
+        let has_gained = wanted > state.tombstone_excess;
+        state.tombstone_excess = state.tombstone_excess.max(wanted);
+        has_gained
+    }
+
+    pub(super) fn begin_close(&self) {
+        self.state.lock().is_closing = true;
+    }
+
+    pub(super) fn note_deleted_value(&self) {
+        self.state.lock().deletes_values = true;
     }
 
     /// How far writes of a rank may fill the directory under its limit, if nothing needs more than the ordinary headroom.
@@ -550,7 +564,7 @@ impl Ledger {
         let Some(budget) = self.limit else {
             return Ok(());
         };
-        let ceiling = if is_essential() || state.rewrites > 0 {
+        let ceiling = if is_essential() || state.rewrites > 0 || state.is_closing {
             budget.limit
         } else {
             budget.limit - budget.commit_headroom()

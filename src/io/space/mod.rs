@@ -263,6 +263,16 @@ impl Space {
         (self.ledger.get()).is_some_and(|ledger| ledger.renew_reserve(transient))
     }
 
+    /// Lets all further writes reach the limit. A renewed reserve may have taken a part of the space that was kept for the close.
+    pub(crate) fn begin_close(&self) {
+        (self.ledger.get()).inspect(|ledger| ledger.begin_close());
+    }
+
+    /// Sets [`Usage::deletes_values`].
+    pub(crate) fn note_deleted_value(&self) {
+        (self.ledger.get()).inspect(|ledger| ledger.note_deleted_value());
+    }
+
     pub(crate) fn is_store(&self) -> bool {
         self.is_store.load(SeqCst)
     }

@@ -10,7 +10,8 @@ use crate::io::{Borrower, Rank, Request};
 use crate::log::validation::{self, Origin};
 use crate::log::writer::{Attempt, Incoming, RollStep, Witness, check_expected_end};
 use crate::log::{
-    Admitted, AppendOptions, AppendResult, Log, Losses, ProducerStamp, TxnMarker, WriteDurability,
+    Admitted, AppendOptions, AppendResult, Log, Losses, Need, ProducerStamp, TxnMarker,
+    WriteDurability,
 };
 use crate::state::append_rules::TxnVersion;
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
@@ -346,7 +347,7 @@ impl Log {
         if is_synced || config.flush_messages < i64::MAX {
             // The flush would store them after the write, when a failure could no longer leave the log unchanged.
             while let Err(error) = self.flusher.sync_properties() {
-                self.retry_if_space_is_freed(error, Request::of(0), None)?;
+                self.retry_if_space_is_freed(error, Need::of(self, Request::of(0)))?;
             }
         }
         let version = options

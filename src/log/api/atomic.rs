@@ -108,6 +108,10 @@ impl WriteItem {
         Ok(())
     }
 
+    pub(crate) fn encoded(&self) -> &[u8] {
+        &self.bytes
+    }
+
     /// Whether its encoded records are all tombstones.
     pub(crate) fn only_deletes(&self) -> bool {
         self.log.only_deletes(&self.bytes)

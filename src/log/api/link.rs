@@ -144,7 +144,7 @@ impl Log {
         {
             self.notify_listener(|listener| listener.before_first_append(self));
             while let Err(error) = consumers.rewind_to_end(self) {
-                self.retry_if_space_is_freed(error, Request::of(0), None)?;
+                self.retry_if_space_is_freed(error, Need::of(self, Request::of(0)))?;
             }
             self.link.is_unchecked.store(false, Ordering::SeqCst);
         }

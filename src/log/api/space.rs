@@ -22,6 +22,8 @@ pub(crate) struct Need<'a> {
     /// Whether to fail instead of waiting for a running compaction or move.
     pub(crate) is_impatient: bool,
     pub(crate) losses: Option<&'a Losses>,
+    /// The encoded batches of a write that has only tombstones, with their logs.
+    pub(crate) tombstones: &'a [(&'a Log, &'a [u8])],
 }
 
 /// Whether unread records were deleted for a write, in any of its attempts. It is then too late to refuse the write.
@@ -91,11 +93,16 @@ impl Log {
                 return Ok(next);
             }
         }
-        self.retry_if_space_is_freed(
-            error,
-            request_for(bytes.len() as u64, batches, &self.config(), rank),
-            Some(losses),
-        )
+        let request = request_for(bytes.len() as u64, batches, &self.config(), rank);
+        let need = Need {
+            losses: Some(losses),
+            tombstones: match rank {
+                Rank::Relief { .. } => &[(self, bytes)],
+                _ => &[],
+            },
+            ..Need::of(self, request)
+        };
+        self.retry_if_space_is_freed(error, need)
     }
 
     /// Whether an append that has failed with `error` only deletes keys, and should borrow from the reserve of a full disk.
@@ -114,19 +121,11 @@ impl Log {
 
     /// Returns `error`, unless it is a lack of space and the manager has now freed some.
     #[cold]
-    pub(super) fn retry_if_space_is_freed(
-        &self,
-        error: Error,
-        request: Request,
-        losses: Option<&Losses>,
-    ) -> Result<Rank> {
+    pub(super) fn retry_if_space_is_freed(&self, error: Error, need: Need<'_>) -> Result<Rank> {
         if !error.lacks_space() {
             return Err(error);
         }
-        let need = Need {
-            losses,
-            ..Need::of(self, request)
-        };
+        let request = need.request;
         self.ask_for_space(error, need).inspect_err(|_| {
             self.note_refusal(Refused {
                 request,

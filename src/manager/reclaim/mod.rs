@@ -116,6 +116,9 @@ impl Reclaim {
                 let _ = self.drop_snapshots(log);
             }
         }
+        for dir in self.dirs.online() {
+            dir.health().space().begin_close();
+        }
     }
 
     fn shortage<'a>(&'a self, error: &Error, need: &Need<'a>) -> Shortage<'a> {
@@ -177,6 +180,9 @@ impl Reclaim {
     fn decide(&self, call: &mut Call<'_>, memory: &mut Memory) -> Result<Verdict> {
         memory.forget_deleted();
         self.context.check_writable()?;
+        if let Shortage::Limit(dir) = call.shortage {
+            tombstones::check_for_deleted_value(dir, &self.registry, call.need.tombstones);
+        }
         // Another thread may have freed space meanwhile.
         if !call.is_met() {
             call.has_acted |= match call.shortage {

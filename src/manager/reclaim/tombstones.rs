@@ -1,13 +1,20 @@
 //! Keeps the relief reserve of a limit available to tombstones, whatever else has filled it.
 //!
-//! Only tombstones free a table's values, so nothing but earlier tombstones may keep them out. Those expire.
+//! Only tombstones free a table's values, so nothing but earlier tombstones may keep them out. Those expire. In a directory
+//! that exceeds its limit, not even they keep out a tombstone that deletes a value.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::memory::Memory;
 use crate::error::Result;
+use crate::format::batch::Batch;
+use crate::format::decoder::RecordDecoder;
+use crate::format::record::Record;
+use crate::io::Usage;
 use crate::log::{CursorOptions, Log};
 use crate::manager::dirs::LogDir;
+use crate::manager::registry::Registry;
 use crate::types::Offset;
 
 /// The bytes of a log's tombstones, when it had this end and size.
@@ -16,6 +23,47 @@ pub(super) struct Counted {
     end: Offset,
     log_bytes: u64,
     tombstone_bytes: u64,
+}
+
+/// Lets tombstones use the excess of a directory that was opened beyond its limit, if one of these deletes a value. That reads their
+/// logs, but only until the first one does.
+pub(super) fn check_for_deleted_value(
+    dir: &LogDir,
+    registry: &Registry,
+    tombstones: &[(&Log, &[u8])],
+) {
+    let space = dir.health().space();
+    let is_withheld = |usage: Usage| usage.excess > 0 && !usage.deletes_values;
+    if tombstones.is_empty() || !space.usage().is_some_and(is_withheld) {
+        return;
+    }
+    let logs = registry.logs();
+    let deletes = |&(log, batch): &(&Log, &[u8])| {
+        let shared = logs
+            .iter()
+            .find(|other| std::ptr::eq(&raw const ***other, log));
+        // A log that cannot be read may have the value, and refusing could leave it full for good.
+        shared.is_some_and(|log| deletes_value(log, batch).unwrap_or(true))
+    };
+    if tombstones.iter().any(deletes) {
+        space.note_deleted_value();
+    }
+}
+
+/// Whether the latest record of a key in `batch` has a value.
+fn deletes_value(log: &Arc<Log>, batch: &[u8]) -> Result<bool> {
+    let (batch, mut decoder) = (Batch::new(batch)?, RecordDecoder::new());
+    let mut has_value = BTreeMap::new();
+    decoder.begin(&batch)?;
+    while let Some(record) = decoder.next(&batch)? {
+        has_value.extend(record.key.map(|key| (key.to_vec(), false)));
+    }
+    for_each_record(log, Offset::ZERO, |record, _| {
+        if let Some(known) = record.key.and_then(|key| has_value.get_mut(key)) {
+            *known = record.value.is_some();
+        }
+    })?;
+    Ok(has_value.into_values().any(|has| has))
 }
 
 /// For tombstones that no step can make fit. Returns whether they have gained space in `dir`, which has these `logs`.
@@ -41,9 +89,22 @@ pub(super) fn renew_reserve(dir: &LogDir, logs: &[Arc<Log>], memory: &mut Memory
     dir.health().space().renew_reserve(2 * bytes)
 }
 
-/// The bytes of the tombstones from an offset on. Each counts for its share of its batch.
+/// The bytes of the tombstones from an offset on.
 pub(super) fn bytes_from(log: &Arc<Log>, from: Offset) -> Result<u64> {
-    let (mut next, end, mut bytes) = (from.max(log.start_offset()), log.end_offset(), 0);
+    let mut total = 0;
+    for_each_record(log, from, |record, bytes| {
+        total += u64::from(record.value.is_none()) * bytes;
+    })?;
+    Ok(total)
+}
+
+/// Calls `visit` with each record from an offset on, and its share of the bytes of its batch.
+fn for_each_record(
+    log: &Arc<Log>,
+    from: Offset,
+    mut visit: impl FnMut(&Record<'_>, u64),
+) -> Result<()> {
+    let (mut next, end) = (from.max(log.start_offset()), log.end_offset());
     let mut cursor = log.cursor(next, CursorOptions::default());
     while next < end {
         let records = cursor.next_records(1000)?;
@@ -52,13 +113,12 @@ pub(super) fn bytes_from(log: &Arc<Log>, from: Offset) -> Result<u64> {
         }
         for (index, record) in records.iter().enumerate() {
             next = record.offset.next();
-            if record.value.is_none()
-                && let Some(batch) = records.batch_of(index)
-            {
+            let bytes = records.batch_of(index).map_or(0, |batch| {
                 let count = batch.record_count.unsigned_abs().max(1);
-                bytes += u64::from(batch.size_bytes.div_ceil(count));
-            }
+                batch.size_bytes.div_ceil(count)
+            });
+            visit(&record, bytes.into());
         }
     }
-    Ok(bytes)
+    Ok(())
 }
