@@ -2,6 +2,7 @@
 //! first. Implements klog.h.
 
 use std::cell::{Cell, RefCell};
+use std::mem::ManuallyDrop;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,7 +29,8 @@ impl Call {
 thread_local! {
     /// How deep this thread is in calls of ours, so that the hook tells our panics from the program's.
     static DEPTH: Cell<u32> = const { Cell::new(0) };
-    static LAST_PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
+    /// It has no destructor, so that it works while the thread ends. The call that has panicked takes the text.
+    static LAST_PANIC: ManuallyDrop<Cell<Option<String>>> = const { ManuallyDrop::new(Cell::new(None)) };
 }
 
 /// Not a `Once`, which would stay locked in a child that is forked while another thread installs the hook.
@@ -43,7 +45,7 @@ fn install_hook() {
             if DEPTH.get() == 0 {
                 before(info);
             } else {
-                LAST_PANIC.with_borrow_mut(|last| *last = Some(info.to_string()));
+                LAST_PANIC.with(|last| last.set(Some(info.to_string())));
             }
         }));
     }
@@ -81,7 +83,7 @@ pub(crate) fn guard(
                 poison.store(true, Ordering::SeqCst);
             }
             let text = LAST_PANIC
-                .with_borrow_mut(Option::take)
+                .with(|last| last.take())
                 .unwrap_or_else(|| "a panic without text".to_owned());
             error::fill(
                 err,

@@ -50,6 +50,32 @@ pub fn with_signals_blocked<T>(work: impl FnOnce() -> T) -> T {
     work()
 }
 
+/// Identifies a thread. Unlike `std::thread::current`, this works in the thread's key destructors.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ThreadId(u64);
+
+impl ThreadId {
+    pub(crate) fn current() -> Self {
+        static NEXT: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
+        thread_local! {
+            static OWN: u64 = NEXT.fetch_add(1, Ordering::Relaxed);
+        }
+        Self(OWN.with(|own| *own))
+    }
+}
+
+/// Whether the caller runs on `thread`.
+#[allow(
+    clippy::cast_possible_truncation,
+    reason = "a `pthread_t` is an address"
+)]
+pub(crate) fn is_current<T>(thread: &JoinHandle<T>) -> bool {
+    let other = std::os::unix::thread::JoinHandleExt::as_pthread_t(thread);
+    // SAFETY: the call has no preconditions.
+    let own = unsafe { libc::pthread_self() };
+    other as usize == own as usize
+}
+
 /// Sleeps between two checks of what another process does, which wakes nobody.
 pub(crate) fn sleep(duration: std::time::Duration) {
     std::thread::sleep(duration);

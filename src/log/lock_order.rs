@@ -27,7 +27,9 @@ impl Held {
 
     #[cfg(debug_assertions)]
     pub(super) fn enter(level: Level) -> Self {
-        HELD.with_borrow_mut(|held| {
+        // A thread that is ending has no list, and goes unchecked.
+        let _ = HELD.try_with(|held| {
+            let mut held = held.borrow_mut();
             assert!(
                 held.iter().all(|&h| h < level),
                 "lock order: {level:?} while holding {held:?}"
@@ -41,7 +43,7 @@ impl Held {
 #[cfg(debug_assertions)]
 impl Drop for Held {
     fn drop(&mut self) {
-        HELD.with_borrow_mut(|held| held.retain(|&h| h != self.0));
+        let _ = HELD.try_with(|held| held.borrow_mut().retain(|&h| h != self.0));
     }
 }
 

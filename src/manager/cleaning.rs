@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -18,6 +17,7 @@ use crate::cleaner::throttle::Throttle;
 use crate::cleaner::watch::{Progress, Watch};
 use crate::config::BrokerConfig;
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::thread::ThreadId;
 use crate::log::{Event, EventKind};
 use crate::types::TopicPartition;
 
@@ -87,14 +87,14 @@ impl Cleaning {
             return Availability::Free;
         }
         match self.users.lock().get(partition) {
-            Some(users) if !users.contains(&thread::current().id()) => Availability::Busy,
+            Some(users) if !users.contains(&ThreadId::current()) => Availability::Busy,
             _ => Availability::Paused,
         }
     }
 
     /// Whether this thread holds a log, so that waiting for another holder could deadlock.
     pub(super) fn is_held_by_caller(&self) -> bool {
-        let caller = thread::current().id();
+        let caller = ThreadId::current();
         self.users
             .lock()
             .values()
@@ -104,7 +104,7 @@ impl Cleaning {
     /// The pass of another thread that uses the headroom of `dir`.
     pub(super) fn rewrite_in(&self, dir: &Path) -> Option<Arc<Watch>> {
         let (thread, watch) = self.rewrites.lock().get(dir)?.clone();
-        (thread != thread::current().id()).then_some(watch)
+        (thread != ThreadId::current()).then_some(watch)
     }
 
     /// Waits for a change, unless the work on all of these logs has ended.
@@ -125,7 +125,7 @@ impl Cleaning {
     }
 
     fn enter(&self, partition: &TopicPartition) -> ThreadId {
-        let user = thread::current().id();
+        let user = ThreadId::current();
         self.users
             .lock()
             .entry(partition.clone())

@@ -339,6 +339,7 @@ fn call(function: &Function, instead: Option<(&str, &str)>) -> String {
 }
 
 /// Calls that each have everything anew.
+#[derive(Default)]
 struct Program {
     body: String,
     steps: usize,
@@ -364,8 +365,8 @@ impl Program {
     }
 }
 
-fn program() -> String {
-    let functions = functions();
+/// The declarations of the structs that a step may pass.
+fn structs(functions: &[Function]) -> String {
     let mut structs: Vec<String> = functions
         .iter()
         .flat_map(|f| &f.parameters)
@@ -375,14 +376,14 @@ fn program() -> String {
     structs.sort();
     structs.dedup();
     // One of each, with its size and all else zero; the manager's options lead to a directory of its own.
-    let structs = structs.iter().fold(String::new(), |text, name| {
+    structs.iter().fold(String::new(), |text, name| {
         text + &format!("klog_{name} {name} = KLOG_INIT(klog_{name}); ")
             + &format!("(void){name}; ")
-    });
-    let mut program = Program {
-        body: String::new(),
-        steps: 0,
-    };
+    })
+}
+
+fn all_calls() -> Program {
+    let (functions, mut program) = (functions(), Program::default());
     for function in &functions {
         good(&mut program, function);
         pointers(&mut program, function);
@@ -395,15 +396,20 @@ fn program() -> String {
         }
     }
     in_a_child(&mut program, &functions);
+    program
+}
+
+/// The C source. `main` is the file in tests/c that runs `all_steps`.
+fn source(program: &Program, main: &str) -> String {
+    let structs = structs(&functions());
     let calls = (0..program.steps).fold(String::new(), |text, n| {
         text + &format!("    step_{n}();\n")
     });
     format!(
         "#include \"matrix.h\"\nstatic char large[65536];\n#define STRUCTS {structs} manager_options.dirs = second_dirs; \
          manager_options.dir_count = 1; manager_options.flags = KLOG_OPEN_CREATE_DIRS; \
-         subscribe_options.flags = KLOG_SUBSCRIBE_WORK; job_filter.state = KLOG_JOBS_SCHEDULED;\n{}\nint main(int argc, char **argv) {{\n    \
-         if (argc != 2) {{ return 2; }}\n    root = argv[1];\n    (void)large; (void)scratch; (void)buf;\n{calls}    \
-         printf(\"%d checks\\n\", checks);\n    return wrong == 0 ? 0 : 1;\n}}\n",
+         subscribe_options.flags = KLOG_SUBSCRIBE_WORK; job_filter.state = KLOG_JOBS_SCHEDULED;\n{}\nstatic void all_steps(void) {{\n    \
+         (void)large; (void)scratch; (void)buf;\n{calls}}}\n#include \"{main}\"\n",
         program.body
     )
 }
@@ -609,9 +615,9 @@ fn in_a_child(program: &mut Program, functions: &[Function]) {
     );
 }
 
-fn compiled(scratch: &Path, linking: Linking, flags: &[&str]) -> PathBuf {
+fn compiled(scratch: &Path, text: &str, linking: Linking, flags: &[&str]) -> PathBuf {
     let source = scratch.join("matrix.c");
-    std::fs::write(&source, program()).unwrap();
+    std::fs::write(&source, text).unwrap();
     let include = format!("-I{ROOT}/tests/c");
     let mut all = vec![include.as_str(), "-O0"];
     all.extend(flags);
@@ -626,10 +632,28 @@ fn every_function_keeps_its_contract_with_good_and_bad_arguments() {
     } else {
         &SANITIZERS
     };
-    let program = compiled(scratch.path(), Linking::Static, flags);
+    let text = source(&all_calls(), "matrix_main.h");
+    let program = compiled(scratch.path(), &text, Linking::Static, flags);
     let said = printed(Command::new(program).arg(data_dir(scratch.path(), "data")));
     let checks: u32 = said.split_whitespace().next().unwrap().parse().unwrap();
     assert!(checks > 800, "{said}");
+}
+
+#[test]
+fn every_function_works_on_a_small_stack_in_a_key_destructor_and_at_exit() {
+    let (scratch, mut calls) = (scratch(), Program::default());
+    for function in functions() {
+        good(&mut calls, &function);
+    }
+    let text = source(&calls, "matrix_at_exit.h");
+    let program = compiled(
+        scratch.path(),
+        &text,
+        Linking::Shared,
+        &["-Wno-unused-function"],
+    );
+    let said = printed(Command::new(program).arg(data_dir(scratch.path(), "data")));
+    assert_eq!(said, "4 rounds, 0 wrong\n");
 }
 
 /// C's sizes and offsets are those that the library has, and a handle by value is passed as its number (c-abi.md).

@@ -14,6 +14,7 @@ mod skip;
 mod c_matrix;
 mod c_programs;
 mod c_samples;
+mod c_workers;
 mod cpp_programs;
 mod guide;
 mod outbox;

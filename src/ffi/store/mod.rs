@@ -2,6 +2,7 @@
 
 pub mod jobs;
 pub mod keys;
+mod lent;
 pub mod lifecycle;
 mod records;
 pub mod subscription;

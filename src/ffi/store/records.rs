@@ -1,13 +1,11 @@
 //! Converts the records of a store from and to their C and packed forms.
 
-use std::cell::RefCell;
 use std::ffi::c_void;
-use std::thread::LocalKey;
 
+use super::lent::{self, Slot};
 use crate::error::{Error, ErrorKind, Result};
 use crate::ffi::append::checked_record;
 use crate::ffi::args::{array, array_mut, buffer, bytes};
-use crate::ffi::cursor::{lend, lend_header};
 use crate::ffi::types::*;
 use crate::format::packed::{HEAD_BYTES, PackedReader, PackedWriter};
 use crate::format::record::Record;
@@ -17,15 +15,6 @@ use crate::types::TimestampMs;
 
 /// KLOG_TIMESTAMP_NOW.
 const NOW: TimestampMs = TimestampMs(i64::MIN);
-
-/// What the pointers of a thread's last messages refer to.
-type Lent = RefCell<(Vec<Delivery>, Vec<klog_header>)>;
-
-thread_local! {
-    pub(super) static RECEIVED: Lent = Lent::default();
-    static FOUND: Lent = Lent::default();
-    static LISTED: Lent = Lent::default();
-}
 
 pub(super) fn from_array(records: *const klog_record, count: usize) -> Result<Vec<Message>> {
     let convert = |(index, record)| {
@@ -66,7 +55,7 @@ pub(super) fn token(delivery: *const klog_delivery) -> Result<Token> {
     ))
 }
 
-fn describe(delivery: &Delivery) -> klog_delivery {
+pub(super) fn describe(delivery: &Delivery) -> klog_delivery {
     klog_delivery {
         token: delivery.token.to_words(),
         missed: delivery.missed,
@@ -75,7 +64,7 @@ fn describe(delivery: &Delivery) -> klog_delivery {
     }
 }
 
-fn as_record<'a>(delivery: &'a Delivery, scratch: &'a mut Vec<u8>) -> Record<'a> {
+pub(super) fn as_record<'a>(delivery: &'a Delivery, scratch: &'a mut Vec<u8>) -> Record<'a> {
     let time = TimestampMs(delivery.timestamp.unwrap_or(-1));
     Record::compose(
         delivery.offset,
@@ -84,31 +73,6 @@ fn as_record<'a>(delivery: &'a Delivery, scratch: &'a mut Vec<u8>) -> Record<'a>
         delivery.header_refs(),
         scratch,
     )
-}
-
-/// Keeps `all` in a thread-local slot, and writes pointers to them.
-pub(super) fn lend_all(
-    slot: &'static LocalKey<Lent>,
-    all: Vec<Delivery>,
-    out: &mut [klog_message],
-) {
-    slot.with_borrow_mut(|(kept, headers)| {
-        *kept = all;
-        headers.clear();
-        headers.extend(
-            kept.iter()
-                .flat_map(|delivery| delivery.header_refs())
-                .map(lend_header),
-        );
-        let (mut rest, mut scratch) = (headers.as_slice(), Vec::new());
-        for (place, delivery) in out.iter_mut().zip(&*kept) {
-            let own = rest.split_off(..delivery.headers.len()).unwrap_or_default();
-            *place = klog_message {
-                record: lend(&as_record(delivery, &mut scratch), own),
-                delivery: describe(delivery),
-            };
-        }
-    });
 }
 
 /// Packs as many as fit, and returns their number. Fails with BUFFER_TOO_SMALL if not even the first does.
@@ -145,11 +109,8 @@ pub(super) fn give_found(
     get: impl FnOnce() -> Result<Option<Delivery>>,
 ) -> Result<()> {
     let out = array_mut(out, 1, "out")?;
-    lend_all(
-        &FOUND,
-        vec![get()?.unwrap_or_else(|| Delivery::unstored(Message::default()))],
-        out,
-    );
+    let found = get()?.unwrap_or_else(|| Delivery::unstored(Message::default()));
+    lent::give(Slot::Found, vec![found], out);
     Ok(())
 }
 
@@ -179,7 +140,7 @@ pub(super) fn give_listed(
     let out = array_mut(out, max, "out")?;
     let all = list()?;
     count.fill(all.len());
-    lend_all(&LISTED, all, out);
+    lent::give(Slot::Listed, all, out);
     Ok(())
 }
 

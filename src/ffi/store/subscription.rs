@@ -4,7 +4,7 @@ use std::ffi::{c_char, c_void};
 use std::time::Duration;
 
 use super::jobs::give;
-use super::{records, waiting, with_store};
+use super::{lent, records, waiting, with_store};
 use crate::error::{Error, Result};
 use crate::ffi::args;
 use crate::ffi::config::put_handle;
@@ -120,9 +120,13 @@ fn with_subscription<T>(
     })
 }
 
-/// Waits for a record, and returns 1 to max of them. Their pointers are valid until this thread's next
-/// klog_subscription_receive returns. A subscription in order reads ahead, so max can be 1. Each record that a worker
-/// receives starts an attempt.
+/// Waits for a record, and returns 1 to max of them. A subscription in order reads ahead, so max can be 1. Each record that
+/// a worker receives starts an attempt.
+///
+/// The pointers are valid until this thread's next klog_subscription_receive returns, or the thread ends. Those of a
+/// worker also stay valid, for any thread, until the record is answered or klog_subscription_close is called. An answer is
+/// an acknowledgement, a nack, or the commit of a transaction that acknowledges it. A subscription keeps at most 256 MiB
+/// of unanswered records in this way, and then drops the oldest.
 ///
 /// Returns KLOG_ERR_TIMED_OUT without a record, and KLOG_ERR_END with KLOG_SUBSCRIBE_STOP_AT_END. count may be omitted if
 /// max is 1.
@@ -147,12 +151,12 @@ pub extern "C" fn klog_subscription_receive(
             [call] if call.flags & KLOG_CALL_READ_AHEAD != 0 => Subscription::receive_ahead,
             _ => Subscription::receive_many,
         };
-        let all = with_subscription(subscription, |open| {
-            waiting(call, |patience| receive(open, max, patience))
-        })?;
-        count.fill(all.len());
-        records::lend_all(&records::RECEIVED, all, out);
-        Ok(())
+        with_subscription(subscription, |open| {
+            let all = waiting(call, |patience| receive(open, max, patience))?;
+            count.fill(all.len());
+            lent::give_received(open, all, out);
+            Ok(())
+        })
     })
 }
 

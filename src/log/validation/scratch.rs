@@ -21,7 +21,9 @@ thread_local! {
 
 /// Runs `work` with this thread's decoder and builder; the decoder judges as a leader does.
 pub(super) fn with_scratch<T>(config: &LogConfig, work: impl FnOnce(&mut Scratch) -> T) -> T {
-    let mut scratch = KEPT.take().unwrap_or_else(|| {
+    // The value is already destroyed in a destructor or an `atexit` handler.
+    let kept = KEPT.try_with(Cell::take).ok().flatten();
+    let mut scratch = kept.unwrap_or_else(|| {
         Box::new(Scratch {
             decoder: RecordDecoder::new(),
             builder: BatchBuilder::new(),
@@ -33,7 +35,7 @@ pub(super) fn with_scratch<T>(config: &LogConfig, work: impl FnOnce(&mut Scratch
     scratch.builder.clear();
     let done = work(&mut scratch);
     if scratch.decoder.capacity_bytes() + scratch.builder.capacity_bytes() <= KEPT_BYTES {
-        KEPT.set(Some(scratch));
+        let _ = KEPT.try_with(|kept| kept.set(Some(scratch)));
     }
     done
 }

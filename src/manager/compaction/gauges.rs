@@ -1,11 +1,11 @@
 //! The cleaner's gauges. Implements cleaner.md 11.4, manager.md 14.
 
 use std::path::PathBuf;
-use std::thread::ThreadId;
 
 use super::Compaction;
 use crate::cleaner::examine::Active;
 use crate::cleaner::stats::Stats;
+use crate::io::thread::ThreadId;
 use crate::manager::dirs::LogDir;
 use crate::types::TimestampMs;
 
@@ -66,7 +66,7 @@ pub struct Uncleanable {
 impl LastRuns {
     /// Records a pass that this thread has finished.
     pub(super) fn record_pass(&mut self, elapsed_ns: u64, delay_ms: i64, stats: &Stats) {
-        let own = std::thread::current().id();
+        let own = ThreadId::current();
         self.runs.retain(|(thread, _)| *thread != own);
         if self.runs.len() == THREADS_MAX {
             self.runs.remove(0);

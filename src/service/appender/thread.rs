@@ -60,7 +60,7 @@ impl AppenderThread {
             return;
         };
         // It may be the one that drops the last reference to itself.
-        if thread.thread().id() != std::thread::current().id() {
+        if !thread::is_current(&thread) {
             let _ = thread.join();
         }
     }

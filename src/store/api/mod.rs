@@ -10,6 +10,7 @@ mod store;
 mod subscription;
 mod topic;
 mod transaction;
+mod unanswered;
 mod work;
 
 pub use store::Store;

@@ -40,7 +40,7 @@ impl Handle {
             std::mem::forget(Arc::clone(node));
             return Ok(());
         }
-        node.members().iter().for_each(|member| member.leave(node));
+        node.close_members();
         let synced = node.sync_for_close(CLOSE_TIMEOUT);
         node.close(true).and(synced)
     }

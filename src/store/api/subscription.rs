@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::holdings::{Answering, Holdings};
+use super::unanswered::{Memory, Unanswered};
 use super::{Store, Topic};
 use crate::error::{Error, ErrorKind, Result};
 use crate::service::{Patience, TokenWatch, WaitLine};
@@ -44,6 +45,7 @@ pub(in crate::store) struct Member {
     view: Mutex<Option<View>>,
     /// Only for a worker.
     holdings: Option<Holdings>,
+    unanswered: Unanswered,
     /// The calls that wait for a record.
     receivers: WaitLine,
 }
@@ -193,7 +195,10 @@ impl Member {
 
     /// The owner has taken an answer to the record, or has refused it as not held.
     pub(super) fn note_answered(&self, token: Token) {
-        self.holdings.as_ref().inspect(|held| held.remove(token));
+        if let Some(holdings) = &self.holdings {
+            holdings.remove(token);
+            self.unanswered.release(token);
+        }
     }
 
     /// Must cover each call that may end the attempt, up to [`Self::note_answered`].
@@ -303,8 +308,12 @@ impl Member {
         }
     }
 
-    pub(super) fn leave(&self, node: &Node) {
-        if !node.is_inherited() && !self.is_closed.swap(true, SeqCst) {
+    pub(in crate::store) fn leave(&self, node: &Node) {
+        if node.is_inherited() {
+            return;
+        }
+        let _leaving = node.begin_leave();
+        if !self.is_closed.swap(true, SeqCst) {
             node.inbox.wake(&self.reader.topic);
             leave(node, &self.reader);
         }
@@ -369,13 +378,37 @@ impl Subscription {
                 ..State::default()
             }),
             view: Mutex::default(),
+            unanswered: Unanswered::default(),
             receivers: WaitLine::default(),
         });
         store.node().register(id.number, &member);
-        Ok(Self {
+        let opened = Self {
             store: store.clone(),
             member,
-        })
+        };
+        if store.node().is_closing() {
+            return Err(Error::new(ErrorKind::Closed, "the store is closed"));
+        }
+        Ok(opened)
+    }
+
+    pub(crate) fn is_worker(&self) -> bool {
+        self.member.holdings.is_some()
+    }
+
+    /// Keeps the `memory` of a worker's record until the record is answered, or this subscription is dropped.
+    pub(crate) fn keep_until_answered(&self, token: Token, bytes: usize, memory: Memory) {
+        let dropped = self.member.unanswered.keep(token, bytes, memory);
+        let holdings = self.member.holdings.as_ref();
+        if holdings.is_some_and(|held| dropped.iter().any(|token| held.should_be_held(*token))) {
+            let text = format!(
+                "a worker of topic {} has more than {} MiB of unanswered records, so the pointers of the oldest may be invalid; copy \
+                 them, or use klog_subscription_receive_packed",
+                self.member.reader.topic,
+                Unanswered::BYTES_MAX >> 20
+            );
+            self.store.node().inbox.warn_throttled("unanswered", &text);
+        }
     }
 
     /// Waits for the next record. Fails with TIMED_OUT without one, and with END if it stops at the end.

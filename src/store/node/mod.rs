@@ -17,7 +17,7 @@ mod throttle;
 mod unsynced;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -69,6 +69,10 @@ pub(super) struct Node {
     /// Held while the link is replaced.
     election: Mutex<Election>,
     members: Mutex<BTreeMap<u32, Weak<Member>>>,
+    /// Whether the handle has begun to close. A subscription that opens from then on would never leave its group.
+    is_closing: AtomicBool,
+    /// Held shared while a subscription leaves its group.
+    leaving: RwLock<()>,
     next_member: AtomicU32,
     next_transaction: AtomicU64,
     presence: Arc<Presence>,
@@ -134,6 +138,8 @@ impl Node {
             links: AtomicU64::new(0),
             election: Mutex::default(),
             members: Mutex::default(),
+            is_closing: AtomicBool::new(false),
+            leaving: RwLock::default(),
             next_member: AtomicU32::new(1),
             next_transaction: AtomicU64::new(0),
             presence,
@@ -425,6 +431,23 @@ impl Node {
 
     pub(super) fn remove_member(&self, number: u32) -> bool {
         self.members.lock().remove(&number).is_some()
+    }
+
+    /// Has all subscriptions leave their groups, and waits for those that other threads are closing. If the handle ended first, the
+    /// owner would take it for dead, and count the attempts of its jobs.
+    pub(super) fn close_members(&self) {
+        self.is_closing.store(true, SeqCst);
+        self.members().iter().for_each(|member| member.leave(self));
+        drop(self.leaving.write());
+    }
+
+    pub(super) fn is_closing(&self) -> bool {
+        self.is_closing.load(SeqCst)
+    }
+
+    /// Makes [`Self::close_members`] wait until the result is dropped.
+    pub(super) fn begin_leave(&self) -> RwLockReadGuard<'_, ()> {
+        self.leaving.read()
     }
 
     pub(super) fn members(&self) -> Vec<Arc<Member>> {

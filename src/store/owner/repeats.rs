@@ -190,7 +190,7 @@ impl Repeats {
         for (reader, token) in &write.acks {
             let topic = self.catalog.topic_of(reader)?;
             let handle = self.groups.of_member(session, &topic, reader)?;
-            if handle.lock().enter(reader)?.token_state(*token) != TokenState::Finished {
+            if handle.lock().enter(session, reader)?.token_state(*token) != TokenState::Finished {
                 return Ok(false);
             }
         }

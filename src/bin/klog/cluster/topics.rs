@@ -197,6 +197,10 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
             self.0.unpark();
         }
     }
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "the command has no key destructors"
+    )]
     let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
     let mut future = std::pin::pin!(future);
     loop {

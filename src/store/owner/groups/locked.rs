@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{Assignment, Group, GroupSlot, Groups, Mode};
+use super::{Assignment, Group, GroupSlot, Groups, Mode, group_of};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{Marks, MemberId};
 use crate::log::Log;
@@ -19,6 +19,7 @@ use crate::manager::Noted;
 use crate::store::Position;
 use crate::store::owner::commits::{StoredGroup, marks_in, membership_in};
 use crate::store::owner::queue::{Purpose, SeenDelays, WorkQueue};
+use crate::store::owner::sessions::Session;
 use crate::store::owner::topics::{Topic, ensure_dead_letters};
 use crate::store::protocol::{Reader, SKIPPED};
 
@@ -84,7 +85,10 @@ impl<'a> LockedGroup<'a> {
 
     /// Loads the group in the mode of the subscription `reader`, removes the members that have left or died, ends the deadlines that have
     /// passed, and adds `reader` as a member. Each of its requests does this.
-    pub(crate) fn enter(&mut self, reader: &Reader) -> Result<&mut Group> {
+    ///
+    /// Fails if the subscription has left while the request waited for the lock. Nothing would take back the jobs that it got now.
+    pub(crate) fn enter(&mut self, session: &Session, reader: &Reader) -> Result<&mut Group> {
+        group_of(session, reader)?;
         let (groups, stored) = (self.groups, self.stored);
         let policy = reader.options.work.as_ref();
         let group = self.load()?;

@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use super::{Finishing, Group, GroupHandle, Groups, LockedGroup, group_of};
+use super::{Finishing, Group, GroupHandle, Groups, LockedGroup};
 use crate::error::{ErrorKind, Result};
 use crate::log::Witness;
 use crate::manager::{Queued, WriteBatch, WriteQueue};
@@ -152,11 +152,8 @@ fn refuse_unless(
 
 /// Loads and updates the group, and adds the transaction's workers as its members.
 fn enter(locked: &mut LockedGroup<'_>, waiting: &Waiting) -> Result<()> {
-    waiting.acks.iter().try_for_each(|ack| {
-        // The subscription may have closed while the transaction waited.
-        group_of(&ack.session, &ack.reader)?;
-        locked.enter(&ack.reader).map(drop)
-    })
+    let mut acks = waiting.acks.iter();
+    acks.try_for_each(|ack| locked.enter(&ack.session, &ack.reader).map(drop))
 }
 
 /// Adds a transaction's jobs to `finishing`, which has those of the earlier transactions, and appends commits to its batch that finish

@@ -52,7 +52,7 @@ impl Subscriptions {
         if reader.group.is_some() {
             let handle = self.groups.of_member(session, &topic, reader)?;
             let mut locked = handle.lock();
-            let group = locked.enter(reader)?;
+            let group = locked.enter(session, reader)?;
             // One member of a group at a time receives its records. The others wait until that one has gone.
             let mut is_active = false;
             if let Some(assignment) = group.assignment() {

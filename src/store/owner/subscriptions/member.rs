@@ -54,7 +54,7 @@ impl Subscriptions {
         let handle = self.groups.of_member(session, &topic, reader)?;
         let stored = handle.stored();
         let mut locked = handle.lock();
-        let group = locked.enter(reader)?;
+        let group = locked.enter(session, reader)?;
         let latest = group.note_request(reader.id, take.serial);
         let is_paused = group.is_paused();
         // A request that the worker has given up may arrive after its next one, and must start nothing.
@@ -113,7 +113,7 @@ impl Subscriptions {
         let handle = self.groups.of_member(session, &topic, reader)?;
         let stored = handle.stored();
         let mut locked = handle.lock();
-        let group = locked.enter(reader)?;
+        let group = locked.enter(session, reader)?;
         if let Some(queue) = group.queue() {
             queue.report_failures(stored, session);
         }
@@ -183,7 +183,7 @@ impl Subscriptions {
         let topic = self.catalog.topic_of(reader)?;
         let handle = self.groups.of_member(session, &topic, reader)?;
         let mut locked = handle.lock();
-        let Some(queue) = locked.enter(reader)?.queue() else {
+        let Some(queue) = locked.enter(session, reader)?.queue() else {
             return Ok(());
         };
         let ids = held

@@ -117,7 +117,7 @@ impl Subscriptions {
             self.catalog
                 .groups()
                 .ensure(session, &topic, stored.name(), options.start)?;
-            if let Some(assignment) = locked.enter(reader)?.assignment() {
+            if let Some(assignment) = locked.enter(session, reader)?.assignment() {
                 assignment.claim(stored, reader.id, &mut progress)?;
             }
         }

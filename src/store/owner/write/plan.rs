@@ -132,10 +132,8 @@ impl Plan<'_> {
         for ((GroupTokens { reader, tokens, .. }, handle), locked) in
             by_group.iter().zip(&handles).zip(&mut locks)
         {
-            // The subscription may have closed while this waited for the locks.
-            group_of(session, reader)?;
             let stored = handle.stored();
-            let group = locked.enter(reader)?;
+            let group = locked.enter(session, reader)?;
             let mut finishing = Finishing::default();
             for &(token, view) in tokens {
                 match group.token_state_in(stored, token, view)? {

@@ -1,0 +1,79 @@
+//! The memory of the records that a C program's worker has received and not answered.
+//!
+//! A runtime that makes its calls on a pool of threads handles a job while the thread that received it receives the next. So the
+//! subscription keeps the record too.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::store::Token;
+
+/// What the pointers of one record refer to.
+pub(crate) type Memory = Arc<dyn Debug + Send + Sync>;
+
+#[derive(Debug, Default)]
+pub(super) struct Unanswered(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    records: BTreeMap<Attempt, Kept>,
+    bytes: usize,
+}
+
+/// Identifies a token of one subscription. The serial number counts its requests, so the oldest attempt sorts first.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Attempt {
+    serial: u64,
+    log_index: u32,
+    offset: i64,
+}
+
+impl Attempt {
+    fn of(token: Token) -> Self {
+        Self {
+            serial: token.serial,
+            log_index: token.log_index,
+            offset: token.offset,
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Kept {
+    token: Token,
+    bytes: usize,
+    _memory: Memory,
+}
+
+impl Unanswered {
+    /// A worker may leave its records to their time limit, and never answer them. The oldest are the first whose limit has passed.
+    pub(super) const BYTES_MAX: usize = 256 << 20;
+
+    /// Returns the tokens of the older records that it has dropped for this one.
+    pub(super) fn keep(&self, token: Token, bytes: usize, memory: Memory) -> Vec<Token> {
+        let (state, mut dropped) = (&mut *self.0.lock(), Vec::new());
+        while state.bytes + bytes > Self::BYTES_MAX
+            && let Some((_, oldest)) = state.records.pop_first()
+        {
+            state.bytes -= oldest.bytes;
+            dropped.push(oldest.token);
+        }
+        let kept = Kept {
+            token,
+            bytes,
+            _memory: memory,
+        };
+        let replaced = state.records.insert(Attempt::of(token), kept);
+        state.bytes = state.bytes + bytes - replaced.map_or(0, |kept| kept.bytes);
+        dropped
+    }
+
+    pub(super) fn release(&self, token: Token) {
+        let state = &mut *self.0.lock();
+        let released = state.records.remove(&Attempt::of(token));
+        state.bytes -= released.map_or(0, |kept| kept.bytes);
+    }
+}
