@@ -24,10 +24,15 @@ fn main() {
 }
 
 #[cfg(feature = "header")]
+#[allow(
+    clippy::disallowed_methods,
+    clippy::panic,
+    reason = "this runs at build time"
+)]
 mod header {
     use std::path::PathBuf;
 
-    /// The files of the header, in the order of reading.
+    /// The files that cbindgen reads.
     const SOURCES: &[&str] = &[
         "constants.rs",
         "types/basics.rs",
@@ -76,15 +81,100 @@ mod header {
         println!("cargo:rerun-if-changed=cbindgen.toml");
         let config = cbindgen::Config::from_file(root.join("cbindgen.toml"))
             .expect("cbindgen.toml is readable");
+        let prelude = config.after_includes.clone().expect("cbindgen.toml has it");
         let mut builder = cbindgen::Builder::new().with_config(config);
         for source in SOURCES {
             let path = root.join("src/ffi").join(source);
             println!("cargo:rerun-if-changed={}", path.display());
             builder = builder.with_src(path);
         }
-        builder
-            .generate()
-            .expect("src/ffi can be rendered")
-            .write_to_file(&out);
+        let mut flat = Vec::new();
+        let bindings = builder.generate().expect("src/ffi can be rendered");
+        bindings.write(&mut flat);
+        let flat = String::from_utf8(flat).expect("the sources are UTF-8");
+        println!("cargo:rerun-if-changed={SECTIONS}");
+        let sections = std::fs::read_to_string(root.join(SECTIONS)).expect("it is readable");
+        std::fs::write(out, arrange(&flat, &prelude, &sections)).expect("OUT_DIR is writable");
+    }
+
+    const SECTIONS: &str = "src/ffi/sections.txt";
+
+    /// A constant, a type or a function, with its comment.
+    struct Item<'a> {
+        name: &'a str,
+        text: &'a str,
+    }
+
+    impl<'a> Item<'a> {
+        /// Returns `None` for the blocks of the header that declare nothing.
+        fn parse(block: &'a str) -> Option<Self> {
+            let text = Some(block.trim()).filter(|text| text.starts_with("/**"));
+            let mut words = words_of(block);
+            let name = match words.next()? {
+                "define" => words.next(),
+                "typedef" => words.last(),
+                "ifdef" | "endif" => None,
+                _ => words_of(block)
+                    .find(|word| word.starts_with("klog_") && block.contains(&format!("{word}("))),
+            }?;
+            let text = text.unwrap_or_else(|| panic!("{name} has no doc comment"));
+            Some(Self { name, text })
+        }
+    }
+
+    /// The identifiers outside the comments.
+    fn words_of(block: &str) -> impl Iterator<Item = &str> {
+        let code = block
+            .lines()
+            .filter(|line| !line.trim_start().starts_with(['/', '*']));
+        code.flat_map(|line| line.split(|c: char| !c.is_ascii_alphanumeric() && c != '_'))
+            .filter(|word| !word.is_empty())
+    }
+
+    /// Moves the first item that `is_wanted` from `left` to `out`, after the items that it uses. Returns whether there was one.
+    fn place(left: &mut Vec<Item<'_>>, is_wanted: &dyn Fn(&str) -> bool, out: &mut String) -> bool {
+        let Some(index) = left.iter().position(|item| is_wanted(item.name)) else {
+            return false;
+        };
+        let item = left.remove(index);
+        for used in words_of(item.text) {
+            place(left, &|name| name == used, out);
+        }
+        *out += item.text;
+        *out += "\n\n";
+        true
+    }
+
+    /// Regroups cbindgen's output, which has all constants, then all types, then all functions.
+    fn arrange(flat: &str, prelude: &str, sections: &str) -> String {
+        let (head, body) = flat.split_once(prelude).expect("cbindgen copies it");
+        let mut left: Vec<_> = body.split("\n\n").filter_map(Item::parse).collect();
+        let (mut contents, mut body) = (Vec::new(), String::new());
+        for line in sections.lines().filter(|line| !line.starts_with('#')) {
+            if line.starts_with(|c: char| !c.is_whitespace()) {
+                let (title, rule) = (format!("{}. {line}", contents.len() + 1), "=".repeat(110));
+                body += &["/* ", &rule, "\n * ", &title, "\n * ", &rule, " */\n\n"].concat();
+                contents.push(format!(
+                    "{}{title}",
+                    if contents.len() < 9 { " " } else { "" }
+                ));
+                continue;
+            }
+            for pattern in line.split_whitespace() {
+                let matches = |name: &str| match pattern.strip_suffix('*') {
+                    Some(prefix) => name.starts_with(prefix),
+                    None => name == pattern,
+                };
+                let is_known = place(&mut left, &matches, &mut body);
+                assert!(is_known, "{SECTIONS}: nothing is left for {pattern}");
+                while place(&mut left, &matches, &mut body) {}
+            }
+        }
+        let missing: Vec<_> = left.iter().map(|item| item.name).collect();
+        assert!(missing.is_empty(), "add these to {SECTIONS}: {missing:?}");
+        let head = head.replace("@CONTENTS@", &contents.join("\n * "));
+        format!(
+            "{head}{prelude}\n#ifdef __cplusplus\nextern \"C\" {{\n#endif\n\n{body}#ifdef __cplusplus\n}}\n#endif\n\n#endif  /* KLOG_H */\n"
+        )
     }
 }

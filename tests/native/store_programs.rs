@@ -41,6 +41,15 @@ fn the_samples_print_the_expected_output() {
 }
 
 #[test]
+fn the_event_loop_sample_handles_each_job() {
+    let scratch = scratch();
+    let source = Path::new(ROOT).join("bindings/c/store/event_loop.c");
+    let mut program = Command::new(compile(scratch.path(), &source, &[]));
+    program.arg(scratch.path().join("data"));
+    assert_eq!(printed(&mut program), "resize\nindex\nnotify\n");
+}
+
+#[test]
 fn the_readme_programs_resume_after_their_acknowledgement() {
     for language in ["c", "cpp"] {
         let scratch = scratch();
