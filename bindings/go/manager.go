@@ -87,6 +87,9 @@ func Open(ctx context.Context, dirs []string, opts *Options) (*Manager, error) {
 	if err := checkABI(); err != nil {
 		return nil, err
 	}
+	if err := checkTerminable(dirs...); err != nil {
+		return nil, err
+	}
 	config, failed := brokerConfig(opts)
 	if failed != nil {
 		return nil, failed

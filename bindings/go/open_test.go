@@ -57,3 +57,7 @@ func must[T any](t testing.TB) func(T, error) T {
 func record(key, value string) klog.Record {
 	return klog.Record{Key: []byte(key), Value: []byte(value), Timestamp: time.UnixMilli(t0)}
 }
+
+func TestANulDoesNotShortenThePathOfADirectory(t *testing.T) {
+	expectError(t, errorOf(klog.Open(ctx, []string{t.TempDir() + "\x00x"}, nil)), klog.ErrInvalidArgument)
+}
