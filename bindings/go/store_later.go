@@ -15,9 +15,11 @@ type When struct {
 	kind       C.uint32_t
 	ms         C.int64_t
 	cron, zone string
+	// refusal says why the zone cannot be used.
+	refusal string
 }
 
-// After sends once, after a delay.
+// After sends once, after a delay. A negative delay is now.
 func After(delay time.Duration) When { return When{kind: C.KLOG_WHEN_AFTER, ms: millis(max(delay, 0))} }
 
 // At sends once, at a time.
@@ -32,6 +34,17 @@ func Every(interval time.Duration) When { return When{kind: C.KLOG_WHEN_EVERY, m
 // Sunday is 0 or 7.
 func Cron(expression, zone string) When {
 	return When{kind: C.KLOG_WHEN_CRON, cron: expression, zone: zone}
+}
+
+// CronIn is like Cron for a location, and nil is UTC. The store keeps only its IANA name. SendLater returns
+// ErrInvalidArgument if there is none: for a fixed offset that is not in whole hours, and for time.Local if
+// /etc/localtime is a copy and TZ is not set.
+func CronIn(expression string, zone *time.Location) When {
+	name, err := zoneName(zone)
+	if err != nil {
+		return When{refusal: err.Error()}
+	}
+	return Cron(expression, name)
 }
 
 // SendLater durably stores a send that the store makes later, exactly once and never early, or a schedule that repeats
@@ -72,6 +85,9 @@ func (tx *Tx) CancelSend(topic *Topic, id string) (cancelled bool, err error) {
 func (tx *Tx) call(call storeCall) error { return callStore(tx.ctx, call) }
 
 func (t *Topic) sendLater(txn C.klog_txn, record Record, when When, id string, run func(storeCall) error) (bool, error) {
+	if when.refusal != "" {
+		return false, invalidArgument(when.refusal)
+	}
 	if err := checkTerminable(id, when.cron, when.zone); err != nil {
 		return false, err
 	}
