@@ -13,6 +13,7 @@ import (
 type Store struct {
 	c             C.klog_store
 	events        *storeEvents
+	lines         keyLines
 	subscriptions handles
 	closing       sync.Once
 	// By *Subscription, the *Message whose loop a panic has left.

@@ -90,7 +90,7 @@ func (t *Topic) ReadKey(ctx context.Context, key []byte, start int64, limit int)
 // ReadKey is like Topic.ReadKey. If the key gets another record before the commit, the transaction runs again. It
 // returns only stored records, and not the transaction's own sends.
 func (tx *Tx) ReadKey(topic *Topic, key []byte, start int64, limit int) (messages []*Message, err error) {
-	err = tx.step(topic.store.c, func() error {
+	err = tx.read(topic, key, func() error {
 		messages, err = topic.readKey(tx.ctx, tx.c, key, start, limit)
 		return err
 	})

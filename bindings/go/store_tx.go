@@ -17,22 +17,26 @@ type Tx struct {
 	store  *Store
 	c      C.klog_txn
 	failed error
+	turns  turns
 }
 
 // Update runs fn, and stores what it sends and acknowledges as one atomic write. If a key that fn got has changed
 // meanwhile, fn runs again, so it should have no other effects. If fn fails, nothing is stored and Update returns its
 // error. Otherwise Update waits and fails as Topic.Send does.
+//
+// After a conflict, the transactions that write that key take turns with it, at any number of goroutines.
 func (s *Store) Update(ctx context.Context, fn func(*Tx) error) error {
 	return s.update(ctx, fn, func(C.klog_txn) error { return nil })
 }
 
 // update calls onCommit after the write is stored, while the transaction is still open.
 func (s *Store) update(ctx context.Context, fn func(*Tx) error, onCommit func(C.klog_txn) error) error {
-	tx, err := &Tx{ctx: ctx, store: s}, cError()
+	tx, err := &Tx{ctx: ctx, store: s, turns: turns{lines: &s.lines}}, cError()
 	if status := C.klog_txn_begin(s.c, &tx.c, &err); status != C.KLOG_OK {
 		return newError(status, &err)
 	}
 	defer C.klog_txn_close(tx.c)
+	defer tx.turns.leave()
 	for {
 		tx.failed = nil
 		failed := fn(tx)
@@ -47,12 +51,13 @@ func (s *Store) update(ctx context.Context, fn func(*Tx) error, onCommit func(C.
 		if !errors.Is(committed, ErrKeyMismatch) {
 			return cmp.Or(failed, committed)
 		}
+		tx.turns.noteConflict()
 	}
 }
 
 // Get is like Topic.Get, and sees the transaction's own sends.
 func (tx *Tx) Get(topic *Topic, key []byte) (message *Message, err error) {
-	err = tx.step(topic.store.c, func() error {
+	err = tx.read(topic, key, func() error {
 		message, err = topic.get(tx.ctx, tx.c, key)
 		return err
 	})
@@ -67,6 +72,7 @@ func (tx *Tx) Send(topic *Topic, key, value []byte) error {
 // SendRecords adds records with headers and timestamps.
 func (tx *Tx) SendRecords(topic *Topic, records ...Record) error {
 	return tx.step(topic.store.c, func() error {
+		tx.turns.noteWrites(topic.name, records)
 		batch := pooledBatch(records)
 		defer releaseBatch(batch)
 		packed, err := batch.packed(), cError()
@@ -81,6 +87,11 @@ func (tx *Tx) Ack(message *Message) error {
 		err := cError()
 		return newError(C.klog_txn_ack(tx.c, &message.delivery, &err), &err)
 	})
+}
+
+// read is the step that reads a key, in turn with other transactions.
+func (tx *Tx) read(topic *Topic, key []byte, get func() error) error {
+	return tx.step(topic.store.c, func() error { return tx.turns.read(tx.ctx, topicKey{topic.name, string(key)}, get) })
 }
 
 // step runs an operation on a topic or message of store, unless an earlier one has failed.
