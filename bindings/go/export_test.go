@@ -5,6 +5,7 @@ var (
 	EmptyCall     = emptyCall
 	LibraryScan   = libraryScan
 	LibraryAppend = libraryAppend
+	WarningAttrs  = warningAttrs
 )
 
 // Waiting is how many goroutines wait for logs of the manager.

@@ -12,6 +12,7 @@ import (
 // messages are safe for concurrent use. Calls that wait for records or space hold no thread, and end with their context.
 type Store struct {
 	c             C.klog_store
+	dir           string
 	events        *storeEvents
 	lines         keyLines
 	subscriptions handles
@@ -54,7 +55,9 @@ func OpenStore(ctx context.Context, dir string, opts *StoreOptions) (*Store, err
 	}); err != nil {
 		return nil, err
 	}
-	return &Store{c: c, events: startStoreEvents(c)}, nil
+	s := &Store{c: c, dir: dir}
+	outsideBubble(func() { s.events = startStoreEvents(c, dir) })
+	return s, nil
 }
 
 // Close closes the store and its subscriptions. Waiting and later calls return ErrClosed. Closing twice does nothing.

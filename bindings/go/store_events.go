@@ -6,7 +6,6 @@ import "C"
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"sync"
 	"syscall"
 )
@@ -40,7 +39,8 @@ type storeEvents struct {
 	signals map[string]chan struct{}
 }
 
-func startStoreEvents(c C.klog_store) *storeEvents {
+// startStoreEvents must run outside any bubble.
+func startStoreEvents(c C.klog_store, dir string) *storeEvents {
 	e := &storeEvents{
 		c: c, logWarnings: !warningsOff.Load(), done: make(chan struct{}), signals: map[string]chan struct{}{},
 		receives: make(chan struct{}, maxReceives), writes: make(chan struct{}, maxWrites),
@@ -49,7 +49,7 @@ func startStoreEvents(c C.klog_store) *storeEvents {
 	go func() {
 		defer close(e.logged)
 		for warning := range e.warnings {
-			slog.Warn("klog: " + warning)
+			logStoreWarning(dir, warning)
 		}
 	}()
 	go func() {
@@ -95,7 +95,7 @@ func (e *storeEvents) signal(key string) <-chan struct{} {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.signals[key] == nil {
-		e.signals[key] = make(chan struct{})
+		e.signals[key] = sharedChan(0)
 	}
 	return e.signals[key]
 }
@@ -105,7 +105,8 @@ func (e *storeEvents) wake(key string) {
 	defer e.mu.Unlock()
 	if signal := e.signals[key]; signal != nil {
 		close(signal)
-		delete(e.signals, key)
+		// The next caller may be in a bubble, where creating the channel is slow.
+		e.signals[key] = sharedChan(0)
 	}
 }
 

@@ -81,7 +81,7 @@ func (t *Topic) Subscribe(ctx context.Context, group string, opts *SubscribeOpti
 	for _, delay := range o.Delays {
 		delays = append(delays, millis(delay))
 	}
-	s := &Subscription{topic: t, turn: make(chan struct{}, 1), isWorker: o.Work}
+	s := &Subscription{topic: t, turn: sharedChan(1), isWorker: o.Work}
 	at, size := chars(t.name)
 	groupAt, groupSize := requiredChars(group)
 	if err := callStore(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {

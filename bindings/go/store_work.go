@@ -55,7 +55,7 @@ func (t *Topic) Work(ctx context.Context, group string, workers int, handler Han
 	}
 	defer release()
 	shared := &crew{
-		jobs: jobs, handler: handler, caller: ctx, ctx: work, stop: stop,
+		jobs: jobs, group: group, handler: handler, caller: ctx, ctx: work, stop: stop,
 		timeLimit: o.TimeLimit, hungMax: int64(workers) + extraHungMax,
 	}
 	for range workers {
@@ -70,6 +70,7 @@ var errHandlerExited = errors.New("klog: a handler called runtime.Goexit")
 // crew is what the workers of one Work share.
 type crew struct {
 	jobs    *Subscription
+	group   string
 	handler Handler
 	// ctx ends with the caller's context, and when a worker has ended.
 	caller, ctx context.Context
@@ -167,7 +168,7 @@ func (c *crew) recovering(ctx context.Context, job *Message) (err error) {
 		if value := recover(); !returned {
 			err = fmt.Errorf("panic: %v", value)
 			if !c.hasTraced.Swap(true) {
-				slog.Error("klog: a handler panicked", "panic", value, "stack", string(debug.Stack()))
+				c.logPanic(job, value)
 			}
 		}
 	}()
@@ -177,6 +178,13 @@ func (c *crew) recovering(ctx context.Context, job *Message) (err error) {
 	}
 	returned = true
 	return err
+}
+
+// logPanic must run on the stack of the panic.
+func (c *crew) logPanic(job *Message, value any) {
+	topic := c.jobs.topic
+	about := jobAttrs(topic.name, c.group, int(job.Partition), job.Offset, job.Attempt)
+	slog.Error("klog: a handler panicked", "panic", value, "stack", string(debug.Stack()), storeAttrs(topic.store.dir, about))
 }
 
 // answer finishes a job, and returns an error if the worker must end.

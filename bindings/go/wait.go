@@ -173,7 +173,7 @@ func (w *waits) join(l *Log, what wanted) (*armed, error) {
 		return on, nil
 	}
 	w.lastID++
-	on := &armed{id: w.lastID, wish: wish, waiting: 1, answered: make(chan struct{})}
+	on := &armed{id: w.lastID, wish: wish, waiting: 1, answered: sharedChan(0)}
 	if status, failed := w.arm(on); status != C.KLOG_OK {
 		return nil, failed
 	}
@@ -214,9 +214,9 @@ func (w *waits) begin(m *Manager) error {
 		return failed
 	}
 	m.handles.add(handle{uint64(c.id), func(id uint64) { C.klog_waiter_close(C.klog_waiter{id: C.uint64_t(id)}) }})
-	w.c, w.ready, w.done = c, ready, make(chan struct{})
+	w.c, w.ready, w.done = c, ready, sharedChan(0)
 	w.byID, w.byWish = make(map[uint64]*armed), make(map[wish]*armed)
-	go w.serve()
+	outsideBubble(func() { go w.serve() })
 	return nil
 }
 

@@ -51,9 +51,12 @@ func startWarnings(m *Manager, readOnly bool) *warnings {
 	}
 	warningStreams.Add(1)
 	ctx, stop := context.WithCancel(context.Background())
-	w := &warnings{stop: stop, done: make(chan struct{}), readOnly: readOnly}
+	w := &warnings{stop: stop, readOnly: readOnly}
 	runtime.AddCleanup(m, func(stop context.CancelFunc) { stop() }, stop)
-	go w.run(ctx, stream)
+	outsideBubble(func() {
+		w.done = make(chan struct{})
+		go w.run(ctx, stream)
+	})
 	return w
 }
 
