@@ -194,3 +194,51 @@ def test_a_retried_job_frees_its_worker_although_another_runs_it(jobs, form):
         finally:
             released.set()
     assert len(started) == 2
+
+
+class UnprintableError(Exception):
+    def __str__(self) -> str:
+        raise AttributeError("reason")
+
+
+@pytest.mark.parametrize("form", ["threads", "asyncio"])
+def test_an_error_that_cannot_be_printed_costs_an_attempt(jobs, form):
+    def handle(job):
+        raise UnprintableError
+
+    jobs.send("a")
+    work(form, jobs, handle, attempts=2, delays=[0], stop_at_end=True)
+    [dead] = jobs.list_jobs("mail", state="dead").jobs
+    assert (dead.attempts, dead.error) == (2, "UnprintableError: <exception str() failed>")
+
+
+def test_an_error_that_cannot_be_printed_leaves_a_receive_loop(jobs):
+    jobs.send("a")
+    with pytest.raises(UnprintableError), jobs.subscribe("mail", work=True, attempts=1) as worker:
+        worker.receive()
+        raise UnprintableError
+    assert values(jobs.dead_letters("mail")) == [b"a"]
+
+
+@pytest.mark.parametrize("form", ["threads", "asyncio"])
+@pytest.mark.parametrize("reason", ["no route", "two\nlines\t\0\udc80" + "\u20ac" * 1000], ids=["plain", "odd"])
+def test_a_failure_is_logged_once(store, jobs, caplog, form, reason):
+    def handle(job):
+        raise OSError(reason)
+
+    caplog.set_level("DEBUG", "klog")
+    jobs.send("a")
+    work(form, jobs, handle, attempts=2, delays=[0], stop_at_end=True)
+    until(lambda: "dead letter" in caplog.text)
+    store.close()
+    logged = [(record.message.split(" of ")[0], bool(record.exc_info)) for record in caplog.records]
+    assert logged == [("group mail: attempt 1", True), ("group mail: attempt 2", False)]
+
+
+def test_a_new_class_of_error_is_logged_beyond_the_rate_of_warnings(jobs, caplog):
+    def handle(job):
+        raise KeyError("rare") if job.value == b"last" else OSError("common")
+
+    jobs.send_many(["a"] * 20 + ["last"])
+    jobs.work("mail", handle, attempts=1, stop_at_end=True)
+    assert [record.exc_info[0] for record in caplog.records if record.exc_info] == [OSError, KeyError]

@@ -73,6 +73,8 @@ class Events:
         self._store = store
         self._waiters: dict[Callable[[], object], _Wait] = {}
         self._warnings: SimpleQueue[str | None] = SimpleQueue()
+        # The queues of the threads that log a warning themselves, with the text by which each knows it.
+        self._claims: dict[SimpleQueue[str], str] = {}
         self.flush()
         descriptor = ffi.new("int32_t *")
         check(lib.klog_store_fd, [store], descriptor)
@@ -118,12 +120,29 @@ class Events:
             while True:
                 for line in _text.lines(_text.fetch(lib.klog_store_events, [self._store], 0)):
                     match line:
-                        case ["warning", message, *_]:
+                        case ["warning", message, *_] if not self._hand_over(message):
                             warn(message)
                         case ["records", topic, *_]:
                             self.wake(topic)
                         case ["space", *_]:
                             self.wake(SPACE)
+
+    @contextmanager
+    def claim_warning(self, text: str) -> Iterator[SimpleQueue[str]]:
+        """Yields a queue that gets the next warning with this text, instead of the logger."""
+        claimed: SimpleQueue[str] = SimpleQueue()
+        try:
+            self._claims[claimed] = text
+            yield claimed
+        finally:
+            self._claims.pop(claimed, None)
+
+    def _hand_over(self, message: str) -> bool:
+        for claimed, text in self._claims.copy().items():
+            if text in message and self._claims.pop(claimed, None):
+                claimed.put(message)
+                return True
+        return False
 
     def wake(self, subject: str | None = None) -> None:
         woken: set[object] = set()

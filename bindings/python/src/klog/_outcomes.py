@@ -2,10 +2,12 @@
 
 import asyncio
 import inspect
-import logging
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
+from contextlib import suppress
+from queue import Empty
 
+from . import _arguments
 from ._errors import Cancelled, FullError, NotHeldError, error
 from ._events import logger
 from ._native import lib
@@ -19,6 +21,10 @@ HUNG_AFTER_SECONDS = 1
 _EXTRA_HUNG_MAX = 16
 # A chain of causes can be circular.
 _CAUSES_MAX = 16
+# The library's warning about a failure follows at once, unless it has exceeded its rate.
+_WARNING_SECONDS = 0.5
+# That warning has at least so many characters of the reason.
+_REASON_PREFIX = 100
 
 
 def require_finished(result: object) -> None:
@@ -41,11 +47,28 @@ def causes(failure: BaseException | None) -> Iterator[BaseException]:
 
 
 def describe(failure: BaseException) -> str:
-    return f"{type(failure).__name__}: {failure}"
+    """Never fails, because the job must be answered whatever its exception's `__str__` does."""
+    try:
+        return f"{type(failure).__name__}: {failure}"
+    except Exception:
+        return f"{type(failure).__name__}: <exception str() failed>"
 
 
 def _place(job: StoredRecord) -> str:
     return f"offset {job.offset} of {job._topic.name}-{job.partition}"
+
+
+def _retry_with_traceback(job: StoredRecord, failure: BaseException) -> None:
+    """Logs the library's warning about this failure together with the traceback, so that there is only one entry."""
+    reason = _arguments.text(describe(failure), "reason")[0].decode()
+    message = f"attempt {job.attempt} of the job at {_place(job)} failed: {reason}"
+    try:
+        with job._topic.store._handle().events.claim_warning(f": {reason[:_REASON_PREFIX]}") as claimed:
+            job._nack(lib.KLOG_NACK_RETRY, reason, 0)
+            with suppress(Empty):
+                message = claimed.get(timeout=_WARNING_SECONDS)
+    finally:
+        logger.warning("%s", message, exc_info=failure)
 
 
 class Outcome:
@@ -66,6 +89,7 @@ class Outcomes:
         self._hung: set[Callable[[], bool]] = set()
         # These only keep the tasks of asyncio from being collected.
         self._revoked: set[Callable[[], bool]] = set()
+        # The first failure of each class is logged with its traceback.
         self._traced: set[type] = set()
 
     def answer(self, job: StoredRecord, outcome: Outcome) -> None:
@@ -91,13 +115,11 @@ class Outcomes:
             job._nack(lib.KLOG_NACK_POSTPONE, "", _FULL_DELAY_SECONDS)
         elif self._is_stopping() and any(isinstance(cause, Cancelled) for cause in chain):
             job._nack(lib.KLOG_NACK_POSTPONE, "", 0)
-        else:
-            # The library logs each failed attempt at a bounded rate, but has no traceback.
-            level = logging.DEBUG if type(failure) in self._traced else logging.WARNING
-            self._traced.add(type(failure))
-            place = job._topic.name, job.partition, job.offset
-            logger.log(level, "%s-%d, offset %d: attempt %d failed", *place, job.attempt, exc_info=failure)
+        elif type(failure) in self._traced:
             job._nack(lib.KLOG_NACK_RETRY, describe(failure), 0)
+        else:
+            self._traced.add(type(failure))
+            _retry_with_traceback(job, failure)
 
     def abandon(self, running: RunningJob, has_ended: Callable[[], bool]) -> None:
         """Counts a handler as hung. Raises TimedOutError if too many are after their time limit."""
