@@ -107,17 +107,17 @@ public:
     using Handle::Handle;
 
     static Result<Job> verify(const std::filesystem::path &dir) {
-        return start([&](klog_job *out, klog_error *err) { return klog_verify_start(dir.c_str(), KLOG_NTS, out, err); });
+        return start([&](klog_job *out, klog_error *err) { return klog_verify_start(dir.c_str(), dir.native().size(), out, err); });
     }
     static Result<Job> backup(const std::filesystem::path &dir, const std::filesystem::path &target) {
         return start([&](klog_job *out, klog_error *err) {
-            return klog_backup_start(dir.c_str(), KLOG_NTS, target.c_str(), KLOG_NTS, out, err);
+            return klog_backup_start(dir.c_str(), dir.native().size(), target.c_str(), target.native().size(), out, err);
         });
     }
     /** As above, with KLOG_BACKUP_OVERWRITE and KLOG_BACKUP_PRUNE. */
     static Result<Job> backup(const std::filesystem::path &dir, const std::filesystem::path &target, uint32_t flags) {
         return start([&](klog_job *out, klog_error *err) {
-            return klog_backup_start_with(dir.c_str(), KLOG_NTS, target.c_str(), KLOG_NTS, flags, out, err);
+            return klog_backup_start_with(dir.c_str(), dir.native().size(), target.c_str(), target.native().size(), flags, out, err);
         });
     }
     /** Succeeds if the directory is intact or the backup is complete. After KLOG_ERR_TIMED_OUT the job continues. */
@@ -166,7 +166,10 @@ public:
 
     static Result<Manager> open(const std::vector<std::filesystem::path> &dirs, const ManagerOptions &options = {}) {
         std::vector<const char *> paths;
-        for (const auto &dir : dirs) paths.push_back(dir.c_str());
+        for (const auto &dir : dirs) {
+            if (auto valid = detail::check_terminable("a directory's path", {dir.native()}); !valid) return valid.error();
+            paths.push_back(dir.c_str());
+        }
         auto opts = klog_init<klog_manager_options>();
         opts.flags = options.flags | (options.now_ms ? KLOG_OPEN_MANUAL_CLOCK : 0U) |
                      (options.broker_epoch ? KLOG_OPEN_HAS_BROKER_EPOCH : 0U);

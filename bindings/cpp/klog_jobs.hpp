@@ -10,6 +10,22 @@
 namespace klog {
 inline namespace v0 {
 
+class Topic;
+class Tx;
+
+namespace detail {
+
+/** Makes a call whose output tells whether a send of its id was pending. */
+template <class F>
+Result<bool> ask_pending(const CallOptions &options, F &&f) {
+    std::uint32_t was_pending = 0;
+    auto done = call_with(options, [&](const klog_call *with, klog_error *err) { return f(with, &was_pending, err); });
+    if (!done) return done.error();
+    return was_pending != 0;
+}
+
+} // namespace detail
+
 /** When the store makes a send. Times follow the wall clock. See klog_when. */
 class When {
 public:
@@ -41,6 +57,17 @@ public:
     }
 
 private:
+    friend class Topic;
+    friend class Tx;
+
+    /** Makes a call that takes the C form, and whose output tells whether a send of this id was pending. */
+    template <class F>
+    Result<bool> send(const std::string &id, const CallOptions &options, F &&f) const {
+        if (auto valid = detail::check_terminable("an id, a cron expression or a zone", {id, cron_, zone_}); !valid) return valid.error();
+        const klog_when rule = raw(id);
+        return detail::ask_pending(options, [&](auto... rest) { return f(&rule, rest...); });
+    }
+
     When(std::uint32_t kind, std::chrono::milliseconds length) noexcept : kind_(kind), length_(length) {}
 
     std::uint32_t kind_;
@@ -118,14 +145,8 @@ inline JobPage parse_jobs(std::string_view lines) {
     return page;
 }
 
-/** Makes a call whose output tells whether a send of its id was pending. */
-template <class F>
-Result<bool> ask_pending(const CallOptions &options, std::string_view id, F &&f) {
-    if (id.find('\0') != std::string_view::npos) return invalid_argument("an id must not contain NUL");
-    std::uint32_t was_pending = 0;
-    auto done = call_with(options, [&](const klog_call *with, klog_error *err) { return f(with, &was_pending, err); });
-    if (!done) return done.error();
-    return was_pending != 0;
+inline Result<void> check_terminable(const JobFilter &filter, std::string_view after = {}) {
+    return check_terminable("a group, an id or the place in a listing", {filter.group, filter.id, after});
 }
 
 } // namespace detail

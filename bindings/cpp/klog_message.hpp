@@ -51,6 +51,14 @@ inline Error invalid_argument(std::string_view message) {
     return error_of(KLOG_ERR_INVALID_ARGUMENT, KLOG_ERRF_CALLER_BUG, message);
 }
 
+/** Refuses a text that the C API takes NUL-terminated, and would therefore cut short. */
+inline Result<void> check_terminable(std::string_view what, std::initializer_list<std::string_view> texts) {
+    for (const std::string_view each : texts) {
+        if (each.find('\0') != std::string_view::npos) return invalid_argument(std::string(what) + " must not contain NUL");
+    }
+    return {};
+}
+
 /** Calls a function of the program. Any other return type would hide a failure. */
 template <class F, class A>
 Result<void> result_of(F &f, A &argument) {
@@ -107,8 +115,11 @@ public:
 private:
     friend class Tx;
 
-    /** An answer cannot be cancelled, so that a shutdown does not lose finished work. */
-    static constexpr CallOptions answering{std::chrono::seconds(30)};
+    /**
+     * An answer cannot be cancelled, so that a shutdown does not lose finished work. It waits for the store's owner until its
+     * subscription or the store is closed, or its work is stopped.
+     */
+    static constexpr CallOptions answering{std::chrono::milliseconds(-1)};
 
     struct Storage {
         klog_message message;

@@ -5,6 +5,7 @@
 #include "klog_jobs.hpp"
 #include "klog_keys.hpp"
 #include "klog_status.hpp"
+#include "klog_warnings.hpp"
 #include "klog_workers.hpp"
 
 namespace klog {
@@ -76,23 +77,21 @@ public:
     Result<bool> send_later(NullableBytes key, NullableBytes value, const When &when, const std::string &id = {},
                             const CallOptions &options = {}) const {
         const klog_record record = detail::plain_record(key, value, KLOG_TIMESTAMP_NOW);
-        const klog_when rule = when.raw(id);
-        return detail::ask_pending(options, id, [&](auto... rest) {
-            return klog_store_send_later(store_, name_.data(), name_.size(), &record, &rule, rest...);
+        return when.send(id, options, [&](auto... rest) {
+            return klog_store_send_later(store_, name_.data(), name_.size(), &record, rest...);
         });
     }
     /** The same for a batch of one record, with its headers. */
     Result<bool> send_later(const Batch &batch, const When &when, const std::string &id = {},
                             const CallOptions &options = {}) const {
         const bytes_view packed = batch.packed();
-        const klog_when rule = when.raw(id);
-        return detail::ask_pending(options, id, [&](auto... rest) {
-            return klog_store_send_later_packed(store_, name_.data(), name_.size(), packed.data(), packed.size(), &rule, rest...);
+        return when.send(id, options, [&](auto... rest) {
+            return klog_store_send_later_packed(store_, name_.data(), name_.size(), packed.data(), packed.size(), rest...);
         });
     }
     /** Cancels a send for later, or a schedule. The value is false if none of this id is pending: it is too late. */
     Result<bool> cancel_send(std::string_view id, const CallOptions &options = {}) const {
-        return detail::ask_pending(options, id, [&](auto... rest) {
+        return detail::ask_pending(options, [&](auto... rest) {
             return klog_store_cancel_send(store_, name_.data(), name_.size(), detail::chars(id), id.size(), rest...);
         });
     }
@@ -176,6 +175,8 @@ public:
      * A handler that still runs a second after its time limit is hung, and another thread replaces it. If 16 more handlers hang
      * than there are workers, the work ends with a warning and KLOG_ERR_TIMED_OUT. A handler is also replaced a second after
      * another thread or process has retried or discarded its job. The call returns only after every handler has.
+     *
+     * Failed attempts, dead letters and other warnings go to the logger of Store::open.
      */
     template <class Handler>
     Result<void> work(std::string_view group, int workers, Handler &&handler, SubscribeOptions options = {},
@@ -186,11 +187,11 @@ public:
         waiting.cancel = cancel;
         auto jobs = subscribe(group, options, waiting);
         if (!jobs) return jobs.status() == KLOG_ERR_CANCELLED ? Result<void>() : jobs.error();
-        return detail::Workers<Handler>(store_, *jobs, name_, handler, cancel, options.time_limit).run(workers);
+        return detail::Workers<Handler>(store_, *jobs, name_, handler, cancel, options.time_limit, warnings_.get()).run(workers);
     }
 
     /** The queue of the records that a group's workers gave up on. Headers give each record's origin and last error. */
-    Topic dead_letters(std::string_view group) const { return Topic(store_, name_ + ".dead." + std::string(group)); }
+    Topic dead_letters(std::string_view group) const { return Topic(store_, name_ + ".dead." + std::string(group), warnings_); }
     /** Puts a group's dead letters back for its workers, and returns their number. */
     Result<std::uint64_t> requeue(std::string_view group, const CallOptions &options = {}) const {
         const klog_call call = options.raw();
@@ -208,6 +209,7 @@ public:
     /** Lists up to limit jobs. Pass a page's next as after to continue. */
     Result<JobPage> list_jobs(const JobFilter &filter = {}, const std::string &after = {}, std::uint32_t limit = 100,
                               const CallOptions &options = {}) const {
+        if (auto valid = detail::check_terminable(filter, after); !valid) return valid.error();
         const klog_job_filter raw = filter.raw();
         const klog_call call = options.raw();
         auto lines = detail::call_for_text([&](auto... output) {
@@ -241,6 +243,7 @@ private:
 
     Result<std::uint64_t> change_jobs(decltype(&klog_store_retry_jobs) change, const JobFilter &filter,
                                       const CallOptions &options) const {
+        if (auto valid = detail::check_terminable(filter); !valid) return valid.error();
         const klog_job_filter raw = filter.raw();
         const klog_call call = options.raw();
         return detail::call_for(std::uint64_t{0}, [&](auto... output) {
@@ -253,10 +256,13 @@ private:
         });
     }
 
-    Topic(klog_store store, std::string topic) noexcept : store_(store), name_(std::move(topic)) {}
+    Topic(klog_store store, std::string topic, std::shared_ptr<detail::WarningSink> warnings) noexcept
+        : store_(store), name_(std::move(topic)), warnings_(std::move(warnings)) {}
 
     klog_store store_{};
     std::string name_;
+    /** Null without a logger. */
+    std::shared_ptr<detail::WarningSink> warnings_;
 };
 
 /** Collects the gets, sends and acknowledgements of Store::update, which fails if any of them does. Not thread-safe. */
@@ -298,24 +304,22 @@ public:
     Result<bool> send_later(const Topic &topic, NullableBytes key, NullableBytes value, const When &when,
                             const std::string &id = {}) {
         const klog_record record = detail::plain_record(key, value, KLOG_TIMESTAMP_NOW);
-        const klog_when rule = when.raw(id);
-        return change_timer(topic, id, [&](auto... rest) {
-            return klog_txn_send_later(txn_.raw(), topic.name_.data(), topic.name_.size(), &record, &rule, rest...);
+        return add_timer(topic, when, id, [&](auto... rest) {
+            return klog_txn_send_later(txn_.raw(), topic.name_.data(), topic.name_.size(), &record, rest...);
         });
     }
     Result<bool> send_later(const Topic &topic, const Batch &batch, const When &when, const std::string &id = {}) {
         const bytes_view packed = batch.packed();
-        const klog_when rule = when.raw(id);
-        return change_timer(topic, id, [&](auto... rest) {
-            return klog_txn_send_later_packed(txn_.raw(), topic.name_.data(), topic.name_.size(), packed.data(), packed.size(),
-                                              &rule, rest...);
+        return add_timer(topic, when, id, [&](auto... rest) {
+            return klog_txn_send_later_packed(txn_.raw(), topic.name_.data(), topic.name_.size(), packed.data(), packed.size(), rest...);
         });
     }
     /** As Topic::cancel_send. If the send is made before the commit, the body runs again. */
     Result<bool> cancel_send(const Topic &topic, std::string_view id) {
-        return change_timer(topic, id, [&](auto... rest) {
+        if (!accepts(topic.store_)) return state_.error();
+        return noted(detail::ask_pending(options_, [&](auto... rest) {
             return klog_txn_cancel_send(txn_.raw(), topic.name_.data(), topic.name_.size(), detail::chars(id), id.size(), rest...);
-        });
+        }));
     }
     /** The update fails with KLOG_ERR_NOT_HELD if the record is finished or no longer held. */
     void ack(const Message &message) {
@@ -338,9 +342,12 @@ private:
         if (accepts(store)) state_ = detail::call(f);
     }
     template <class F>
-    Result<bool> change_timer(const Topic &topic, std::string_view id, F &&f) {
+    Result<bool> add_timer(const Topic &topic, const When &when, const std::string &id, F &&f) {
         if (!accepts(topic.store_)) return state_.error();
-        auto was_pending = detail::ask_pending(options_, id, f);
+        return noted(when.send(id, options_, f));
+    }
+    /** Makes a failure that of the transaction. */
+    Result<bool> noted(Result<bool> was_pending) {
         if (!was_pending) state_ = was_pending.error();
         return was_pending;
     }
@@ -379,6 +386,14 @@ private:
 class Store : public detail::Handle<klog_store, detail::close_store> {
 public:
     using Handle::Handle;
+    Store() noexcept = default;
+    Store(Store &&) noexcept = default;
+    /** Replaces the logger first, so that the old store's last warnings reach it. */
+    Store &operator=(Store &&other) noexcept {
+        warnings_ = std::move(other.warnings_);
+        Handle::operator=(std::move(other));
+        return *this;
+    }
 
     /** Opens a store, which is created and recovered as necessary. Warnings go to standard error. */
     static Result<Store> open(const std::filesystem::path &dir, const StoreOptions &options = {},
@@ -394,10 +409,30 @@ public:
         if (!opened) return opened.error();
         return Store(store);
     }
+    /**
+     * The same, and the warnings of the store and of its work go to logger. A thread calls it, until the store is closed or
+     * destroyed. That thread takes all events, so KLOG_STORE_EVENTS is refused; do not use events, fd or KLOG_CALL_NOTIFY.
+     */
+    static Result<Store> open(const std::filesystem::path &dir, StoreOptions options, const CallOptions &waiting, Logger logger) {
+        if (!logger) return open(dir, options, waiting);
+        if ((options.flags & KLOG_STORE_EVENTS) != 0) return detail::invalid_argument("pass either a logger or KLOG_STORE_EVENTS");
+        auto stop = Cancel::create();
+        if (!stop) return stop.error();
+        options.flags |= KLOG_STORE_EVENTS;
+        auto store = open(dir, options, waiting);
+        if (!store) return store;
+        const auto started = detail::guarded([&] {
+            store->warnings_ = std::make_unique<detail::WarningThread>(store->raw(), std::move(*stop), std::move(logger));
+            return Result<void>();
+        });
+        if (!started) return started.error();
+        return store;
+    }
 
     /** Creates a topic of a KLOG_TOPIC_ kind, or changes what options states. Call it at each start. See klog_store_declare. */
     Result<Topic> topic(std::string_view name, std::uint32_t kind, const TopicOptions &options = {},
                         const CallOptions &waiting = {}) const {
+        if (auto valid = detail::check_terminable("a topic's config", {options.config}); !valid) return valid.error();
         std::string groups;
         for (const std::string &group : options.groups) {
             if (group.empty() || group.find_first_of({',', '\0'}) != std::string::npos) {
@@ -414,7 +449,7 @@ public:
         auto declared = detail::call_with(
             waiting, [&](auto... rest) { return klog_store_declare(raw(), name.data(), name.size(), kind, &opts, rest...); });
         if (!declared) return declared.error();
-        return Topic(raw(), std::string(name));
+        return Topic(raw(), std::string(name), warnings_ ? warnings_->sink() : nullptr);
     }
     /** Deletes a topic with its records, groups and dead letters. */
     Result<void> delete_topic(std::string_view name, const CallOptions &options = {}) const {
@@ -477,8 +512,13 @@ public:
 
     /** Closes the store. Waiting calls of its topics and subscriptions return KLOG_ERR_CLOSED. */
     Result<void> close() {
+        if (warnings_) warnings_->finish();
         return detail::call([&](klog_error *err) { return klog_store_close(release(), err); });
     }
+
+private:
+    /** Null without a logger. As a member it is destroyed before the handle is closed. */
+    std::unique_ptr<detail::WarningThread> warnings_;
 };
 
 } // namespace v0

@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <chrono>
 #include <condition_variable>
-#include <cstdio>
 #include <exception>
 #include <list>
 #include <mutex>
@@ -13,6 +12,7 @@
 
 #include "klog_message.hpp"
 #include "klog_running_job.hpp"
+#include "klog_warnings.hpp"
 
 namespace klog {
 inline namespace v0 {
@@ -42,13 +42,28 @@ inline klog_status status_of_exception() {
 }
 #endif
 
+/** Runs code that allocates or starts a thread. */
+template <class F>
+Result<void> guarded(F &&f) {
+#if defined(__cpp_exceptions)
+    try {
+        return f();
+    } catch (const std::exception &) { // There is no memory or no thread.
+        return Error(KLOG_ERR_NO_MEMORY);
+    }
+#else
+    return f();
+#endif
+}
+
 /** Each worker receives jobs and runs the handler. A supervisor replaces those whose handlers hang, and ends the others after a failure. */
 template <class Handler>
 class Workers {
 public:
     Workers(klog_store store, const Subscription &jobs, std::string_view topic, Handler &handler, const Cancel *cancel,
-            std::chrono::milliseconds time_limit) noexcept
-        : store_(store), jobs_(jobs), topic_(topic), handler_(handler), time_limit_(std::min(time_limit, time_limit_max)) {
+            std::chrono::milliseconds time_limit, WarningSink *warnings) noexcept
+        : store_(store), jobs_(jobs), topic_(topic), handler_(handler), time_limit_(std::min(time_limit, time_limit_max)),
+          warnings_(warnings) {
         waiting_.cancel = cancel;
     }
 
@@ -106,19 +121,6 @@ private:
     static constexpr std::chrono::milliseconds time_limit_max = std::chrono::hours(24 * 365 * 100);
     /** So many more handlers than there are workers may hang after their time limit. */
     static constexpr std::size_t extra_hung_max = 16;
-
-    template <class F>
-    static Result<void> guarded(F &&f) {
-#if defined(__cpp_exceptions)
-        try {
-            return f();
-        } catch (const std::exception &) { // There is no memory or no thread.
-            return Error(KLOG_ERR_NO_MEMORY);
-        }
-#else
-        return f();
-#endif
-    }
 
     /** Keeps the first failure. The caller holds the lock. */
     void note(const Result<void> &done) {
@@ -192,6 +194,7 @@ private:
             for (Worker &worker : workers_) {
                 if (worker.is_watched()) until = std::min(until, replace_if_hung(worker));
             }
+            log_pending_warning(lock);
             const auto is_busy = [](const Worker &worker) { return worker.is_active() && worker.stage != Stage::Receiving; };
             if (!result_ && !is_closed && count(is_busy) == 0) {
                 // The running jobs have finished, and this wakes the workers that wait.
@@ -207,6 +210,16 @@ private:
                 next_check = Clock::now() + job_check_interval;
             }
         }
+    }
+
+    void log_pending_warning(Lock &lock) {
+        if (pending_warning_.empty()) return;
+        lock.unlock();
+        static_cast<void>(guarded([this] {
+            warn(warnings_, std::exchange(pending_warning_, {}));
+            return Result<void>();
+        }));
+        lock.lock();
     }
 
     /** After the stop, a time limit must make no dead letter. */
@@ -265,7 +278,7 @@ private:
                                  " handlers have not returned after their time limit; the last runs the job at offset " +
                                  std::to_string(last.offset) + " of " + std::string(topic_) + "-" + std::to_string(last.partition);
         // The caller gets the error only once the handlers have returned.
-        static_cast<void>(std::fputs(("klog: " + text + "\n").c_str(), stderr));
+        pending_warning_ = text;
         return error_of(KLOG_ERR_TIMED_OUT, 0, text);
     }
 
@@ -278,7 +291,8 @@ private:
             return {handled.status(), handled ? "" : handled.error().what()};
 #if defined(__cpp_exceptions)
         } catch (const std::exception &error) {
-            return {status_of_exception(), error.what()};
+            const char *const reason = error.what();
+            return {status_of_exception(), reason != nullptr ? reason : "unknown exception"};
         } catch (...) {
             return {status_of_exception(), "unknown exception"};
         }
@@ -298,6 +312,9 @@ private:
     std::string_view topic_;
     Handler &handler_;
     std::chrono::milliseconds time_limit_;
+    WarningSink *warnings_;
+    /** Only the supervisor uses it. It is logged without the lock, because a logger may block. */
+    std::string pending_warning_;
     CallOptions waiting_;
     std::size_t hung_max_ = 0;
     std::mutex mutex_;

@@ -11,31 +11,13 @@
 #include <set>
 #include <stdexcept>
 
+#include "store_check.hpp"
+
 namespace {
 
 using namespace std::chrono_literals;
 using Attempts = std::map<std::string, std::string>;
 using std::filesystem::path;
-
-void check(bool condition, const char *what, int line) {
-    if (condition) return;
-    std::fprintf(stderr, "line %d: %s\n", line, what);
-    std::_Exit(1);
-}
-
-template <class T>
-T must(klog::Result<T> result, int line = __builtin_LINE()) {
-    check(result.has_value(), result ? "" : result.error().what(), line);
-    if constexpr (!std::is_void_v<T>) return std::move(*result);
-}
-
-klog::Message present(klog::Result<std::optional<klog::Message>> result, int line = __builtin_LINE()) {
-    if (auto message = must(std::move(result), line)) return *message;
-    check(false, "there is no record", line);
-    std::abort();
-}
-
-#define CHECK(...) check((__VA_ARGS__), #__VA_ARGS__, __LINE__)
 
 klog::Topic queue(const klog::Store &store, const char *name, std::initializer_list<const char *> values) {
     auto topic = must(store.topic(name, KLOG_TOPIC_QUEUE));
@@ -199,7 +181,48 @@ void a_handler_may_use_space_that_a_full_queue_leaves(const klog::Store &store) 
     CHECK(sent == KLOG_OK && send() == KLOG_ERR_LOG_FULL);
 }
 
-void hung_handlers_are_replaced_up_to_a_bound(const klog::Store &store) {
+klog::Store logging_to(const path &dir, std::string &logged) {
+    return must(klog::Store::open(dir, {}, {}, [&logged](std::string_view warning) {
+        logged.append(warning).append("\n");
+#if defined(__cpp_exceptions)
+        throw std::runtime_error("a logger may fail");
+#endif
+    }));
+}
+
+void the_logger_has_every_warning_when_its_store_ends(const path &dir) {
+    CHECK(klog::Store::open(dir, {KLOG_STORE_EVENTS}, {}, [](std::string_view) {}).status() == KLOG_ERR_INVALID_ARGUMENT);
+    for (const std::string end : {"closed", "replaced", "destroyed"}) {
+        std::string logged;
+        {
+            auto store = logging_to(dir, logged);
+            const auto reject = [](const klog::Message &job) { return job.reject("no\troute"); };
+            must(queue(store, end.c_str(), {"a"}).work("g", 1, reject, {KLOG_SUBSCRIBE_STOP_AT_END}));
+            if (end == "closed") must(store.close());
+            if (end == "replaced") store = klog::Store();
+        }
+        CHECK(logged == "group g: attempt 1 of the job at offset 0 of " + end + "-0 failed, so it is a dead letter: no\troute\n");
+    }
+}
+
+void a_nul_shortens_no_path_and_no_text_of_a_transaction(const klog::Store &store, const path &dir) {
+    const std::string nul("\0x", 2);
+    const path cut = dir.native() + nul;
+    const auto is_refused = [](const auto &started) { return !started || !started->wait(); };
+    std::filesystem::create_directories(dir / "from");
+    CHECK(!klog::Manager::open(cut) && !klog::Store::open(cut) && !store.backup(cut));
+    CHECK(is_refused(klog::Job::verify((dir / "from").native() + nul)));
+    CHECK(is_refused(klog::Job::backup(dir / "from", (dir / "to").native() + nul)));
+    CHECK(is_refused(klog::Job::backup(dir / "from", (dir / "to").native() + nul, 0)) && !std::filesystem::exists(dir / "to"));
+    const auto topic = queue(store, "nul", {});
+    const auto schedule = [&](klog::Tx &tx) { CHECK(!tx.send_later(topic, "k", "v", klog::When::cron("@daily" + nul), "a")); };
+    const auto cancel = [&](klog::Tx &tx) { static_cast<void>(tx.cancel_send(topic, "a" + nul)); };
+    CHECK(store.update(schedule).status() == KLOG_ERR_INVALID_ARGUMENT && store.update(cancel).status() == KLOG_ERR_INVALID_ARGUMENT);
+}
+
+void hung_handlers_are_replaced_up_to_a_bound(const path &dir) {
+    std::string logged;
+    auto store = logging_to(dir, logged);
     auto jobs = queue(store, "hanging", {});
     for (int n = 0; n < 50; ++n) must(jobs.send(std::nullopt, "v"));
     std::atomic<int> started{0};
@@ -211,6 +234,8 @@ void hung_handlers_are_replaced_up_to_a_bound(const klog::Store &store) {
     const auto worked = jobs.work("g", 16, hang, {0, KLOG_START_EARLIEST, 0, 1, {0ms}, 10ms});
     CHECK(worked.status() == KLOG_ERR_TIMED_OUT && worked.error().message().find("of hanging-0") != std::string::npos);
     CHECK(started >= 32 && started < 48);
+    must(store.close());
+    CHECK(logged.find(worked.error().message()) != std::string::npos);
 }
 
 void the_handler_of_a_discarded_job_is_replaced(const klog::Store &store) {
@@ -432,7 +457,9 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     a_batch_is_acknowledged_on_all_partitions(store);
     for (const auto time_limit : {0ms, 3600000ms}) each_outcome_has_the_effect_in_the_table(store, argv[2], time_limit);
     a_handler_may_use_space_that_a_full_queue_leaves(store);
-    hung_handlers_are_replaced_up_to_a_bound(store);
+    the_logger_has_every_warning_when_its_store_ends(dir / "logged");
+    a_nul_shortens_no_path_and_no_text_of_a_transaction(store, dir / "nul");
+    hung_handlers_are_replaced_up_to_a_bound(dir / "hanging");
 #if defined(__cpp_exceptions)
     an_exception_that_leaves_a_receive_loop_costs_an_attempt(store);
 #endif

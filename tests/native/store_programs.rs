@@ -84,3 +84,21 @@ fn the_cpp_store_works_with_exceptions_under_the_sanitizers() {
     let is_skipped = skip::is_skipped("sanitizers");
     run_cpp_store(if is_skipped { &[] } else { &SANITIZERS });
 }
+
+#[test]
+fn each_case_of_the_shared_tables_has_its_result_in_cpp() {
+    let scratch = scratch();
+    let source = Path::new(ROOT).join("tests/cpp/store_tables.cpp");
+    let tables = ["arguments", "waits", "shutdown"]
+        .map(|name| format!("{ROOT}/tests/data/store-{name}.txt"));
+    let mut program = Command::new(compile(scratch.path(), &source, &[]));
+    run(program.arg(scratch.path()).args(tables));
+}
+
+#[test]
+fn cpp_work_outlasts_a_stopped_owner() {
+    let scratch = scratch();
+    let source = Path::new(ROOT).join("tests/cpp/stopped_owner.cpp");
+    let mut program = Command::new(compile(scratch.path(), &source, &[]));
+    run(program.arg(scratch.path().join("data")));
+}
