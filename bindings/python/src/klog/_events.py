@@ -139,7 +139,7 @@ class Events:
 
     def _hand_over(self, message: str) -> bool:
         for claimed, text in self._claims.copy().items():
-            if text in message and self._claims.pop(claimed, None):
+            if text in message and self._claims.pop(claimed, None) is not None:
                 claimed.put(message)
                 return True
         return False
