@@ -24,7 +24,7 @@ pid_t start_owner(const char *dir) {
     if (owner == 0) {
         close(alive[1]);
         const auto store = must(klog::Store::open(dir));
-        _exit(write(ready[1], &byte, 1) == 1 && read(alive[0], &byte, 1) == 0 ? 0 : 1);
+        _exit(store && write(ready[1], &byte, 1) == 1 && read(alive[0], &byte, 1) == 0 ? 0 : 1);
     }
     close(ready[1]);
     CHECK(owner > 0 && read(ready[0], &byte, 1) == 1);
