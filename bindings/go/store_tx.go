@@ -17,7 +17,7 @@ type Tx struct {
 	store  *Store
 	c      C.klog_txn
 	failed error
-	turns  turns
+	turns  *turns
 }
 
 // Update runs fn, and stores what it sends and acknowledges as one atomic write. If a key that fn got has changed
@@ -31,7 +31,7 @@ func (s *Store) Update(ctx context.Context, fn func(*Tx) error) error {
 
 // update calls onCommit after the write is stored, while the transaction is still open.
 func (s *Store) update(ctx context.Context, fn func(*Tx) error, onCommit func(C.klog_txn) error) error {
-	tx, err := &Tx{ctx: ctx, store: s, turns: turns{lines: &s.lines}}, cError()
+	tx, err := &Tx{ctx: ctx, store: s, turns: &turns{lines: &s.lines}}, cError()
 	if status := C.klog_txn_begin(s.c, &tx.c, &err); status != C.KLOG_OK {
 		return newError(status, &err)
 	}
