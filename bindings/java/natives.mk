@@ -31,10 +31,11 @@ endif
 # What is made of klog.h: its layout, and what calls its functions.
 MADE := $(OUT)/generated-sources/header/io/klog
 LAYOUT := $(MADE)/Layout.java
+BLOCKING := $(MADE)/BlockingFunctions.java
 FUNCTIONS := $(MADE)/Functions.java $(MADE)/JniFunctions.java $(OUT)/generated-sources/ffm/io/klog/FfmFunctions.java
 
 .PHONY: all library archive always
-all: $(if $(KLOG_NATIVES_BUILT),,library) $(LAYOUT) $(FUNCTIONS)
+all: $(if $(KLOG_NATIVES_BUILT),,library) $(LAYOUT) $(FUNCTIONS) $(BLOCKING)
 	@# Else the summary of the next run counts the failures of the last one.
 	@rm -rf $(OUT)/failsafe-reports
 
@@ -54,6 +55,11 @@ $(OUT)/functions.inc: AS := c
 $(FUNCTIONS) $(OUT)/functions.inc: src/main/c/functions.awk $(ROOT)/include/klog.h
 	mkdir -p $(dir $@)
 	awk -v as=$(AS) -f src/main/c/functions.awk $(ROOT)/include/klog.h > $@.new
+	mv $@.new $@
+
+$(BLOCKING): src/main/c/blocking.awk $(ROOT)/include/klog.h
+	mkdir -p $(dir $@)
+	awk -f src/main/c/blocking.awk $(ROOT)/include/klog.h > $@.new
 	mv $@.new $@
 
 $(OBJECT): src/main/c/klogjni.c $(OUT)/functions.inc $(ROOT)/include/klog.h

@@ -161,4 +161,8 @@ public final class AppendOptions {
         frame.inLong(Layout.APPEND_OPTIONS_EXPECTED_LOG_END, o.expectedLogEnd);
         return address;
     }
+
+    static boolean asksForSync(AppendOptions options) {
+        return options != null && options.durability == Durability.FSYNC;
+    }
 }

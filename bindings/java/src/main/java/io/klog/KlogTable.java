@@ -67,7 +67,8 @@ public final class KlogTable implements AutoCloseable {
         Objects.requireNonNull(key, "key");
         Frame frame = Frame.take();
         try {
-            int status = Library.calls().tableAppendIfPacked(handle.id, log.id(frame), frame.put(key), key.length, expectedOffset,
+            Backend calls = Library.appendCalls(log.parksInAppend(options));
+            int status = calls.tableAppendIfPacked(handle.id, log.id(frame), frame.put(key), key.length, expectedOffset,
                     batch.packed(frame), batch.sizeInBytes(), AppendOptions.in(frame, options), frame.out(Layout.APPEND_RESULT_SIZE),
                     frame.error());
             return KlogLog.appended(status, frame);

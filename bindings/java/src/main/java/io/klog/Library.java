@@ -5,7 +5,19 @@ final class Library {
     private Library() {
     }
 
+    /** The functions for the current thread. A virtual thread does not hold its carrier in those that block. */
     static Backend calls() {
+        Backend direct = directCalls();
+        return VirtualThreadCalls.isCurrentVirtual() ? VirtualThreadCalls.Backends.DEFAULT : direct;
+    }
+
+    /** As {@link #calls}, for an append. The argument is from {@link KlogLog#parksInAppend}. */
+    static Backend appendCalls(boolean parks) {
+        return parks ? VirtualThreadCalls.Backends.SYNCING : directCalls();
+    }
+
+    /** The functions, which run on the calling thread. */
+    static Backend directCalls() {
         Backend calls = Loaded.CALLS;
         if (calls == null) {
             // A new error each time, with all that is known: the first one may have been swallowed somewhere.

@@ -10,12 +10,13 @@ import java.util.function.BiFunction;
  * A directory of durable queues, rings, histories and tables. Several processes may open it at once.
  *
  * <p>A store, its topics, subscriptions and messages are thread-safe, even against a concurrent close. Waits for records or
- * space are interruptible, and do not pin virtual threads.
+ * space are interruptible. No wait holds the carrier of a virtual thread.
  */
 public final class Store implements AutoCloseable {
     final Handle handle;
     final Handle.Children subscriptions = new Handle.Children();
     final StoreEvents events;
+    final KeyGates keyGates = new KeyGates();
     private final ReentrantLock closing = new ReentrantLock();
 
     private Store(long id, boolean logWarnings) {

@@ -86,8 +86,10 @@ public final class Tx {
      */
     public Message get(Topic topic, byte[] key) {
         checkSame(topic.store);
-        return new MessageReader(store, (frame, call, out, buffer) -> Library.calls().txnGetPacked(id, frame.put(topic.name()),
-                frame.length(), frame.put(key), key.length, call, out, buffer.address, buffer.capacity(), frame.error())).get(deadline);
+        MessageReader reader = new MessageReader(store, (frame, call, out, buffer) -> Library.calls().txnGetPacked(id,
+                frame.put(topic.name()), frame.length(), frame.put(key), key.length, call, out, buffer.address, buffer.capacity(),
+                frame.error()));
+        return store.keyGates.read(topic, key, deadline, () -> reader.get(deadline));
     }
 
     /**
@@ -135,7 +137,7 @@ public final class Tx {
      */
     public List<Message> readKey(Topic topic, byte[] key, long start, int limit) {
         checkSame(topic.store);
-        return Pages.ofKey(topic, id, key, start).take(limit, deadline);
+        return store.keyGates.read(topic, key, deadline, () -> Pages.ofKey(topic, id, key, start).take(limit, deadline));
     }
 
     /**

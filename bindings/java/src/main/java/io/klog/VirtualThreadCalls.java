@@ -1,0 +1,91 @@
+package io.klog;
+
+import java.lang.invoke.MethodHandle;
+import java.lang.invoke.MethodHandles;
+import java.lang.invoke.MethodType;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Method;
+import java.lang.reflect.Proxy;
+import java.util.Arrays;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.Map;
+import java.util.Set;
+import java.util.function.Predicate;
+
+/**
+ * The backend of virtual threads. A native call holds the thread's carrier, so a function that blocks runs on a platform thread
+ * while the virtual thread parks. Only numbers are passed between the two; the caller prepares and reads the call's memory.
+ */
+final class VirtualThreadCalls implements InvocationHandler {
+    /** Thread.isVirtual, or null before Java 19. */
+    private static final MethodHandle IS_VIRTUAL = findIsVirtual();
+
+    private final Map<Method, CallLane> lanes = new HashMap<>();
+
+    private VirtualThreadCalls(Predicate<String> blocks) {
+        for (Method function : Functions.class.getMethods()) {
+            if (blocks.test(function.getName())) {
+                lanes.put(function, new CallLane());
+            }
+        }
+    }
+
+    /** Initialized by the first call of a virtual thread. */
+    static final class Backends {
+        /** Moves the functions that block. */
+        static final Backend DEFAULT = create(blockingNames()::contains);
+        /** Moves every function. It is for appends that sync, which only their caller can recognize. */
+        static final Backend SYNCING = create(name -> true);
+
+        private Backends() {
+        }
+
+        private static Backend create(Predicate<String> blocks) {
+            return (Backend) Proxy.newProxyInstance(Backend.class.getClassLoader(), new Class<?>[] {Backend.class},
+                    new VirtualThreadCalls(blocks));
+        }
+
+        private static Set<String> blockingNames() {
+            Set<String> names = new HashSet<>(Arrays.asList(BlockingFunctions.NAMES));
+            // These have a lower cost class, but sync when they create a log or append the queued records.
+            names.addAll(Arrays.asList("logOpen", "appenderClose"));
+            // A program's threads call these only with a timeout of 0, and wait in Java.
+            names.removeAll(Arrays.asList("wait", "waitForSpace", "jobWait", "cleanAwait", "eventsPoll"));
+            return names;
+        }
+    }
+
+    private static MethodHandle findIsVirtual() {
+        try {
+            return MethodHandles.publicLookup().findVirtual(Thread.class, "isVirtual", MethodType.methodType(boolean.class));
+        } catch (ReflectiveOperationException absent) {
+            return null;
+        }
+    }
+
+    static boolean isCurrentVirtual() {
+        try {
+            return IS_VIRTUAL != null && (boolean) IS_VIRTUAL.invokeExact(Thread.currentThread());
+        } catch (Throwable failure) {
+            throw StoreCall.unchecked(failure);
+        }
+    }
+
+    @Override
+    public Object invoke(Object proxy, Method function, Object[] arguments) {
+        CallLane lane = lanes.get(function);
+        return lane == null ? call(function, arguments) : lane.run(() -> call(function, arguments));
+    }
+
+    private static Object call(Method function, Object[] arguments) {
+        try {
+            return function.invoke(Library.directCalls(), arguments);
+        } catch (InvocationTargetException failed) {
+            throw StoreCall.unchecked(failed.getCause());
+        } catch (IllegalAccessException impossible) {
+            throw new AssertionError(impossible);
+        }
+    }
+}
