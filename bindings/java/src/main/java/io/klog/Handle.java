@@ -9,7 +9,6 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.LongConsumer;
 import java.util.logging.Level;
-import java.util.logging.Logger;
 
 /**
  * A handle of the library, and the object of Java's that has it. It is closed once, by the object or with its manager.
@@ -94,7 +93,7 @@ final class Handle extends PhantomReference<Object> {
         for (Reference<?> next = COLLECTED.poll(); next != null; next = COLLECTED.poll()) {
             Handle handle = (Handle) next;
             if (OPEN.remove(handle) && LEAKED.incrementAndGet() == 1) {
-                Logger.getLogger("io.klog").log(Level.WARNING, "a " + handle.what + " was not closed before it was collected; "
+                Loggers.of(null).log(Level.WARNING, "a " + handle.what + " was not closed before it was collected; "
                         + (handle.opened == null ? "-Dklog.debug=true tells where it was opened; " : "")
                         + "further ones are only counted (Klog.leaks())", handle.opened);
             }

@@ -79,7 +79,7 @@ public final class KlogManager implements AutoCloseable {
             frame.check(Library.calls().managerOpen(in, frame.number(), frame.error()));
             long id = frame.numberValue();
             boolean readOnly = (options.flags & (Layout.OPEN_READ_ONLY | Layout.OPEN_CONSUMER)) != 0;
-            return new KlogManager(id, options.logWarnings ? Warnings.start(id, readOnly) : null);
+            return new KlogManager(id, options.logWarnings ? Warnings.start(id, readOnly, Loggers.of(options.logger)) : null);
         } finally {
             frame.give();
             KlogConfig.close(config);

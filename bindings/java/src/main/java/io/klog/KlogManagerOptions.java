@@ -15,6 +15,7 @@ public final class KlogManagerOptions {
     long nowMs;
     long brokerEpoch;
     boolean logWarnings = true;
+    KlogLogger logger;
 
     /**
      * Names the directories. Without any, those of {@code log.dirs} in the configuration are opened.
@@ -100,7 +101,7 @@ public final class KlogManagerOptions {
     }
 
     /**
-     * Logs the manager's warnings to the java.util.logging logger {@code io.klog}. It is on by default. A daemon thread logs
+     * Logs the manager's warnings to its {@link #logger}. It is on by default. A daemon thread logs
      * them, and {@link KlogManager#close()} waits for it. Without logging, the manager keeps a bounded number of warnings
      * for the first stream from {@link KlogManager#events}.
      *
@@ -109,6 +110,17 @@ public final class KlogManagerOptions {
      */
     public KlogManagerOptions logWarnings(boolean on) {
         logWarnings = on;
+        return this;
+    }
+
+    /**
+     * Sets where warnings are logged.
+     *
+     * @param logger null, the default, for the java.util.logging logger {@code io.klog}
+     * @return this
+     */
+    public KlogManagerOptions logger(KlogLogger logger) {
+        this.logger = logger;
         return this;
     }
 

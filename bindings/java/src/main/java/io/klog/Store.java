@@ -17,12 +17,14 @@ public final class Store implements AutoCloseable {
     final Handle.Children subscriptions = new Handle.Children();
     final StoreEvents events;
     final KeyGates keyGates = new KeyGates();
+    final KlogLogger logger;
     private final ReentrantLock closing = new ReentrantLock();
 
-    private Store(long id, boolean logWarnings) {
+    private Store(long id, StoreOptions options) {
+        logger = Loggers.of(options.logger);
         handle = new Handle(this, id, null, store -> Call.run((calls, frame) -> calls.storeClose(store, frame.error())));
         try {
-            events = new StoreEvents(id, logWarnings);
+            events = new StoreEvents(id, options.logWarnings ? logger : null);
         } catch (OutOfMemoryError noThread) {
             handle.close();
             throw noThread;
@@ -52,7 +54,7 @@ public final class Store implements AutoCloseable {
         StoreOptions with = options == null ? new StoreOptions() : options;
         long id = StoreCall.interruptibly(with.openTimeout, (calls, frame, call) ->
                 calls.storeOpen(frame.put(dir.toString()), frame.length(), with.in(frame), call, frame.number(), frame.error()));
-        return new Store(id, with.logWarnings);
+        return new Store(id, with);
     }
 
     /**

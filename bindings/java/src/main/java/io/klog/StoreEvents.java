@@ -22,7 +22,8 @@ final class StoreEvents {
     private static final int MAX_WARNINGS = 1000;
 
     private final long store;
-    private final boolean logWarnings;
+    /** Null if warnings are not logged. */
+    private final KlogLogger output;
     private final Thread thread = new Thread(this::run, "klog-store");
     private final Thread logger = new Thread(this::log, "klog-store-warnings");
     /** An empty element ends the logger. */
@@ -32,9 +33,9 @@ final class StoreEvents {
     /** Why the thread has ended. */
     private volatile Status ended;
 
-    StoreEvents(long store, boolean logWarnings) {
+    StoreEvents(long store, KlogLogger output) {
         this.store = store;
-        this.logWarnings = logWarnings;
+        this.output = output;
         for (Thread each : new Thread[] {thread, logger}) {
             each.setDaemon(true);
             each.setContextClassLoader(null);
@@ -49,7 +50,7 @@ final class StoreEvents {
                 if (!warning.isPresent()) {
                     return;
                 }
-                Warnings.log(Level.WARNING, warning.get(), null);
+                output.log(Level.WARNING, warning.get(), null);
             } catch (InterruptedException ignored) {
                 // Only the store's close ends this thread.
             }
@@ -89,7 +90,7 @@ final class StoreEvents {
             records(Lines.name(event[1])).wake();
         } else if (event[0].equals("space")) {
             space.wake();
-        } else if (event[0].equals("warning") && logWarnings && warnings.size() < MAX_WARNINGS) {
+        } else if (event[0].equals("warning") && output != null && warnings.size() < MAX_WARNINGS) {
             warnings.add(Optional.of(event[1]));
         }
     }

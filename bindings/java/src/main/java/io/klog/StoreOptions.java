@@ -5,6 +5,7 @@ import java.time.Duration;
 /** Options of {@link Store#open}. */
 public final class StoreOptions {
     boolean logWarnings = true;
+    KlogLogger logger;
     Duration openTimeout;
     private int flags = Layout.STORE_EVENTS;
     private long maxBytes;
@@ -69,13 +70,24 @@ public final class StoreOptions {
     }
 
     /**
-     * Sets whether warnings go to the java.util.logging logger {@code io.klog}.
+     * Sets whether warnings go to the {@link #logger}.
      *
      * @param on true by default
      * @return this
      */
     public StoreOptions logWarnings(boolean on) {
         logWarnings = on;
+        return this;
+    }
+
+    /**
+     * Sets where warnings and the exceptions of handlers are logged.
+     *
+     * @param logger null, the default, for the java.util.logging logger {@code io.klog}
+     * @return this
+     */
+    public StoreOptions logger(KlogLogger logger) {
+        this.logger = logger;
         return this;
     }
 

@@ -401,8 +401,8 @@ public final class Topic {
      * Runs a handler for each record, on new threads, until the calling thread is interrupted. Other processes may work in the
      * same group. Records with one key run one at a time and in order.
      *
-     * <p>Running jobs are finished, not interrupted; only their waits for space end. Failed attempts are logged to {@code
-     * io.klog} at a bounded rate, and the first exception of each class with its stack trace.
+     * <p>Running jobs are finished, not interrupted; only their waits for space end. Failed attempts are logged to the
+     * store's logger at a bounded rate, and the first exception of each class with its stack trace.
      *
      * <p>A handler is interrupted at its {@link SubscribeOptions#timeLimit}, and when another thread or process retries or discards
      * its job. If it still runs a second later, another thread replaces it. If 16 more handlers hang after their time limit than there

@@ -9,15 +9,12 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.logging.Level;
-import java.util.logging.Logger;
 
 /**
  * The daemon thread that logs a manager's warnings. It has no reference to the {@link KlogManager}, and ends when that is
  * closed or garbage collected.
  */
 final class Warnings {
-    /** Held strongly, so that a level or a handler that the program sets is not collected with the logger. */
-    private static final Logger LOGGER = Logger.getLogger("io.klog");
     private static final Set<EventType> FAILURES = EnumSet.of(EventType.LOAD_FAILED, EventType.DIR_OFFLINE, EventType.TASK_FAILED);
     private static final int MASK = EventType.LOST.code() | EventType.RECOVERED.code() | EventType.REPAIRED.code()
             | EventType.CONFIG.code() | EventType.LOAD_FAILED.code() | EventType.DIR_OFFLINE.code() | EventType.TASK_FAILED.code();
@@ -27,19 +24,21 @@ final class Warnings {
     private final Thread thread = new Thread(this::run, "klog-warnings");
     private final CountDownLatch done = new CountDownLatch(1);
     private final boolean readOnly;
+    private final KlogLogger logger;
     private long stream;
     private long cancel;
     private volatile boolean stopped;
 
-    private Warnings(boolean readOnly) {
+    private Warnings(boolean readOnly, KlogLogger logger) {
         this.readOnly = readOnly;
+        this.logger = logger;
     }
 
     /** Starts logging. Returns null if the process is out of handles or threads; the manager works without it. */
-    static Warnings start(long manager, boolean readOnly) {
+    static Warnings start(long manager, boolean readOnly, KlogLogger logger) {
         // A read-only manager recovers in memory only, which is normal beside a running owner. Its reads report corruption.
         int mask = readOnly ? MASK & ~EventType.RECOVERED.code() : MASK;
-        Warnings warnings = new Warnings(readOnly);
+        Warnings warnings = new Warnings(readOnly, logger);
         HANDLES.addAndGet(2);
         try {
             warnings.cancel = Call.number((calls, frame) -> calls.cancelCreate(frame.number(), frame.error()));
@@ -50,7 +49,7 @@ final class Warnings {
             return warnings;
         } catch (KlogException | OutOfMemoryError failure) {
             warnings.release();
-            LOGGER.log(Level.WARNING, "klog cannot log warnings", failure);
+            logger.log(Level.WARNING, "klog cannot log warnings", failure);
             return null;
         }
     }
@@ -116,17 +115,7 @@ final class Warnings {
         if (readOnly && event.type() == EventType.REPAIRED && event.offset() < 0) {
             return;
         }
-        log(FAILURES.contains(event.type()) ? Level.SEVERE : Level.WARNING, message(event), null);
-    }
-
-    static void log(Level level, String message, Throwable thrown) {
-        try {
-            LOGGER.logp(level, null, null, message, thrown);
-        } catch (RuntimeException failure) {
-            // A handler that throws must not end the logging of later warnings.
-            Thread thread = Thread.currentThread();
-            thread.getUncaughtExceptionHandler().uncaughtException(thread, failure);
-        }
+        logger.log(FAILURES.contains(event.type()) ? Level.SEVERE : Level.WARNING, message(event), null);
     }
 
     /** Formats an event as "kind: text (log=..., dir=...)", without the fields that do not apply. */

@@ -235,11 +235,20 @@ final class Workers {
                 job.postpone(FULL_STORE_DELAY);
             } else {
                 Level first = thrown instanceof Error ? Level.SEVERE : Level.WARNING;
-                Warnings.log(traced.add(thrown.getClass()) ? first : Level.FINE, "a handler failed: " + job, thrown);
-                job.retry(thrown.toString());
+                job.store.logger.log(traced.add(thrown.getClass()) ? first : Level.FINE, "a handler failed: " + job, thrown);
+                job.retry(describe(thrown));
             }
         } catch (NotHeldException ignored) {
             // The handler has answered, or the job is no longer its own.
+        }
+    }
+
+    /** An exception whose message cannot be computed costs an attempt like any other. */
+    private static String describe(Throwable thrown) {
+        try {
+            return thrown.toString();
+        } catch (RuntimeException | Error unprintable) {
+            return thrown.getClass().getName();
         }
     }
 
