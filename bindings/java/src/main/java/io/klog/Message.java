@@ -6,6 +6,8 @@ import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.Collection;
 import java.util.List;
+import java.util.Objects;
+import java.util.concurrent.Executor;
 
 /** A record that a {@link Store} returns. The caller may keep it. An interrupt does not affect its answers, such as {@link #ack}. */
 public final class Message {
@@ -13,6 +15,8 @@ public final class Message {
     private static final long ANSWER_TIMEOUT_MS = -1;
 
     final Store store;
+    /** Null unless {@link Topic#work} has passed this record to a handler. */
+    volatile HandlerScope scope;
     private final RecordCopy record;
     private final byte[] delivery;
     private final long missed;
@@ -180,6 +184,24 @@ public final class Message {
      */
     public void postpone(Duration delay) {
         nack(Layout.NACK_POSTPONE, delay.isNegative() ? 0 : StoreCall.millis(delay), null);
+    }
+
+    /**
+     * Returns an executor for the subtasks of this job's handler. Until the handler returns, their sends may use the space that
+     * a full queue leaves to its consumers, and stop waiting when {@link Topic#work} stops. A thread that the handler starts
+     * needs no such executor.
+     *
+     * @param pool runs the tasks
+     * @return an executor that passes each task to the pool
+     * @throws IllegalStateException if this record is not a job of {@link Topic#work}
+     */
+    public Executor executor(Executor pool) {
+        Objects.requireNonNull(pool, "pool");
+        HandlerScope job = scope;
+        if (job == null) {
+            throw new IllegalStateException("only a job of Topic.work has subtasks");
+        }
+        return task -> pool.execute(() -> job.run(task));
     }
 
     private void nack(int how, long delayMs, String reason) {

@@ -2,6 +2,7 @@ package io.klog;
 
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.concurrent.ThreadFactory;
 
 /** Options of {@link Topic#subscribe} and {@link Topic#work}. By default a plain reader or a new group starts at the oldest record. */
 public final class SubscribeOptions {
@@ -10,6 +11,7 @@ public final class SubscribeOptions {
     private long startAt;
     private int attempts;
     long timeLimitMs;
+    ThreadFactory threadFactory;
     private long[] delaysMs = {};
 
     /** Creates the defaults. */
@@ -117,6 +119,18 @@ public final class SubscribeOptions {
      */
     public SubscribeOptions timeLimit(Duration limit) {
         timeLimitMs = limit == null ? 0 : StoreCall.millis(limit);
+        return this;
+    }
+
+    /**
+     * For {@link Topic#work}, sets what creates the workers' threads, such as {@code Thread.ofVirtual().factory()}. With a {@link
+     * #timeLimit} it should create daemon threads, so that a hung handler does not keep the process alive.
+     *
+     * @param factory null, the default, for platform threads that are named after the topic and the group
+     * @return this
+     */
+    public SubscribeOptions threadFactory(ThreadFactory factory) {
+        threadFactory = factory;
         return this;
     }
 

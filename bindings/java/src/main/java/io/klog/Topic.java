@@ -404,6 +404,8 @@ public final class Topic {
      * <p>Running jobs are finished, not interrupted; only their waits for space end. Failed attempts are logged to the
      * store's logger at a bounded rate, and the first exception of each class with its stack trace.
      *
+     * <p>Until the handler returns, the threads that it starts send as it does. For a thread pool, see {@link Message#executor}.
+     *
      * <p>A handler is interrupted at its {@link SubscribeOptions#timeLimit}, and when another thread or process retries or discards
      * its job. If it still runs a second later, another thread replaces it. If 16 more handlers hang after their time limit than there
      * are workers, the call fails with {@link Status#TIMED_OUT}. A failure after the call was told to stop makes no dead letter.
@@ -449,8 +451,8 @@ public final class Topic {
         Signal cancelled = cancel == null ? new Signal() : cancel.signal;
         try (CancelToken stop = new CancelToken(); Subscription jobs = subscribeWorkers(group, options, cancelled)) {
             if (jobs != null) {
-                long timeLimitMs = options == null ? 0 : options.timeLimitMs;
-                new Workers("klog-" + name + "-" + group, jobs, handler, cancelled, stop, timeLimitMs).run(workers);
+                SubscribeOptions with = options == null ? new SubscribeOptions() : options;
+                new Workers("klog-" + name + "-" + group, jobs, handler, cancelled, stop, with).run(workers);
             }
         }
     }

@@ -7,17 +7,16 @@ import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.ReentrantLock;
-import java.util.function.Predicate;
 import java.util.function.Consumer;
+import java.util.function.Predicate;
 import java.util.logging.Level;
 
 /** The threads of one call of {@link Topic#work}. When one ends, all do. The calling thread supervises them. */
 final class Workers {
-    /** Set on a worker's thread. */
-    private static final ThreadLocal<Workers> CURRENT = new ThreadLocal<>();
     private static final Duration FULL_STORE_DELAY = Duration.ofMillis(100);
     /** A chain of causes can be circular. */
     private static final int MAX_CAUSES = 16;
@@ -33,6 +32,7 @@ final class Workers {
     private final CancelToken stop;
     /** 0 for none. */
     private final long timeLimitMs;
+    private final ThreadFactory threads;
     /** One worker waits at a time, so that a record does not wake them all. */
     private final ReentrantLock turn = new ReentrantLock();
     private final AtomicReference<Throwable> failure = new AtomicReference<>();
@@ -45,28 +45,38 @@ final class Workers {
     private final Set<Class<?>> traced = ConcurrentHashMap.newKeySet();
 
     private final class Worker {
-        final Thread thread = new Thread(() -> work(this), name + "-" + started++);
+        final Thread thread = threads.newThread(() -> work(this));
         /** Its latest job, or null. */
         volatile RunningJob running;
     }
 
-    Workers(String name, Subscription jobs, Topic.Handler handler, Signal cancel, CancelToken stop, long timeLimitMs) {
+    Workers(String name, Subscription jobs, Topic.Handler handler, Signal cancel, CancelToken stop, SubscribeOptions options) {
         this.name = name;
         this.jobs = jobs;
         this.handler = handler;
         this.cancel = cancel;
         this.stop = stop;
-        this.timeLimitMs = timeLimitMs;
+        timeLimitMs = options.timeLimitMs;
+        threads = options.threadFactory == null ? this::newThread : options.threadFactory;
     }
 
-    /** On a worker's thread, the token that is cancelled when its workers stop. Otherwise null. */
+    private Thread newThread(Runnable work) {
+        Thread thread = new Thread(work, name + "-" + started++);
+        // A handler that hangs after its time limit must not keep the process alive.
+        if (timeLimitMs > 0) {
+            thread.setDaemon(true);
+        }
+        return thread;
+    }
+
+    /** In a {@link HandlerScope}, the token that is cancelled when its workers stop. Otherwise null. */
     static CancelToken currentStop() {
-        Workers current = CURRENT.get();
+        Workers current = HandlerScope.currentWorkers();
         return current == null ? null : current.stop;
     }
 
     static boolean isCurrentStopping() {
-        Workers current = CURRENT.get();
+        Workers current = HandlerScope.currentWorkers();
         return current != null && current.isStopping();
     }
 
@@ -95,9 +105,8 @@ final class Workers {
 
     private void startWorker() {
         Worker worker = new Worker();
-        // A handler that hangs after its time limit must not keep the process alive.
-        if (timeLimitMs > 0) {
-            worker.thread.setDaemon(true);
+        if (worker.thread == null) {
+            throw new IllegalStateException("the thread factory of " + name + " refused to create a thread");
         }
         worker.thread.start();
         workers.add(worker);
@@ -179,24 +188,38 @@ final class Workers {
     }
 
     private void work(Worker worker) {
-        CURRENT.set(this);
         try {
             for (Message job = next(); job != null; job = next()) {
-                RunningJob running = new RunningJob(job);
-                worker.running = running;
-                RunningJob.CURRENT.set(running);
-                Throwable thrown = handle(job);
-                if (!running.settle()) {
+                if (!runJob(worker, job)) {
                     return;
-                }
-                if (!running.isRevoked()) {
-                    answer(job, thrown);
                 }
             }
         } catch (RuntimeException | Error failed) {
             failure.compareAndSet(null, failed);
         }
         stop.cancel();
+    }
+
+    /** Returns false if the worker was replaced meanwhile. */
+    private boolean runJob(Worker worker, Message job) {
+        RunningJob running = new RunningJob(job);
+        worker.running = running;
+        RunningJob.CURRENT.set(running);
+        HandlerScope scope = new HandlerScope(this);
+        job.scope = scope;
+        scope.enter();
+        try {
+            Throwable thrown = handle(job);
+            if (!running.settle()) {
+                return false;
+            }
+            if (!running.isRevoked()) {
+                answer(job, thrown);
+            }
+            return true;
+        } finally {
+            scope.end();
+        }
     }
 
     private Message next() {

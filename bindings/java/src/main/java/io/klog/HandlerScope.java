@@ -1,0 +1,45 @@
+package io.klog;
+
+/**
+ * Marks the threads that act for a running job: its worker, the threads that the handler starts, and the tasks of {@link
+ * Message#executor}. Their sends may use the space that a queue reserves for consumers, and stop waiting when the workers stop.
+ *
+ * <p>A scope ends with its job, because a thread that a handler happens to start, as in a pool, may later serve other callers.
+ */
+final class HandlerScope {
+    private static final ThreadLocal<HandlerScope> CURRENT = new InheritableThreadLocal<>();
+
+    /** Null after the job. */
+    private volatile Workers workers;
+
+    HandlerScope(Workers workers) {
+        this.workers = workers;
+    }
+
+    /** The workers of the job that this thread acts for, or null. */
+    static Workers currentWorkers() {
+        HandlerScope scope = CURRENT.get();
+        return scope == null ? null : scope.workers;
+    }
+
+    /** Makes this thread act for the job. Returns its previous scope, or null. */
+    HandlerScope enter() {
+        HandlerScope previous = CURRENT.get();
+        CURRENT.set(this);
+        return previous;
+    }
+
+    /** Runs a task in this scope, on a thread that also runs others. */
+    void run(Runnable task) {
+        HandlerScope previous = enter();
+        try {
+            task.run();
+        } finally {
+            CURRENT.set(previous);
+        }
+    }
+
+    void end() {
+        workers = null;
+    }
+}
