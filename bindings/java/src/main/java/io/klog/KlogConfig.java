@@ -100,7 +100,9 @@ public final class KlogConfig {
             for (int i = 0; i < Array.getLength(value); i++) {
                 list.add(element(key, Array.get(value, i)));
             }
-        } else if (value instanceof Iterable && !(value instanceof Path)) { // A Path iterates over its names.
+        } else if (value instanceof Path) {
+            return PathBytes.asText((Path) value);
+        } else if (value instanceof Iterable) {
             for (Object element : (Iterable<?>) value) {
                 list.add(element(key, element));
             }

@@ -21,7 +21,8 @@ public final class KlogJob implements AutoCloseable {
      * @return the job, which the caller must close
      */
     public static KlogJob verify(Path dir) {
-        return new KlogJob((calls, frame) -> calls.verifyStart(frame.put(dir.toString()), frame.length(), frame.number(), frame.error()));
+        return new KlogJob((calls, frame) -> calls.verifyStart(frame.put(PathBytes.of(dir)), frame.length(), frame.number(),
+                frame.error()));
     }
 
     /**
@@ -45,8 +46,8 @@ public final class KlogJob implements AutoCloseable {
      * @return the job, which the caller must close
      */
     public static KlogJob backup(Path dir, Path target, BackupOptions options) {
-        return new KlogJob((calls, frame) -> calls.backupStartWith(frame.put(dir.toString()), frame.length(),
-                frame.put(target.toString()), frame.length(), BackupOptions.flags(options), frame.number(), frame.error()));
+        return new KlogJob((calls, frame) -> calls.backupStartWith(frame.put(PathBytes.of(dir)), frame.length(),
+                frame.put(PathBytes.of(target)), frame.length(), BackupOptions.flags(options), frame.number(), frame.error()));
     }
 
     /**

@@ -12,7 +12,7 @@ public final class KlogLogOptions {
     int flags;
     byte[] topicId = new byte[16];
     KlogConfig config;
-    String dir;
+    byte[] dir;
 
     /** Creates the defaults: the log must exist, and keeps its configuration. */
     public KlogLogOptions() {
@@ -60,7 +60,7 @@ public final class KlogLogOptions {
      * @return this
      */
     public KlogLogOptions dir(Path dir) {
-        this.dir = dir.toString();
+        this.dir = PathBytes.of(dir);
         return this;
     }
 

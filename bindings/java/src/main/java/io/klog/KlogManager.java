@@ -64,7 +64,7 @@ public final class KlogManager implements AutoCloseable {
         try {
             long[] dirs = new long[options.dirs.size()];
             for (int i = 0; i < dirs.length; i++) {
-                dirs[i] = frame.put(options.dirs.get(i) + '\0');
+                dirs[i] = frame.put(options.dirs.get(i));
             }
             long list = dirs.length == 0 ? 0 : frame.putAddresses(dirs);
             long in = frame.in(Layout.MANAGER_OPTIONS_SIZE);
@@ -117,7 +117,7 @@ public final class KlogManager implements AutoCloseable {
     public static OpenProgress openProgress(Path dir) {
         Frame frame = Frame.take();
         try {
-            long path = frame.put(dir.toString());
+            long path = frame.put(PathBytes.of(dir));
             int status = Library.calls().managerOpenProgress(
                     path, frame.length(), frame.out(Layout.OPEN_PROGRESS_SIZE), 0, 0, 0, frame.error());
             if (status == Status.END.code()) {

@@ -7,7 +7,7 @@ import java.util.List;
 
 /** Options for opening log directories. */
 public final class KlogManagerOptions {
-    final List<String> dirs = new ArrayList<>();
+    final List<byte[]> dirs = new ArrayList<>();
     KlogConfig config;
     int flags;
     int backgroundThreads;
@@ -24,7 +24,7 @@ public final class KlogManagerOptions {
      */
     public KlogManagerOptions(Path... dirs) {
         for (Path dir : Arrays.asList(dirs)) {
-            this.dirs.add(dir.toString());
+            this.dirs.add(PathBytes.of(dir));
         }
     }
 

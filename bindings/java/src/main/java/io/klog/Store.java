@@ -52,8 +52,9 @@ public final class Store implements AutoCloseable {
      */
     public static Store open(Path dir, StoreOptions options) throws InterruptedException {
         StoreOptions with = options == null ? new StoreOptions() : options;
+        byte[] path = PathBytes.of(dir);
         long id = StoreCall.interruptibly(with.openTimeout, (calls, frame, call) ->
-                calls.storeOpen(frame.put(dir.toString()), frame.length(), with.in(frame), call, frame.number(), frame.error()));
+                calls.storeOpen(frame.put(path), frame.length(), with.in(frame), call, frame.number(), frame.error()));
         return new Store(id, with);
     }
 
@@ -249,7 +250,8 @@ public final class Store implements AutoCloseable {
      * @throws InterruptedException if the thread is interrupted
      */
     public void backup(Path target, BackupOptions options, Duration timeout) throws InterruptedException {
-        StoreCall.interruptibly(timeout, (calls, frame, call) -> calls.storeBackup(handle.id, frame.put(target.toString()), frame.length(),
+        byte[] path = PathBytes.of(target);
+        StoreCall.interruptibly(timeout, (calls, frame, call) -> calls.storeBackup(handle.id, frame.put(path), frame.length(),
                 BackupOptions.flags(options), call, frame.error()));
     }
 
