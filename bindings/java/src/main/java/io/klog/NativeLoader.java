@@ -117,7 +117,7 @@ final class NativeLoader {
         throw failed(last);
     }
 
-    /** JNI takes a path in one class loader only: another one loads the same file under another name. */
+    /** JNI binds a path to one copy of the classes only: another copy loads the same file under another name. */
     private Backend loadOnce(Path file) throws IOException {
         UnsatisfiedLinkError refused = null;
         Path candidate = file;
@@ -125,7 +125,7 @@ final class NativeLoader {
             try {
                 return open(candidate);
             } catch (UnsatisfiedLinkError error) {
-                if (error.getMessage() == null || !error.getMessage().contains("another classloader")) {
+                if (error.getMessage() == null || !error.getMessage().contains(JniBackend.TAKEN)) {
                     throw error;
                 }
                 refused = error;
