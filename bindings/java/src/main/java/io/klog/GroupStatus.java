@@ -80,6 +80,12 @@ public final class GroupStatus {
         return fields[10];
     }
 
+    JsonObject json() {
+        return new JsonObject().number("members", members()).number("lag", lag()).number("waiting", waiting())
+                .number("running", running()).number("delayed", delayed()).number("dead", dead())
+                .number("oldest_age_ms", oldestAgeMs()).text("blocker", blocker());
+    }
+
     @Override
     public String toString() {
         return "GroupStatus(members=" + members() + ", lag=" + lag() + ", waiting=" + waiting()

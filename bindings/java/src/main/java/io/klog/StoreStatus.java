@@ -59,6 +59,17 @@ public final class StoreStatus {
         return Collections.unmodifiableMap(topics);
     }
 
+    /**
+     * Returns the status as a JSON object, as for a health endpoint. Its keys are the names of the methods of this class, {@link
+     * TopicStatus} and {@link GroupStatus} in snake case. A value that is absent is null. Later releases may add keys.
+     *
+     * @return one line, such as <code>{"bytes":4096,"max_bytes":null,"owner_pid":7,"topics":{}}</code>
+     */
+    public String toJson() {
+        return new JsonObject().number("bytes", bytes()).number("max_bytes", maxBytes()).number("owner_pid", ownerPid())
+                .objects("topics", topics, TopicStatus::json).toString();
+    }
+
     @Override
     public String toString() {
         return "StoreStatus(bytes=" + bytes() + ", maxBytes=" + maxBytes() + ", ownerPid=" + ownerPid()

@@ -85,6 +85,12 @@ public final class TopicStatus {
         return Collections.unmodifiableMap(groups);
     }
 
+    JsonObject json() {
+        return new JsonObject().text("kind", fields[2]).number("partitions", partitions()).number("bytes", bytes())
+                .number("records", records()).number("max_bytes", maxBytes()).number("max_age_ms", maxAgeMs()).text("error", error())
+                .objects("groups", groups, GroupStatus::json);
+    }
+
     @Override
     public String toString() {
         return "TopicStatus(kind=" + kind() + ", partitions=" + partitions() + ", bytes=" + bytes()

@@ -2,6 +2,7 @@ package io.klog;
 
 import java.time.Duration;
 import java.time.Instant;
+import java.time.ZoneId;
 import java.util.Objects;
 
 /** Says when the store makes a send of {@link Topic#sendLater}. Times follow the wall clock. */
@@ -57,6 +58,33 @@ public final class When {
      */
     public static When cron(String expression, String zone) {
         return new When(Layout.WHEN_CRON, 0, Objects.requireNonNull(expression, "expression"), zone);
+    }
+
+    /**
+     * As {@link #cron(String, String)}, with a ZoneId.
+     *
+     * @param expression such as {@code 30 7 * * MON-FRI}; Sunday is 0 or 7
+     * @param zone a region, or an offset of whole hours from -12 to +14; null for UTC
+     * @param none omit it; it only keeps {@code cron(expression, null)} from being ambiguous
+     * @return the rule
+     * @throws IllegalArgumentException for another offset
+     */
+    public static When cron(String expression, ZoneId zone, Void... none) {
+        return cron(expression, zone == null ? null : ianaName(zone));
+    }
+
+    /** Returns null for an offset of 0, which needs no time zone database. */
+    private static String ianaName(ZoneId zone) {
+        if (ZoneId.getAvailableZoneIds().contains(zone.getId())) {
+            return zone.getId();
+        }
+        int seconds = zone.getRules().getOffset(Instant.EPOCH).getTotalSeconds();
+        int hours = seconds / 3600;
+        if (seconds % 3600 != 0 || hours < -12 || hours > 14) {
+            throw new IllegalArgumentException("the offset " + zone + " has no IANA name; use a region, such as Asia/Kolkata");
+        }
+        // These names count the hours west of Greenwich.
+        return hours == 0 ? null : "Etc/GMT" + (hours > 0 ? "-" : "+") + Math.abs(hours);
     }
 
     long in(Frame frame, String id) {
