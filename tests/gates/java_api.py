@@ -18,7 +18,8 @@ JAVAC = [JDK + "javac", "-J-XX:TieredStopAtLevel=1", "--release", "8", "-g:none"
 def classes(root):
     """Compiles the binding without its native library."""
     binding, out = root / "bindings/java", scratch()
-    generated = [out / f"generated-sources/header/io/klog/{name}.java" for name in ("Layout", "Functions", "JniFunctions")]
+    names = ("Layout", "Functions", "JniFunctions", "BlockingFunctions")
+    generated = [out / f"generated-sources/header/io/klog/{name}.java" for name in names]
     run("make", "--file=natives.mk", f"OUT={out}", *generated, cwd=binding)
     compiled = scratch()
     run(*JAVAC, "-d", compiled, *generated, *(binding / "src/main/java").rglob("*.java"))

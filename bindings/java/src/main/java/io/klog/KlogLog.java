@@ -105,7 +105,7 @@ public final class KlogLog implements AutoCloseable {
         Frame frame = Frame.take();
         try {
             long in = AppendOptions.in(frame, options);
-            Backend calls = Library.appendCalls(parksInAppend(options));
+            Backend calls = Library.parkingCalls(parksInAppend(options));
             int status = calls.appendPacked(
                     id(frame), batch.packed(frame), batch.sizeInBytes(), in, frame.out(Layout.APPEND_RESULT_SIZE), frame.error());
             return appended(status, frame);
@@ -129,7 +129,7 @@ public final class KlogLog implements AutoCloseable {
             long in = AppendOptions.in(frame, options);
             long out = frame.out(Layout.APPEND_RESULT_SIZE);
             boolean parks = parksInAppend(options);
-            Backend calls = Library.appendCalls(parks);
+            Backend calls = Library.parkingCalls(parks);
             // The buffer may be of an arena that is confined to this thread.
             if (batches.isDirect() && !parks) {
                 return appended(calls.appendFrom(id(frame), batches, in, out, frame.error()), frame);
@@ -174,7 +174,7 @@ public final class KlogLog implements AutoCloseable {
             long keyAt = frame.put(key);
             long keyLength = frame.length();
             long valueAt = frame.put(value);
-            Backend calls = Library.appendCalls(parksInAppend(null));
+            Backend calls = Library.parkingCalls(parksInAppend(null));
             frame.check(calls.appendOne(
                     id(frame), keyAt, keyLength, valueAt, frame.length(), timestamp, frame.number(), frame.error()));
             return frame.numberValue();
@@ -206,7 +206,7 @@ public final class KlogLog implements AutoCloseable {
     public AppendResult endTransaction(long producerId, int producerEpoch, boolean commit, int coordinatorEpoch) {
         Frame frame = Frame.take();
         try {
-            Backend calls = Library.appendCalls(parksInAppend(null));
+            Backend calls = Library.parkingCalls(parksInAppend(null));
             frame.check(calls.appendMarker(id(frame), producerId, producerEpoch, commit ? 1 : 0, coordinatorEpoch,
                     frame.out(Layout.APPEND_RESULT_SIZE), frame.error()));
             return new AppendResult(frame);

@@ -67,7 +67,7 @@ public final class KlogTable implements AutoCloseable {
         Objects.requireNonNull(key, "key");
         Frame frame = Frame.take();
         try {
-            Backend calls = Library.appendCalls(log.parksInAppend(options));
+            Backend calls = Library.parkingCalls(log.parksInAppend(options));
             int status = calls.tableAppendIfPacked(handle.id, log.id(frame), frame.put(key), key.length, expectedOffset,
                     batch.packed(frame), batch.sizeInBytes(), AppendOptions.in(frame, options), frame.out(Layout.APPEND_RESULT_SIZE),
                     frame.error());

@@ -11,9 +11,9 @@ final class Library {
         return VirtualThreadCalls.isCurrentVirtual() ? VirtualThreadCalls.Backends.DEFAULT : direct;
     }
 
-    /** As {@link #calls}, for an append. The argument is from {@link KlogLog#parksInAppend}. */
-    static Backend appendCalls(boolean parks) {
-        return parks ? VirtualThreadCalls.Backends.SYNCING : directCalls();
+    /** For a caller that decides itself whether its virtual thread parks. Such calls do not queue with those of {@link #calls}. */
+    static Backend parkingCalls(boolean parks) {
+        return parks ? VirtualThreadCalls.Backends.ALL : directCalls();
     }
 
     /** The functions, which run on the calling thread. */

@@ -22,7 +22,7 @@ final class PackedItems {
                 put(frame, list.bytes, i * Layout.PACKED_ITEM_SIZE, items.get(i));
                 parks = parks || items.get(i).log.parksInAppend(options);
             }
-            Backend calls = Library.appendCalls(parks);
+            Backend calls = Library.parkingCalls(parks);
             int status = calls.appendManyPacked(manager, list.address, items.size(), in, frame.error());
             if (status != 0 && (items.isEmpty() || statusOf(list.bytes, 0) == UNWRITTEN)) {
                 frame.check(status);

@@ -33,12 +33,12 @@ final class Pages {
     }
 
     /** Reads in the transaction txn, unless that is 0. */
-    static Pages ofKey(Topic topic, long txn, byte[] key, long start) {
+    static Pages ofKey(Backend calls, Topic topic, long txn, byte[] key, long start) {
         long[] from = {start};
         return new Pages(topic.store, (frame, call) -> (out, max, buffer, capacity) -> txn != 0
-                ? Library.calls().txnReadKeyPacked(txn, frame.put(topic.name()), frame.length(), frame.put(key), key.length, from[0],
+                ? calls.txnReadKeyPacked(txn, frame.put(topic.name()), frame.length(), frame.put(key), key.length, from[0],
                         call, out, max, buffer, capacity, frame.number(), frame.error())
-                : Library.calls().storeReadKeyPacked(topic.store.handle.id, frame.put(topic.name()), frame.length(), frame.put(key),
+                : calls.storeReadKeyPacked(topic.store.handle.id, frame.put(topic.name()), frame.length(), frame.put(key),
                         key.length, from[0], call, out, max, buffer, capacity, frame.number(), frame.error()),
                 last -> from[0] = last.offset() + 1);
     }

@@ -322,7 +322,7 @@ public final class Topic {
      * @return the records; fewer than limit only at the end
      */
     public List<Message> readKey(byte[] key, long start, int limit, Duration timeout) {
-        return Pages.ofKey(this, 0, key, start).take(limit, Deadline.in(timeout));
+        return Pages.ofKey(Library.calls(), this, 0, key, start).take(limit, Deadline.in(timeout));
     }
 
     /**

@@ -25,6 +25,8 @@ public final class Tx {
     private final Store store;
     private final long id;
     private final Deadline deadline;
+    /** Whether this run of the function has read a key, and so may have the turn with it. */
+    private boolean hasRead;
 
     private Tx(Store store, Deadline deadline) {
         this.deadline = deadline;
@@ -52,6 +54,7 @@ public final class Tx {
 
     /** Returns false after a conflict. */
     private <E extends Exception> boolean attempt(Body<E> body) throws E, InterruptedException {
+        hasRead = false;
         try {
             body.run(this);
         } catch (Exception failure) {
@@ -66,6 +69,15 @@ public final class Tx {
         } catch (KeyMismatchException conflict) {
             return false;
         }
+    }
+
+    /** Only a run's first read queues with those that wait for a turn. A later one could be queuing behind its own waiters. */
+    private <T> T read(Topic topic, byte[] key, Function<Backend, T> read) {
+        if (hasRead) {
+            return read.apply(Library.parkingCalls(VirtualThreadCalls.isCurrentVirtual()));
+        }
+        hasRead = true;
+        return store.keyGates.read(topic, key, deadline, () -> read.apply(Library.calls()));
     }
 
     private int discard() {
@@ -86,10 +98,9 @@ public final class Tx {
      */
     public Message get(Topic topic, byte[] key) {
         checkSame(topic.store);
-        MessageReader reader = new MessageReader(store, (frame, call, out, buffer) -> Library.calls().txnGetPacked(id,
+        return read(topic, key, calls -> new MessageReader(store, (frame, call, out, buffer) -> calls.txnGetPacked(id,
                 frame.put(topic.name()), frame.length(), frame.put(key), key.length, call, out, buffer.address, buffer.capacity(),
-                frame.error()));
-        return store.keyGates.read(topic, key, deadline, () -> reader.get(deadline));
+                frame.error())).get(deadline));
     }
 
     /**
@@ -137,7 +148,7 @@ public final class Tx {
      */
     public List<Message> readKey(Topic topic, byte[] key, long start, int limit) {
         checkSame(topic.store);
-        return store.keyGates.read(topic, key, deadline, () -> Pages.ofKey(topic, id, key, start).take(limit, deadline));
+        return read(topic, key, calls -> Pages.ofKey(calls, topic, id, key, start).take(limit, deadline));
     }
 
     /**

@@ -19,15 +19,19 @@ import java.util.function.Predicate;
  * while the virtual thread parks. Only numbers are passed between the two; the caller prepares and reads the call's memory.
  */
 final class VirtualThreadCalls implements InvocationHandler {
+    /** The width of a lane, and so the sends that can share a sync. More threads cost more time than the saved syncs. */
+    static final int WIDTH = 128;
+    /** More than the 256 reads that the library lets wait for one key's turn, so that they cannot fill a lane. */
+    private static final int WIDTH_OF_ALL = 512;
     /** Thread.isVirtual, or null before Java 19. */
     private static final MethodHandle IS_VIRTUAL = findIsVirtual();
 
     private final Map<Method, CallLane> lanes = new HashMap<>();
 
-    private VirtualThreadCalls(Predicate<String> blocks) {
+    private VirtualThreadCalls(Predicate<String> blocks, int width) {
         for (Method function : Functions.class.getMethods()) {
             if (blocks.test(function.getName())) {
-                lanes.put(function, new CallLane());
+                lanes.put(function, new CallLane(width));
             }
         }
     }
@@ -35,16 +39,16 @@ final class VirtualThreadCalls implements InvocationHandler {
     /** Initialized by the first call of a virtual thread. */
     static final class Backends {
         /** Moves the functions that block. */
-        static final Backend DEFAULT = create(blockingNames()::contains);
-        /** Moves every function. It is for appends that sync, which only their caller can recognize. */
-        static final Backend SYNCING = create(name -> true);
+        static final Backend DEFAULT = create(blockingNames()::contains, WIDTH);
+        /** Moves every function. It is for appends that sync, and for the later reads of a transaction. */
+        static final Backend ALL = create(name -> true, WIDTH_OF_ALL);
 
         private Backends() {
         }
 
-        private static Backend create(Predicate<String> blocks) {
+        private static Backend create(Predicate<String> blocks, int width) {
             return (Backend) Proxy.newProxyInstance(Backend.class.getClassLoader(), new Class<?>[] {Backend.class},
-                    new VirtualThreadCalls(blocks));
+                    new VirtualThreadCalls(blocks, width));
         }
 
         private static Set<String> blockingNames() {
