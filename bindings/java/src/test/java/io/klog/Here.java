@@ -33,6 +33,14 @@ final class Here {
         return run(javaCommand(arguments));
     }
 
+    /** The command that runs the main method of a test class, with options for Java. */
+    static List<String> mainCommand(List<String> options, Class<?> main, String... arguments) {
+        List<String> command = javaCommand(options.toArray(new String[0]));
+        command.addAll(List.of("-cp", System.getProperty("java.class.path"), main.getName()));
+        command.addAll(Arrays.asList(arguments));
+        return command;
+    }
+
     static List<String> javaCommand(String... arguments) {
         List<String> command = new ArrayList<>();
         command.add(Paths.get(System.getProperty("java.home"), "bin", "java").toString());

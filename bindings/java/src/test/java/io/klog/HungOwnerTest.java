@@ -49,14 +49,14 @@ class HungOwnerTest {
         return thread;
     }
 
-    private static Process startOwner(Path dir) throws Exception {
+    static Process startOwner(Path dir) throws Exception {
         Process owner = new ProcessBuilder(Here.javaCommand("-cp", Here.jar() + ":" + System.getProperty("klog.test.classes"),
                 Owner.class.getName(), dir.toString())).start();
         assertEquals("open", owner.inputReader().readLine());
         return owner;
     }
 
-    private static void pause(Process owner, Store store) throws Exception {
+    static void pause(Process owner, Store store) throws Exception {
         assertEquals(0, Here.run(List.of("sh", "-c", "kill -STOP " + owner.pid())).status());
         // The signal takes a moment to stop every thread.
         assertThrows(KlogException.class, () -> {
