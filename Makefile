@@ -122,6 +122,7 @@ java-install: ## Build the jar, and install it in the local Maven repository.
 
 java-bench: interop ## Benchmark both Java backends against C and Kafka. TURNS=3
 	@bindings/java/with-kafka/bench $(TURNS)
+	@bindings/java/benches/virtual-threads
 
 python-bench: ## Benchmark the Python binding against sqlite3 and persist-queue. KLOG_ARCHIVE=FILE takes a built library.
 	$(if $(KLOG_ARCHIVE),,packaging/build)
