@@ -33,6 +33,13 @@
       <version>5.11.4</version>
       <scope>test</scope>
     </dependency>
+    <!-- For the README's bean. -->
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-context</artifactId>
+      <version>6.2.8</version>
+      <scope>test</scope>
+    </dependency>
   </dependencies>
 
   <build>

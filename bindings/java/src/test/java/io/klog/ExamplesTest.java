@@ -93,15 +93,18 @@ class ExamplesTest {
                 lines.subList(6, 11).stream().map(l -> l.substring(l.indexOf(' '))).toList());
     }
 
-    @ParameterizedTest
-    @ValueSource(strings = {"## Store", "## Manager"})
-    void theReadmesExampleRuns(String heading) throws IOException {
+    static String readmeExample(String heading) throws IOException {
         String text = Files.readString(Here.root().resolve("bindings/java/README.md"));
         int from = text.indexOf("```java\n", text.indexOf(heading));
         assertTrue(from >= 0, "no example in " + heading);
         from += "```java\n".length();
-        Path source = dir.resolve("Orders.java");
-        Files.writeString(source, text.substring(from, text.indexOf("```", from)));
+        return text.substring(from, text.indexOf("```", from));
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"## Store", "## Manager"})
+    void theReadmesExampleRuns(String heading) throws IOException {
+        Path source = Files.writeString(dir.resolve("Orders.java"), readmeExample(heading));
         Here.Ended ended = Here.java("-cp", Here.jar().toString(), source.toString(), dir.resolve("data").toString());
         assertEquals("0 order-7 paid\n", ended.output());
         assertEquals(0, ended.status());
