@@ -177,7 +177,7 @@ fn a_failed_plan_does_not_move_workers_past_the_jobs_that_it_has_rewound() {
 }
 
 #[test]
-fn tombstones_of_absent_keys_do_not_enlarge_a_store_at_each_start() {
+fn tombstones_of_absent_keys_neither_enlarge_a_full_store_nor_keep_deletions_out() {
     let (site, store) = Site::new();
     let table = store.topic("t", TopicKind::Table).unwrap();
     let put = |key: &u32| table.send_all(vec![Message::new(key.to_string(), [7; 2000])], ENDLESS);
@@ -190,13 +190,16 @@ fn tombstones_of_absent_keys_do_not_enlarge_a_store_at_each_start() {
     };
     // The table alone takes the reserve of this limit, and a part of its headroom.
     let limit = 7_801_405;
+    let append = "append d t --template %k|%v --batch-bytes 100";
     site.run(&format!("config d --max-bytes {limit}"), "");
     for start in 0..4 {
         let lines = (0..1000).map(|key| format!("{start}-{key:01000} \\N\n"));
-        let append = "append d t --template %k|%v --batch-bytes 100";
         let input = lines.collect::<String>().replace(' ', "|");
         site.feed(append, &input, 1, "klog.dir.max.bytes");
         assert!(size() <= limit, "start {start}: {}", size());
     }
     assert!(keys > 3000, "{keys}");
+    let lines: Vec<_> = (0..500).map(|key| format!("{key}|\\N\n")).collect();
+    site.feed(append, &lines.concat(), 0, "records=500");
+    assert!(size() <= limit);
 }

@@ -170,7 +170,7 @@ const OWNERS: [Owner; 3] = [
             (
                 "admin",
                 "Administration",
-                "context upkeep read space topics views receipts commits queue groups timers",
+                "context upkeep read space topics views receipts commits queue groups timers write",
             ),
             (
                 "report",

@@ -517,3 +517,32 @@ fn every_request_is_answered_beside_a_slow_get() {
     drop(store);
     owner.end();
 }
+
+#[test]
+fn workers_in_a_store_beyond_its_limit_sync_no_more_than_in_another() {
+    let syncs_under = |limit: u64| {
+        let sim = Sim::new();
+        let first = sim.start();
+        let (table, queue) = (
+            first.store().topic("t", Table),
+            first.store().topic("q", Queue),
+        );
+        table.unwrap().send_all(numbered(0..9000, 1), NOW).unwrap();
+        let queue = queue.unwrap();
+        queue.send_all(numbered(0..600, 1), NOW).unwrap();
+        worker(&queue, &retries(3, 0)).close();
+        first.store().close().unwrap();
+        sim.start_with(limited(limit)).store().close().unwrap();
+        let process = sim.start_with(limited(limit));
+        let jobs = worker(&process.store().named("q"), &retries(3, 0));
+        let work = || {
+            for _ in 0..500 {
+                let job = jobs.receive(NOW).unwrap();
+                process.store().ack(job.token, NOW).unwrap();
+            }
+        };
+        cost_of(&sim.fs, work).syncs
+    };
+    let (within, beyond) = (syncs_under(100 * MB), syncs_under(9 * MB));
+    assert!(beyond <= within + 100, "{beyond} against {within}");
+}

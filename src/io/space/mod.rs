@@ -390,6 +390,11 @@ impl Space {
             .get()
             .is_some_and(|ledger| !ledger.has_whole_reserve())
             && self.refusing(&relief, 0).is_some_and(|usage| {
+                // Rewrites have the excess of an older directory, whether or not its tombstones do.
+                let usage = Usage {
+                    deletes_values: true,
+                    ..usage
+                };
                 usage.shortfall(&relief) > usage.budget.obsolete_commit_bytes()
             })
     }

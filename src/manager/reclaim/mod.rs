@@ -180,9 +180,6 @@ impl Reclaim {
     fn decide(&self, call: &mut Call<'_>, memory: &mut Memory) -> Result<Verdict> {
         memory.forget_deleted();
         self.context.check_writable()?;
-        if let Shortage::Limit(dir) = call.shortage {
-            tombstones::check_for_deleted_value(dir, &self.registry, call.need.tombstones);
-        }
         // Another thread may have freed space meanwhile.
         if !call.is_met() {
             call.has_acted |= match call.shortage {
@@ -499,6 +496,9 @@ impl FreeSpace for Reclaim {
             && need.request == Request::default()
         {
             need.request = dir.health().space().new_log();
+        }
+        if let Shortage::Limit(dir) = shortage {
+            tombstones::check_for_deleted_value(dir, &self.registry, need.tombstones);
         }
         self.run(error, Call::new(shortage, need))
     }

@@ -26,7 +26,7 @@ pub(super) struct Counted {
 }
 
 /// Lets tombstones use the excess of a directory that was opened beyond its limit, if one of these deletes a value. That reads their
-/// logs, but only until the first one does.
+/// logs, but only until the first one does, and without the planner's lock.
 pub(super) fn check_for_deleted_value(
     dir: &LogDir,
     registry: &Registry,

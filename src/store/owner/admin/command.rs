@@ -6,12 +6,14 @@ use std::sync::Arc;
 use super::Administration;
 use crate::config::{ConfigSet, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
-use crate::log::{AppendOptions, Log, WriteDurability};
+use crate::io::Request;
+use crate::log::{AppendOptions, Log, Losses, WriteDurability};
 use crate::manager::CreateOptions;
 use crate::store::Position;
 use crate::store::owner::receipts::{self, PlannedSend, Receipt, record_intent};
 use crate::store::owner::space::WriteKind;
 use crate::store::owner::topics::{Topic, TopicWrite, is_internal};
+use crate::store::owner::write::adds_data;
 use crate::store::protocol::Admin;
 use crate::store::protocol::receipt::Intent;
 use crate::types::{Offset, TopicPartition};
@@ -43,10 +45,16 @@ impl Administration {
                 ref batch,
                 only_deletes,
             } => {
-                // The batch is not decoded here, so all its tombstones count as deleting keys.
-                let only_deletes = only_deletes && topic.kind() == Some(TopicKind::Table);
+                let (manager, log) = (self.context.manager(), self.log_of(name, partition)?);
+                let bytes = batch.len() as u64;
+                let mut only_deletes = only_deletes && topic.kind() == Some(TopicKind::Table);
+                if only_deletes && !manager.space().is_ample(bytes) && adds_data(&topic, batch)? {
+                    // The log would give any tombstones the reserve, and they would keep out those that free space.
+                    log.free_dir_space(Request::of(bytes), &Losses::default())?;
+                    only_deletes = false;
+                }
                 let write = TopicWrite {
-                    bytes: batch.len() as u64,
+                    bytes,
                     kind: if only_deletes {
                         WriteKind::Settles
                     } else {
@@ -54,8 +62,8 @@ impl Administration {
                     },
                     only_deletes,
                 };
-                let _space = topic.claim_space(self.context.manager(), write)?;
-                let offset = append(&topic, &self.log_of(name, partition)?, batch, receipt)?;
+                let _space = topic.claim_space(manager, write)?;
+                let offset = append(&topic, &log, batch, receipt)?;
                 positions.push(Position { partition, offset });
             }
             Admin::Configure { keys } => self.configure(name, keys)?,

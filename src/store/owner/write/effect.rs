@@ -4,12 +4,18 @@
 //! that it acknowledges for their last group. A record that cannot be read counts as freeing nothing.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::plan::Acks;
 use crate::config::TopicKind;
+use crate::error::Result;
+use crate::format::batch::Batch;
 use crate::format::builder::BatchBuilder;
+use crate::format::decoder::RecordDecoder;
 use crate::keys::Visible;
+use crate::log::WriteDurability;
 use crate::manager::Manager;
+use crate::store::Message;
 use crate::store::owner::groups::Mode;
 use crate::store::owner::sends::{Chunk, Kinds, Target};
 use crate::store::owner::space::{
@@ -59,6 +65,27 @@ pub(super) fn kinds(
         in_store: unless_settling.with(total),
         in_topics,
     }
+}
+
+/// Whether an encoded batch of tombstones adds more than it frees, because their keys are absent.
+pub(crate) fn adds_data(topic: &Arc<Topic>, tombstones: &[u8]) -> Result<bool> {
+    let (batch, mut decoder) = (Batch::new(tombstones)?, RecordDecoder::new());
+    let mut records = Vec::new();
+    decoder.begin(&batch)?;
+    while let Some(record) = decoder.next(&batch)? {
+        records.push(Message::copy_of(
+            record.key,
+            record.value,
+            record.headers,
+            None,
+        ));
+    }
+    let target = Target::new(
+        Arc::clone(topic),
+        records.iter().enumerate(),
+        WriteDurability::Synced,
+    )?;
+    Ok(WriteKind::Adds.with(effect_of(&target)) == WriteKind::Adds)
 }
 
 fn effect_of(target: &Target<'_>) -> Effect {

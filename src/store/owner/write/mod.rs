@@ -24,6 +24,7 @@ use crate::store::owner::topics::Catalog;
 use crate::store::owner::upkeep::Upkeep;
 use crate::store::protocol::{Call, Reply, Write};
 
+pub(crate) use effect::adds_data;
 use plan::Plan;
 
 pub(crate) struct Writes {
