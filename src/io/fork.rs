@@ -20,7 +20,8 @@ static FORKS: AtomicU64 = AtomicU64::new(0);
 static PARENT_ONLY: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
 
 thread_local! {
-    static FORKING: RefCell<Option<Forking>> = const { RefCell::new(None) };
+    /// It has no destructor, so that it also works for a fork in an `atexit` handler. It is empty between forks.
+    static FORKING: ManuallyDrop<RefCell<Option<Forking>>> = const { ManuallyDrop::new(RefCell::new(None)) };
 }
 
 /// The locks that a thread holds across its fork.
@@ -45,7 +46,7 @@ fn parent_only() -> MutexGuard<'static, Vec<RawFd>> {
 }
 
 extern "C" fn before_fork() {
-    let _ = FORKING.try_with(|guard| {
+    FORKING.with(|guard| {
         _ = guard.borrow_mut().get_or_insert_with(|| Forking {
             parent_only: parent_only(),
             revoked: Frozen::new(),
@@ -54,12 +55,12 @@ extern "C" fn before_fork() {
 }
 
 extern "C" fn in_parent() {
-    let _ = FORKING.try_with(RefCell::take);
+    drop(FORKING.with(|guard| guard.take()));
 }
 
 extern "C" fn in_child() {
     FORKS.fetch_add(1, SeqCst);
-    if let Ok(Some(mut forking)) = FORKING.try_with(RefCell::take) {
+    if let Some(mut forking) = FORKING.with(|guard| guard.take()) {
         forking.revoked.revoke_all();
         for fd in forking.parent_only.drain(..) {
             // SAFETY: the descriptor is open, and its `ParentOnlyFile` does not close it in a child.

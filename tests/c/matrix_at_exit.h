@@ -27,8 +27,31 @@ static void *in_thread(void *unused) {
     return unused;
 }
 
+/* A child must not keep the lock of a directory that its parent has closed. */
+static void fork_beside_a_manager(void) {
+    klog_manager_options options = KLOG_INIT(klog_manager_options);
+    int until_closed[2];
+    char byte;
+    pid_t child;
+    begin();
+    child = pipe(until_closed) == 0 ? fork() : -1;
+    if (child == 0) {
+        close(until_closed[1]);
+        _exit(read(until_closed[0], &byte, 1) == 0 ? 0 : 1);
+    }
+    expect(klog_manager_close(manager, 0, -1, &err), KLOG_OK, "a close after a fork");
+    options.dirs = dirs;
+    options.dir_count = 1;
+    expect(klog_manager_open(&options, &manager, &err), KLOG_OK, "an open beside the child");
+    end();
+    close(until_closed[0]);
+    close(until_closed[1]);
+    reap(child);
+}
+
 static void at_exit(void) {
     run_round();
+    fork_beside_a_manager();
     printf("%d rounds, %d wrong\n", rounds, wrong);
 }
 
@@ -45,5 +68,6 @@ int main(int argc, char **argv) {
         return 2;
     }
     run_round();
+    fork_beside_a_manager();
     return atexit(at_exit);
 }

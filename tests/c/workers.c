@@ -83,6 +83,11 @@ static void handle_on_another_thread(void) {
     }
     MUST(klog_subscription_receive(subscription, NULL, jobs, 1, NULL, NULL));
     MUST(klog_store_ack(store, &jobs[0].delivery, NULL, NULL));
+    /* This fails the attempt of the only job that is left, whose handler may be another thread. */
+    for (int at = 3; at < JOBS + 3; at++) {
+        CHECK(jobs[at].delivery.attempt == 0 || klog_store_ack(store, &jobs[at].delivery, NULL, NULL) == KLOG_OK);
+    }
+    MUST(klog_store_nack(store, &jobs[0].delivery, KLOG_NACK_ABANDON, 0, "", 0, NULL, NULL));
     MUST(klog_store_close(store, NULL));
     /* An answered record lasts until the thread's next receive, and an unanswered one outlasts the store. */
     check_job(&jobs[0]);
@@ -101,18 +106,24 @@ static long peak_mib(void) {
 #endif
 }
 
-static void answer(const klog_message *job, int way) {
+static klog_status commit(const klog_message *job) {
     klog_txn txn;
+    klog_status status;
+    MUST(klog_txn_begin(store, &txn, NULL));
+    MUST(klog_txn_ack(txn, &job->delivery, NULL));
+    status = klog_txn_commit(txn, 0, NULL, NULL);
+    klog_txn_close(txn);
+    return status;
+}
+
+static void answer(const klog_message *job, int way) {
     if (way == 0) {
         MUST(klog_store_ack(store, &job->delivery, NULL, NULL));
     } else if (way == 1) {
         MUST(klog_store_nack(store, &job->delivery, KLOG_NACK_RETRY, 0, "", 0, NULL, NULL));
         return;
     } else {
-        MUST(klog_txn_begin(store, &txn, NULL));
-        MUST(klog_txn_ack(txn, &job->delivery, NULL));
-        MUST(klog_txn_commit(txn, 0, NULL, NULL));
-        klog_txn_close(txn);
+        MUST(commit(job));
     }
     send_job(0, LARGE_BYTES);
 }
@@ -129,6 +140,14 @@ static void bound_the_memory(void) {
     CHECK(peak_mib() < 80);
     klog_subscription_close(subscription);
     MUST(subscribe(1, &subscription));
+    for (int round = 0; round < 150; round++) {
+        klog_message again;
+        MUST(klog_subscription_receive(subscription, NULL, &job, 1, NULL, NULL));
+        MUST(klog_subscription_receive(subscription, NULL, &again, 1, NULL, NULL));
+        CHECK(commit(&job) == KLOG_ERR_NOT_HELD);
+        CHECK(klog_store_nack(store, &again.delivery, KLOG_NACK_RETRY, 0, "", 0, NULL, NULL) != KLOG_ERR_PANIC);
+    }
+    CHECK(peak_mib() < 80);
     for (int round = 0; round < 600; round++) {
         MUST(klog_subscription_receive(subscription, NULL, &job, 1, NULL, NULL));
     }

@@ -125,8 +125,9 @@ fn with_subscription<T>(
 ///
 /// The pointers are valid until this thread's next klog_subscription_receive returns, or the thread ends. Those of a
 /// worker also stay valid, for any thread, until the record is answered or klog_subscription_close is called. An answer is
-/// an acknowledgement, a nack, or the commit of a transaction that acknowledges it. A subscription keeps at most 256 MiB
-/// of unanswered records in this way, and then drops the oldest.
+/// an acknowledgement, a nack that ends this record's attempt, or the commit of a transaction that acknowledges it, also
+/// with the result KLOG_ERR_NOT_HELD. A subscription keeps at most 256 MiB of unanswered records in this way, and then
+/// drops the oldest.
 ///
 /// Returns KLOG_ERR_TIMED_OUT without a record, and KLOG_ERR_END with KLOG_SUBSCRIBE_STOP_AT_END. count may be omitted if
 /// max is 1.
@@ -252,6 +253,9 @@ pub extern "C" fn klog_store_ack_many(
 /// Ends a worker's attempt without acknowledging the record. how is a KLOG_NACK_ constant. reason goes into the dead
 /// letter, and may be empty. delay_ms is for KLOG_NACK_POSTPONE, and otherwise 0. Returns KLOG_ERR_NOT_HELD if the
 /// attempt has already ended.
+///
+/// A rejected job, or one without a further attempt, becomes a dead letter in the topic TOPIC.dead.GROUP. It has the
+/// additional headers klog.topic, klog.partition, klog.offset, klog.attempts and klog.error.
 ///
 /// Thread class T0 (thread-safe), cost class C4 (may wait). delivery and reason are required; call and err are nullable.
 #[unsafe(no_mangle)]

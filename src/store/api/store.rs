@@ -264,9 +264,11 @@ impl Store {
         reason: String,
         patience: &Patience<'_>,
     ) -> Result<()> {
-        let job = self.node().member(member)?.only_job();
-        job.map_or(Ok(()), |token| {
-            self.nack(token, Nack::Retry(reason), patience)
+        let member = self.node().member(member)?;
+        member.only_job().map_or(Ok(()), |token| {
+            // The job may be that of another thread, which is still reading it.
+            let nack = || self.nack(token, Nack::Retry(reason), patience);
+            member.unanswered.sparing(token, nack)
         })
     }
 

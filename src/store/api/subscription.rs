@@ -45,7 +45,7 @@ pub(in crate::store) struct Member {
     view: Mutex<Option<View>>,
     /// Only for a worker.
     holdings: Option<Holdings>,
-    unanswered: Unanswered,
+    pub(super) unanswered: Unanswered,
     /// The calls that wait for a record.
     receivers: WaitLine,
 }

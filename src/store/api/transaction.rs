@@ -404,6 +404,10 @@ impl Transaction {
                 for (member, token) in &acked {
                     member.drop_read_ahead(*token);
                 }
+                // Of several records, some may still be held.
+                if let [(member, token)] = &acked[..] {
+                    member.unanswered.release(*token);
+                }
             }
             (Ok(by_topic), Request::Write(write)) => {
                 self.positions = in_send_order(&write, by_topic, &send_order);

@@ -41,11 +41,11 @@ impl Attempt {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Kept {
     token: Token,
     bytes: usize,
-    _memory: Memory,
+    memory: Memory,
 }
 
 impl Unanswered {
@@ -64,11 +64,21 @@ impl Unanswered {
         let kept = Kept {
             token,
             bytes,
-            _memory: memory,
+            memory,
         };
         let replaced = state.records.insert(Attempt::of(token), kept);
         state.bytes = state.bytes + bytes - replaced.map_or(0, |kept| kept.bytes);
         dropped
+    }
+
+    /// Keeps a record although `answer` releases it.
+    pub(super) fn sparing<T>(&self, token: Token, answer: impl FnOnce() -> T) -> T {
+        let kept = self.0.lock().records.get(&Attempt::of(token)).cloned();
+        let outcome = answer();
+        if let Some(kept) = kept {
+            self.keep(token, kept.bytes, kept.memory);
+        }
+        outcome
     }
 
     pub(super) fn release(&self, token: Token) {
