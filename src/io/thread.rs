@@ -2,7 +2,7 @@
 //! reach its own threads only. Implements c-abi.md.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread::{Builder, JoinHandle};
+use std::thread::{Builder, JoinHandle, ScopedJoinHandle};
 
 use parking_lot::Mutex;
 
@@ -81,6 +81,33 @@ pub(crate) fn sleep(duration: std::time::Duration) {
     std::thread::sleep(duration);
 }
 
+/// Joins the threads of a scope, and passes a panic on.
+///
+/// The scope alone would return before they have exited. It would also park the caller's thread, as a blocking receive from a
+/// standard channel does. On macOS a forked child crashes if it parks a thread that was parked in its parent.
+pub(crate) fn join_all<'s>(threads: impl IntoIterator<Item = ScopedJoinHandle<'s, ()>>) {
+    let panics: Vec<_> = threads
+        .into_iter()
+        .filter_map(|thread| thread.join().err())
+        .collect();
+    if let Some(panic) = panics.into_iter().next()
+        && !std::thread::panicking()
+    {
+        std::panic::resume_unwind(panic);
+    }
+}
+
+/// Whether `work` parks this thread, which uses up a token that was left for it. See [`join_all`].
+#[cfg(test)]
+pub(crate) fn parks(work: impl FnOnce()) -> bool {
+    const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+    std::thread::current().unpark();
+    work();
+    let deadline = super::Deadline::within(TIMEOUT);
+    std::thread::park_timeout(TIMEOUT);
+    deadline.has_passed()
+}
+
 /// Applies `work` to all `items` on up to so many `threads`, including this one. Returns the results in the order of the items.
 pub(crate) fn map_in_parallel<T: Sync, R: Send>(
     name: &str,
@@ -106,12 +133,7 @@ pub(crate) fn map_in_parallel<T: Sync, R: Send>(
         let numbers = 1..threads.min(items.len());
         let started: Vec<_> = with_signals_blocked(|| numbers.map_while(spawn).collect());
         run();
-        // The scope alone would return before the threads have exited.
-        for thread in started {
-            if let Err(panic) = thread.join() {
-                std::panic::resume_unwind(panic);
-            }
-        }
+        join_all(started);
     });
     let mut results = results.into_inner();
     results.sort_unstable_by_key(|(index, _)| *index);

@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::thread::Scope;
+use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
+use std::thread::{Scope, ScopedJoinHandle};
 
 use super::progress::RecoveryProgress;
 use super::threads::SpareThreads;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
-use crate::io::thread;
+use crate::io::{Bell, Deadline, thread};
 use crate::log::segments::with_limits;
 use crate::segment::{Segment, Verified};
 use crate::types::{LeaderEpoch, Offset, to_usize};
@@ -32,9 +32,45 @@ enum Told {
 }
 
 /// A segment that a thread looks at, or has looked at.
-pub(super) struct Ahead(Receiver<Told>);
+pub(super) struct Ahead {
+    told: Receiver<Told>,
+    /// Rings after each message and after the sender is dropped. A blocking receive would [park](thread::join_all).
+    bell: Arc<Bell>,
+}
+
+/// The sending side of an [`Ahead`]. Its fields are dropped in this order.
+struct Teller {
+    sender: SyncSender<Told>,
+    bell: RingOnDrop,
+}
+
+struct RingOnDrop(Arc<Bell>);
+
+impl Drop for RingOnDrop {
+    fn drop(&mut self) {
+        self.0.ring();
+    }
+}
+
+impl Teller {
+    /// Returns whether the recovery still listens.
+    fn send(&self, told: Told) -> bool {
+        let is_sent = self.sender.send(told).is_ok();
+        self.bell.0.ring();
+        is_sent
+    }
+}
 
 impl Ahead {
+    fn new(capacity: usize) -> (Teller, Self) {
+        let ((sender, told), bell) = (sync_channel(capacity), Arc::default());
+        let teller = Teller {
+            sender,
+            bell: RingOnDrop(Arc::clone(&bell)),
+        };
+        (teller, Self { told, bell })
+    }
+
     /// As [`Segment::verify`].
     pub(super) fn verify(
         self,
@@ -42,13 +78,15 @@ impl Ahead {
         mut tell: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
         loop {
-            match self.0.recv() {
+            let heard = self.bell.listen();
+            match self.told.try_recv() {
                 Ok(Told::Batch(header, control)) => {
                     let control = control.as_deref().map(Batch::new).transpose()?;
                     tell(&header, control.as_ref())?;
                 }
                 Ok(Told::Done(verified)) => return verified,
-                Err(_) => {
+                Err(TryRecvError::Empty) => self.bell.sleep(heard, Deadline::NEVER),
+                Err(TryRecvError::Disconnected) => {
                     return Err(Error::new(
                         ErrorKind::Bug,
                         format!(
@@ -68,6 +106,7 @@ pub(super) struct ReadAhead<'scope, 'env> {
     spare: &'env SpareThreads,
     progress: Option<&'env dyn RecoveryProgress>,
     ahead: BTreeMap<Offset, Ahead>,
+    threads: Vec<ScopedJoinHandle<'scope, ()>>,
     /// Whether the recovery has ended, so that nobody needs to look any more.
     is_over: Arc<AtomicBool>,
 }
@@ -75,6 +114,9 @@ pub(super) struct ReadAhead<'scope, 'env> {
 impl Drop for ReadAhead<'_, '_> {
     fn drop(&mut self) {
         self.is_over.store(true, Ordering::SeqCst);
+        // This ends the wait of a thread that is too far ahead.
+        self.ahead.clear();
+        thread::join_all(self.threads.drain(..));
     }
 }
 
@@ -89,6 +131,7 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
             spare,
             progress,
             ahead: BTreeMap::new(),
+            threads: Vec::new(),
             is_over: Arc::default(),
         }
     }
@@ -100,6 +143,8 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
 
     /// Lets the threads that are free look at the next of these segments.
     pub(super) fn look_at(&mut self, next: &[Arc<Segment>]) {
+        // A thread keeps its stack until it is joined.
+        thread::join_all(self.threads.extract_if(.., |thread| thread.is_finished()));
         for (segment, limit) in with_limits(next, Offset::MAX) {
             if self.ahead.contains_key(&segment.base_offset()) {
                 continue;
@@ -112,7 +157,7 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
             };
             // The places are made beforehand: no more than there can be batches, and the end.
             let batches = to_usize(segment.size_bytes()) / HEADER_BYTES + 1;
-            let (tell, told) = sync_channel(batches.min(WAITING_MAX));
+            let (tell, told) = Ahead::new(batches.min(WAITING_MAX));
             let progress = self.progress;
             let (own, is_over) = (Arc::clone(segment), Arc::clone(&self.is_over));
             let work = move || {
@@ -121,10 +166,9 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
             };
             let worker = thread::builder("klog-recovery-ahead");
             let spawned = thread::with_signals_blocked(|| worker.spawn_scoped(self.scope, work));
-            if spawned.is_err() {
-                return;
-            }
-            self.ahead.insert(segment.base_offset(), Ahead(told));
+            let Ok(spawned) = spawned else { return };
+            self.threads.push(spawned);
+            self.ahead.insert(segment.base_offset(), told);
         }
     }
 }
@@ -133,7 +177,7 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
 fn look(
     segment: &Segment,
     limit: Offset,
-    tell: &SyncSender<Told>,
+    tell: &Teller,
     is_over: &AtomicBool,
     progress: Option<&dyn RecoveryProgress>,
 ) {
@@ -158,12 +202,14 @@ fn look(
         epoch = Some(header.leader_epoch);
         last = None;
         let control = control.map(|batch| Box::from(batch.bytes()));
-        tell.send(Told::Batch(*header, control)).map_err(|_| gone())
+        tell.send(Told::Batch(*header, control))
+            .then_some(())
+            .ok_or_else(gone)
     });
     // The last batch that counts says how far the state of the producers goes.
-    let is_wanted = last.is_none_or(|header| tell.send(Told::Batch(header, None)).is_ok());
+    let is_wanted = last.is_none_or(|header| tell.send(Told::Batch(header, None)));
     if is_wanted {
-        let _ = tell.send(Told::Done(verified));
+        tell.send(Told::Done(verified));
     }
 }
 
@@ -211,6 +257,20 @@ mod tests {
             writer.commit(&[*Batch::new(bytes).unwrap().header()]);
         }
         writer.close()
+    }
+
+    #[test]
+    fn waiting_for_a_thread_that_ends_early_does_not_park() {
+        let (tell, told) = Ahead::new(1);
+        let teller = std::thread::spawn(move || {
+            thread::sleep(std::time::Duration::from_millis(50));
+            drop(tell);
+        });
+        assert!(!thread::parks(|| {
+            let outcome = told.verify(&segment(0), |_, _| Ok(()));
+            assert_eq!(outcome.err().map(|e| e.kind()), Some(ErrorKind::Bug));
+        }));
+        teller.join().unwrap();
     }
 
     #[test]

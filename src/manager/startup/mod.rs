@@ -139,7 +139,7 @@ fn load_all(
     let next = AtomicUsize::new(0);
     let outcomes = Mutex::new(Vec::with_capacity(queue.len()));
     std::thread::scope(|scope| {
-        for n in 0..threads {
+        let spawn = |n| {
             let worker = thread::builder(format!("klog-recovery-{n}"));
             let work = || {
                 while let Some(slot) = queue.get(next.fetch_add(1, Ordering::SeqCst)) {
@@ -150,12 +150,11 @@ fn load_all(
                 }
                 spare.add(1);
             };
-            let spawned = thread::with_signals_blocked(|| worker.spawn_scoped(scope, work));
-            // The threads that did start do the work. If none did, this thread does it below.
-            if spawned.is_err() {
-                break;
-            }
-        }
+            thread::with_signals_blocked(|| worker.spawn_scoped(scope, work)).ok()
+        };
+        // The threads that did start do the work. If none did, this thread does it below.
+        let started: Vec<_> = (0..threads).map_while(spawn).collect();
+        thread::join_all(started);
     });
     let mut outcomes = outcomes.into_inner();
     outcomes.extend(queue.into_iter().filter_map(Mutex::into_inner).map(run));
@@ -172,4 +171,21 @@ fn dangling(fs: &dyn FileSystem, path: &Path) -> Option<Error> {
 
 fn is_gone(fs: &dyn FileSystem, path: &Path) -> bool {
     !exists(fs, path).unwrap_or(true) && dangling(fs, path).is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::io::thread;
+    use crate::{Store, TopicKind};
+
+    #[test]
+    fn loading_several_logs_does_not_park_the_calling_thread() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(dir.path()).unwrap();
+        for name in ["a", "b", "c"] {
+            store.topic(name, TopicKind::Queue).unwrap();
+        }
+        store.close().unwrap();
+        assert!(!thread::parks(|| drop(Store::open(dir.path()).unwrap())));
+    }
 }
