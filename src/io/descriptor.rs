@@ -20,7 +20,7 @@ static PLACEHOLDERS: PerProcess<Mutex<()>> = PerProcess::new();
 
 static OPEN_FILES: AtomicUsize = AtomicUsize::new(0);
 
-/// How many files klog has open in this process, apart from those of views.
+/// How many files and sockets klog has open in this process, apart from those of views.
 pub(super) fn open_file_count() -> usize {
     OPEN_FILES.load(Ordering::SeqCst)
 }

@@ -6,6 +6,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::{fmt, fs};
 
+use super::{lock, platform};
+
 /// The process that holds a lock.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -23,29 +25,16 @@ impl fmt::Display for Holder {
 }
 
 impl Holder {
-    /// Finds the holder of the lock on a file among the processes that this user may inspect in `/proc`. The kernel reports no
-    /// process id for the kind of lock that klog takes.
+    /// Finds the holder of the lock on a file. On Linux it must be among the processes that this user may inspect in `/proc`.
     #[must_use]
     pub fn of(path: &Path) -> Option<Self> {
-        let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
-        let wanted = identity(path)?;
-        fs::read_dir("/proc").ok()?.flatten().find_map(|entry| {
-            let (pid, process) = (entry.file_name().to_str()?.parse().ok()?, entry.path());
-            // The name comes first, because another file may be on a mount that does not respond.
-            fs::read_dir(process.join("fd"))
-                .ok()?
-                .flatten()
-                .find(|fd| {
-                    fs::read_link(fd.path())
-                        .is_ok_and(|target| target.file_name() == path.file_name())
-                        && identity(&fd.path()) == Some(wanted)
-                        && fs::read_to_string(process.join("fdinfo").join(fd.file_name()))
-                            .is_ok_and(|info| info.contains("lock:"))
-                })?;
-            let name = fs::read(process.join("comm")).ok()?;
-            let name = String::from_utf8_lossy(name.trim_ascii_end()).into_owned();
-            Some(Self { pid, name })
-        })
+        let pid = if platform::LOCKS_CARRY_PID {
+            lock::holder_pid(path)
+        } else {
+            search_proc(path)
+        }?;
+        let name = platform::process_name(pid).unwrap_or_else(|| "unknown program".to_owned());
+        Some(Self { pid, name })
     }
 
     /// The end of an error message about a locked file. Empty if the holder is unknown.
@@ -53,6 +42,26 @@ impl Holder {
     pub fn clause(path: &Path) -> String {
         Self::of(path).map_or_else(String::new, |holder| format!("; {holder} holds the lock"))
     }
+}
+
+/// The process that locks a file. The kernel reports no process id for the kind of lock that klog takes.
+fn search_proc(path: &Path) -> Option<u32> {
+    let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
+    let wanted = identity(path)?;
+    fs::read_dir("/proc").ok()?.flatten().find_map(|entry| {
+        let (pid, process) = (entry.file_name().to_str()?.parse().ok()?, entry.path());
+        // The name comes first, because another file may be on a mount that does not respond.
+        fs::read_dir(process.join("fd"))
+            .ok()?
+            .flatten()
+            .any(|fd| {
+                fs::read_link(fd.path()).is_ok_and(|target| target.file_name() == path.file_name())
+                    && identity(&fd.path()) == Some(wanted)
+                    && fs::read_to_string(process.join("fdinfo").join(fd.file_name()))
+                        .is_ok_and(|info| info.contains("lock:"))
+            })
+            .then_some(pid)
+    })
 }
 
 pub(super) fn statvfs(dir: &Path) -> Option<libc::statvfs> {

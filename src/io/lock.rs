@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 
 use super::descriptor::{self, Counted};
 use super::fork::{ParentOnlyFile, PerProcess};
+use super::platform::LOCKS_CARRY_PID;
 use super::real::identity_of;
 use super::{FileIdentity, FileLock, owner, parent_of, space};
 use crate::error::{Error, ErrorKind, Result};
@@ -23,6 +24,9 @@ use crate::error::{Error, ErrorKind, Result};
 const GUARDED: &str = ".lock";
 /// An owner that ignores the guard, such as a broker, has one of these files while it runs and after it has stopped.
 const TRACES: [&str; 2] = [GUARDED, ".kafka_cleanshutdown"];
+/// With [`LOCKS_CARRY_PID`], the length of an exclusive lock is this plus the holder's process id. Testing a lock returns its
+/// range, but no id. The range starts at 0, so it still conflicts with a lock on the whole file.
+const PID_BASE: i64 = 1 << 40;
 
 /// A descriptor that may hold a lock.
 #[derive(Debug)]
@@ -40,7 +44,12 @@ impl Held {
     }
 
     fn try_lock(&self) -> io::Result<bool> {
-        match request(&self.file, libc::F_OFD_SETLK, libc::F_WRLCK) {
+        let len = if LOCKS_CARRY_PID {
+            PID_BASE + i64::from(std::process::id())
+        } else {
+            0
+        };
+        match request_first(&self.file, libc::F_OFD_SETLK, libc::F_WRLCK, len) {
             Err(e) if matches!(e.raw_os_error(), Some(libc::EAGAIN | libc::EACCES)) => Ok(false),
             outcome => outcome.map(|_| true),
         }
@@ -149,11 +158,26 @@ pub(super) fn existing(path: &Path) -> io::Result<Option<Box<dyn FileLock>>> {
 
 /// Whether `path` is locked, or was removed while it was.
 pub(super) fn is_held(path: &Path) -> io::Result<bool> {
+    Ok(lock_on(path)?.is_some())
+}
+
+/// The process that locks `path`, if its lock tells.
+pub(super) fn holder_pid(path: &Path) -> Option<u32> {
+    let found = lock_on(path).ok()??;
+    let pid = match found.l_pid {
+        pid @ 1.. => i64::from(pid),
+        _ => found.l_len - PID_BASE,
+    };
+    u32::try_from(pid).ok()
+}
+
+/// The lock on `path`, or its guard if it was removed.
+fn lock_on(path: &Path) -> io::Result<Option<libc::flock>> {
     /// Files on which a JVM in this process has had its lock, which closing any descriptor of the file would release.
     static KEPT: PerProcess<Mutex<Vec<(FileIdentity, File)>>> = PerProcess::new();
     let identity = match fs::metadata(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
-            return Ok(open_guard(path)?.is_some_and(|dir| holder(&dir.file).is_some()));
+            return Ok(open_guard(path)?.and_then(|dir| holder(&dir.file)));
         }
         found => identity_of(&found?),
     };
@@ -163,10 +187,10 @@ pub(super) fn is_held(path: &Path) -> io::Result<bool> {
         None => descriptor::open(None, path, libc::O_RDONLY)?,
     };
     let holder = holder(&file);
-    if holder == Some(std::process::id().cast_signed()) {
+    if holder.is_some_and(|lock| lock.l_pid == std::process::id().cast_signed()) {
         kept.push((identity, file));
     }
-    Ok(holder.is_some())
+    Ok(holder)
 }
 
 /// Avoids `stat`, after which Linux records the exact time of the next write, at the cost of a journal entry.
@@ -189,18 +213,29 @@ fn open_guard(path: &Path) -> io::Result<Option<Held>> {
     }
 }
 
-/// The process that locks `file` through another descriptor; -1 for klog's locks.
-fn holder(file: &File) -> Option<libc::pid_t> {
+/// The lock that another descriptor has on `file`. Its `l_pid` is -1 for klog's locks.
+fn holder(file: &File) -> Option<libc::flock> {
     let found = request(file, libc::F_OFD_GETLK, libc::F_WRLCK).ok()?;
-    (i64::from(found.l_type) != i64::from(libc::F_UNLCK)).then_some(found.l_pid)
+    (i64::from(found.l_type) != i64::from(libc::F_UNLCK)).then_some(found)
 }
 
 /// Runs a lock command on the whole file, which is the range that Java locks.
-#[allow(clippy::cast_possible_truncation, reason = "the constants are small")]
 fn request(file: &File, command: libc::c_int, kind: impl Into<i32>) -> io::Result<libc::flock> {
+    request_first(file, command, kind, 0)
+}
+
+/// Runs a lock command on the first `len` bytes, or on the whole file for 0.
+#[allow(clippy::cast_possible_truncation, reason = "the constants are small")]
+fn request_first(
+    file: &File,
+    command: libc::c_int,
+    kind: impl Into<i32>,
+    len: i64,
+) -> io::Result<libc::flock> {
     // SAFETY: all fields are integers, for which zero is valid.
     let mut range: libc::flock = unsafe { std::mem::zeroed() };
     range.l_type = kind.into() as libc::c_short;
+    range.l_len = len;
     range.l_whence = libc::SEEK_SET as libc::c_short;
     // SAFETY: the descriptor is open, and `range` outlives the call.
     match unsafe { libc::fcntl(file.as_raw_fd(), command, &raw mut range) } {

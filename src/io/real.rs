@@ -458,6 +458,8 @@ mod tests {
         assert!(RealFs.is_locked(&link.join(".lock")).unwrap());
         assert!(RealFs.lock(&path.join(".lock")).unwrap().is_none());
         assert!(RealFs.lock(&link.join(".lock")).unwrap().is_none());
+        let holder = crate::io::Holder::of(&link.join(".lock"));
+        assert_eq!(holder.unwrap().pid, std::process::id());
         drop(held);
         assert!(!path.join(".lock").exists());
         fs::write(path.join(".lock"), "").unwrap();
@@ -531,7 +533,13 @@ mod tests {
             );
             say(
                 "remove a directory as a file",
-                fs.remove_file(&p("d")).map(|()| String::new()),
+                // Linux refuses with EISDIR, and macOS with EPERM.
+                match fs.remove_file(&p("d")) {
+                    Err(e) if matches!(e.os_errno(), Some(libc::EISDIR | libc::EPERM)) => {
+                        Ok("refused".to_owned())
+                    }
+                    other => other.map(|()| String::new()),
+                },
             );
             say("list", fs.list(&p("d")).map(|l| format!("{l:?}")));
             say("rmdir", fs.remove_dir(&p("d")).map(|()| String::new()));

@@ -1,5 +1,6 @@
 //! Unix stream sockets in a directory. They never block or raise a signal, and a forked child does not inherit them.
 
+use std::collections::VecDeque;
 use std::ffi::CString;
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -9,14 +10,20 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
 use std::path::Path;
 use std::time::Duration;
 
+use parking_lot::Mutex;
+
 use super::descriptor::{self, Counted};
 use super::fork::ParentOnlyFile;
-use super::platform::checked;
+use super::platform::{SHUTDOWN_DISCARDS, checked};
 use super::{Deadline, parent_of};
 use crate::error::{Error, Result};
 
 /// The longest path that the address of a socket holds on every platform.
 const PATH_BYTES_MAX: usize = 103;
+/// The least size of a socket's buffers. Linux starts with more. With the 8 KiB of macOS, a megabyte would take 128 turns.
+const BUFFER_BYTES: libc::c_int = 192 << 10;
+/// More than a socket's buffer holds.
+const UNREAD_BYTES_MAX: u64 = 1 << 20;
 
 type AddressCall =
     unsafe extern "C" fn(libc::c_int, *const libc::sockaddr, libc::socklen_t) -> libc::c_int;
@@ -24,6 +31,8 @@ type AddressCall =
 #[derive(Debug)]
 pub(crate) struct Socket {
     file: ParentOnlyFile,
+    /// With [`SHUTDOWN_DISCARDS`], the bytes that were unread at the shutdown. Reads lock it, so that they stay in order.
+    unread: Mutex<VecDeque<u8>>,
     _counted: Counted,
 }
 
@@ -42,8 +51,13 @@ impl Socket {
             }
             descriptor::above_standard(fd).map(File::from)
         })?;
+        for option in [libc::SO_SNDBUF, libc::SO_RCVBUF] {
+            // A small buffer is only slower.
+            let _ = enlarge_buffer(file.as_raw_fd(), option);
+        }
         Ok(Self {
             file,
+            unread: Mutex::default(),
             _counted: Counted::new(),
         })
     }
@@ -145,7 +159,12 @@ impl Socket {
 
     /// Returns how many bytes were read, which may be 0, or `None` once the connection has ended.
     pub(crate) fn read(&self, buffer: &mut [u8]) -> Option<usize> {
-        match (&*self.file).read(buffer) {
+        let mut unread = SHUTDOWN_DISCARDS.then(|| self.unread.lock());
+        let outcome = match &mut unread {
+            Some(unread) if !unread.is_empty() => unread.read(buffer),
+            _ => (&*self.file).read(buffer),
+        };
+        match outcome {
             Ok(0) => None,
             outcome => transferred(outcome),
         }
@@ -165,8 +184,17 @@ impl Socket {
         transferred(checked(sent).map(isize::unsigned_abs))
     }
 
-    /// Ends the connection, also for threads that poll it.
+    /// Ends the connection, also for threads that poll it. What has arrived can still be read.
     pub(crate) fn shut_down(&self) {
+        let mut unread = SHUTDOWN_DISCARDS.then(|| self.unread.lock());
+        if let Some(unread) = &mut unread {
+            // It ends with an error at the first read that would block. The limit is for a peer that keeps writing.
+            let mut arrived = Vec::new();
+            let _ = (&*self.file)
+                .take(UNREAD_BYTES_MAX)
+                .read_to_end(&mut arrived);
+            unread.extend(arrived);
+        }
         // SAFETY: the descriptor is open.
         unsafe { libc::shutdown(self.raw_fd(), libc::SHUT_RDWR) };
     }
@@ -181,6 +209,46 @@ impl Socket {
     pub(crate) fn raw_fd(&self) -> RawFd {
         self.file.as_raw_fd()
     }
+}
+
+#[allow(clippy::cast_possible_truncation, reason = "the size of an integer")]
+const OPTION_BYTES: libc::socklen_t = size_of::<libc::c_int>() as libc::socklen_t;
+
+/// `option` is `SO_SNDBUF` or `SO_RCVBUF`.
+fn buffer_bytes(fd: RawFd, option: libc::c_int) -> io::Result<libc::c_int> {
+    let (mut bytes, mut len): (libc::c_int, _) = (0, OPTION_BYTES);
+    // SAFETY: the descriptor is open, and the value has the given size.
+    checked(unsafe {
+        libc::getsockopt(
+            fd,
+            libc::SOL_SOCKET,
+            option,
+            (&raw mut bytes).cast(),
+            &raw mut len,
+        )
+    })?;
+    Ok(bytes)
+}
+
+fn set_buffer_bytes(fd: RawFd, option: libc::c_int, bytes: libc::c_int) -> io::Result<()> {
+    // SAFETY: the descriptor is open, and the value has the given size.
+    checked(unsafe {
+        libc::setsockopt(
+            fd,
+            libc::SOL_SOCKET,
+            option,
+            (&raw const bytes).cast(),
+            OPTION_BYTES,
+        )
+    })
+    .map(drop)
+}
+
+fn enlarge_buffer(fd: RawFd, option: libc::c_int) -> io::Result<()> {
+    if buffer_bytes(fd, option)? >= BUFFER_BYTES {
+        return Ok(());
+    }
+    set_buffer_bytes(fd, option, BUFFER_BYTES)
 }
 
 fn check_mount(path: &Path) -> io::Result<()> {
@@ -308,5 +376,36 @@ impl EagerPoll {
             self.rest -= 1;
         }
         poll(all, deadline);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_buffer_is_enlarged() {
+        let fd = Socket::open(None).unwrap();
+        for option in [libc::SO_SNDBUF, libc::SO_RCVBUF] {
+            set_buffer_bytes(fd.raw_fd(), option, 4096).unwrap();
+            enlarge_buffer(fd.raw_fd(), option).unwrap();
+            assert!(buffer_bytes(fd.raw_fd(), option).unwrap() >= BUFFER_BYTES);
+        }
+    }
+
+    #[test]
+    fn what_has_arrived_can_be_read_after_a_shutdown() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("socket");
+        let listener = Socket::listen(&path, dir.path()).unwrap();
+        let (client, server) = (Socket::connect(&path).unwrap(), listener.accept().unwrap());
+        assert_eq!(server.write(b"reply"), Some(5));
+        client.shut_down();
+        client.shut_down();
+        assert_eq!(client.unread.lock().is_empty(), !SHUTDOWN_DISCARDS);
+        let mut buffer = [0; 5];
+        assert_eq!(client.read(&mut buffer[..2]), Some(2));
+        assert_eq!(client.read(&mut buffer[2..]), Some(3));
+        assert_eq!((&buffer, client.read(&mut [0])), (b"reply", None));
     }
 }

@@ -28,6 +28,12 @@ pub(crate) fn sync_all(file: &File) -> io::Result<()> {
     file.sync_all()
 }
 
+/// The name of the program that a process runs.
+pub(crate) fn process_name(pid: u32) -> Option<String> {
+    let name = std::fs::read(format!("/proc/{pid}/comm")).ok()?;
+    Some(String::from_utf8_lossy(name.trim_ascii_end()).into_owned())
+}
+
 /// Starts to write the dirty pages. It does not wait, so a later error is still reported to the next sync.
 pub(crate) fn start_write_back(file: &File) -> io::Result<()> {
     // SAFETY: the descriptor is open, and the call takes no pointer.

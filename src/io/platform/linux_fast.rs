@@ -12,7 +12,14 @@ use crate::io::Deadline;
 use crate::io::descriptor::above_standard;
 
 pub(crate) use super::inotify::Notifier;
+pub(crate) use super::os::{sync_all, sync_data};
 pub(crate) use libc::O_PATH;
+
+/// Whether a lock's range tells its holder's process id. On Linux the id would be wrong in another container.
+pub(crate) const LOCKS_CARRY_PID: bool = false;
+
+/// Whether shutting a socket down discards the bytes that it has received.
+pub(crate) const SHUTDOWN_DISCARDS: bool = false;
 
 /// Whether descriptor 0, 1 or 2 is closed or holds an [`O_PATH`] placeholder. Poll rejects both.
 pub(crate) fn is_standard_closed() -> bool {

@@ -4,7 +4,6 @@ use std::ffi::CStr;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::fd::AsRawFd;
 use std::path::Path;
 
 use super::checked;
@@ -29,19 +28,18 @@ pub(crate) fn rename_new(_from: &Path, _to: &Path) -> io::Result<()> {
     Err(io::Error::from_raw_os_error(libc::ENOTSUP))
 }
 
-/// The standard library uses `F_FULLFSYNC`, which network file systems reject. Only then is `fsync` used.
+/// The standard library uses `F_FULLFSYNC`.
 pub(crate) fn sync_all(file: &File) -> io::Result<()> {
-    match file.sync_all() {
-        Err(e) if matches!(e.raw_os_error(), Some(libc::ENOTSUP | libc::ENOTTY)) => {}
-        outcome => return outcome,
-    }
-    loop {
-        // SAFETY: the descriptor is open.
-        match checked(unsafe { libc::fsync(file.as_raw_fd()) }) {
-            Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-            outcome => return outcome.map(drop),
-        }
-    }
+    file.sync_all()
+}
+
+pub(crate) fn process_name(pid: u32) -> Option<String> {
+    const BYTES: u32 = 64;
+    let mut name = [0u8; BYTES as usize];
+    // SAFETY: the buffer has the given size.
+    let len = unsafe { libc::proc_name(pid.cast_signed(), name.as_mut_ptr().cast(), BYTES) };
+    let name = name.get(..usize::try_from(len).ok().filter(|len| *len > 0)?)?;
+    Some(String::from_utf8_lossy(name).into_owned())
 }
 
 pub(crate) fn exchange(one: &CStr, other: &CStr) -> io::Result<()> {

@@ -3,7 +3,7 @@
 //! | Job | Linux | macOS |
 //! |---|---|---|
 //! | Files and memory, where the systems share no call | `linux` | `macos` |
-//! | Waiting, descriptors, holes and birth times | `linux_fast`, or `posix` with the feature `portable` | `posix` |
+//! | Waiting, descriptors, syncs, holes and birth times | `linux_fast`, or `posix` with the feature `portable` | `posix` |
 
 #[cfg_attr(target_os = "macos", path = "macos.rs")]
 #[cfg_attr(not(target_os = "macos"), path = "linux.rs")]
@@ -19,14 +19,19 @@ use linux_fast as chosen;
 #[cfg(any(target_os = "macos", feature = "portable"))]
 mod posix;
 #[cfg(any(target_os = "macos", feature = "portable"))]
+mod posix_futex;
+#[cfg(any(target_os = "macos", feature = "portable"))]
+mod posix_sync;
+#[cfg(any(target_os = "macos", feature = "portable"))]
 use posix as chosen;
 
 pub(super) use chosen::{
-    Event, Futex, Notifier, O_PATH, TimedEvent, birth_time, is_standard_closed, next_data,
+    Event, Futex, LOCKS_CARRY_PID, Notifier, O_PATH, SHUTDOWN_DISCARDS, TimedEvent, birth_time,
+    is_standard_closed, next_data, sync_all, sync_data,
 };
 pub(super) use os::{
-    O_LARGEFILE, ResidentMemory, allocate, drop_pages, exchange, is_xfs, rename_new,
-    stack_overhead, start_write_back, sync_all, sync_data,
+    O_LARGEFILE, ResidentMemory, allocate, drop_pages, exchange, is_xfs, process_name, rename_new,
+    stack_overhead, start_write_back,
 };
 
 use std::io;

@@ -2,27 +2,31 @@
 
 use std::fs::{File, Metadata};
 use std::io::{self, Read, Write};
-use std::os::fd::{AsRawFd, IntoRawFd, RawFd};
+use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::net::UnixStream;
-use std::sync::atomic::{AtomicI32, AtomicU32, Ordering::SeqCst};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::{Condvar, Mutex};
 
 use super::creation_error;
-use super::os::errno_location;
 use crate::error::Result;
-use crate::io::descriptor::above_standard;
+use crate::io::descriptor::{Counted, above_standard};
 use crate::io::fork::{forks, watch_forks};
 use crate::io::{Deadline, thread};
 
+pub(crate) use super::posix_futex::Futex;
+pub(crate) use super::posix_sync::{sync_all, sync_data};
+
+/// There is no `/proc` to search.
+pub(crate) const LOCKS_CARRY_PID: bool = true;
+
+/// macOS flushes the receive buffer.
+pub(crate) const SHUTDOWN_DISCARDS: bool = true;
+
 /// A directory that is open for reading rejects writes too.
 pub(crate) const O_PATH: libc::c_int = libc::O_RDONLY;
-
-/// The resolution of poll's timeout.
-const TICK: Duration = Duration::from_millis(1);
 
 /// A placeholder is recognised by being a directory.
 pub(crate) fn is_standard_closed() -> bool {
@@ -73,7 +77,7 @@ impl Notifier {
     }
 }
 
-fn socket_pair() -> io::Result<(UnixStream, UnixStream)> {
+pub(super) fn socket_pair() -> io::Result<(UnixStream, UnixStream)> {
     let (reader, writer) = UnixStream::pair()?;
     Ok((
         above_standard(reader.into())?.into(),
@@ -81,80 +85,11 @@ fn socket_pair() -> io::Result<(UnixStream, UnixStream)> {
     ))
 }
 
-/// Sleepers poll one end of a socket pair, and waking shuts the other end down. Unlike a condition variable, this works in
-/// a signal handler. The pair exists only while a thread sleeps.
-#[derive(Debug, Default)]
-pub(crate) struct Futex {
-    pub(crate) value: AtomicU32,
-    reader: Mutex<Weak<UnixStream>>,
-    /// The other end, or 0 for none. The thread that swaps it out owns it.
-    writer: AtomicI32,
-}
-
-impl Futex {
-    pub(crate) fn wait(&self, expected: u32, timeout: Option<Duration>) {
-        let timeout = timeout.unwrap_or(Duration::MAX);
-        let reader = (timeout >= TICK).then(|| self.join().ok()).flatten();
-        // The writer is published before this load, and a waker changes the value before it takes the writer.
-        if self.value.load(SeqCst) == expected {
-            match &reader {
-                Some(reader) => poll(reader, timeout),
-                // Without descriptors the caller rechecks its condition every tick.
-                None => std::thread::sleep(timeout.min(TICK)),
-            }
-        }
-        let current = self.reader.lock();
-        drop(reader);
-        if current.strong_count() == 0 {
-            self.wake_all();
-        }
-    }
-
-    /// Returns the end that sleepers poll, creating the pair if necessary.
-    fn join(&self) -> io::Result<Arc<UnixStream>> {
-        let mut current = self.reader.lock();
-        if self.writer.load(SeqCst) != 0
-            && let Some(reader) = current.upgrade()
-        {
-            return Ok(reader);
-        }
-        let (reader, writer) = socket_pair()?;
-        let reader = Arc::new(reader);
-        *current = Arc::downgrade(&reader);
-        self.writer.store(writer.into_raw_fd(), SeqCst);
-        Ok(reader)
-    }
-
-    pub(crate) fn wake_all(&self) {
-        let writer = self.writer.swap(0, SeqCst);
-        if writer != 0 {
-            // Closing alone would wake nobody while a forked child holds a copy. A signal handler must preserve errno.
-            // SAFETY: the swap made this thread the descriptor's only owner, and errno is thread-local.
-            unsafe {
-                let errno = *errno_location();
-                libc::shutdown(writer, libc::SHUT_WR);
-                libc::close(writer);
-                *errno_location() = errno;
-            }
-        }
-    }
-}
-
-fn poll(reader: &UnixStream, timeout: Duration) {
-    let mut entry = libc::pollfd {
-        fd: reader.as_raw_fd(),
-        events: libc::POLLIN,
-        revents: 0,
-    };
-    let ticks = timeout.as_nanos().div_ceil(TICK.as_nanos());
-    // SAFETY: the one entry outlives the call.
-    unsafe { libc::poll(&raw mut entry, 1, ticks.try_into().unwrap_or(i32::MAX)) };
-}
-
 #[derive(Debug)]
 pub(crate) struct Event {
     reader: UnixStream,
     writer: UnixStream,
+    _counted: [Counted; 2],
 }
 
 impl Event {
@@ -163,7 +98,11 @@ impl Event {
             .and_then(|(reader, writer)| {
                 reader.set_nonblocking(true)?;
                 writer.set_nonblocking(true)?;
-                Ok(Self { reader, writer })
+                Ok(Self {
+                    reader,
+                    writer,
+                    _counted: [Counted::new(), Counted::new()],
+                })
             })
             .map_err(|e| creation_error("a socket pair", &e))
     }
@@ -281,37 +220,5 @@ impl Drop for TimedEvent {
             // The thread does not exist in a forked child.
             std::mem::forget(thread);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn one_wake_up_reaches_all_sleepers_while_a_copy_of_the_writer_is_open() {
-        let futex = Futex::default();
-        let _copy = std::thread::scope(|scope| {
-            for _ in 0..8 {
-                scope.spawn(|| futex.wait(0, None));
-            }
-            while futex.reader.lock().strong_count() < 8 {
-                std::thread::yield_now();
-            }
-            // SAFETY: the descriptor stays open until the wake-up.
-            let writer = unsafe { std::os::fd::BorrowedFd::borrow_raw(futex.writer.load(SeqCst)) };
-            let copy = writer.try_clone_to_owned().unwrap();
-            futex.wake_all();
-            copy
-        });
-        assert_eq!(futex.reader.lock().strong_count(), 0);
-    }
-
-    #[test]
-    fn a_timeout_leaves_no_descriptor_open() {
-        let futex = Futex::default();
-        futex.wait(0, Some(2 * TICK));
-        assert_eq!(futex.writer.load(SeqCst), 0);
-        assert_eq!(futex.reader.lock().strong_count(), 0);
     }
 }
