@@ -95,8 +95,8 @@ function emit(    j) {
             result == "T" ? "Ljava/lang/String;" : result, method)
     } else if (as == "ffm") {
         printf "\n    @Override\n    public %s %s(%s) {\n        try {\n", java(result), method, arguments(0)
-        printf "            return %s(%s) Calls.%s.invokeExact(%s)%s;\n", result == "T" ? "text(" : "", \
-            result == "T" ? "long" : java(result), toupper(substr(function_name, 6)), given(0), result == "T" ? ")" : ""
+        printf "            return %s(%s) Calls.%s.invokeExact(%s)%s;\n", (result == "T" ? "text(" : ""), \
+            (result == "T" ? "long" : java(result)), toupper(substr(function_name, 6)), given(0), (result == "T" ? ")" : "")
         print "        } catch (Throwable failure) {\n            throw FfmBackend.broken(failure);\n        }\n    }"
         table = table sprintf("        static final MethodHandle %s = FfmBackend.%s(\"%s\", \"%s\");\n", \
             toupper(substr(function_name, 6)), quick ? "quick" : "bind", function_name, signature(result == "T" ? "J" : result))
