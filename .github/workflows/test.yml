@@ -40,7 +40,35 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version: stable
+          cache: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: >-
-          cargo test --locked --no-fail-fast --features sim,test-hooks
-          --lib --bins --test cleaner --test recovery
+      - run: make install PROFILE=quick "PREFIX=$RUNNER_TEMP/klog"
+      - name: Self-test
+        run: |
+          cc -Iinclude packaging/self-test.c -o self-test -L"$RUNNER_TEMP/klog/lib" -lklog -Wl,-rpath,"$RUNNER_TEMP/klog/lib"
+          ./self-test
+      - name: Go
+        if: ${{ !cancelled() }}
+        run: |
+          make go-lib GO_LIBRARY=target/quick/libklog.a
+          go run -C bindings/go ./examples/append "$RUNNER_TEMP/go" | diff - bindings/go/examples/append/output.txt
+      - name: Java
+        if: ${{ !cancelled() }}
+        run: KLOG_ARCHIVE=$PWD/target/quick/libklog.a bindings/java/new-user
+      - name: Python
+        if: ${{ !cancelled() }}
+        run: |
+          python3 -m venv "$RUNNER_TEMP/python"
+          KLOG_ARCHIVE=target/quick/libklog.a "$RUNNER_TEMP/python/bin/pip" install ./bindings/python
+          "$RUNNER_TEMP/python/bin/python" -I bindings/python/examples/jobs.py "$RUNNER_TEMP/jobs" | diff - bindings/c/store/jobs.out
+      - name: Rust
+        if: ${{ !cancelled() }}
+        env:
+          KLOG_PLAIN_FSYNC: "1"
+        # The tests of a binary share one process.
+        run: |
+          ulimit -n 4096
+          cargo test --locked --no-fail-fast --features sim,test-hooks --lib --bins --test cleaner --test recovery --test store
