@@ -11,7 +11,8 @@ use klog::store::{Message, SimProcess, StoreOptions, Topic};
 use klog::{SimFs, Store};
 
 use crate::setup::*;
-use crate::support::asleep::sleeps;
+use crate::support::asleep::{sleeps, thread_id};
+use crate::support::child::in_proc;
 
 const MB: u64 = 1_000_000;
 
@@ -427,13 +428,14 @@ fn sleeps_of(task: impl AsRef<Path>) -> u64 {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
 fn an_idle_owner_seldom_wakes_up() {
     for topics in [10, 100] {
         let dir = tempfile::tempdir().unwrap();
         fill_topics(&Store::open(dir.path()).unwrap(), topics);
         let owner = owner_of(dir.path());
         let client = Store::open(dir.path()).unwrap();
-        let tasks = format!("/proc/{}/task", owner_id(&client));
+        let tasks = in_proc(&format!("{}/task", owner_id(&client)));
         let wake_ups = || -> u64 {
             let tasks = std::fs::read_dir(&tasks).unwrap();
             tasks.map(|task| sleeps_of(task.unwrap().path())).sum()
@@ -450,6 +452,7 @@ fn an_idle_owner_seldom_wakes_up() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
 fn a_job_wakes_few_of_many_idle_workers() {
     const JOBS: u64 = 11;
     for workers in [8, 80] {
@@ -459,7 +462,7 @@ fn a_job_wakes_few_of_many_idle_workers() {
             let ids = Mutex::new(Vec::new());
             let wake_ups = || -> u64 {
                 let ids = ids.lock().unwrap().clone();
-                let tasks = ids.iter().map(|id| format!("/proc/self/task/{id}"));
+                let tasks = ids.iter().map(|id| in_proc(&format!("self/task/{id}")));
                 tasks.map(sleeps_of).sum()
             };
             let all_sleep = || {
@@ -467,8 +470,7 @@ fn a_job_wakes_few_of_many_idle_workers() {
                 ids.len() == workers && ids.into_iter().all(sleeps)
             };
             let work = || {
-                // SAFETY: it takes nothing and never fails.
-                ids.lock().unwrap().push(unsafe { libc::gettid() });
+                ids.lock().unwrap().push(thread_id());
                 while let Ok(job) = jobs.receive(&soon()) {
                     store.ack(job.token, &soon()).unwrap();
                 }

@@ -6,7 +6,7 @@ use std::sync::{Condvar, Mutex};
 
 use klog::io::{FileOperation, FileWatch};
 
-use crate::support::asleep::sleeps;
+use crate::support::asleep::{sleeps, thread_id};
 
 #[derive(Debug, Default)]
 pub(crate) struct SyncGate {
@@ -62,8 +62,7 @@ impl SyncGate {
             for call in calls {
                 let (tell, told) = mpsc::channel();
                 let thread = scope.spawn(move || {
-                    // SAFETY: it takes nothing and never fails.
-                    tell.send(unsafe { libc::gettid() }).unwrap();
+                    tell.send(thread_id()).unwrap();
                     call()
                 });
                 let id = told.recv().unwrap();

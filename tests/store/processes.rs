@@ -12,7 +12,7 @@ use klog::store::{Message, StoreOptions, SubscribeOptions};
 use klog::{ErrorKind, Manager, Store};
 
 use crate::setup::*;
-use crate::support::child::{Worker, say, wait_for_the_end, work_dir};
+use crate::support::child::{Worker, own_program, say, wait_for_the_end, work_dir};
 use crate::support::random::Random;
 
 const SENDER: &str = "processes::a_hundred_short_programs_all_succeed";
@@ -319,7 +319,7 @@ fn only_users_who_may_write_the_files_can_connect() {
     set_mode(&dir, 0o2775);
     assert!(
         Command::new("cp")
-            .args([&std::env::current_exe().unwrap(), &program])
+            .args([&own_program(), &program])
             .status()
             .unwrap()
             .success()

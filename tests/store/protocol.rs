@@ -108,7 +108,7 @@ fn stopped_and_vanished_clients_stall_nobody_and_take_bounded_resources() {
     let (owner, store) = (owner_of(dir.path()), Store::open(&dir).unwrap());
     let (table, process) = (
         store.topic("t", Table).unwrap(),
-        format!("/proc/{}", owner_id(&store)),
+        crate::support::child::in_proc(&owner_id(&store).to_string()),
     );
     table.send("k", vec![0; 1_000_000]).unwrap();
     let descriptors = || std::fs::read_dir(format!("{process}/fd")).unwrap().count();
@@ -120,6 +120,8 @@ fn stopped_and_vanished_clients_stall_nobody_and_take_bounded_resources() {
         .chain([&incomplete; 25])
     {
         let mut stream = connect(dir.path(), 1);
+        // The owner stops reading a client that takes no replies, so with a small buffer not all its requests can be written.
+        stream.set_nonblocking(bytes != &incomplete).unwrap();
         let _ = stream.write_all(bytes);
         stopped.push(stream);
         table.send("other", "1").unwrap();

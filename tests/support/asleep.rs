@@ -2,9 +2,35 @@
 
 use std::sync::mpsc;
 
+/// The id by which [`sleeps`] knows the calling thread.
+pub(crate) fn thread_id() -> i32 {
+    // SAFETY: the calls take nothing but the calling thread, and never fail.
+    unsafe {
+        #[cfg(target_os = "macos")]
+        return libc::pthread_mach_thread_np(libc::pthread_self()) as i32;
+        #[cfg(not(target_os = "macos"))]
+        return libc::gettid();
+    }
+}
+
 /// Whether a thread of this process sleeps.
+#[cfg(target_os = "macos")]
 pub(crate) fn sleeps(thread: i32) -> bool {
-    let Ok(stat) = std::fs::read_to_string(format!("/proc/self/task/{thread}/stat")) else {
+    let (flavor, mut count) = (libc::THREAD_BASIC_INFO as _, libc::THREAD_BASIC_INFO_COUNT);
+    // SAFETY: the struct has only integers, and is the one that this flavor fills.
+    unsafe {
+        let mut info: libc::thread_basic_info = std::mem::zeroed();
+        libc::thread_info(thread as _, flavor, (&raw mut info).cast(), &raw mut count) == 0
+            && info.run_state == libc::TH_STATE_WAITING
+    }
+}
+
+/// Whether a thread of this process sleeps.
+#[cfg(not(target_os = "macos"))]
+pub(crate) fn sleeps(thread: i32) -> bool {
+    let Ok(stat) =
+        std::fs::read_to_string(super::child::in_proc(&format!("self/task/{thread}/stat")))
+    else {
         return false;
     };
     stat.rsplit(')')
@@ -31,8 +57,7 @@ pub(crate) fn all_woken<T: Send, C: FnOnce() -> T + Send>(
             .map(|call| {
                 let tell = tell.clone();
                 scope.spawn(move || {
-                    // SAFETY: it takes nothing and never fails.
-                    tell.send(unsafe { libc::gettid() }).unwrap();
+                    tell.send(thread_id()).unwrap();
                     call()
                 })
             })

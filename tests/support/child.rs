@@ -22,6 +22,19 @@ pub(crate) fn work_dir() -> Option<PathBuf> {
     env::var_os(DIR).map(PathBuf::from)
 }
 
+/// A path in `/proc`. tests/run/like-macos hides that from klog, and mounts it at `KLOG_TEST_PROC` for the tests' measurements.
+pub(crate) fn in_proc(path: &str) -> String {
+    let root = env::var("KLOG_TEST_PROC");
+    format!("{}/{path}", root.as_deref().unwrap_or("/proc"))
+}
+
+/// The running test binary.
+pub(crate) fn own_program() -> std::path::PathBuf {
+    env::current_exe()
+        .or_else(|_| std::fs::read_link(in_proc("self/exe")))
+        .unwrap()
+}
+
 /// In the child: waits until the parent closes the standard input.
 pub(crate) fn wait_for_the_end() {
     let _ = std::io::stdin().read(&mut [0]);
@@ -30,7 +43,7 @@ pub(crate) fn wait_for_the_end() {
 impl Worker {
     /// Runs the test of this name, the caller's own, in a child.
     pub(crate) fn start(test: &str, dir: &Path, settings: &[(&str, String)]) -> Self {
-        let program = Command::new(env::current_exe().unwrap());
+        let program = Command::new(own_program());
         Self::start_by(program, test, dir, settings)
     }
 
@@ -50,7 +63,7 @@ impl Worker {
             return Err(String::from_utf8_lossy(&tried.stderr).trim().to_owned());
         }
         let mut program = unshare();
-        program.arg(env::current_exe().unwrap());
+        program.arg(own_program());
         Ok(Self::start_by(program, test, dir, &[]))
     }
 

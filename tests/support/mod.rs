@@ -13,7 +13,6 @@
     reason = "helpers of tests: a failure here fails the test that asked"
 )]
 
-#[cfg(target_os = "linux")]
 pub(crate) mod asleep;
 pub(crate) mod broker;
 pub(crate) mod browser;
