@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 
 use super::connection::{CHUNK_BYTES, Incoming, Outgoing};
 use super::link::Listener;
@@ -16,7 +16,7 @@ use super::relay::Relay;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::socket::{EagerPoll, Interest, Socket, poll};
-use crate::io::{Bell, Deadline, EventFd, FileIdentity, FileSystem, default_max_open, thread};
+use crate::io::{Deadline, EventFd, FileIdentity, FileSystem, default_max_open, thread};
 use crate::store::owner::{Engine, Host, Peer, Session};
 use crate::store::protocol::wire::{Wire, decode, first_number};
 use crate::store::protocol::{Greeting, Hello, OwnedCall, REQUEST_BYTES_MAX, Response, VERSION};
@@ -73,7 +73,8 @@ struct Poller {
 #[derive(Default)]
 struct Pool {
     tasks: VecDeque<Task>,
-    idle: Vec<Arc<Bell>>,
+    /// Not bells, each of which would hold two descriptors on macOS.
+    idle: Vec<Arc<Condvar>>,
     threads: Vec<JoinHandle<()>>,
     is_closed: bool,
 }
@@ -264,24 +265,22 @@ impl Shared {
         }
         pool.tasks.push_back(task);
         drop(pool);
-        idle.inspect(|bell| bell.ring());
+        idle.inspect(|thread| _ = thread.notify_one());
     }
 
     fn work(&self) {
-        let bell = Arc::new(Bell::default());
+        let woken = Arc::new(Condvar::new());
         loop {
-            let (heard, mut pool) = (bell.listen(), self.pool.lock());
+            let mut pool = self.pool.lock();
             if let Some(task) = pool.tasks.pop_front() {
                 drop(pool);
                 self.execute(&task);
             } else if pool.is_closed {
                 return;
             } else {
-                pool.idle.push(Arc::clone(&bell));
-                drop(pool);
-                while bell.listen() == heard {
-                    bell.sleep(heard, Deadline::NEVER);
-                }
+                pool.idle.push(Arc::clone(&woken));
+                // It has no spurious wake-ups, so this thread is no longer listed afterwards.
+                woken.wait(&mut pool);
             }
         }
     }
@@ -521,7 +520,7 @@ impl Drop for Server {
                 ..Pool::default()
             },
         );
-        pool.idle.iter().for_each(|bell| bell.ring());
+        pool.idle.iter().for_each(|thread| _ = thread.notify_one());
         for thread in pool.threads {
             let _ = thread.join();
         }
