@@ -1,6 +1,7 @@
 //! Threads of the library: named, small, and with every signal blocked, so that the signals of the program that loads klog
 //! reach its own threads only. Implements c-abi.md.
 
+use std::sync::PoisonError;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{Builder, JoinHandle, ScopedJoinHandle};
 
@@ -48,6 +49,36 @@ pub fn with_signals_blocked<T>(work: impl FnOnce() -> T) -> T {
     };
     let _restore = Restore(before);
     work()
+}
+
+/// What one idle thread sleeps on for long. A [`Bell`](super::Bell) would hold two descriptors on macOS, and `parking_lot` lists its
+/// sleepers in a global table, which a forked child inherits.
+#[derive(Debug, Default)]
+pub(crate) struct Permit {
+    is_given: std::sync::Mutex<bool>,
+    given: std::sync::Condvar,
+}
+
+impl Permit {
+    pub(crate) fn give(&self) {
+        *self.is_given.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        self.given.notify_one();
+    }
+
+    /// Waits until it has been given, or the deadline passes.
+    pub(crate) fn take(&self, deadline: super::Deadline) {
+        let is_given = self.is_given.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_missing = |is_given: &mut bool| !*is_given;
+        let mut is_given = match deadline.left() {
+            Some(left) => {
+                let woken = self.given.wait_timeout_while(is_given, left, is_missing);
+                woken.unwrap_or_else(PoisonError::into_inner).0
+            }
+            None => (self.given.wait_while(is_given, is_missing))
+                .unwrap_or_else(PoisonError::into_inner),
+        };
+        *is_given = false;
+    }
 }
 
 /// Identifies a thread. Unlike `std::thread::current`, this works in the thread's key destructors.

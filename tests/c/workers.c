@@ -1,11 +1,13 @@
-/* How long a worker's record stays valid, and what a close costs its jobs. Usage: workers CASE DIR */
+/* How long a worker's record stays valid, what a close costs its jobs, and what a fork inherits. Usage: workers CASE DIR */
 #define _POSIX_C_SOURCE 200809L
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <sys/wait.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "klog.h"
 
@@ -213,6 +215,54 @@ static void close_beside_workers(void) {
     MUST(klog_store_close(owner, NULL));
 }
 
+static void *send_few(void *client) {
+    const klog_record job = {.value = "v", .value_len = 1};
+    for (int count = 0; count < 3; count++) {
+        MUST(klog_store_send(*(klog_store *)client, "jobs", KLOG_NTS, &job, 1, NULL, NULL, NULL));
+    }
+    return NULL;
+}
+
+/* Leaves the owner with many idle request threads. */
+static void serve_a_burst(void) {
+    pthread_t senders[32];
+    klog_store clients[2];
+    for (int at = 0; at < 2; at++) {
+        MUST(klog_store_open(dir, KLOG_NTS, NULL, NULL, &clients[at], NULL));
+    }
+    for (int at = 0; at < 32; at++) {
+        CHECK(pthread_create(&senders[at], NULL, send_few, &clients[at % 2]) == 0);
+    }
+    for (int at = 0; at < 32; at++) {
+        CHECK(pthread_join(senders[at], NULL) == 0);
+    }
+    for (int at = 0; at < 2; at++) {
+        MUST(klog_store_close(clients[at], NULL));
+    }
+}
+
+/* The child's threads reuse the stacks of its parent's, so no list of sleepers may still refer to those. */
+static void fork_beside_idle_threads(void) {
+    const struct timespec until_idle = {0, 50000000};
+    char other[600];
+    int status = 1;
+    pid_t child;
+    serve_a_burst();
+    nanosleep(&until_idle, NULL);
+    child = fork();
+    if (child == 0) {
+        alarm(60);
+        snprintf(other, sizeof other, "%s-child", dir);
+        dir = other;
+        open_store(&store);
+        serve_a_burst();
+        MUST(klog_store_close(store, NULL));
+        _Exit(0);
+    }
+    CHECK(waitpid(child, &status, 0) == child && status == 0);
+    MUST(klog_store_close(store, NULL));
+}
+
 int main(int argc, char **argv) {
     CHECK(argc == 3);
     dir = argv[2];
@@ -221,6 +271,8 @@ int main(int argc, char **argv) {
         handle_on_another_thread();
     } else if (strcmp(argv[1], "memory") == 0) {
         bound_the_memory();
+    } else if (strcmp(argv[1], "fork") == 0) {
+        fork_beside_idle_threads();
     } else {
         CHECK(strcmp(argv[1], "close") == 0);
         close_beside_workers();

@@ -181,7 +181,7 @@ fn tombstones_of_absent_keys_neither_enlarge_a_full_store_nor_keep_deletions_out
     let (site, store) = Site::new();
     let table = store.topic("t", TopicKind::Table).unwrap();
     let put = |key: &u32| table.send_all(vec![Message::new(key.to_string(), [7; 2000])], ENDLESS);
-    let keys = (0..).take_while(|key| put(key).is_ok()).count();
+    let keys = (0..10_000).take_while(|key| put(key).is_ok()).count();
     store.close().unwrap();
     let size = || -> u64 {
         let du = Command::new("du").arg("-sk").arg(site.path("d")).output();

@@ -29,3 +29,8 @@ fn answered_records_are_freed_and_unanswered_ones_are_bounded() {
 fn a_clean_close_beside_receiving_workers_costs_no_attempt() {
     run_case("close", &[]);
 }
+
+#[test]
+fn a_child_that_is_forked_beside_idle_request_threads_can_own_a_store() {
+    run_case("fork", &[]);
+}

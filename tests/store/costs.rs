@@ -11,8 +11,7 @@ use klog::store::{Message, SimProcess, StoreOptions, Topic};
 use klog::{SimFs, Store};
 
 use crate::setup::*;
-use crate::support::asleep::{sleeps, thread_id};
-use crate::support::child::in_proc;
+use crate::support::asleep::{in_proc, sleeps, thread_id};
 
 const MB: u64 = 1_000_000;
 

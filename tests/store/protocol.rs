@@ -108,7 +108,7 @@ fn stopped_and_vanished_clients_stall_nobody_and_take_bounded_resources() {
     let (owner, store) = (owner_of(dir.path()), Store::open(&dir).unwrap());
     let (table, process) = (
         store.topic("t", Table).unwrap(),
-        crate::support::child::in_proc(&owner_id(&store).to_string()),
+        crate::support::asleep::in_proc(&owner_id(&store).to_string()),
     );
     table.send("k", vec![0; 1_000_000]).unwrap();
     let descriptors = || std::fs::read_dir(format!("{process}/fd")).unwrap().count();

@@ -2,6 +2,12 @@
 
 use std::sync::mpsc;
 
+/// A path in `/proc`. tests/run/like-macos hides that from klog, and mounts it at `KLOG_TEST_PROC` for the tests' measurements.
+pub(crate) fn in_proc(path: &str) -> String {
+    let root = std::env::var("KLOG_TEST_PROC");
+    format!("{}/{path}", root.as_deref().unwrap_or("/proc"))
+}
+
 /// The id by which [`sleeps`] knows the calling thread.
 pub(crate) fn thread_id() -> i32 {
     // SAFETY: the calls take nothing but the calling thread, and never fail.
@@ -28,9 +34,7 @@ pub(crate) fn sleeps(thread: i32) -> bool {
 /// Whether a thread of this process sleeps.
 #[cfg(not(target_os = "macos"))]
 pub(crate) fn sleeps(thread: i32) -> bool {
-    let Ok(stat) =
-        std::fs::read_to_string(super::child::in_proc(&format!("self/task/{thread}/stat")))
-    else {
+    let Ok(stat) = std::fs::read_to_string(in_proc(&format!("self/task/{thread}/stat"))) else {
         return false;
     };
     stat.rsplit(')')

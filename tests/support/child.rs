@@ -22,16 +22,10 @@ pub(crate) fn work_dir() -> Option<PathBuf> {
     env::var_os(DIR).map(PathBuf::from)
 }
 
-/// A path in `/proc`. tests/run/like-macos hides that from klog, and mounts it at `KLOG_TEST_PROC` for the tests' measurements.
-pub(crate) fn in_proc(path: &str) -> String {
-    let root = env::var("KLOG_TEST_PROC");
-    format!("{}/{path}", root.as_deref().unwrap_or("/proc"))
-}
-
 /// The running test binary.
 pub(crate) fn own_program() -> std::path::PathBuf {
     env::current_exe()
-        .or_else(|_| std::fs::read_link(in_proc("self/exe")))
+        .or_else(|_| std::fs::read_link(super::asleep::in_proc("self/exe")))
         .unwrap()
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 
 use super::creation_error;
 use crate::error::Result;
@@ -133,7 +133,7 @@ pub(crate) struct TimedEvent {
 struct Timer {
     event: Event,
     state: Mutex<TimerState>,
-    changed: Condvar,
+    changed: thread::Permit,
 }
 
 #[derive(Debug)]
@@ -145,16 +145,18 @@ struct TimerState {
 
 impl Timer {
     fn run(&self) {
-        let mut state = self.state.lock();
-        while !state.is_closed {
-            match state.at.left() {
-                Some(Duration::ZERO) => {
-                    self.event.set();
-                    self.changed.wait(&mut state);
-                }
-                Some(left) => _ = self.changed.wait_for(&mut state, left),
-                None => self.changed.wait(&mut state),
+        loop {
+            let state = self.state.lock();
+            if state.is_closed {
+                return;
             }
+            let mut next = state.at;
+            if next.has_passed() {
+                self.event.set();
+                next = Deadline::NEVER;
+            }
+            drop(state);
+            self.changed.take(next);
         }
     }
 
@@ -179,7 +181,7 @@ impl TimedEvent {
                 at: Deadline::NEVER,
                 is_closed: false,
             }),
-            changed: Condvar::new(),
+            changed: thread::Permit::default(),
         });
         let running = Arc::clone(&timer);
         Ok(Self {
@@ -203,7 +205,7 @@ impl TimedEvent {
 
     pub(crate) fn set_time(&self, at: Deadline) {
         self.timer.update(|state| state.at = at);
-        self.timer.changed.notify_one();
+        self.timer.changed.give();
     }
 }
 
@@ -214,7 +216,7 @@ impl Drop for TimedEvent {
         };
         if self.forks == forks() {
             self.timer.state.lock().is_closed = true;
-            self.timer.changed.notify_one();
+            self.timer.changed.give();
             let _ = thread.join();
         } else {
             // The thread does not exist in a forked child.

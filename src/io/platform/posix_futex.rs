@@ -27,7 +27,7 @@ static CHANNELS: PerProcess<Channels> = PerProcess::new();
 struct Channels(Box<[Channel]>);
 
 impl Default for Channels {
-    /// With two descriptors each, the channels take at most a quarter of the process's limit.
+    /// With two descriptors each, the channels take a quarter of the process's limit. A woken pair closes a moment later.
     fn default() -> Self {
         let count = (descriptor_limit() / 8).clamp(1, 1024);
         Self((0..count).map(|_| Channel::default()).collect())

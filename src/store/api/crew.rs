@@ -6,14 +6,15 @@
 
 use std::cell::RefCell;
 use std::sync::Arc;
-use std::thread::Scope;
+use std::thread::{Scope, ScopedJoinHandle};
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 
 use super::{Store, Subscription};
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::Stopwatch;
+use crate::io::thread::{Permit, join_all};
+use crate::io::{Deadline, Stopwatch};
 use crate::service::{Ending, Patience, TokenWatch};
 use crate::store::{Delivery, Nack, Position, Token};
 
@@ -147,7 +148,7 @@ pub(super) struct Crew<'a> {
 pub(super) struct Shift {
     state: Mutex<ShiftState>,
     /// Signals that no worker is left.
-    ended: Condvar,
+    ended: Permit,
 }
 
 #[derive(Default)]
@@ -164,13 +165,11 @@ impl Crew<'_> {
     pub(super) fn run(&self, count: usize) -> Result<()> {
         std::thread::scope(|scope| {
             let own = self.add_worker(&mut self.shift.state.lock());
-            let started = (1..count)
-                .try_for_each(|_| self.start_worker(scope, &mut self.shift.state.lock()))
-                .and_then(|()| spawn(scope, move || self.supervise(scope, count)));
-            if let Err(error) = started {
-                self.fail(&mut self.shift.state.lock(), error);
-            }
+            // The supervisor has the scope of the other workers, so that the caller has one thread to join.
+            let supervisor = spawn(scope, || self.run_others(count));
+            let supervisor = supervisor.map_err(|e| self.fail(&mut self.shift.state.lock(), e));
             self.work(&own);
+            join_all(supervisor);
         });
         self.shift
             .state
@@ -178,6 +177,16 @@ impl Crew<'_> {
             .first_error
             .take()
             .map_or(Ok(()), Err)
+    }
+
+    fn run_others(&self, count: usize) {
+        std::thread::scope(|scope| {
+            let start = |_| self.start_worker(scope, &mut self.shift.state.lock());
+            if let Err(error) = (1..count).try_for_each(start) {
+                self.fail(&mut self.shift.state.lock(), error);
+            }
+            self.supervise(scope, count);
+        });
     }
 
     fn add_worker(&self, shift: &mut ShiftState) -> Arc<Worker> {
@@ -192,7 +201,9 @@ impl Crew<'_> {
 
     fn start_worker<'s>(&'s self, scope: &'s Scope<'s, '_>, shift: &mut ShiftState) -> Result<()> {
         let worker = self.add_worker(shift);
-        spawn(scope, move || self.work(&worker)).inspect_err(|_| drop(shift.workers.pop()))
+        spawn(scope, move || self.work(&worker))
+            .map(drop)
+            .inspect_err(|_| drop(shift.workers.pop()))
     }
 
     /// Lets the other workers end after their running jobs.
@@ -209,7 +220,7 @@ impl Crew<'_> {
         }
         shift.workers.retain(|other| !Arc::ptr_eq(other, worker));
         if shift.workers.is_empty() {
-            self.shift.ended.notify_all();
+            self.shift.ended.give();
         }
     }
 
@@ -266,7 +277,9 @@ impl Crew<'_> {
             if self.time_limit.is_some() {
                 sleep = sleep.min(STOP_POLL_INTERVAL);
             }
-            self.shift.ended.wait_for(&mut shift, sleep);
+            drop(shift);
+            self.shift.ended.take(Deadline::within(sleep));
+            shift = self.shift.state.lock();
             if self.time_limit.is_some() && self.patience.check().is_err() {
                 let workers = shift.workers.clone();
                 drop(shift);
@@ -344,9 +357,12 @@ impl Crew<'_> {
     }
 }
 
-fn spawn<'s>(scope: &'s Scope<'s, '_>, run: impl FnOnce() + Send + 's) -> Result<()> {
+fn spawn<'s>(
+    scope: &'s Scope<'s, '_>,
+    run: impl FnOnce() + Send + 's,
+) -> Result<ScopedJoinHandle<'s, ()>> {
     let spawned = std::thread::Builder::new().spawn_scoped(scope, run);
-    spawned.map(drop).map_err(|e| {
+    spawned.map_err(|e| {
         Error::new(
             ErrorKind::NoMemory,
             format!("cannot start a thread for the work: {e}"),

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 
 use super::connection::{CHUNK_BYTES, Incoming, Outgoing};
 use super::link::Listener;
@@ -16,6 +16,7 @@ use super::relay::Relay;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::socket::{EagerPoll, Interest, Socket, poll};
+use crate::io::thread::Permit;
 use crate::io::{Deadline, EventFd, FileIdentity, FileSystem, default_max_open, thread};
 use crate::store::owner::{Engine, Host, Peer, Session};
 use crate::store::protocol::wire::{Wire, decode, first_number};
@@ -73,8 +74,7 @@ struct Poller {
 #[derive(Default)]
 struct Pool {
     tasks: VecDeque<Task>,
-    /// Not bells, each of which would hold two descriptors on macOS.
-    idle: Vec<Arc<Condvar>>,
+    idle: Vec<Arc<Permit>>,
     threads: Vec<JoinHandle<()>>,
     is_closed: bool,
 }
@@ -265,11 +265,11 @@ impl Shared {
         }
         pool.tasks.push_back(task);
         drop(pool);
-        idle.inspect(|thread| _ = thread.notify_one());
+        idle.inspect(|thread| thread.give());
     }
 
     fn work(&self) {
-        let woken = Arc::new(Condvar::new());
+        let woken = Arc::new(Permit::default());
         loop {
             let mut pool = self.pool.lock();
             if let Some(task) = pool.tasks.pop_front() {
@@ -279,8 +279,8 @@ impl Shared {
                 return;
             } else {
                 pool.idle.push(Arc::clone(&woken));
-                // It has no spurious wake-ups, so this thread is no longer listed afterwards.
-                woken.wait(&mut pool);
+                drop(pool);
+                woken.take(Deadline::NEVER);
             }
         }
     }
@@ -520,7 +520,7 @@ impl Drop for Server {
                 ..Pool::default()
             },
         );
-        pool.idle.iter().for_each(|thread| _ = thread.notify_one());
+        pool.idle.iter().for_each(|thread| thread.give());
         for thread in pool.threads {
             let _ = thread.join();
         }
