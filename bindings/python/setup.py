@@ -76,7 +76,7 @@ class BuildNative(build_ext):
         output = Path(self.get_ext_fullpath(ext.name))
         output.parent.mkdir(parents=True, exist_ok=True)
         ffi = FFI()
-        ffi.cdef(declarations() + "int add_record_functions(void);")
+        ffi.cdef(declarations() + "\nint add_record_functions(void);")
         ffi.set_source(ext.name, '#include "klog.h"\nint add_record_functions(void);')
         with tempfile.TemporaryDirectory() as work:
             copy_python_headers(Path(work))
