@@ -242,3 +242,16 @@ def test_a_new_class_of_error_is_logged_beyond_the_rate_of_warnings(jobs, caplog
     jobs.send_many(["a"] * 20 + ["last"])
     jobs.work("mail", handle, attempts=1, stop_at_end=True)
     assert [record.exc_info[0] for record in caplog.records if record.exc_info] == [OSError, KeyError]
+
+
+@pytest.mark.parametrize("form", ["threads", "asyncio"])
+def test_a_class_that_is_created_for_each_failure_has_one_traceback(jobs, caplog, form):
+    def handle(job):
+        class ClientError(Exception):
+            pass
+
+        raise ClientError
+
+    jobs.send_many(["a"] * 20)
+    work(form, jobs, handle, attempts=1, stop_at_end=True)
+    assert sum(bool(record.exc_info) for record in caplog.records) == 1

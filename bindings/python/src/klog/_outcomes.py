@@ -89,8 +89,9 @@ class Outcomes:
         self._hung: set[Callable[[], bool]] = set()
         # These only keep the tasks of asyncio from being collected.
         self._revoked: set[Callable[[], bool]] = set()
-        # The first failure of each class is logged with its traceback.
-        self._traced: set[type] = set()
+        # The first failure of each class is logged with its traceback, which may wait for the library's warning.
+        # Classes are known by name, because some libraries create theirs again for each client.
+        self._traced: set[tuple[str, str]] = set()
 
     def answer(self, job: StoredRecord, outcome: Outcome) -> None:
         """Raises what must end the work, such as SystemExit, once it has cost the job an attempt."""
@@ -111,14 +112,15 @@ class Outcomes:
 
     def _nack(self, job: StoredRecord, failure: BaseException) -> None:
         chain = list(causes(failure))
+        class_name = type(failure).__module__, type(failure).__qualname__
         if any(isinstance(cause, FullError) for cause in chain):
             job._nack(lib.KLOG_NACK_POSTPONE, "", _FULL_DELAY_SECONDS)
         elif self._is_stopping() and any(isinstance(cause, Cancelled) for cause in chain):
             job._nack(lib.KLOG_NACK_POSTPONE, "", 0)
-        elif type(failure) in self._traced:
+        elif class_name in self._traced:
             job._nack(lib.KLOG_NACK_RETRY, describe(failure), 0)
         else:
-            self._traced.add(type(failure))
+            self._traced.add(class_name)
             _retry_with_traceback(job, failure)
 
     def abandon(self, running: RunningJob, has_ended: Callable[[], bool]) -> None:
