@@ -17,6 +17,8 @@ const (
 	linePlaces = 32
 	// placeTimeout is how long a transaction keeps its place after its read, so that one that hangs holds up no other.
 	placeTimeout = time.Second
+	// maxHeldPlaces bounds the timers of a transaction with many keys, and the time that each of its reads holds the lock.
+	maxHeldPlaces = 256
 )
 
 // topicKey is a key of a topic.
@@ -28,15 +30,17 @@ type keyLines struct {
 	byKey map[topicKey]*keyLine
 }
 
-// keyLine exists while it has members: running Updates that have had a conflict over its key, or have read it since.
+// keyLine has as members the running Updates that have had a conflict over its key, or have read it since. It ends with the
+// last member, when only readers use it, or when a read fails.
 type keyLine struct {
 	key     topicKey
 	members int // guarded by keyLines.mu
+	// readers counts the members that have only read the key, since the last that has written it. keyLines.mu guards it.
+	readers int
 	places  chan struct{}
-	// stalled is closed, after stall is set, if the store's owner does not answer. Otherwise each group of linePlaces
-	// members would have to time out after the previous one.
-	stalled chan struct{}
-	stall   error
+	// ended is closed after failure is set. Waiting members then return the failure, or read at once if it is nil.
+	ended   chan struct{}
+	failure error
 }
 
 // turns is the part of one Update in the lines.
@@ -62,15 +66,19 @@ func (t *turns) read(ctx context.Context, key topicKey, get func() error) error 
 	}
 	select {
 	case line.places <- struct{}{}:
-	case <-line.stalled:
-		return line.stall
+	case <-line.ended:
+		if line.failure != nil {
+			return line.failure
+		}
+		return get()
 	case <-ctx.Done():
 		return cancelled(ctx)
 	}
 	err := get()
 	t.held = append(t.held, heldPlace{line, time.AfterFunc(placeTimeout, func() { <-line.places })})
-	if errors.Is(err, ErrTimedOut) {
-		t.lines.fail(line, err)
+	// A cancellation concerns only this caller, even if its cause is an error of klog.
+	if err != nil && !errors.Is(err, ErrCancelled) {
+		t.lines.noteFailedRead(line, err)
 	}
 	return err
 }
@@ -88,7 +96,7 @@ func (t *turns) lineToAwait(key topicKey) *keyLine {
 	t.lines.mu.Lock()
 	defer t.lines.mu.Unlock()
 	line := t.lines.byKey[key]
-	if line == nil {
+	if line == nil || len(t.held) >= maxHeldPlaces {
 		return nil
 	}
 	for _, place := range t.held {
@@ -138,7 +146,7 @@ func (t *turns) noteConflict() {
 			continue
 		}
 		if t.lines.byKey[key] == nil {
-			t.lines.byKey[key] = &keyLine{key: key, places: make(chan struct{}, linePlaces), stalled: make(chan struct{})}
+			t.lines.byKey[key] = &keyLine{key: key, places: make(chan struct{}, linePlaces), ended: make(chan struct{})}
 		}
 		t.join(t.lines.byKey[key])
 	}
@@ -156,26 +164,43 @@ func (t *turns) givePlacesBack() {
 
 // leave must follow the last run.
 func (t *turns) leave() {
-	t.givePlacesBack()
 	if len(t.joined) == 0 {
 		return
 	}
 	t.lines.mu.Lock()
 	defer t.lines.mu.Unlock()
+	for _, place := range t.held {
+		// Readers that overlap would keep the line for ever, and with it the limit on their number.
+		if line := place.line; t.isWritten[line.key] {
+			line.readers = 0
+		} else if line.readers++; line.readers >= linePlaces {
+			t.lines.end(line, nil)
+		}
+	}
+	t.givePlacesBack()
 	for line := range t.joined {
-		if line.members--; line.members == 0 && line.stall == nil {
-			delete(t.lines.byKey, line.key)
+		if line.members--; line.members == 0 {
+			t.lines.end(line, nil)
 		}
 	}
 }
 
-// fail ends a line, and the waits in it, with an error.
-func (l *keyLines) fail(line *keyLine, err error) {
+// noteFailedRead ends a line. Otherwise, during an outage, each group of linePlaces members would wait for its failure after
+// the previous one. Only a hanging owner fails the waiting members too, because other errors may not apply to them.
+func (l *keyLines) noteFailedRead(line *keyLine, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if line.stall == nil {
-		line.stall = err
-		close(line.stalled)
+	if !errors.Is(err, ErrTimedOut) {
+		err = nil
+	}
+	l.end(line, err)
+}
+
+// end requires the lock.
+func (l *keyLines) end(line *keyLine, failure error) {
+	if l.byKey[line.key] == line {
+		line.failure = failure
+		close(line.ended)
 		delete(l.byKey, line.key)
 	}
 }

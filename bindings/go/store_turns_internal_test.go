@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"strconv"
 	"testing"
 )
 
@@ -53,5 +54,62 @@ func TestAWaitInAFullLineEndsWithItsContextOrWhenTheOwnerHangs(t *testing.T) {
 	first.leave()
 	if len(lines.byKey) != 0 {
 		t.Error("the line remains")
+	}
+}
+
+// memberOfNewLines returns an Update that has had a conflict after writing these keys.
+func memberOfNewLines(lines *keyLines, keys ...topicKey) *turns {
+	member := &turns{lines: lines, isWritten: map[topicKey]bool{}}
+	for _, key := range keys {
+		member.isWritten[key] = true
+	}
+	member.noteConflict()
+	return member
+}
+
+func TestAFailedReadLetsTheOthersInItsLineReadAtOnce(t *testing.T) {
+	var lines keyLines
+	key := topicKey{"t", "k"}
+	first := memberOfNewLines(&lines, key)
+	defer first.leave()
+	line := lines.byKey[key]
+	_ = first.read(t.Context(), key, func() error { return ErrDirOffline })
+	if lines.byKey[key] != nil || line.failure != nil {
+		t.Fatal("the line remains, or has failed with", line.failure)
+	}
+	<-line.ended
+}
+
+func TestACancelledReadFailsNoOtherMemberOfItsLine(t *testing.T) {
+	var lines keyLines
+	key := topicKey{"t", "k"}
+	first := memberOfNewLines(&lines, key)
+	defer first.leave()
+	group, cancel := context.WithCancelCause(t.Context())
+	defer cancel(nil)
+	_ = first.read(group, key, func() error {
+		cancel(ErrTimedOut)
+		return cancelled(group)
+	})
+	if lines.byKey[key] == nil {
+		t.Error("the line has ended")
+	}
+}
+
+func TestATransactionWithManyKeysHoldsABoundedNumberOfPlaces(t *testing.T) {
+	keys := make([]topicKey, 2*maxHeldPlaces)
+	for i := range keys {
+		keys[i].key = strconv.Itoa(i)
+	}
+	var lines keyLines
+	batch := memberOfNewLines(&lines, keys...)
+	for _, key := range keys {
+		_ = batch.read(t.Context(), key, func() error { return nil })
+	}
+	if len(batch.held) != maxHeldPlaces {
+		t.Error(len(batch.held), "places are held")
+	}
+	if batch.leave(); len(lines.byKey) != 0 {
+		t.Error("lines remain")
 	}
 }

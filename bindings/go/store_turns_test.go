@@ -99,3 +99,19 @@ func TestTransactionsThatHangGiveUpTheirPlaces(t *testing.T) {
 	})
 	expectError(t, allHang.Err(), context.Canceled)
 }
+
+func TestTransactionsThatOnlyReadAKeyEndItsLine(t *testing.T) {
+	store := storeAt(t, t.TempDir(), nil)
+	prices := topicOf(t, store, "prices", klog.KindTable)
+	// This member keeps the line in existence, as readers that overlap would.
+	runs := 0
+	expectError(t, store.Update(within(t), func(tx *klog.Tx) error {
+		if runs++; runs == 1 {
+			return errors.Join(increment(tx, prices, "k"), errorOf(prices.Send(ctx, []byte("k"), []byte("0"))))
+		}
+		expectEqual(t, klog.ContendedKeys(store), 1)
+		updateTogether(t, store, 3*klog.LinePlaces, func(tx *klog.Tx, _ int) error { return errorOf(tx.Get(prices, []byte("k"))) })
+		expectEqual(t, klog.ContendedKeys(store), 0)
+		return nil
+	}), nil)
+}
