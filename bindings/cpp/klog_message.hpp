@@ -73,6 +73,9 @@ Result<void> result_of(F &f, A &argument) {
     }
 }
 
+template <class Handler>
+class Workers;
+
 } // namespace detail
 
 /** A record that a store returns. It owns its bytes, which its copies share. Thread-safe. */
@@ -90,9 +93,9 @@ public:
 
     /** Acknowledges the record and, in a subscription in order, the earlier ones of its partition. See klog_store_ack. */
     Result<void> ack() const {
-        return detail::call_with(answering, [&](auto... rest) { return klog_store_ack(store_, &delivery(), rest...); });
+        return detail::call_with(answer_options(), [&](auto... rest) { return klog_store_ack(store_, &delivery(), rest...); });
     }
-    /** Acknowledges records of one store, on all their partitions. By default it waits as ack does. See klog_store_ack_many. */
+    /** Acknowledges records of one store, on all their partitions. By default it waits 30 seconds. See klog_store_ack_many. */
     static Result<void> ack_many(const std::vector<Message> &messages, const CallOptions &options = answering) {
         if (messages.empty()) return {};
         std::vector<klog_delivery> deliveries;
@@ -114,12 +117,17 @@ public:
 
 private:
     friend class Tx;
+    template <class Handler>
+    friend class detail::Workers;
+
+    /** An answer cannot be cancelled, so that a shutdown does not lose finished work. */
+    static constexpr CallOptions answering{std::chrono::seconds(30)};
 
     /**
-     * An answer cannot be cancelled, so that a shutdown does not lose finished work. It waits for the store's owner until its
-     * subscription or the store is closed, or its work is stopped.
+     * The answer to a job of Topic::work waits for the store's owner until the work is stopped or the store is closed. Others
+     * keep their limit, because a receive loop may have no way to end the wait.
      */
-    static constexpr CallOptions answering{std::chrono::milliseconds(-1)};
+    CallOptions answer_options() const noexcept { return is_from_work_ ? CallOptions{} : answering; }
 
     struct Storage {
         klog_message message;
@@ -152,13 +160,14 @@ private:
         : RecordRef(storage->message.record), store_(store), storage_(std::move(storage)) {}
 
     Result<void> nack(std::uint32_t how, std::int64_t delay_ms, std::string_view reason) const {
-        return detail::call_with(answering, [&](auto... rest) {
+        return detail::call_with(answer_options(), [&](auto... rest) {
             return klog_store_nack(store_, &delivery(), how, delay_ms, detail::chars(reason), reason.size(), rest...);
         });
     }
 
     klog_store store_;
     std::shared_ptr<const Storage> storage_;
+    bool is_from_work_ = false;
 };
 
 /** Options of Topic::subscribe and Topic::work. See klog_subscribe_options. */

@@ -149,6 +149,7 @@ private:
             auto job = jobs_.receive(waiting_);
             if (!job) return job.status() == KLOG_ERR_CANCELLED ? Result<void>() : job.error();
             if (!*job || !begin(worker, **job)) return {};
+            (*job)->is_from_work_ = true;
             running_job = &worker.job;
             const Outcome outcome = outcome_of(**job);
             if (!advance(worker, Stage::Answering)) return {};

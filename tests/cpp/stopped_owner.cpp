@@ -1,4 +1,5 @@
-/* Work outlasts an owner that is stopped for longer than the 30 seconds after which other calls fail. Usage: stopped_owner DIR */
+/* Work outlasts an owner that is stopped for longer than the 30 seconds after which other calls fail, including answers outside work.
+ * Usage: stopped_owner DIR */
 #include "klog.hpp"
 
 #include <sys/wait.h>
@@ -73,13 +74,20 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     Work failing(store, "failing", fail, is_stopped, nullptr);
     Work answering(store, "answering", [](const klog::Message &job) { return job.ack(); }, is_stopped, nullptr);
     Work cancelled(store, "cancelled", succeed, is_stopped, &cancel);
+    const auto plain = must(store.topic("plain", KLOG_TOPIC_QUEUE));
+    must(plain.send("k", "v"));
+    const auto loop = must(plain.subscribe("g"));
+    const auto received = present(loop.receive({60s}));
 
     CHECK(kill(owner, SIGSTOP) == 0 && waitpid(owner, nullptr, WUNTRACED) == owner);
     stop.set_value();
     cancel.fire();
+    auto acked = std::async(std::launch::async, [&] { return received.ack().status(); });
     const bool has_ended_early = returning.ends_within(35s);
     const bool cancel_ends_the_wait = cancelled.ends_within(60s);
+    const bool ack_gives_up = acked.wait_for(30s) == std::future_status::ready;
     CHECK(kill(owner, SIGCONT) == 0);
+    CHECK(ack_gives_up && acked.get() == KLOG_ERR_TIMED_OUT);
     CHECK(!has_ended_early && returning.ends_with(KLOG_OK, 1) && failing.ends_with(KLOG_OK, 2) && answering.ends_with(KLOG_OK, 1));
     CHECK(cancel_ends_the_wait && cancelled.ends_with(KLOG_ERR_TIMED_OUT, 1));
 }
