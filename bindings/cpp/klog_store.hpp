@@ -388,12 +388,14 @@ public:
     using Handle::Handle;
     Store() noexcept = default;
     Store(Store &&) noexcept = default;
-    /** Replaces the logger first, so that the old store's last warnings reach it. */
     Store &operator=(Store &&other) noexcept {
+        if (this == &other) return *this;
+        close_if_logging();
         warnings_ = std::move(other.warnings_);
         Handle::operator=(std::move(other));
         return *this;
     }
+    ~Store() { close_if_logging(); }
 
     /** Opens a store, which is created and recovered as necessary. Warnings go to standard error. */
     static Result<Store> open(const std::filesystem::path &dir, const StoreOptions &options = {},
@@ -512,12 +514,19 @@ public:
 
     /** Closes the store. Waiting calls of its topics and subscriptions return KLOG_ERR_CLOSED. */
     Result<void> close() {
+        if (warnings_) warnings_->stop();
+        auto closed = detail::call([&](klog_error *err) { return klog_store_close(release(), err); });
         if (warnings_) warnings_->finish();
-        return detail::call([&](klog_error *err) { return klog_store_close(release(), err); });
+        return closed;
     }
 
 private:
-    /** Null without a logger. As a member it is destroyed before the handle is closed. */
+    /** The base class would close the handle only after waiting for the logger, which may itself wait for the store. */
+    void close_if_logging() noexcept {
+        if (warnings_ && *this) static_cast<void>(close());
+    }
+
+    /** Null without a logger. */
     std::unique_ptr<detail::WarningThread> warnings_;
 };
 

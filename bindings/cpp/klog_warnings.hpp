@@ -6,6 +6,7 @@
 #include <functional>
 #include <memory>
 #include <mutex>
+#include <new>
 #include <thread>
 
 #include "klog_data.hpp"
@@ -14,7 +15,10 @@
 namespace klog {
 inline namespace v0 {
 
-/** Takes one warning, without a final newline. Calls do not overlap. It must not close its store, and its exceptions are ignored. */
+/**
+ * Takes one warning, without a final newline. Calls do not overlap, and exceptions are ignored. It may use its store, but must not
+ * close it. The last warnings can arrive during the close, when calls of the store fail.
+ */
 using Logger = std::function<void(std::string_view)>;
 
 namespace detail {
@@ -54,27 +58,43 @@ public:
         : store_(store), stop_(std::move(stop)), sink_(std::make_shared<WarningSink>(std::move(logger))), thread_([this] { run(); }) {}
     WarningThread(const WarningThread &) = delete;
     WarningThread &operator=(const WarningThread &) = delete;
-    ~WarningThread() { finish(); }
+    ~WarningThread() {
+        stop();
+        finish();
+    }
 
     const std::shared_ptr<WarningSink> &sink() const noexcept { return sink_; }
 
-    /** Logs the remaining warnings. It must precede the close of the store, which would discard them. */
-    void finish() noexcept {
+    /** Takes the remaining warnings. It must precede the close of the store, which would discard them. */
+    void stop() noexcept {
+        if (!thread_.joinable()) return;
+        std::int32_t unused = -1;
+        if (klog_store_fd(store_, &unused, nullptr) == KLOG_ERR_FORKED) {
+            // A child does not have the thread, and a join or a detach could reach one of its own.
+            new (&thread_) std::thread();
+            return;
+        }
         stop_.fire();
+        while (take_warnings({0, {}, 0, 0}, [this](const std::string &text) { remaining_.push_back(text); })) {}
+    }
+
+    /** Logs the remaining warnings. It must follow the close of the store, which ends the logger's own waits for that. */
+    void finish() noexcept {
         if (thread_.joinable()) thread_.join();
+        for (const std::string &text : std::exchange(remaining_, {})) sink_->warn(text);
     }
 
 private:
     void run() const {
-        while (log_events({-1, stop_.raw(), 0, 0})) {}
-        while (log_events({0, {}, 0, 0})) {}
+        while (take_warnings({-1, stop_.raw(), 0, 0}, [this](const std::string &text) { sink_->warn(text); })) {}
     }
 
-    bool log_events(const klog_call &call) const {
+    template <class F>
+    bool take_warnings(const klog_call &call, F &&take) const {
         const auto events = call_for_text([&](auto... output) { return klog_store_events(store_, &call, output...); });
         if (!events) return false;
-        each_line(*events, [this](const std::vector<std::string> &line) {
-            if (line[0] == "warning") sink_->warn(line[1]);
+        each_line(*events, [&take](const std::vector<std::string> &line) {
+            if (line[0] == "warning") take(line[1]);
         });
         return true;
     }
@@ -82,6 +102,7 @@ private:
     klog_store store_;
     Cancel stop_;
     std::shared_ptr<WarningSink> sink_;
+    std::vector<std::string> remaining_;
     std::thread thread_;
 };
 

@@ -205,6 +205,45 @@ void the_logger_has_every_warning_when_its_store_ends(const path &dir) {
     }
 }
 
+void a_close_ends_the_wait_of_a_logger_that_sends(const path &dir) {
+    for (const std::string end : {"closed", "replaced", "destroyed"}) {
+        std::optional<klog::Topic> alerts;
+        std::promise<void> is_logging;
+        std::vector<klog_status> sent;
+        {
+            auto store = must(klog::Store::open(dir / end, {}, {}, [&](std::string_view warning) {
+                if (warning.find("dead letter") == std::string_view::npos) return;
+                if (sent.empty()) is_logging.set_value();
+                sent.push_back(alerts->send(std::nullopt, std::string(8000, 'x'), {20s}).status());
+            }));
+            alerts = must(store.topic("alerts", KLOG_TOPIC_QUEUE, {0, 1 << 20, {}, {"slow"}}));
+            while (alerts->send(std::nullopt, std::string(8000, 'x'), {0ms})) {}
+            const auto reject = [](const klog::Message &job) { return job.reject(""); };
+            must(queue(store, "first", {"a"}).work("g", 1, reject, {KLOG_SUBSCRIBE_STOP_AT_END}));
+            is_logging.get_future().wait();
+            must(queue(store, "second", {"a"}).work("g", 1, reject, {KLOG_SUBSCRIBE_STOP_AT_END}));
+            if (end == "closed") must(store.close());
+            if (end == "replaced") store = klog::Store();
+        }
+        CHECK(sent.size() == 2 && sent[0] != KLOG_OK && sent[0] != KLOG_ERR_LOG_FULL && sent[1] == KLOG_ERR_STALE_HANDLE);
+    }
+}
+
+void a_forked_child_replaces_a_store_that_has_a_logger(const path &dir) {
+    std::string logged;
+    auto store = logging_to(dir, logged);
+    const pid_t child = fork();
+    if (child == 0) {
+        alarm(20);
+        // Such threads reuse the identities of the parent's.
+        for (int n = 0; n < 64; ++n) std::thread(pause).detach();
+        store = logging_to(dir, logged);
+        _exit(store.close() ? 0 : 1);
+    }
+    int status = -1;
+    CHECK(waitpid(child, &status, 0) == child && status == 0);
+}
+
 void a_nul_shortens_no_path_and_no_text_of_a_transaction(const klog::Store &store, const path &dir) {
     const std::string nul("\0x", 2);
     const path cut = dir.native() + nul;
@@ -458,6 +497,8 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     for (const auto time_limit : {0ms, 3600000ms}) each_outcome_has_the_effect_in_the_table(store, argv[2], time_limit);
     a_handler_may_use_space_that_a_full_queue_leaves(store);
     the_logger_has_every_warning_when_its_store_ends(dir / "logged");
+    a_close_ends_the_wait_of_a_logger_that_sends(dir / "alerting");
+    a_forked_child_replaces_a_store_that_has_a_logger(dir / "forked");
     a_nul_shortens_no_path_and_no_text_of_a_transaction(store, dir / "nul");
     hung_handlers_are_replaced_up_to_a_bound(dir / "hanging");
 #if defined(__cpp_exceptions)
