@@ -98,10 +98,10 @@
  * waits on ends it with KLOG_ERR_CLOSED. In each case an accepted append completes and a cursor keeps its position. Signals
  * do not interrupt calls.
  *
- * Process. The library installs no signal handler, prints nothing and reads no environment variable. It runs threads only
- * during a call, for background_threads, for a job, while a waiter is armed for a read-only log, and to finish a close that
- * timed out. They block signals, and their names start with klog-. A store also runs threads while it is open, and
- * prints its warnings on standard error unless its events are enabled.
+ * Process. The library installs no signal handler, prints nothing and reads no environment variable, except
+ * KLOG_PLAIN_FSYNC on macOS. It runs threads only during a call, for background_threads, for a job, while a waiter is armed
+ * for a read-only log, and to finish a close that timed out. They block signals, and their names start with klog-. A store
+ * also runs threads while it is open, and prints its warnings on standard error unless its events are enabled.
  */
 
 #ifndef KLOG_H
@@ -704,8 +704,9 @@ klog_status klog_store_subscribe(klog_store store,
  *
  * The pointers are valid until this thread's next klog_subscription_receive returns, or the thread ends. Those of a
  * worker also stay valid, for any thread, until the record is answered or klog_subscription_close is called. An answer is
- * an acknowledgement, a nack, or the commit of a transaction that acknowledges it. A subscription keeps at most 256 MiB
- * of unanswered records in this way, and then drops the oldest.
+ * an acknowledgement, a nack that ends this record's attempt, or the commit of a transaction that acknowledges it, also
+ * with the result KLOG_ERR_NOT_HELD. A subscription keeps at most 256 MiB of unanswered records in this way, and then
+ * drops the oldest.
  *
  * Returns KLOG_ERR_TIMED_OUT without a record, and KLOG_ERR_END with KLOG_SUBSCRIBE_STOP_AT_END. count may be omitted if
  * max is 1.
@@ -737,6 +738,9 @@ klog_status klog_store_ack(klog_store store,
  * Ends a worker's attempt without acknowledging the record. how is a KLOG_NACK_ constant. reason goes into the dead
  * letter, and may be empty. delay_ms is for KLOG_NACK_POSTPONE, and otherwise 0. Returns KLOG_ERR_NOT_HELD if the
  * attempt has already ended.
+ *
+ * A rejected job, or one without a further attempt, becomes a dead letter in the topic TOPIC.dead.GROUP. It has the
+ * additional headers klog.topic, klog.partition, klog.offset, klog.attempts and klog.error.
  *
  * Thread class T0 (thread-safe), cost class C4 (may wait). delivery and reason are required; call and err are nullable.
  */
