@@ -123,6 +123,10 @@ impl Manager {
         }
         if request.rank == Rank::Plain && log.has_relief_for(&error) {
             let next = chosen.or_else(|| relief_rank(items));
+            if matches!(next, Some(Rank::Relief { .. })) && (chosen.is_some() || advances(items)) {
+                // It frees records even if its keys are absent.
+                log.dir_health().space().note_deleted_value();
+            }
             if let Some(next) = next.filter(|next| *next != Rank::Plain) {
                 return Ok(next);
             }
@@ -313,7 +317,10 @@ fn relief_rank(items: &[Item]) -> Option<Rank> {
     if appends(items).all(|item| item.part.only_deletes()) {
         return Some(Rank::Relief { loan: 0 });
     }
+    advances(items).then_some(Rank::Advance { loan: 0 })
+}
+
+fn advances(items: &[Item]) -> bool {
     let mut commits = items.iter().filter_map(|item| item.commit.as_ref());
-    let advances = commits.any(|commit| commit.log.advances_hold(&commit.group, commit.offset));
-    advances.then_some(Rank::Advance { loan: 0 })
+    commits.any(|commit| commit.log.advances_hold(&commit.group, commit.offset))
 }

@@ -404,3 +404,41 @@ fn a_producer_that_outruns_its_consumers_does_not_lock_out_their_results() {
         assert!(produced > 0 || lowered < 8, "{kind}");
     }
 }
+
+#[test]
+fn a_job_that_deletes_an_absent_key_finishes_in_a_store_beyond_its_limit() {
+    let sim = Sim::new();
+    let first = sim.start();
+    let table = first.store().topic("t", Table).unwrap();
+    let queue = first.store().topic("q", Queue).unwrap();
+    let records = |count| {
+        (0..count)
+            .map(|key: usize| Message::new(key.to_string(), [1; 1000]))
+            .collect()
+    };
+    table.send_all(records(10_000), NOW).unwrap();
+    queue.send_all(records(20), NOW).unwrap();
+    // These would use up a renewed reserve.
+    let absent =
+        (0..300).map(|key| with(|one: &mut Message| one.key = Some(format!("{key:1000}").into())));
+    table.send_all(absent.collect(), NOW).unwrap();
+    worker(&queue, &retries(3, 0)).close();
+    first.store().close().unwrap();
+    sim.start_with(limited(8 << 20)).store().close().unwrap();
+
+    let process = sim.start_with(limited(8 << 20));
+    let (store, table) = (process.store(), process.store().named("t"));
+    let jobs = worker(&store.named("q"), &retries(3, 0));
+    for _ in 0..20 {
+        let job = jobs.receive(NOW).unwrap();
+        let finished = store.update(NOW, |tx| {
+            tx.send_all(
+                &table,
+                vec![with(|one: &mut Message| one.key = Some("absent".into()))],
+            )?;
+            tx.ack(job.token)
+        });
+        finished.unwrap();
+    }
+    assert_eq!(topic_status(store, "q").groups[0].lag, 0);
+}

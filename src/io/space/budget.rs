@@ -289,8 +289,8 @@ pub(crate) struct Usage {
     /// By how much a directory that was too large when it was opened still exceeds what plain writes may use. Other writes have
     /// their share on top of that.
     pub(crate) excess: u64,
-    /// Whether tombstones get that too. One of them must first be known to delete a value. Otherwise tombstones that free nothing
-    /// would enlarge the directory at each start.
+    /// Whether tombstones get that too. One of their writes must first be known to free a record. Otherwise tombstones that free
+    /// nothing would enlarge the directory at each start.
     pub(crate) deletes_values: bool,
     /// What any tombstones have on top, once the planner has [renewed](super::Space::renew_reserve) their reserve.
     pub(crate) tombstone_excess: u64,

@@ -47,12 +47,10 @@ impl Administration {
             } => {
                 let (manager, log) = (self.context.manager(), self.log_of(name, partition)?);
                 let bytes = batch.len() as u64;
-                let mut only_deletes = only_deletes && topic.kind() == Some(TopicKind::Table);
-                if only_deletes && !manager.space().is_ample(bytes) && adds_data(&topic, batch)? {
-                    // The log would give any tombstones the reserve, and they would keep out those that free space.
-                    log.free_dir_space(Request::of(bytes), &Losses::default())?;
-                    only_deletes = false;
-                }
+                let has_tombstones = only_deletes && topic.kind() == Some(TopicKind::Table);
+                let frees_nothing =
+                    has_tombstones && !manager.space().is_ample(bytes) && adds_data(&topic, batch)?;
+                let only_deletes = has_tombstones && !frees_nothing;
                 let write = TopicWrite {
                     bytes,
                     kind: if only_deletes {
@@ -63,6 +61,10 @@ impl Administration {
                     only_deletes,
                 };
                 let _space = topic.claim_space(manager, write)?;
+                if frees_nothing {
+                    // The log would give any tombstones the reserve, and they would keep out those that free space.
+                    log.free_dir_space(Request::of(bytes), &Losses::default())?;
+                }
                 let offset = append(&topic, &log, batch, receipt)?;
                 positions.push(Position { partition, offset });
             }
