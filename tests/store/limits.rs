@@ -419,8 +419,7 @@ fn a_job_that_deletes_an_absent_key_finishes_in_a_store_beyond_its_limit() {
     table.send_all(records(10_000), NOW).unwrap();
     queue.send_all(records(20), NOW).unwrap();
     // These would use up a renewed reserve.
-    let absent =
-        (0..300).map(|key| with(|one: &mut Message| one.key = Some(format!("{key:1000}").into())));
+    let absent = (0..300).map(|key| Message::tombstone(format!("{key:1000}")));
     table.send_all(absent.collect(), NOW).unwrap();
     worker(&queue, &retries(3, 0)).close();
     first.store().close().unwrap();
@@ -432,10 +431,7 @@ fn a_job_that_deletes_an_absent_key_finishes_in_a_store_beyond_its_limit() {
     for _ in 0..20 {
         let job = jobs.receive(NOW).unwrap();
         let finished = store.update(NOW, |tx| {
-            tx.send_all(
-                &table,
-                vec![with(|one: &mut Message| one.key = Some("absent".into()))],
-            )?;
+            tx.send_all(&table, vec![Message::tombstone("absent")])?;
             tx.ack(job.token)
         });
         finished.unwrap();

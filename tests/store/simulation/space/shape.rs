@@ -185,13 +185,14 @@ fn draw_calls(random: &mut Random, is_tiny: bool) -> Vec<(Call, usize)> {
     };
     let mut calls = vec![Call::AddMany(bulk)];
     for _ in 0..2 {
-        let add = *random.pick(&[Call::AddOne, Call::AddMany]);
+        let add = *random.pick::<fn(Data) -> Call>(&[Call::AddOne, Call::AddMany]);
         calls.push(add(*random.pick(&ALL_DATA)));
     }
     calls.extend(COMMON_CALLS.into_iter().filter(|_| random.below(5) < 2));
     if random.below(5) < 2 {
         for _ in 0..2 {
-            let output = *random.pick(&[Call::OutputInTransaction, Call::PlainOutput]);
+            let output =
+                *random.pick::<fn(Data) -> Call>(&[Call::OutputInTransaction, Call::PlainOutput]);
             calls.push(output(*random.pick(&ALL_DATA)));
         }
     }
