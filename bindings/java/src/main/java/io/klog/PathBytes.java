@@ -1,12 +1,17 @@
 package io.klog;
 
 import java.io.ByteArrayOutputStream;
+import java.io.IOException;
 import java.net.URI;
 import java.nio.ByteBuffer;
 import java.nio.charset.CharacterCodingException;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.DirectoryStream;
 import java.nio.file.FileSystems;
+import java.nio.file.Files;
 import java.nio.file.Path;
+import java.nio.file.Paths;
+import java.util.Arrays;
 
 /**
  * Returns the bytes by which the operating system knows a path. Path.toString decodes them in the locale's character set, and
@@ -16,7 +21,10 @@ final class PathBytes {
     private PathBytes() {
     }
 
-    /** A relative path stays relative. Throws IllegalArgumentException for a path of another file system, such as a zip file's. */
+    /**
+     * A relative path stays relative. Throws IllegalArgumentException for a path of another file system, such as a zip file's, and
+     * for one whose data an earlier release has stored under another name.
+     */
     static byte[] of(Path path) {
         if (path.getFileSystem() != FileSystems.getDefault() && !"file".equals(path.toUri().getScheme())) {
             throw new IllegalArgumentException("the path " + path.toUri() + " is not in the operating system's file system");
@@ -25,7 +33,38 @@ final class PathBytes {
         if (text.chars().allMatch(c -> c < 0x80 && c != '?')) {
             return text.getBytes(StandardCharsets.US_ASCII);
         }
-        return unescape(escapedNames(path));
+        byte[] bytes = unescape(escapedNames(path));
+        byte[] former = text.getBytes(StandardCharsets.UTF_8);
+        if (!Arrays.equals(bytes, former)) {
+            checkUnused(former, path);
+        }
+        return bytes;
+    }
+
+    /**
+     * Up to 0.5.0, klog used the UTF-8 of Path.toString. A program must not silently lose sight of the data there, even if the right
+     * directory exists too. Several paths can share one former name, so klog does not continue to use it.
+     */
+    private static void checkUnused(byte[] formerName, Path path) {
+        StringBuilder uri = new StringBuilder(path.isAbsolute() ? "file://" : Paths.get("").toUri().toASCIIString());
+        for (byte each : formerName) {
+            uri.append(each == '/' ? "/" : String.format("%%%02X", each));
+        }
+        // Only a URI can name these bytes in every locale.
+        Path former = Paths.get(URI.create(uri.toString()));
+        if (!Files.isDirectory(former)) {
+            return;
+        }
+        try (DirectoryStream<Path> entries = Files.newDirectoryStream(former)) {
+            if (!entries.iterator().hasNext() || Files.exists(path) && Files.isSameFile(former, path)) {
+                return;
+            }
+        } catch (IOException unreadable) {
+            // It may hold data.
+        }
+        throw new IllegalArgumentException("the data of " + path.toUri() + " is in " + former.toUri() + ", where klog 0.5.0 or earlier"
+                + " stored it in this locale; stop the programs that use it, and move it from the second directory to the first"
+                + " (%XX is one byte of a name)");
     }
 
     /** For a value of a configuration, which is UTF-8. Throws IllegalArgumentException if the bytes are not. */
