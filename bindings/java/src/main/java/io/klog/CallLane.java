@@ -19,13 +19,14 @@ import java.util.function.Supplier;
  */
 final class CallLane {
     /**
-     * A full lane that admits no call for this long is stalled, as by a hung owner. Further calls then use spare threads, because
-     * they may be for another store, and because only a running call notices its timeout or an interrupt.
+     * A full lane is stalled, as by a hung owner, if for this long no call has returned in less than this time. Further calls then
+     * use spare threads, because they may be for another store. A lane that is merely busy fails no call.
      */
     private static final long STALL_NANOS = TimeUnit.MILLISECONDS.toNanos(500);
     private static final long WATCH_NANOS = TimeUnit.MILLISECONDS.toNanos(20);
     /** Shared by all lanes. The bound keeps a stalled disk from exhausting the threads of the process. */
-    private static final Semaphore SPARE = new Semaphore(1024);
+    static final int SPARE_THREADS = 1024;
+    private static final Semaphore SPARE = new Semaphore(SPARE_THREADS);
     private static final long IDLE_SECONDS = 10;
     private static final Executor THREADS = new ThreadPoolExecutor(0, Integer.MAX_VALUE, IDLE_SECONDS, TimeUnit.SECONDS,
             new SynchronousQueue<>(), CallLane::newThread);
@@ -33,11 +34,39 @@ final class CallLane {
     private final int width;
     private final ReentrantLock lock = new ReentrantLock();
     /** It is empty unless the lane is full. The lock guards this and the following fields. */
-    private final Queue<Runnable> queue = new ArrayDeque<>();
+    private final Queue<Task> queue = new ArrayDeque<>();
     private int running;
-    private long lastAdmission;
+    private long lastProgress;
     /** Whether a thread is watching the queue for a stall. That costs less than a timer for each queued call. */
     private boolean isWatched;
+
+    private static final class Task {
+        final CompletableFuture<Object> result = new CompletableFuture<>();
+        private final Supplier<Object> call;
+        /** Null if the function takes no klog_call. */
+        private final CallLimit limit;
+
+        Task(Supplier<Object> call, CallLimit limit) {
+            this.call = call;
+            this.limit = limit;
+        }
+
+        void run() {
+            try {
+                if (limit != null) {
+                    limit.deductWait();
+                }
+                result.complete(call.get());
+            } catch (RuntimeException | Error failure) {
+                result.completeExceptionally(failure);
+            }
+        }
+
+        /** Fails a queued call that is cancelled or has timed out. Returns whether it has. */
+        boolean withdraw() {
+            return limit != null && limit.isReached() && result.complete(limit.fail());
+        }
+    }
 
     /** The width is the number of calls that run at once. */
     CallLane(int width) {
@@ -61,16 +90,18 @@ final class CallLane {
         }
     }
 
-    /** Parks until the call has returned, because it uses the caller's memory. An interrupt stays set. */
-    <T> T run(Supplier<T> call) {
+    /** Parks until the call has returned or is withdrawn, because it uses the caller's memory. An interrupt stays set. */
+    Object run(Supplier<Object> call, CallLimit limit) {
+        Task task = new Task(call, limit);
+        submit(task);
         try {
-            return CompletableFuture.supplyAsync(call, this::submit).join();
+            return task.result.join();
         } catch (CompletionException failed) {
             throw StoreCall.unchecked(failed.getCause());
         }
     }
 
-    private void submit(Runnable task) {
+    private void submit(Task task) {
         lock.lock();
         try {
             if (running == width) {
@@ -79,7 +110,7 @@ final class CallLane {
                 return;
             }
             running++;
-            lastAdmission = System.nanoTime();
+            lastProgress = System.nanoTime();
         } finally {
             lock.unlock();
         }
@@ -90,19 +121,24 @@ final class CallLane {
     }
 
     /** A thread continues with the queued calls, which saves waking another. */
-    private void drain(Runnable first) {
-        for (Runnable task = first; task != null; task = nextOrLeave()) {
+    private void drain(Task first) {
+        for (Task task = first; task != null;) {
+            long started = System.nanoTime();
             task.run();
+            task = nextOrLeave(started);
         }
     }
 
-    private Runnable nextOrLeave() {
+    private Task nextOrLeave(long previousStarted) {
         lock.lock();
         try {
             if (queue.isEmpty()) {
                 running--;
             }
-            lastAdmission = System.nanoTime();
+            long now = System.nanoTime();
+            if (now - previousStarted < STALL_NANOS) {
+                lastProgress = now;
+            }
             return queue.poll();
         } finally {
             lock.unlock();
@@ -115,13 +151,21 @@ final class CallLane {
         } while (relieveStall());
     }
 
-    /** Moves the queued calls of a stalled lane to spare threads. Returns false, and ends the watch, if none is left. */
+    /** Withdraws the queued calls of a stalled lane, or moves them to spare threads. Returns false, ending the watch, if none is left. */
     private boolean relieveStall() {
         lock.lock();
         try {
-            boolean isStalled = System.nanoTime() - lastAdmission >= STALL_NANOS;
-            while (isStalled && !queue.isEmpty() && startSpare(queue.peek())) {
-                queue.remove();
+            if (System.nanoTime() - lastProgress >= STALL_NANOS) {
+                // One rotation takes linear time and keeps the order.
+                for (int left = queue.size(); left > 0; left--) {
+                    Task task = queue.remove();
+                    if (!task.withdraw()) {
+                        queue.add(task);
+                    }
+                }
+                while (!queue.isEmpty() && startSpare(queue.peek())) {
+                    queue.remove();
+                }
             }
             isWatched = !queue.isEmpty();
             return isWatched;
@@ -130,7 +174,7 @@ final class CallLane {
         }
     }
 
-    private static boolean startSpare(Runnable task) {
+    private static boolean startSpare(Task task) {
         if (!SPARE.tryAcquire()) {
             return false;
         }

@@ -42,6 +42,8 @@ final class Frame {
     private int inEnd = IN;
     private int length;
     private DirectBuffer bulk;
+    /** Whether the thread's {@link CallLimit} refers to this frame. */
+    boolean hasLimit;
 
     private Frame() {
         bytes.putInt(ERROR, Layout.ERROR_SIZE);
@@ -55,6 +57,10 @@ final class Frame {
     }
 
     void give() {
+        if (hasLimit) {
+            hasLimit = false;
+            CallLimit.clear();
+        }
         textsEnd = TEXTS;
         inEnd = IN;
         kept.clear();
@@ -95,6 +101,27 @@ final class Frame {
 
     long error() {
         return memory.address + ERROR;
+    }
+
+    /** Writes an error as the library does. The message must fit a klog_error. */
+    void putError(Status status, int flags, String message) {
+        byte[] text = message.getBytes(StandardCharsets.UTF_8);
+        begin(ERROR, Layout.ERROR_SIZE);
+        bytes.putInt(ERROR + Layout.ERROR_STATUS, status.code());
+        bytes.putInt(ERROR + Layout.ERROR_FLAGS, flags);
+        bytes.putInt(ERROR + Layout.ERROR_PARTITION, -1);
+        bytes.putLong(ERROR + Layout.ERROR_OFFSET, -1);
+        bytes.putLong(ERROR + Layout.ERROR_POSITION, -1);
+        bytes.putInt(ERROR + Layout.ERROR_RECORD_INDEX, -1);
+        bytes.putInt(ERROR + Layout.ERROR_MESSAGE_LEN, text.length);
+        for (int i = 0; i < text.length; i++) {
+            bytes.put(ERROR + Layout.ERROR_MESSAGE + i, text[i]);
+        }
+    }
+
+    /** Changes a field of an earlier struct of this frame. */
+    void putLong(long address, long value) {
+        bytes.putLong((int) (address - memory.address), value);
     }
 
     int errorInt(int field) {

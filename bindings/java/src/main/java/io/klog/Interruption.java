@@ -7,6 +7,7 @@ import java.util.concurrent.CountDownLatch;
 /** Cancels a call that is inside the library. It is a channel because Thread.interrupt notifies only channels and selectors. */
 final class Interruption extends AbstractInterruptibleChannel {
     private final long token;
+    private volatile boolean isFired;
 
     private Interruption(long token) {
         this.token = token;
@@ -27,7 +28,7 @@ final class Interruption extends AbstractInterruptibleChannel {
             if (stop != null) {
                 stop.add(stopped);
             }
-            return call.with(Library.calls(), frame, StoreCall.in(frame, timeoutMs, interruption.token, flags));
+            return call.with(Library.calls(), frame, StoreCall.in(frame, timeoutMs, interruption.token, () -> interruption.isFired, flags));
         } finally {
             interruption.finish();
             if (stop != null) {
@@ -49,5 +50,6 @@ final class Interruption extends AbstractInterruptibleChannel {
     @Override
     protected void implCloseChannel() {
         Library.calls().cancelFire(token);
+        isFired = true;
     }
 }

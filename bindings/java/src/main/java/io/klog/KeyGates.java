@@ -40,7 +40,7 @@ final class KeyGates {
         });
         boolean isAdmitted = false;
         try {
-            isAdmitted = admit(gate, deadline);
+            isAdmitted = admit(gate.readers, deadline);
             return read.get();
         } finally {
             if (isAdmitted) {
@@ -50,9 +50,10 @@ final class KeyGates {
         }
     }
 
-    private static boolean admit(Gate gate, Deadline deadline) {
+    /** Takes a permit. Returns false at the deadline, after the longest wait, or after an interrupt, which stays set. */
+    static boolean admit(Semaphore permits, Deadline deadline) {
         try {
-            return gate.readers.tryAcquire(deadline.leftMs(WAIT_MS_MAX), TimeUnit.MILLISECONDS);
+            return permits.tryAcquire(deadline.leftMs(WAIT_MS_MAX), TimeUnit.MILLISECONDS);
         } catch (InterruptedException interrupted) {
             Thread.currentThread().interrupt();
             return false;

@@ -4,6 +4,7 @@ import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
+import java.util.function.BooleanSupplier;
 
 /** A call of a function that takes a klog_call. */
 interface StoreCall {
@@ -12,7 +13,13 @@ interface StoreCall {
 
     /** Writes a klog_call. */
     static long in(Frame frame, long timeoutMs, long cancel, int flags) {
+        return in(frame, timeoutMs, cancel, () -> false, flags);
+    }
+
+    /** For a cancellable call that a virtual thread may make. isCancelled tells whether the token is fired. */
+    static long in(Frame frame, long timeoutMs, long cancel, BooleanSupplier isCancelled, int flags) {
         long call = frame.in(Layout.CALL_SIZE);
+        CallLimit.set(frame, call, timeoutMs, isCancelled);
         frame.inLong(Layout.CALL_TIMEOUT_MS, timeoutMs);
         frame.inLong(Layout.CALL_CANCEL, cancel);
         frame.inInt(Layout.CALL_FLAGS, flags);

@@ -29,6 +29,7 @@ final class StoreEvents {
     /** An empty element ends the logger. */
     private final BlockingQueue<Optional<String>> warnings = new LinkedBlockingQueue<>();
     private final Signal space = new Signal();
+    private final Admission writes = new Admission();
     private final Map<String, Signal> records = new ConcurrentHashMap<>();
     /** Why the thread has ended. */
     private volatile Status ended;
@@ -137,11 +138,17 @@ final class StoreEvents {
             // The event may come before the call returns.
             signal.add(woken);
             try {
-                Frame frame = Frame.take();
+                boolean hadTime = !deadline.passed();
+                boolean hasPlace = signal == space && writes.enter(deadline);
+                Frame frame = null;
                 try {
+                    if (!hasPlace) {
+                        StoreCall.checkInterrupt();
+                    }
+                    frame = Frame.take();
                     long timeoutMs = stop != null && stop.signal.hasEnded() ? 0 : deadline.leftMs();
                     // A timeout of 0 would give a hung owner 30 more seconds.
-                    boolean isLast = timeoutMs == 0 && blocker != null;
+                    boolean isLast = timeoutMs == 0 && (blocker != null || hadTime && deadline.passed());
                     long limitMs = isLast ? 1 : timeoutMs;
                     int flags = isLast ? 0 : Layout.CALL_NOTIFY;
                     if (stop != null && signal == space) {
@@ -149,7 +156,8 @@ final class StoreEvents {
                     }
                     // Once the token of a worker's receive is fired, its answers no longer wait for the owner without a limit.
                     int status = stop == null || signal == space ? Interruption.call(call, frame, limitMs, flags, null)
-                            : call.with(Library.calls(), frame, StoreCall.in(frame, limitMs, CancelToken.id(stop), flags));
+                            : call.with(Library.calls(), frame,
+                                    StoreCall.in(frame, limitMs, CancelToken.id(stop), stop.signal::hasEnded, flags));
                     if (status == Status.CANCELLED.code()) {
                         StoreCall.checkInterrupt();
                     }
@@ -158,7 +166,10 @@ final class StoreEvents {
                     }
                     blocker = frame.errorText(Layout.ERROR_MESSAGE, Layout.ERROR_MESSAGE_LEN);
                 } finally {
-                    frame.give();
+                    if (frame != null) {
+                        frame.give();
+                    }
+                    writes.leave(hasPlace);
                 }
                 if (turn == null || turn.isHeldByCurrentThread() || turn.tryLock()) {
                     park(woken, stop == null ? signal : stop.signal, deadline);

@@ -182,9 +182,10 @@ public final class Topic {
      * @return the record; null if the key is absent
      */
     public Message get(byte[] key, Duration timeout) {
-        return new MessageReader(store, (frame, call, out, buffer) -> Library.calls().storeGetPacked(store.handle.id, frame.put(name),
-                frame.length(), frame.put(key), key.length, call, out, buffer.address, buffer.capacity(),
-                frame.error())).get(Deadline.in(timeout));
+        MessageReader reader = new MessageReader(store, (frame, call, out, buffer) -> Library.calls().storeGetPacked(store.handle.id,
+                frame.put(name), frame.length(), frame.put(key), key.length, call, out, buffer.address, buffer.capacity(), frame.error()));
+        Deadline deadline = Deadline.in(timeout);
+        return store.lookups.run(deadline, () -> reader.get(deadline));
     }
 
     /**
@@ -221,7 +222,8 @@ public final class Topic {
      * @return the records; fewer than limit only at the end
      */
     public List<Message> scan(KeyRange range, int limit, Duration timeout) {
-        return Pages.ofRange(this, range).take(limit, Deadline.in(timeout));
+        Deadline deadline = Deadline.in(timeout);
+        return store.lookups.run(deadline, () -> Pages.ofRange(this, range).take(limit, deadline));
     }
 
     /**
@@ -322,7 +324,8 @@ public final class Topic {
      * @return the records; fewer than limit only at the end
      */
     public List<Message> readKey(byte[] key, long start, int limit, Duration timeout) {
-        return Pages.ofKey(Library.calls(), this, 0, key, start).take(limit, Deadline.in(timeout));
+        Deadline deadline = Deadline.in(timeout);
+        return store.lookups.run(deadline, () -> Pages.ofKey(Library.calls(), this, 0, key, start).take(limit, deadline));
     }
 
     /**

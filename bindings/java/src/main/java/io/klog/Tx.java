@@ -77,7 +77,7 @@ public final class Tx {
             return read.apply(Library.parkingCalls(VirtualThreadCalls.isCurrentVirtual()));
         }
         hasRead = true;
-        return store.keyGates.read(topic, key, deadline, () -> read.apply(Library.calls()));
+        return store.keyGates.read(topic, key, deadline, () -> store.firstReads.run(deadline, () -> read.apply(Library.calls())));
     }
 
     private int discard() {

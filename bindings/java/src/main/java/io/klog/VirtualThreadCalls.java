@@ -80,7 +80,7 @@ final class VirtualThreadCalls implements InvocationHandler {
     @Override
     public Object invoke(Object proxy, Method function, Object[] arguments) {
         CallLane lane = lanes.get(function);
-        return lane == null ? call(function, arguments) : lane.run(() -> call(function, arguments));
+        return lane == null ? call(function, arguments) : lane.run(() -> call(function, arguments), CallLimit.of(arguments));
     }
 
     private static Object call(Method function, Object[] arguments) {

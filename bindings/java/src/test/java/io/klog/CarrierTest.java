@@ -2,6 +2,7 @@ package io.klog;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -19,6 +20,7 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.ThreadFactory;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Assumptions;
 import org.junit.jupiter.api.Test;
@@ -79,6 +81,93 @@ class CarrierTest {
             for (Thread thread : threads) {
                 thread.join();
             }
+        } finally {
+            owner.destroyForcibly().waitFor();
+        }
+    }
+
+    private static boolean isInCall(Thread thread) {
+        return thread.getName().equals("klog-blocking-call") && thread.getState() == Thread.State.RUNNABLE;
+    }
+
+    /** Makes more calls to a hung owner than direct memory could hold, and a send to another store. */
+    static final class Burst {
+        public static void main(String[] args) throws Exception {
+            Path dir = Path.of(args[0]);
+            try (Store store = Store.open(dir.resolve("hung")); Store other = Store.open(dir.resolve("other"))) {
+                Topic topic = store.topic("t", TopicKind.TABLE);
+                Topic healthy = other.topic("t", TopicKind.TABLE);
+                HungOwnerTest.pause(ProcessHandle.of(Long.parseLong(args[1])).orElseThrow(), store);
+                List<Thread> threads = new ArrayList<>();
+                List<Future<?>> calls = new ArrayList<>();
+                try {
+                    for (int n = 0; n < 1500; n++) {
+                        calls.add(start(threads, () -> topic.send("k", "v")));
+                        calls.add(start(threads, () -> topic.get("k")));
+                    }
+                    // The carriers start threads in order, so this send follows the burst.
+                    start(threads, () -> healthy.send("k", "v")).get(20, TimeUnit.SECONDS);
+                } finally {
+                    Here.run(List.of("sh", "-c", "kill -CONT " + args[1]));
+                }
+                for (Future<?> call : calls) {
+                    call.get();
+                }
+                System.out.println("done");
+            }
+        }
+    }
+
+    @Test
+    void aBurstTakesBoundedMemoryAndSparesOtherStores() throws Exception {
+        virtualThreads();
+        Process owner = HungOwnerTest.startOwner(dir.resolve("hung"));
+        try {
+            List<String> options = List.of("-XX:MaxDirectMemorySize=24m");
+            assertEquals("done\n", Here.run(Here.mainCommand(options, Burst.class, dir.toString(), "" + owner.pid())).output());
+        } finally {
+            owner.destroyForcibly().waitFor();
+        }
+    }
+
+    @Test
+    void queuedCallsEndWhileAllThreadsWaitForTheOwner() throws Exception {
+        virtualThreads();
+        Process owner = HungOwnerTest.startOwner(dir);
+        try (Store store = Store.open(dir)) {
+            Topic topic = store.topic("t", TopicKind.TABLE);
+            HungOwnerTest.pause(owner, store);
+            List<Thread> threads = new ArrayList<>();
+            List<Future<?>> sends = new ArrayList<>();
+            for (int n = 0; n < VirtualThreadCalls.WIDTH; n++) {
+                sends.add(start(threads, () -> topic.send("k", "v")));
+            }
+            int running = 2 * VirtualThreadCalls.WIDTH + CallLane.SPARE_THREADS;
+            while (threads.size() < running) {
+                start(threads, topic::endOffsets);
+            }
+            while (Thread.getAllStackTraces().keySet().stream().filter(CarrierTest::isInCall).count() < running) {
+                Thread.sleep(200);
+            }
+            Future<?> brief = start(threads, () -> topic.send(new byte[1], new byte[1], Duration.ofMillis(50)));
+            Future<?> interrupted = start(threads, () -> topic.send("interrupted", "v"));
+            awaitParked(threads);
+            threads.get(threads.size() - 1).interrupt();
+            // The limits are less than the 30 seconds after which the running calls may give up.
+            assertEquals(InterruptedException.class,
+                    assertThrows(ExecutionException.class, () -> interrupted.get(20, TimeUnit.SECONDS)).getCause().getClass());
+            assertEquals(KlogTimeoutException.class,
+                    assertThrows(ExecutionException.class, () -> brief.get(20, TimeUnit.SECONDS)).getCause().getClass());
+            assertTrue(sends.stream().noneMatch(Future::isDone));
+            assertEquals(0, Here.run(List.of("sh", "-c", "kill -CONT " + owner.pid())).status());
+            for (Future<?> send : sends) {
+                send.get();
+            }
+            for (Thread thread : threads) {
+                thread.join();
+            }
+            assertNull(topic.get(new byte[1]));
+            assertNull(topic.get("interrupted"));
         } finally {
             owner.destroyForcibly().waitFor();
         }

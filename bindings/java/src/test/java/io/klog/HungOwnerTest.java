@@ -57,6 +57,10 @@ class HungOwnerTest {
     }
 
     static void pause(Process owner, Store store) throws Exception {
+        pause(owner.toHandle(), store);
+    }
+
+    static void pause(ProcessHandle owner, Store store) throws Exception {
         assertEquals(0, Here.run(List.of("sh", "-c", "kill -STOP " + owner.pid())).status());
         // The signal takes a moment to stop every thread.
         assertThrows(KlogException.class, () -> {
