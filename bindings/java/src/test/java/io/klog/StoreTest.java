@@ -35,6 +35,7 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.locks.AbstractQueuedSynchronizer;
 import java.util.concurrent.locks.LockSupport;
 import java.util.logging.Logger;
 import javax.tools.ToolProvider;
@@ -71,10 +72,15 @@ class StoreTest {
 
         Parked settled() {
             // On a running virtual thread, getState takes its interrupt lock, and so would itself cause pinning.
-            while (thread.isAlive() && (LockSupport.getBlocker(thread) == null || thread.getState() != Thread.State.TIMED_WAITING)) {
+            while (thread.isAlive() && (!isParkedInJava() || thread.getState() != Thread.State.TIMED_WAITING)) {
                 Thread.yield();
             }
             return this;
+        }
+
+        /** A virtual thread also parks, on a future, while the library runs its call. It soon runs again. */
+        private boolean isParkedInJava() {
+            return LockSupport.getBlocker(thread) instanceof AbstractQueuedSynchronizer;
         }
 
         Throwable failure() {

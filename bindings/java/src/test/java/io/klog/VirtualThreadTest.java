@@ -12,6 +12,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import jdk.jfr.Recording;
+import jdk.jfr.consumer.RecordedEvent;
 import jdk.jfr.consumer.RecordingFile;
 import org.junit.jupiter.api.Assumptions;
 import org.junit.jupiter.api.Test;
@@ -54,6 +55,12 @@ class VirtualThreadTest {
 
     @Test
     void aThousandOfThemWaitAndHoldNoThread() throws Exception {
+        // Loading a class pins the threads that wait for it, so a first round loads them all.
+        pinningOfWaits(dir.resolve("first"));
+        assertEquals(List.of(), pinningOfWaits(dir.resolve("second")));
+    }
+
+    private List<RecordedEvent> pinningOfWaits(Path dir) throws Exception {
         ExecutorService pool = virtualThreads();
         try (Recording pinned = new Recording(); KlogManager manager = KlogManager.open(dir)) {
             pinned.enable("jdk.VirtualThreadPinned").withoutThreshold();
@@ -85,7 +92,7 @@ class VirtualThreadTest {
             pinned.stop();
             Path recorded = dir.resolve("pinned.jfr");
             pinned.dump(recorded);
-            assertEquals(List.of(), RecordingFile.readAllEvents(recorded));
+            return RecordingFile.readAllEvents(recorded);
         } finally {
             pool.shutdown();
         }
