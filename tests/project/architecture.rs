@@ -203,8 +203,11 @@ fn formats_and_state_machines_do_no_io_and_hold_no_lock() {
 #[test]
 fn every_file_says_what_it_is_for_and_is_ascii() {
     for source in sources() {
-        let is_style = source.path.extension().is_some_and(|end| end == "css");
-        let head = if is_style { "/* " } else { "//! " };
+        let head = match source.path.extension().and_then(|end| end.to_str()) {
+            Some("css") => "/* ",
+            Some("txt") => "# ",
+            _ => "//! ",
+        };
         assert!(
             source.text.starts_with(head),
             "{} does not say what it is for",
