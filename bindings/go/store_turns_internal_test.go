@@ -8,13 +8,22 @@ import (
 	"testing"
 )
 
-// LinePlaces and ContendedKeys are for the external tests.
+// LinePlaces, ContendedKeys and TakenPlaces are for the external tests.
 const LinePlaces = linePlaces
 
 func ContendedKeys(s *Store) int {
 	s.lines.mu.Lock()
 	defer s.lines.mu.Unlock()
 	return len(s.lines.byKey)
+}
+
+func TakenPlaces(s *Store) (count int) {
+	s.lines.mu.Lock()
+	defer s.lines.mu.Unlock()
+	for _, line := range s.lines.byKey {
+		count += len(line.places)
+	}
+	return count
 }
 
 func TestAWaitInAFullLineEndsWithItsContextOrWhenTheOwnerHangs(t *testing.T) {

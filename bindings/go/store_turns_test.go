@@ -115,3 +115,25 @@ func TestTransactionsThatOnlyReadAKeyEndItsLine(t *testing.T) {
 		return nil
 	}), nil)
 }
+
+func TestTransactionsThatWaitForSpaceHoldNoPlaces(t *testing.T) {
+	store := storeAt(t, t.TempDir(), nil)
+	depths := topicOf(t, store, "depths", klog.KindTable)
+	full, _ := fullQueue(t, store)
+	producing, stop := context.WithCancel(within(t))
+	defer stop()
+	runs := 0
+	ended := started(func() error {
+		return store.Update(producing, func(tx *klog.Tx) error {
+			if runs++; runs == 1 {
+				return errors.Join(increment(tx, depths, "k"), errorOf(depths.Send(ctx, []byte("k"), []byte("0"))))
+			}
+			return errors.Join(increment(tx, depths, "k"), tx.Send(full, nil, bulky))
+		})
+	})
+	awaitParked(t, 1)
+	expectEqual(t, klog.ContendedKeys(store), 1)
+	expectEqual(t, klog.TakenPlaces(store), 0)
+	stop()
+	expectError(t, <-ended, klog.ErrLogFull)
+}

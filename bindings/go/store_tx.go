@@ -43,7 +43,12 @@ func (s *Store) update(ctx context.Context, fn func(*Tx) error, onCommit func(C.
 		failed = cmp.Or(failed, tx.failed)
 		// A failure may rest on outdated values, so its gets are checked too.
 		committed := s.events.write(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
-			return C.klog_txn_commit(tx.c, flagIf(failed != nil, C.KLOG_TXN_DISCARD), call, err)
+			status := C.klog_txn_commit(tx.c, flagIf(failed != nil, C.KLOG_TXN_DISCARD), call, err)
+			if status == C.KLOG_ERR_WOULD_BLOCK {
+				// The transaction that will free the space may be waiting for a place.
+				tx.turns.givePlacesBack()
+			}
+			return status
 		})
 		if failed == nil && committed == nil {
 			return onCommit(tx.c)
