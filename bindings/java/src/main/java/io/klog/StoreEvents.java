@@ -110,7 +110,7 @@ final class StoreEvents {
 
     /** Makes a call that waits for space. In a handler, the wait also ends when its workers stop. */
     <T> T write(Deadline deadline, StoreCall call, Function<Frame, T> result) throws InterruptedException {
-        return repeat(space, null, Workers.currentStop(), deadline, call, (status, frame) -> {
+        return repeat(space, null, null, deadline, call, (status, frame) -> {
             frame.check(status);
             return result.apply(frame);
         });
@@ -129,7 +129,7 @@ final class StoreEvents {
     }
 
     /** Repeats a call after each signal until it does not block. The end of stop, which may be null, acts like the deadline. */
-    private <T> T repeat(Signal signal, ReentrantLock turn, CancelToken stop, Deadline deadline, StoreCall call, Output<T> output)
+    private <T> T repeat(Signal signal, ReentrantLock turn, CancelToken readStop, Deadline deadline, StoreCall call, Output<T> output)
             throws InterruptedException {
         StoreCall.checkInterrupt();
         String blocker = null;
@@ -140,6 +140,8 @@ final class StoreEvents {
             try {
                 boolean hadTime = !deadline.passed();
                 boolean hasPlace = signal == space && writes.enter(deadline);
+                // Looked up for each attempt, because a subtask's send may outlast its job and is then an ordinary one.
+                CancelToken stop = signal == space ? Workers.currentStop() : readStop;
                 Frame frame = null;
                 try {
                     if (!hasPlace) {

@@ -14,6 +14,8 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -104,6 +106,20 @@ class SubtasksTest {
         Topic full = fullQueue(store);
         jobs.work("g", 1, job -> call(pool, () -> null), toEnd);
         assertThePoolIsNoHandler(full);
+    }
+
+    @Test
+    void aSendThatOutlivesItsJobKeepsWaiting() throws Exception {
+        Topic full = fullQueue(store);
+        FutureTask<?> send = new FutureTask<>(() -> full.send(null, TOO_MUCH));
+        Thread sender = call(pool, Thread::currentThread);
+        jobs.work("g", 1, job -> {
+            job.executor(pool).execute(send);
+            TablesTest.onceWaiting(sender, () -> { }).get();
+        }, toEnd);
+        assertThrows(TimeoutException.class, () -> send.get(200, TimeUnit.MILLISECONDS));
+        full.work("slow", 1, job -> { }, toEnd);
+        send.get();
     }
 
     @Test
