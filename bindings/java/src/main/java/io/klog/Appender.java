@@ -16,6 +16,10 @@ import java.util.concurrent.locks.ReentrantReadWriteLock;
  * <p>Thread-safe. Closing the manager closes its appenders first.
  */
 public final class Appender implements AutoCloseable {
+    /** Only platform threads take the closing lock. A parked virtual thread could hold it while its waiters pin all carriers. */
+    private static final CallLane APPENDS = new CallLane(VirtualThreadCalls.WIDTH);
+    private static final CallLane SHUTS = new CallLane(VirtualThreadCalls.WIDTH);
+
     private final KlogManager manager;
     private final long id;
     private final Tickets tickets;
@@ -82,6 +86,10 @@ public final class Appender implements AutoCloseable {
      */
     public CompletableFuture<AppendResult> append(RecordBatchBuilder batch) {
         tickets.reserve();
+        return VirtualThreadCalls.isCurrentVirtual() ? APPENDS.run(() -> appendReserved(batch), null) : appendReserved(batch);
+    }
+
+    private CompletableFuture<AppendResult> appendReserved(RecordBatchBuilder batch) {
         CompletableFuture<AppendResult> future = null;
         closing.readLock().lock();
         try {
@@ -135,7 +143,7 @@ public final class Appender implements AutoCloseable {
 
     private void closeOnce(Runnable close) {
         closeLock.run(Deadline.in(null), () -> {
-            if (shut()) {
+            if (VirtualThreadCalls.isCurrentVirtual() ? SHUTS.run(this::shut, null) : shut()) {
                 close.run();
             }
             return true;

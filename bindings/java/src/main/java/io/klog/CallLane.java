@@ -10,7 +10,6 @@ import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
-import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Supplier;
 
 /**
@@ -32,7 +31,8 @@ final class CallLane {
             new SynchronousQueue<>(), CallLane::newThread);
 
     private final int width;
-    private final ReentrantLock lock = new ReentrantLock();
+    /** A monitor, because a ReentrantLock may wake only a thread that gets no carrier, while pinned threads wait behind it. */
+    private final Object lock = new Object();
     /** It is empty unless the lane is full. The lock guards this and the following fields. */
     private final Queue<Task> queue = new ArrayDeque<>();
     private int running;
@@ -42,11 +42,11 @@ final class CallLane {
 
     private static final class Task {
         final CompletableFuture<Object> result = new CompletableFuture<>();
-        private final Supplier<Object> call;
+        private final Supplier<?> call;
         /** Null if the function takes no klog_call. */
         private final CallLimit limit;
 
-        Task(Supplier<Object> call, CallLimit limit) {
+        Task(Supplier<?> call, CallLimit limit) {
             this.call = call;
             this.limit = limit;
         }
@@ -83,7 +83,10 @@ final class CallLane {
     /** Returns false if the process cannot create another thread. */
     private static boolean start(Runnable work) {
         try {
-            THREADS.execute(work);
+            // Where a monitor pins, this one keeps a virtual thread on its carrier while it waits for the pool's ReentrantLock.
+            synchronized (work) {
+                THREADS.execute(work);
+            }
             return true;
         } catch (OutOfMemoryError noThread) {
             return false;
@@ -91,19 +94,19 @@ final class CallLane {
     }
 
     /** Parks until the call has returned or is withdrawn, because it uses the caller's memory. An interrupt stays set. */
-    Object run(Supplier<Object> call, CallLimit limit) {
+    @SuppressWarnings("unchecked") // A call with a limit returns a status, as its withdrawal does.
+    <T> T run(Supplier<T> call, CallLimit limit) {
         Task task = new Task(call, limit);
         submit(task);
         try {
-            return task.result.join();
+            return (T) task.result.join();
         } catch (CompletionException failed) {
             throw StoreCall.unchecked(failed.getCause());
         }
     }
 
     private void submit(Task task) {
-        lock.lock();
-        try {
+        synchronized (lock) {
             if (running == width) {
                 queue.add(task);
                 isWatched = isWatched || start(this::watch);
@@ -111,8 +114,6 @@ final class CallLane {
             }
             running++;
             lastProgress = System.nanoTime();
-        } finally {
-            lock.unlock();
         }
         if (!start(() -> drain(task))) {
             // Holding the carrier is better than failing a call such as a close.
@@ -130,8 +131,7 @@ final class CallLane {
     }
 
     private Task nextOrLeave(long previousStarted) {
-        lock.lock();
-        try {
+        synchronized (lock) {
             if (queue.isEmpty()) {
                 running--;
             }
@@ -140,8 +140,6 @@ final class CallLane {
                 lastProgress = now;
             }
             return queue.poll();
-        } finally {
-            lock.unlock();
         }
     }
 
@@ -153,8 +151,7 @@ final class CallLane {
 
     /** Withdraws the queued calls of a stalled lane, or moves them to spare threads. Returns false, ending the watch, if none is left. */
     private boolean relieveStall() {
-        lock.lock();
-        try {
+        synchronized (lock) {
             if (System.nanoTime() - lastProgress >= STALL_NANOS) {
                 // One rotation takes linear time and keeps the order.
                 for (int left = queue.size(); left > 0; left--) {
@@ -169,8 +166,6 @@ final class CallLane {
             }
             isWatched = !queue.isEmpty();
             return isWatched;
-        } finally {
-            lock.unlock();
         }
     }
 

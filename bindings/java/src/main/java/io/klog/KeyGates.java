@@ -50,10 +50,14 @@ final class KeyGates {
         }
     }
 
-    /** Takes a permit. Returns false at the deadline, after the longest wait, or after an interrupt, which stays set. */
+    /**
+     * Takes a permit. Returns false at the deadline, after the longest wait, or after an interrupt, which stays set. A pinned thread
+     * does not wait, because the holders may need its carrier. There are no more such threads than carriers.
+     */
     static boolean admit(Semaphore permits, Deadline deadline) {
         try {
-            return permits.tryAcquire(deadline.leftMs(WAIT_MS_MAX), TimeUnit.MILLISECONDS);
+            return permits.tryAcquire(0, TimeUnit.MILLISECONDS)
+                    || !Pinning.isCurrentPinned() && permits.tryAcquire(deadline.leftMs(WAIT_MS_MAX), TimeUnit.MILLISECONDS);
         } catch (InterruptedException interrupted) {
             Thread.currentThread().interrupt();
             return false;
