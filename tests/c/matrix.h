@@ -2,6 +2,9 @@
  * What the generated program of tests/native/c_matrix.rs stands on: for each call a directory, a manager, and one handle of each kind,
  * all of them open. The names of the fields are the parameters' or those of the types.
  */
+#ifndef KLOG_TESTS_MATRIX_H
+#define KLOG_TESTS_MATRIX_H
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -221,3 +224,8 @@ static void reap(pid_t child) {
         wrong++;
     }
 }
+
+/* The generated calls. */
+void all_steps(void);
+
+#endif

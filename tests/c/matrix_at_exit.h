@@ -4,6 +4,8 @@
  */
 #include <pthread.h>
 
+#include "matrix.h"
+
 static int rounds = 0;
 static pthread_key_t late_key;
 

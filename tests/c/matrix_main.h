@@ -1,4 +1,6 @@
 /* Runs the generated steps of tests/native/c_matrix.rs once. */
+#include "matrix.h"
+
 int main(int argc, char **argv) {
     if (argc != 2) {
         return 2;

@@ -408,7 +408,7 @@ fn source(program: &Program, main: &str) -> String {
     format!(
         "#include \"matrix.h\"\nstatic char large[65536];\n#define STRUCTS {structs} manager_options.dirs = second_dirs; \
          manager_options.dir_count = 1; manager_options.flags = KLOG_OPEN_CREATE_DIRS; \
-         subscribe_options.flags = KLOG_SUBSCRIBE_WORK; job_filter.state = KLOG_JOBS_SCHEDULED;\n{}\nstatic void all_steps(void) {{\n    \
+         subscribe_options.flags = KLOG_SUBSCRIBE_WORK; job_filter.state = KLOG_JOBS_SCHEDULED;\n{}\nvoid all_steps(void) {{\n    \
          (void)large; (void)scratch; (void)buf;\n{calls}}}\n#include \"{main}\"\n",
         program.body
     )
