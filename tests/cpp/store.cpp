@@ -230,6 +230,10 @@ void a_close_ends_the_wait_of_a_logger_that_sends(const path &dir) {
 }
 
 void a_forked_child_replaces_a_store_that_has_a_logger(const path &dir) {
+#ifdef __SANITIZE_ADDRESS__
+    // The sanitizer's allocator stays locked in a child if another thread held it. The other build of this program runs the case.
+    return;
+#endif
     std::string logged;
     auto store = logging_to(dir, logged);
     const pid_t child = fork();
