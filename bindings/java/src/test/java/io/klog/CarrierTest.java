@@ -123,7 +123,8 @@ class CarrierTest {
         virtualThreads();
         Process owner = HungOwnerTest.startOwner(dir.resolve("hung"));
         try {
-            List<String> options = List.of("-XX:MaxDirectMemorySize=24m");
+            // Java 21 would keep the direct buffer through which the library's file was read.
+            List<String> options = List.of("-XX:MaxDirectMemorySize=24m", "-Djdk.nio.maxCachedBufferSize=65536");
             assertEquals("done\n", Here.run(Here.mainCommand(options, Burst.class, dir.toString(), "" + owner.pid())).output());
         } finally {
             owner.destroyForcibly().waitFor();
