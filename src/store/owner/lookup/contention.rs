@@ -2,7 +2,8 @@
 //!
 //! A transaction reads a key, and commits on *condition* that the key is unchanged; otherwise it runs again. If many want the same
 //! key, all would read it, and all but one fail. So after a conflict they form a *line*, and only the first reads the key. Only a
-//! transaction that writes the key starts a line, and one that merely reads it ends the line.
+//! transaction that writes the key starts a line, and one that merely reads it ends the line. So does a second
+//! ([`LINE_TIME`]) in which no commit has tried to write the key, because readers that are slow or give up never commit in their turn.
 //!
 //! A turn is only advice: the conditions alone decide a commit. It passes on when its transaction commits, or after [`TURN`] (50 ms),
 //! because a transaction that gives up or hangs sends no request that would end its turn.
@@ -12,6 +13,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
@@ -23,6 +25,8 @@ use crate::store::protocol::{Condition, Contender, TURN, Write, turn_channel};
 const WAITING_MAX: usize = 256;
 /// The most keys that have a line. A conflict on another key starts none.
 const KEYS_MAX: usize = 1024;
+/// How long a line lasts after a commit that tried to write its key.
+const LINE_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(crate) struct Contention {
@@ -38,6 +42,8 @@ struct Line {
     transactions: VecDeque<Waiter>,
     /// When the turn times out. From then on the line may also be dropped to make space for another key.
     until: Deadline,
+    /// When the key no longer counts as contended.
+    ends_at: Deadline,
 }
 
 struct Waiter {
@@ -62,6 +68,12 @@ impl Waiter {
 }
 
 impl Line {
+    /// Lets all that wait read the key at once.
+    fn dismiss(&mut self) {
+        let waiting = self.transactions.drain(..).skip(1);
+        waiting.for_each(|waiter| _ = waiter.wake());
+    }
+
     /// Ends the first transaction's turn, and wakes the next.
     fn pass_on(&mut self) {
         self.transactions.pop_front();
@@ -97,10 +109,13 @@ impl Contention {
         }
         if lines.len() < KEYS_MAX {
             let key = (condition.topic.clone(), condition.key.clone());
-            lines.entry(key).or_insert_with(|| Line {
+            let ends_at = Deadline::within(LINE_TIME);
+            let new_line = || Line {
                 transactions: VecDeque::new(),
                 until: Deadline::within(TURN),
-            });
+                ends_at,
+            };
+            lines.entry(key).or_insert_with(new_line).ends_at = ends_at;
             self.has_lines.store(true, SeqCst);
         }
     }
@@ -123,6 +138,12 @@ impl Contention {
         let Some(line) = lines.get_mut(&id) else {
             return true;
         };
+        if line.ends_at.has_passed() {
+            line.dismiss();
+            lines.remove(&id);
+            self.has_lines.store(!lines.is_empty(), SeqCst);
+            return true;
+        }
         let is_own = |waiter: &Waiter| waiter.is(session, contender.number);
         // The turn has timed out. Its transaction may have given up, which no request reports.
         if line.until.has_passed() && !line.transactions.front().is_some_and(is_own) {
@@ -174,6 +195,10 @@ impl Contention {
             let Some(line) = lines.get_mut(&id) else {
                 continue;
             };
+            let is_changed = changes(write, condition);
+            if is_changed {
+                line.ends_at = Deadline::within(LINE_TIME);
+            }
             if !line
                 .transactions
                 .front()
@@ -181,15 +206,11 @@ impl Contention {
             {
                 continue;
             }
-            let is_changed = changes(write, condition);
             if is_changed {
                 line.pass_on();
             } else {
-                // Readers do not conflict with each other, so all that wait may try at once.
-                line.transactions
-                    .drain(..)
-                    .skip(1)
-                    .for_each(|waiter| _ = waiter.wake());
+                // Readers do not conflict with each other.
+                line.dismiss();
             }
             if line.transactions.is_empty() && !(has_conflict && is_changed) {
                 lines.remove(&id);
@@ -282,6 +303,24 @@ mod tests {
             .number;
         contention.release(&session, first, &writing("other"), false);
         assert!(contention.lines.lock().is_empty());
+    }
+
+    #[test]
+    fn a_line_lasts_only_while_commits_write_its_key() {
+        for (key, is_ended) in [("other", true), ("k", false)] {
+            let session = session();
+            let contention = crowded(&session, &writing("k"));
+            (contention.lines.lock().values_mut())
+                .for_each(|line| line.ends_at = Deadline::within(Duration::ZERO));
+            // Neither of these has the turn.
+            contention.release(&session, 200, &writing(key), false);
+            let contender = Contender {
+                number: 201,
+                may_wait: true,
+            };
+            contention.admit(&session, contender, "t", b"k");
+            assert_eq!(contention.lines.lock().is_empty(), is_ended);
+        }
     }
 
     #[test]
