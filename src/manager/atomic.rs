@@ -125,7 +125,7 @@ impl Manager {
             let next = chosen.or_else(|| relief_rank(items));
             if matches!(next, Some(Rank::Relief { .. })) && (chosen.is_some() || advances(items)) {
                 // It frees records even if its keys are absent.
-                log.dir_health().space().note_deleted_value();
+                log.dir_health().space().note_freed_record();
             }
             if let Some(next) = next.filter(|next| *next != Rank::Plain) {
                 return Ok(next);

@@ -291,7 +291,7 @@ pub(crate) struct Usage {
     pub(crate) excess: u64,
     /// Whether tombstones get that too. One of their writes must first be known to free a record. Otherwise tombstones that free
     /// nothing would enlarge the directory at each start.
-    pub(crate) deletes_values: bool,
+    pub(crate) tombstones_free_records: bool,
     /// What any tombstones have on top, once the planner has [renewed](super::Space::renew_reserve) their reserve.
     pub(crate) tombstone_excess: u64,
     /// Whether it has lacked its headroom since it was opened. Its rewrites may then exceed the limit while they run.
@@ -307,7 +307,7 @@ impl Usage {
             capacity,
             taken,
             excess: 0,
-            deletes_values: false,
+            tombstones_free_records: false,
             tombstone_excess: 0,
             is_crowded: false,
         }
@@ -336,7 +336,11 @@ impl Usage {
             Rank::Relief { loan } => {
                 // A loan comes out of the same headroom.
                 let renewed = self.tombstone_excess.saturating_sub(loan);
-                renewed.max(if self.deletes_values { self.excess } else { 0 })
+                renewed.max(if self.tombstones_free_records {
+                    self.excess
+                } else {
+                    0
+                })
             }
             _ => self.excess,
         };

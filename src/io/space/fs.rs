@@ -98,7 +98,7 @@ impl SpaceFs {
         }
         outcome.inspect(|()| {
             space.removals.fetch_add(1, SeqCst);
-            self.spaces.waiters.wake();
+            self.spaces.waiters().wake();
         })
     }
 }

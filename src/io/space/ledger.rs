@@ -96,9 +96,9 @@ struct State {
     demand: Demand,
     /// The sum of [`BLOCKS_PER_DIR`]. Writes must leave it free, but no file has it yet.
     allowances: u64,
-    /// See [`Usage::excess`], [`Usage::deletes_values`] and [`Usage::tombstone_excess`].
+    /// See [`Usage::excess`], [`Usage::tombstones_free_records`] and [`Usage::tombstone_excess`].
     excess: u64,
-    deletes_values: bool,
+    tombstones_free_records: bool,
     tombstone_excess: u64,
     /// Whether the directory has lacked the headroom for a rewrite since it was opened.
     is_crowded: bool,
@@ -190,7 +190,7 @@ impl Ledger {
         self.limit.map(|budget| Usage {
             demand: state.demand,
             excess: state.excess,
-            deletes_values: state.deletes_values,
+            tombstones_free_records: state.tombstones_free_records,
             tombstone_excess: state.tombstone_excess,
             is_crowded: self.is_crowded(state),
             ..Usage::of(budget, budget.limit, self.taken.load(SeqCst))
@@ -488,8 +488,8 @@ impl Ledger {
         self.state.lock().is_closing = true;
     }
 
-    pub(super) fn note_deleted_value(&self) {
-        self.state.lock().deletes_values = true;
+    pub(super) fn note_freed_record(&self) {
+        self.state.lock().tombstones_free_records = true;
     }
 
     /// How far writes of a rank may fill the directory under its limit, if nothing needs more than the ordinary headroom.

@@ -16,14 +16,14 @@ mod fs;
 mod hold;
 mod inodes;
 mod ledger;
+mod privilege;
 mod reserve;
+mod spaces;
 mod waiters;
 
-use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
-use std::thread::LocalKey;
 
 use super::{DirEntry, FileSystem};
 use crate::error::{Error, ErrorKind, Result};
@@ -36,8 +36,11 @@ use inodes::Inodes;
 pub(crate) use inodes::PREFIX as RESERVE_INODE_PREFIX;
 pub(super) use inodes::return_inode;
 use ledger::{Bounds, Disk, Ledger};
+pub(crate) use privilege::{Borrower, is_borrowing, is_essential};
+use privilege::{borrower, with_borrower, with_essential};
 use reserve::Reserve;
 pub(crate) use reserve::{FILE as RESERVE_FILE, borrowing_reserve};
+pub(crate) use spaces::Spaces;
 pub(crate) use waiters::Waiters;
 
 /// The block size of a file system that does not report one.
@@ -46,48 +49,6 @@ const BLOCK_BYTES: u64 = 4096;
 const LIMIT_BLOCKS_MIN: u64 = 256;
 /// The size of the journal, unless that is more than a sixteenth of the volume or the limit.
 const JOURNAL_BYTES: u64 = 8 << 20;
-
-/// What may use a part of a reserve of fixed size, apart from essential writes.
-#[derive(Clone, Copy)]
-pub(crate) enum Borrower {
-    /// They get a quarter, so that their compaction finds the next.
-    Tombstones,
-    Compaction,
-}
-
-thread_local! {
-    static IS_ESSENTIAL: Cell<bool> = const { Cell::new(false) };
-    static BORROWER: Cell<Option<Borrower>> = const { Cell::new(None) };
-}
-
-/// Whether this thread is inside [`Spaces::essential`].
-pub(crate) fn is_essential() -> bool {
-    IS_ESSENTIAL.get()
-}
-
-/// Whether this thread is inside [`Space::borrowing`].
-pub(crate) fn is_borrowing() -> bool {
-    BORROWER.get().is_some()
-}
-
-fn with_flag<F: Copy, T>(
-    flag: &'static LocalKey<Cell<F>>,
-    value: F,
-    work: impl FnOnce() -> T,
-) -> T {
-    struct Restore<F: Copy + 'static>(&'static LocalKey<Cell<F>>, F);
-    impl<F: Copy> Drop for Restore<F> {
-        fn drop(&mut self) {
-            self.0.set(self.1);
-        }
-    }
-    let _restore = Restore(flag, flag.replace(value));
-    work()
-}
-
-fn with_essential<T>(is_essential: bool, work: impl FnOnce() -> T) -> T {
-    with_flag(&IS_ESSENTIAL, is_essential, work)
-}
 
 /// XFS wants far more free blocks for a new file than it then uses.
 fn is_on_xfs(fs: &dyn FileSystem, dir: &Path) -> bool {
@@ -117,69 +78,6 @@ pub(crate) struct SpaceOptions {
     /// `klog.dir.max.bytes`.
     pub(crate) limit: Option<u64>,
     pub(crate) is_store: bool,
-}
-
-/// The log directories of a manager.
-#[derive(Debug, Default)]
-pub(crate) struct Spaces {
-    all: boxcar::Vec<Arc<Space>>,
-    waiters: Waiters,
-}
-
-impl Spaces {
-    /// Adds a directory. It has neither a limit nor a reserve until [`Space::open`].
-    pub(crate) fn add(&self, dir: &Path) -> Arc<Space> {
-        let space = Arc::new(Space::new(dir));
-        self.all.push(Arc::clone(&space));
-        space
-    }
-
-    pub(crate) fn waiters(&self) -> &Waiters {
-        &self.waiters
-    }
-
-    fn holding(&self, path: &Path) -> Option<&Arc<Space>> {
-        let mut all = self.all.iter().map(|(_, space)| space);
-        all.find(|space| ledger::is_below(path.as_os_str(), space.dir.as_os_str()))
-    }
-
-    /// Runs a small change that may free space, or lets a consumer go on. Afterwards the reserves take back what is free, and
-    /// the waiters are woken.
-    pub(crate) fn essential<T>(&self, work: impl FnOnce() -> T) -> T {
-        if is_essential() {
-            return work();
-        }
-        let outcome = with_essential(true, work);
-        self.refill();
-        self.waiters.wake();
-        outcome
-    }
-
-    /// Lets the reserves that were used take back what is free, before another process does.
-    pub(crate) fn refill(&self) {
-        let inodes = self.all.iter().filter_map(|(_, space)| space.inodes.get());
-        inodes
-            .filter(|inodes| inodes.is_short())
-            .for_each(Inodes::refill);
-
-        for (_, space) in &self.all {
-            if space.reserve.get().is_some_and(Reserve::is_short) {
-                let _ = space.refill();
-            }
-        }
-    }
-
-    /// Returns to the disk what the reserves of stores have not needed since the last call.
-    pub(crate) fn trim(&self) {
-        let reserves = self
-            .all
-            .iter()
-            .filter_map(|(_, space)| space.store_reserve());
-        for reserve in reserves {
-            // A file that stays too large harms no record, and the next call tries again.
-            let _ = reserve.trim();
-        }
-    }
 }
 
 /// The space of one log directory.
@@ -268,9 +166,9 @@ impl Space {
         (self.ledger.get()).inspect(|ledger| ledger.begin_close());
     }
 
-    /// Sets [`Usage::deletes_values`].
-    pub(crate) fn note_deleted_value(&self) {
-        (self.ledger.get()).inspect(|ledger| ledger.note_deleted_value());
+    /// Sets [`Usage::tombstones_free_records`].
+    pub(crate) fn note_freed_record(&self) {
+        (self.ledger.get()).inspect(|ledger| ledger.note_freed_record());
     }
 
     pub(crate) fn is_store(&self) -> bool {
@@ -392,7 +290,7 @@ impl Space {
             && self.refusing(&relief, 0).is_some_and(|usage| {
                 // Rewrites have the excess of an older directory, whether or not its tombstones do.
                 let usage = Usage {
-                    deletes_values: true,
+                    tombstones_free_records: true,
                     ..usage
                 };
                 usage.shortfall(&relief) > usage.budget.obsolete_commit_bytes()
@@ -423,7 +321,7 @@ impl Space {
     /// Runs a deletion of keys or a step of compaction. On a full disk it may use a part of a reserve of fixed size, and leaves the rest
     /// to the commits. A store's reserve has its own rules.
     pub(crate) fn borrowing<T>(&self, borrower: Borrower, work: impl FnOnce() -> T) -> T {
-        let outcome = with_flag(&BORROWER, Some(borrower), work);
+        let outcome = with_borrower(borrower, work);
         if !is_essential() && self.reserve.get().is_some_and(Reserve::is_short) {
             let _ = self.refill();
         }
@@ -664,7 +562,7 @@ impl Space {
             && match self.store_reserve() {
                 Some(reserve) => reserve.draw(bytes),
                 None => self.reserve.get().is_some_and(|reserve| {
-                    let floor = match BORROWER.get() {
+                    let floor = match borrower() {
                         _ if is_essential() => 0,
                         Some(Borrower::Tombstones) => reserve.bytes() / 4 * 3,
                         // Another process creates its group file only while over half is left.

@@ -33,7 +33,7 @@ pub(super) fn check_for_deleted_value(
     tombstones: &[(&Log, &[u8])],
 ) {
     let space = dir.health().space();
-    let is_withheld = |usage: Usage| usage.excess > 0 && !usage.deletes_values;
+    let is_withheld = |usage: Usage| usage.excess > 0 && !usage.tombstones_free_records;
     if tombstones.is_empty() || !space.usage().is_some_and(is_withheld) {
         return;
     }
@@ -46,7 +46,7 @@ pub(super) fn check_for_deleted_value(
         shared.is_some_and(|log| deletes_value(log, batch).unwrap_or(true))
     };
     if tombstones.iter().any(deletes) {
-        space.note_deleted_value();
+        space.note_freed_record();
     }
 }
 
