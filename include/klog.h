@@ -1174,7 +1174,7 @@ typedef struct {
  *
  * An append syncs with KLOG_DURABILITY_FSYNC, when flush.messages is reached, when it starts a leader epoch, and at
  * some rolls (docs/c-abi.md). So does the first append after the log was loaded or truncated, after klog_roll, and
- * after a full disk.
+ * after a full disk. With KLOG_APPEND_NONBLOCK those return KLOG_ERR_WOULD_BLOCK instead.
  *
  * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs, C3 (may block on disk I/O). records
  * is required unless count is 0; opts, out and err are nullable.
@@ -1217,6 +1217,13 @@ klog_status klog_append(klog_log log,
  * The default is version 1.
  */
 #define KLOG_APPEND_TXN_V2 32
+
+/**
+ * For klog_append, klog_append_packed and klog_append_batches: only write to the page cache. An append that may sync,
+ * roll, free space or wait for another thread's sync returns KLOG_ERR_WOULD_BLOCK and changes nothing. Repeat it without
+ * this flag on a thread that may block. Only a write that the disk has failed still syncs, to undo itself.
+ */
+#define KLOG_APPEND_NONBLOCK 64
 
 /**
  * Durability: written to the page cache, as in Kafka. Survives a process crash.

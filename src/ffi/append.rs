@@ -22,7 +22,8 @@ use crate::format::packed::PackedReader;
 use crate::format::record::Header;
 use crate::io::fork::PerProcess;
 use crate::log::{
-    AppendOptions, AppendResult, LeaderEpochRule, Origin, ProducerStamp, TxnMarker, WriteDurability,
+    AppendOptions, AppendResult, Blocking, LeaderEpochRule, Origin, ProducerStamp, TxnMarker,
+    WriteDurability,
 };
 use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
@@ -61,7 +62,7 @@ pub(crate) fn with_builder<T>(work: impl FnOnce(&mut BatchBuilder) -> Result<T>)
 ///
 /// An append syncs with KLOG_DURABILITY_FSYNC, when flush.messages is reached, when it starts a leader epoch, and at
 /// some rolls (docs/c-abi.md). So does the first append after the log was loaded or truncated, after klog_roll, and
-/// after a full disk.
+/// after a full disk. With KLOG_APPEND_NONBLOCK those return KLOG_ERR_WOULD_BLOCK instead.
 ///
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs, C3 (may block on disk I/O). records
 /// is required unless count is 0; opts, out and err are nullable.
@@ -84,7 +85,8 @@ pub extern "C" fn klog_append(
             let now = open.log.now();
             let appended = with_builder(|builder| {
                 push_records(builder, records, now)?;
-                open.log.append_at(builder, &prepared.options, now)
+                open.log
+                    .append_at(builder, &prepared.options, now, prepared.blocking)
             });
             prepared.give(out, appended)
         })
@@ -115,7 +117,8 @@ pub extern "C" fn klog_append_packed(
             let now = open.log.now();
             let appended = with_builder(|builder| {
                 push_packed(builder, &mut reader, now)?;
-                open.log.append_at(builder, &prepared.options, now)
+                open.log
+                    .append_at(builder, &prepared.options, now, prepared.blocking)
             });
             prepared.give(out, appended)
         })
@@ -151,7 +154,16 @@ pub extern "C" fn klog_append_batches(
         let batches = bytes(batches, len, "batches")?;
         let prepared = prepare(opts, out)?;
         handles::with_log(call, log, Access::Change, |open| {
-            let appended = open.log.append_batches(batches, &prepared.options);
+            let Prepared {
+                options, blocking, ..
+            } = &prepared;
+            let appended = open.log.append_batches_under(
+                &open.log.config(),
+                batches,
+                options,
+                None,
+                *blocking,
+            );
             prepared.give(out, appended)
         })
     })
@@ -186,7 +198,8 @@ pub extern "C" fn klog_append_one(
             };
             let result = with_builder(|builder| {
                 builder.push(timestamp, key, value, std::iter::empty())?;
-                open.log.append_at(builder, &AppendOptions::default(), now)
+                open.log
+                    .append_at(builder, &AppendOptions::default(), now, Blocking::Allowed)
             })?;
             if !offset.is_null() {
                 // SAFETY: not null, and the header requires an int64_t there.
@@ -248,6 +261,7 @@ pub(super) fn producer_epoch_of(epoch: i32, name: &str) -> Result<i16> {
 /// What a caller wants of an append.
 pub(super) struct Prepared<'c> {
     pub(super) options: AppendOptions,
+    pub(super) blocking: Blocking,
     /// Its room for what is wrong with single records.
     record_errors: &'c mut [klog_record_error],
 }
@@ -267,12 +281,19 @@ pub(super) fn prepare<'c>(
         };
         return Ok(Prepared {
             options,
+            blocking: Blocking::Allowed,
             record_errors: &mut [],
         });
     }
-    let given = read_input(opts)?;
+    let mut given = read_input(opts)?;
+    let blocking = match given.flags & KLOG_APPEND_NONBLOCK {
+        0 => Blocking::Allowed,
+        _ => Blocking::Refused,
+    };
+    given.flags &= !KLOG_APPEND_NONBLOCK;
     Ok(Prepared {
         options: append_options(&given)?,
+        blocking,
         record_errors: array_mut(
             given.record_errors,
             size(given.record_errors_cap, "opts.record_errors_cap")?,

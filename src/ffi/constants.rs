@@ -109,6 +109,10 @@ pub const KLOG_APPEND_TRANSACTIONAL: u32 = 16;
 /// Append: markers in encoded batches use transaction version 2, which bumps the producer epoch with each transaction.
 /// The default is version 1.
 pub const KLOG_APPEND_TXN_V2: u32 = 32;
+/// For klog_append, klog_append_packed and klog_append_batches: only write to the page cache. An append that may sync,
+/// roll, free space or wait for another thread's sync returns KLOG_ERR_WOULD_BLOCK and changes nothing. Repeat it without
+/// this flag on a thread that may block. Only a write that the disk has failed still syncs, to undo itself.
+pub const KLOG_APPEND_NONBLOCK: u32 = 64;
 
 /// Record: timestamp_ms is valid. Set by reads. If it is not set, an append uses the current time.
 pub const KLOG_RECORD_HAS_TIMESTAMP: u32 = 1;

@@ -20,6 +20,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::builder::BatchBuilder;
 use crate::format::packed::{HEAD_BYTES, PackedReader, PackedWriter};
 use crate::format::record::Record;
+use crate::log::Blocking;
 use crate::log_table::{TableCursor, TableRecord};
 use crate::service::TableOptions;
 use crate::types::{Offset, TimestampMs, TopicPartition, to_usize};
@@ -197,6 +198,11 @@ fn append_if(
     fill: impl FnOnce(&mut BatchBuilder, TimestampMs) -> Result<()>,
 ) -> Result<()> {
     let (prepared, expected) = (prepare(opts, out)?, key_offset(expected)?);
+    if prepared.blocking == Blocking::Refused {
+        return Err(Error::invalid_argument(
+            "opts.flags has KLOG_APPEND_NONBLOCK, which an append through a table does not take",
+        ));
+    }
     handles::with_table(call, table, |table, _| {
         handles::with_log(call, log, Access::Change, |open| {
             let appended = with_builder(|builder| {

@@ -220,6 +220,10 @@ pub trait File: Send + Sync + Debug {
     fn ready(&self) -> Result<()> {
         Ok(())
     }
+    /// False if the next use must open the file again, which may sync another one to close it.
+    fn is_open(&self) -> bool {
+        true
+    }
     /// As [`Self::ready`], and keeps the file open until the result is dropped.
     fn keep_open(&self) -> Result<KeptOpen> {
         self.ready().map(|()| None)

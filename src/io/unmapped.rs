@@ -84,6 +84,10 @@ impl File for UnmappedFile {
         self.0.keep_open()
     }
 
+    fn is_open(&self) -> bool {
+        self.0.is_open()
+    }
+
     fn ready(&self) -> Result<()> {
         self.0.ready()
     }

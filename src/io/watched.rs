@@ -223,6 +223,10 @@ impl File for WatchedFile {
         self.base.keep_open()
     }
 
+    fn is_open(&self) -> bool {
+        self.base.is_open()
+    }
+
     fn ready(&self) -> Result<()> {
         self.base.ready()
     }

@@ -14,6 +14,15 @@ pub enum WriteDurability {
     Synced,
 }
 
+/// Whether an append may wait for a sync, its own or another thread's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub(crate) enum Blocking {
+    #[default]
+    Allowed,
+    /// It only writes to the page cache. If it needs more, it fails with WOULD_BLOCK and changes nothing.
+    Refused,
+}
+
 /// What a leader epoch below the log's latest means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum LeaderEpochRule {

@@ -50,6 +50,7 @@ pub(crate) use api::{
     Refused, WriteItem, write_atomically,
 };
 pub use api::{CopyStep, Frozen, LastOfProducer, LastOfProducers, LogInfo};
+pub(crate) use append_options::Blocking;
 pub use append_options::{
     AppendOptions, AppendResult, LeaderEpochRule, ProducerStamp, TxnMarker, WriteDurability,
 };

@@ -102,3 +102,29 @@ fn a_record_fits_the_reported_size_at_any_alignment() {
     assert_eq!(klog_table_close(table), KLOG_OK);
     close(owner);
 }
+
+#[test]
+fn an_append_through_a_table_refuses_to_be_nonblocking() {
+    let mut options = init!(klog_append_options);
+    options.flags = KLOG_APPEND_NONBLOCK;
+    let (table, log, key) = (
+        klog_table { id: 0 },
+        klog_log { id: 0 },
+        b"key".as_ptr().cast(),
+    );
+    let sent = record(b"key", b"value");
+    refused(KLOG_ERR_INVALID_ARGUMENT, "KLOG_APPEND_NONBLOCK", |e| {
+        klog_table_append_if(
+            table,
+            log,
+            key,
+            3,
+            KLOG_KEY_ABSENT,
+            &raw const sent,
+            1,
+            &raw const options,
+            null_mut(),
+            e,
+        )
+    });
+}

@@ -22,6 +22,7 @@ mod growth;
 mod jobs;
 mod metrics;
 mod moves;
+mod nonblocking;
 mod ownership;
 mod races;
 mod read_only;

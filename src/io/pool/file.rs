@@ -84,6 +84,10 @@ impl File for PooledFile {
         Ok(Some(self.handle()?))
     }
 
+    fn is_open(&self) -> bool {
+        self.slot.handle.load().is_some()
+    }
+
     fn ready(&self) -> Result<()> {
         self.with_handle(|_| Ok(()))
     }

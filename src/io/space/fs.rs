@@ -324,6 +324,10 @@ impl File for SpaceFile {
         self.base.keep_open()
     }
 
+    fn is_open(&self) -> bool {
+        self.base.is_open()
+    }
+
     fn ready(&self) -> Result<()> {
         self.base.ready()
     }

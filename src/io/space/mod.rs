@@ -371,6 +371,13 @@ impl Space {
         }
     }
 
+    /// Whether [`Self::claim`] would first refill the reserve, which syncs.
+    pub(crate) fn needs_refill(&self) -> bool {
+        self.reserve
+            .get()
+            .is_some_and(|reserve| !reserve.is_whole())
+    }
+
     #[cold]
     fn refill_before_append(&self, reserve: &Reserve) -> Result<()> {
         let may_draw = is_essential() || is_borrowing();

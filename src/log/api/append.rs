@@ -8,9 +8,9 @@ use crate::format::codec::Codec;
 use crate::format::control;
 use crate::io::{Borrower, Rank, Request};
 use crate::log::validation::{self, Origin};
-use crate::log::writer::{Attempt, Incoming, RollStep, Witness, check_expected_end};
+use crate::log::writer::{Attempt, Incoming, RollStep, Witness, check_expected_end, would_block};
 use crate::log::{
-    Admitted, AppendOptions, AppendResult, Log, Losses, Need, ProducerStamp, TxnMarker,
+    Admitted, AppendOptions, AppendResult, Blocking, Log, Losses, Need, ProducerStamp, TxnMarker,
     WriteDurability,
 };
 use crate::state::append_rules::TxnVersion;
@@ -22,6 +22,16 @@ struct Caller {
     /// Whether the caller syncs a synced append.
     syncs: bool,
     admitted: Option<Admitted>,
+    blocking: Blocking,
+}
+
+impl Caller {
+    fn with(blocking: Blocking) -> Self {
+        Self {
+            blocking,
+            ..Self::default()
+        }
+    }
 }
 
 /// A condition on the records of a log, which is checked under the append lock before each attempt to write.
@@ -38,7 +48,17 @@ impl Log {
         builder: &mut BatchBuilder,
         options: &AppendOptions,
     ) -> Result<AppendResult> {
-        self.append_at(builder, options, self.now())
+        self.append_at(builder, options, self.now(), Blocking::Allowed)
+    }
+
+    /// As [`Self::append`] with `KLOG_APPEND_NONBLOCK`.
+    #[doc(hidden)]
+    pub fn try_append(
+        &self,
+        builder: &mut BatchBuilder,
+        options: &AppendOptions,
+    ) -> Result<AppendResult> {
+        self.append_at(builder, options, self.now(), Blocking::Refused)
     }
 
     /// As [`Self::append`], for a caller that has just read the clock.
@@ -48,8 +68,9 @@ impl Log {
         builder: &mut BatchBuilder,
         options: &AppendOptions,
         now: TimestampMs,
+        blocking: Blocking,
     ) -> Result<AppendResult> {
-        self.append_built(builder, options, now, Caller::default(), None, None)
+        self.append_built(builder, options, now, Caller::with(blocking), None, None)
     }
 
     /// As [`Self::append`], if `condition` holds.
@@ -90,6 +111,7 @@ impl Log {
         let caller = Caller {
             syncs: true,
             admitted,
+            blocking: Blocking::Allowed,
         };
         self.append_built(builder, options, self.now(), caller, None, witness)
     }
@@ -202,7 +224,13 @@ impl Log {
     /// to one. A follower appends any number. An incomplete batch at the end is ignored; without a whole one the result has the
     /// offsets -1. [`Error::record_errors`] lists invalid records.
     pub fn append_batches(&self, bytes: &[u8], options: &AppendOptions) -> Result<AppendResult> {
-        self.append_batches_under(&self.local.config(), bytes, options, None)
+        self.append_batches_under(
+            &self.local.config(),
+            bytes,
+            options,
+            None,
+            Blocking::Allowed,
+        )
     }
 
     /// As [`Self::append_batches`], with the limits of `config`. Only a leader append has a witness.
@@ -213,6 +241,7 @@ impl Log {
         bytes: &[u8],
         options: &AppendOptions,
         witness: Option<&dyn Witness>,
+        blocking: Blocking,
     ) -> Result<AppendResult> {
         self.local.check_changeable()?;
         check_expected_end(&self.local, self.end_offset(), options)?;
@@ -243,7 +272,7 @@ impl Log {
                 log_append_time,
                 config,
                 options,
-                Caller::default(),
+                Caller::with(blocking),
                 None,
             )?;
             self.counters.appended(&done, size_bytes);
@@ -258,7 +287,7 @@ impl Log {
             TimestampMs::NONE,
             config,
             options,
-            Caller::default(),
+            Caller::with(blocking),
             None,
         )
     }
@@ -342,9 +371,13 @@ impl Log {
         caller: Caller,
         mut precondition: Option<&mut dyn Precondition>,
     ) -> Result<AppendResult> {
-        self.prepare_first_append()?;
         let is_synced = options.durability == WriteDurability::Synced;
-        if is_synced || config.flush_messages < i64::MAX {
+        let may_flush = is_synced || config.flush_messages < i64::MAX;
+        if caller.blocking == Blocking::Refused && (may_flush || self.awaits_first_append()) {
+            return Err(would_block(&self.local));
+        }
+        self.prepare_first_append()?;
+        if may_flush {
             // The flush would store them after the write, when a failure could no longer leave the log unchanged.
             while let Err(error) = self.flusher.sync_properties() {
                 self.retry_if_space_is_freed(error, Need::of(self, Request::of(0)))?;
@@ -357,11 +390,22 @@ impl Log {
         let (mut joined_roll, mut rank) = (false, Rank::Plain);
         let losses = Losses::after(caller.admitted);
         let (result, unflushed) = loop {
+            if caller.blocking == Blocking::Refused {
+                let result = self.write_plainly(&mut incoming, version, config, options)?;
+                break (result, 0);
+            }
             let mut writer = self.writer.lock();
             if let Some(condition) = &mut precondition {
                 condition.check(writer.end(), &[])?;
             }
-            let attempt = writer.append(&mut incoming, version, config, options, rank);
+            let attempt = writer.append(
+                &mut incoming,
+                version,
+                config,
+                options,
+                rank,
+                Blocking::Allowed,
+            );
             let unflushed = writer.end() - self.recovery_point();
             drop(writer);
             let prepared = match attempt {
@@ -411,6 +455,39 @@ impl Log {
             log_append_time,
             ..result
         })
+    }
+
+    /// The only attempt under [`Blocking::Refused`]. Failures that other appends recover from become WOULD_BLOCK.
+    #[inline(never)]
+    fn write_plainly(
+        &self,
+        incoming: &mut Incoming<'_>,
+        version: Option<TxnVersion>,
+        config: &LogConfig,
+        options: &AppendOptions,
+    ) -> Result<AppendResult> {
+        let refusal = || would_block(&self.local);
+        let mut writer = self.writer.try_lock().ok_or_else(refusal)?;
+        let attempt = writer.append(
+            incoming,
+            version,
+            config,
+            options,
+            Rank::Plain,
+            Blocking::Refused,
+        );
+        let has_rollback = writer.sync_state().has_unsynced_rollback();
+        drop(writer);
+        let error = match attempt {
+            Ok(Attempt::Appended(result)) => return Ok(result),
+            Ok(Attempt::Again { .. }) => refusal(),
+            Err(error) if has_rollback && error.kind() != ErrorKind::WouldBlock => {
+                self.flusher.sync_rollback(error)
+            }
+            Err(error) => error,
+        };
+        let is_recoverable = error.lacks_space() || error.kind() == ErrorKind::Busy;
+        Err(if is_recoverable { refusal() } else { error })
     }
 }
 

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use crate::error::{ErrorKind, Result};
 use crate::format::batch::BatchHeader;
 use crate::log::{
-    AppendOptions, FirstBatch, Isolation, LeaderEpochRule, Log, Origin, ReadCut, ReadOptions,
+    AppendOptions, Blocking, FirstBatch, Isolation, LeaderEpochRule, Log, Origin, ReadCut,
+    ReadOptions,
 };
 use crate::types::Offset;
 
@@ -74,7 +75,8 @@ impl Log {
             epoch_rule: LeaderEpochRule::TakeAny,
             ..AppendOptions::default()
         };
-        let appended = self.append_batches_under(&config, batches, &options, None)?;
+        let appended =
+            self.append_batches_under(&config, batches, &options, None, Blocking::Allowed)?;
         Ok(CopyStep::Appended(appended.bytes_appended))
     }
 

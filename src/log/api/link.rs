@@ -136,6 +136,11 @@ impl Log {
         self.link.listener.get().map(|listener| call(&**listener))
     }
 
+    /// Whether [`Self::prepare_first_append`] has work to do.
+    pub(super) fn awaits_first_append(&self) -> bool {
+        self.link.is_unchecked.load(Ordering::SeqCst) && self.link.consumers.get().is_some()
+    }
+
     /// Must succeed before an append. A group whose position is beyond the log end would skip the new records.
     #[inline]
     pub(super) fn prepare_first_append(&self) -> Result<()> {

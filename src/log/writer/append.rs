@@ -12,7 +12,9 @@ use crate::config::LogConfig;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{self, BatchHeader};
 use crate::io::Rank;
-use crate::log::append_options::{AppendOptions, AppendResult, LeaderEpochRule, WriteDurability};
+use crate::log::append_options::{
+    AppendOptions, AppendResult, Blocking, LeaderEpochRule, WriteDurability,
+};
 use crate::log::local::LocalLog;
 use crate::log::writer_history::add_writer;
 use crate::state::append_rules::TxnVersion;
@@ -103,7 +105,11 @@ impl WriterGuard<'_> {
         config: &LogConfig,
         options: &AppendOptions,
         rank: Rank,
+        blocking: Blocking,
     ) -> Result<Attempt> {
+        if blocking == Blocking::Refused && !self.is_ready_for_plain_write()? {
+            return Err(would_block(self.local));
+        }
         self.check_writable()?;
         let end = self.state.end;
         check_expected_end(self.local, end, options)?;
@@ -154,11 +160,27 @@ impl WriterGuard<'_> {
                 }
             }
         }
+        if blocking == Blocking::Refused
+            && (self.is_roll_due(&stamped, config)? || !self.state.has_epochs_of(stamped.headers))
+        {
+            return Err(would_block(self.local));
+        }
         let bytes = stamped.bytes.len() as u64;
         let claimed = self.claim_space(bytes, stamped.headers.len(), config, rank)?;
         let attempt = self.roll_and_write(&stamped, changes, config, options, witness);
         self.release_space(claimed);
         attempt
+    }
+
+    /// Whether an unsynced append finds nothing to do before its write, unless its batches need a roll or start a leader epoch.
+    fn is_ready_for_plain_write(&self) -> Result<bool> {
+        let state = &*self.state;
+        Ok(!self.local.check_online()?
+            && !self.local.has_spilled_files()
+            && !state.limits.space().needs_refill()
+            && !state.sync.needs_flush_before_append(false)
+            && state.is_recorded
+            && self.active().file().is_open())
     }
 
     #[inline]
@@ -242,6 +264,21 @@ impl WriterGuard<'_> {
         config: &LogConfig,
         may_flush: bool,
     ) -> Result<RollStep> {
+        if !self.is_roll_due(stamped, config)? {
+            return Ok(RollStep::Done);
+        }
+        // A follower's offsets may begin above the log end (log.md 3.5).
+        let lowest = stamped.last_offset() + -i64::from(MAX_RELATIVE_OFFSET);
+        let base = stamped
+            .known_first_offset()
+            .unwrap_or(lowest)
+            .max(self.state.end);
+        self.roll_for_append(base, may_flush)
+    }
+
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "it is on the path of every append")]
+    fn is_roll_due(&mut self, stamped: &Stamped<'_>, config: &LogConfig) -> Result<bool> {
         let state = &mut *self.state;
         let rolling_timestamp = state.active.rolling_timestamp()?;
         let active = state.active.segment();
@@ -265,16 +302,7 @@ impl WriterGuard<'_> {
             is_index_full: state.active.is_index_full(),
         });
         // An append must help a pending roll to finish, or the flush of that roll would miss its records.
-        if reason.is_none() && !state.sync.is_roll_pending() && !state.has_unrecorded_gap {
-            return Ok(RollStep::Done);
-        }
-        // A follower's offsets may begin above the log end (log.md 3.5).
-        let lowest = stamped.last_offset() + -i64::from(MAX_RELATIVE_OFFSET);
-        let base = stamped
-            .known_first_offset()
-            .unwrap_or(lowest)
-            .max(state.end);
-        self.roll_for_append(base, may_flush)
+        Ok(reason.is_some() || state.sync.is_roll_pending() || state.has_unrecorded_gap)
     }
 
     /// Writes and publishes batches. After a failure the log is unchanged, or rejects appends until it is reopened, so that no
@@ -354,6 +382,16 @@ impl WriterGuard<'_> {
         self.publish_end(end);
         Ok(())
     }
+}
+
+/// The error of an append under [`Blocking::Refused`].
+#[cold]
+pub(crate) fn would_block(local: &LocalLog) -> Error {
+    let text = format!(
+        "an append to {} may have to wait for the disk; repeat it without KLOG_APPEND_NONBLOCK on a thread that may block",
+        local.partition()
+    );
+    local.error(ErrorKind::WouldBlock, text)
 }
 
 /// The condition of a conditional append (klog.h).

@@ -21,6 +21,7 @@ mod witness;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
@@ -37,7 +38,7 @@ use crate::state::epochs::EpochCache;
 use crate::state::producers::Producers;
 use crate::types::Offset;
 
-pub(super) use append::{Attempt, Incoming, check_expected_end};
+pub(super) use append::{Attempt, Incoming, check_expected_end, would_block};
 pub(super) use atomic::Tail;
 use close::AtLoad;
 use limits::Limits;
@@ -186,9 +187,16 @@ impl Writer {
         self.lock_as(Some(Held::enter(Level::Append)))
     }
 
+    /// As [`Self::lock`], but gives up if the lock is held for longer than a few writes to the page cache take.
+    pub(super) fn try_lock(&self) -> Option<WriterGuard<'_>> {
+        let order = Some(Held::enter(Level::Append));
+        let state = self.state.try_lock_for(Duration::from_micros(200))?;
+        (!state.is_frozen).then(|| self.guard(state, order))
+    }
+
     #[inline]
     fn lock_as(&self, order: Option<Held>) -> WriterGuard<'_> {
-        let mut guard = self.guard(order);
+        let mut guard = self.guard(self.state.lock(), order);
         while guard.state.is_frozen {
             self.thawed.wait(&mut guard.state);
         }
@@ -197,16 +205,16 @@ impl Writer {
 
     /// Takes the append lock for the thread that froze the log. The order is not checked, because a move locks two logs.
     pub(super) fn lock_frozen(&self) -> WriterGuard<'_> {
-        self.guard(None)
+        self.guard(self.state.lock(), None)
     }
 
     #[inline]
-    fn guard(&self, order: Option<Held>) -> WriterGuard<'_> {
+    fn guard<'w>(&'w self, state: MutexGuard<'w, State>, order: Option<Held>) -> WriterGuard<'w> {
         WriterGuard {
             local: &self.local,
             published: &self.published,
             is_suspended: &self.is_suspended,
-            state: self.state.lock(),
+            state,
             _order: order,
         }
     }

@@ -150,6 +150,10 @@ impl SyncState {
         self.journaled = Some(end);
     }
 
+    pub(crate) fn has_unsynced_rollback(&self) -> bool {
+        self.has_unsynced_rollback
+    }
+
     /// Returns whether the caller must sync the rollback of a failed append.
     pub(crate) fn take_rollback(&mut self) -> bool {
         std::mem::take(&mut self.has_unsynced_rollback)

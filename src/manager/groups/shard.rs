@@ -14,7 +14,7 @@ use crate::format::control;
 use crate::format::group_notes::{ACTIVE, MARKS, MEMBERSHIP, Note};
 use crate::format::offset_commit::{self, Commit, Metadata};
 use crate::format::record::{Header, Record};
-use crate::log::{AppendOptions, ControlRecords, CursorOptions, Log};
+use crate::log::{AppendOptions, Blocking, ControlRecords, CursorOptions, Log};
 use crate::manager::topics::BrokerOffsets;
 use crate::types::{Offset, ProducerId, TopicPartition};
 
@@ -437,9 +437,9 @@ impl Shard {
             let mut config = LogConfig::clone(&log.config());
             config.max_message_bytes = u32::MAX;
             let batch = self.builder.finish(&BatchOptions::default())?;
-            log.append_batches_under(&config, batch, &options, None)?
+            log.append_batches_under(&config, batch, &options, None, Blocking::Allowed)?
         } else {
-            log.append_at(&mut self.builder, &options, time)?
+            log.append_at(&mut self.builder, &options, time, Blocking::Allowed)?
         };
         // Otherwise the program has appended to the log itself, and the next replay finds both.
         if done.first_offset.0 == self.next {

@@ -7,7 +7,7 @@ use super::Administration;
 use crate::config::{ConfigSet, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Request;
-use crate::log::{AppendOptions, Log, Losses, WriteDurability};
+use crate::log::{AppendOptions, Blocking, Log, Losses, WriteDurability};
 use crate::manager::CreateOptions;
 use crate::store::Position;
 use crate::store::owner::receipts::{self, PlannedSend, Receipt, record_intent};
@@ -157,6 +157,12 @@ fn append(
         ..AppendOptions::default()
     };
     Ok(log
-        .append_batches_under(&log.config(), batch, &options, witness.as_deref())?
+        .append_batches_under(
+            &log.config(),
+            batch,
+            &options,
+            witness.as_deref(),
+            Blocking::Allowed,
+        )?
         .first_offset)
 }
