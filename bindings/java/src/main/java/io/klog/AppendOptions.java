@@ -162,7 +162,9 @@ public final class AppendOptions {
         return address;
     }
 
-    static boolean asksForSync(AppendOptions options) {
-        return options != null && options.durability == Durability.FSYNC;
+    /** Changes the struct that {@link #in} has just written. */
+    static void setNonblocking(Frame frame, AppendOptions options, boolean isNonblocking) {
+        int flags = (options == null ? DEFAULT : options).flags;
+        frame.inInt(Layout.APPEND_OPTIONS_FLAGS, isNonblocking ? flags | Layout.APPEND_NONBLOCK : flags);
     }
 }

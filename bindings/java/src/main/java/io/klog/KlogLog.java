@@ -27,20 +27,6 @@ public final class KlogLog implements AutoCloseable {
     private final TopicPartition topicPartition;
     private final long id;
     private final Handle handle;
-    /** Null until a virtual thread appends. */
-    private volatile FlushPolicy flushPolicy;
-
-    /** Whether the configuration makes appends sync, as of a count of {@link KlogManager#configChanges}. */
-    private static final class FlushPolicy {
-        final long configChanges;
-        final boolean syncs;
-
-        FlushPolicy(long configChanges, Map<String, ConfigEntry> config) {
-            this.configChanges = configChanges;
-            String never = Long.toString(Long.MAX_VALUE);
-            syncs = !config.get("flush.messages").value().equals(never) || !config.get("flush.ms").value().equals(never);
-        }
-    }
 
     KlogLog(KlogManager manager, TopicPartition topicPartition, long id) {
         this.manager = manager;
@@ -53,26 +39,6 @@ public final class KlogLog implements AutoCloseable {
     long id(Frame frame) {
         frame.keep(this);
         return id;
-    }
-
-    /** Whether this is a virtual thread whose append may sync. Any other append costs less than a switch to a platform thread. */
-    boolean parksInAppend(AppendOptions options) {
-        return VirtualThreadCalls.isCurrentVirtual() && (AppendOptions.asksForSync(options) || syncsByConfig());
-    }
-
-    private boolean syncsByConfig() {
-        long changes = manager.configChanges.get();
-        FlushPolicy policy = flushPolicy;
-        if (policy == null || policy.configChanges != changes) {
-            try {
-                policy = new FlushPolicy(changes, describeConfig());
-            } catch (KlogException unusable) {
-                // The append reports the error.
-                return false;
-            }
-            flushPolicy = policy;
-        }
-        return policy.syncs;
     }
 
     /**
@@ -102,16 +68,7 @@ public final class KlogLog implements AutoCloseable {
      * @return the assigned offsets
      */
     public AppendResult append(RecordBatchBuilder batch, AppendOptions options) {
-        Frame frame = Frame.take();
-        try {
-            long in = AppendOptions.in(frame, options);
-            Backend calls = Library.parkingCalls(parksInAppend(options));
-            int status = calls.appendPacked(
-                    id(frame), batch.packed(frame), batch.sizeInBytes(), in, frame.out(Layout.APPEND_RESULT_SIZE), frame.error());
-            return appended(status, frame);
-        } finally {
-            frame.give();
-        }
+        return LogAppends.packed(this, batch, options);
     }
 
     /**
@@ -123,30 +80,7 @@ public final class KlogLog implements AutoCloseable {
      * @return the assigned offsets
      */
     public AppendResult appendRaw(ByteBuffer batches, AppendOptions options) {
-        Frame frame = Frame.take();
-        try {
-            int length = batches.remaining();
-            long in = AppendOptions.in(frame, options);
-            long out = frame.out(Layout.APPEND_RESULT_SIZE);
-            boolean parks = parksInAppend(options);
-            Backend calls = Library.parkingCalls(parks);
-            // The buffer may be of an arena that is confined to this thread.
-            if (batches.isDirect() && !parks) {
-                return appended(calls.appendFrom(id(frame), batches, in, out, frame.error()), frame);
-            }
-            DirectBuffer copy = frame.bulk(length);
-            copy.bytes.duplicate().put(batches.duplicate());
-            return appended(calls.appendBatches(id(frame), copy.address, length, in, out, frame.error()), frame);
-        } finally {
-            frame.give();
-        }
-    }
-
-    static AppendResult appended(int status, Frame frame) {
-        if (status != 0) {
-            throw Failure.of(status, frame, frame.takeRecordErrors());
-        }
-        return new AppendResult(frame);
+        return LogAppends.encoded(this, batches, options);
     }
 
     /**
@@ -169,18 +103,7 @@ public final class KlogLog implements AutoCloseable {
      * @return its offset
      */
     public long append(long timestamp, byte[] key, byte[] value) {
-        Frame frame = Frame.take();
-        try {
-            long keyAt = frame.put(key);
-            long keyLength = frame.length();
-            long valueAt = frame.put(value);
-            Backend calls = Library.parkingCalls(parksInAppend(null));
-            frame.check(calls.appendOne(
-                    id(frame), keyAt, keyLength, valueAt, frame.length(), timestamp, frame.number(), frame.error()));
-            return frame.numberValue();
-        } finally {
-            frame.give();
-        }
+        return LogAppends.one(this, timestamp, key, value);
     }
 
     /**
@@ -206,8 +129,7 @@ public final class KlogLog implements AutoCloseable {
     public AppendResult endTransaction(long producerId, int producerEpoch, boolean commit, int coordinatorEpoch) {
         Frame frame = Frame.take();
         try {
-            Backend calls = Library.parkingCalls(parksInAppend(null));
-            frame.check(calls.appendMarker(id(frame), producerId, producerEpoch, commit ? 1 : 0, coordinatorEpoch,
+            frame.check(Library.calls().appendMarker(id(frame), producerId, producerEpoch, commit ? 1 : 0, coordinatorEpoch,
                     frame.out(Layout.APPEND_RESULT_SIZE), frame.error()));
             return new AppendResult(frame);
         } finally {
@@ -691,7 +613,6 @@ public final class KlogLog implements AutoCloseable {
                 return calls.logAlterConfig(id(frame), config, keys, frame.length(), frame.error());
             });
         } finally {
-            manager.configChanges.incrementAndGet();
             KlogConfig.close(config);
         }
     }
@@ -725,7 +646,6 @@ public final class KlogLog implements AutoCloseable {
         try {
             Call.run((calls, frame) -> calls.logSetConfig(id(frame), config, frame.error()));
         } finally {
-            manager.configChanges.incrementAndGet();
             KlogConfig.close(config);
         }
     }

@@ -30,8 +30,6 @@ public final class KlogManager implements AutoCloseable {
     final Waits waits;
     /** Counts the calls that may have truncated a log, so that cursors check their buffers. */
     final AtomicLong truncations = new AtomicLong();
-    /** Counts the calls that may have changed a log's configuration. */
-    final AtomicLong configChanges = new AtomicLong();
     /** Logs, cursors and event streams that are open. */
     final Handle.Children children = new Handle.Children();
     private final Handle handle;
@@ -175,9 +173,6 @@ public final class KlogManager implements AutoCloseable {
             frame.inLong(Layout.LOG_OPTIONS_DIR_LEN, dirLength);
             frame.check(Library.calls().logOpen(
                     id, topic, topicLength, topicPartition.partition(), in, frame.number(), frame.error()));
-            if (o.config != null) {
-                configChanges.incrementAndGet();
-            }
             return new KlogLog(this, topicPartition, frame.numberValue());
         } finally {
             frame.give();
@@ -524,7 +519,6 @@ public final class KlogManager implements AutoCloseable {
         try {
             Call.run((calls, frame) -> calls.managerSetConfig(id, config, frame.error()));
         } finally {
-            configChanges.incrementAndGet();
             KlogConfig.close(config);
         }
     }

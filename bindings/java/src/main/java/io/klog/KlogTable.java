@@ -67,11 +67,10 @@ public final class KlogTable implements AutoCloseable {
         Objects.requireNonNull(key, "key");
         Frame frame = Frame.take();
         try {
-            Backend calls = Library.parkingCalls(log.parksInAppend(options));
-            int status = calls.tableAppendIfPacked(handle.id, log.id(frame), frame.put(key), key.length, expectedOffset,
+            int status = Library.calls().tableAppendIfPacked(handle.id, log.id(frame), frame.put(key), key.length, expectedOffset,
                     batch.packed(frame), batch.sizeInBytes(), AppendOptions.in(frame, options), frame.out(Layout.APPEND_RESULT_SIZE),
                     frame.error());
-            return KlogLog.appended(status, frame);
+            return LogAppends.result(status, frame);
         } finally {
             frame.give();
         }

@@ -17,13 +17,10 @@ final class PackedItems {
         try {
             long in = AppendOptions.inOfMany(frame, options);
             DirectBuffer list = frame.bulk(Math.max(1, items.size()) * Layout.PACKED_ITEM_SIZE);
-            boolean parks = false;
             for (int i = 0; i < items.size(); i++) {
                 put(frame, list.bytes, i * Layout.PACKED_ITEM_SIZE, items.get(i));
-                parks = parks || items.get(i).log.parksInAppend(options);
             }
-            Backend calls = Library.parkingCalls(parks);
-            int status = calls.appendManyPacked(manager, list.address, items.size(), in, frame.error());
+            int status = Library.calls().appendManyPacked(manager, list.address, items.size(), in, frame.error());
             if (status != 0 && (items.isEmpty() || statusOf(list.bytes, 0) == UNWRITTEN)) {
                 frame.check(status);
             }

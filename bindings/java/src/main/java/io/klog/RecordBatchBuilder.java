@@ -36,8 +36,12 @@ public final class RecordBatchBuilder {
     }
 
     static RecordBatchBuilder of(byte[] key, byte[] value) {
+        return of(TIMESTAMP_NOW, key, value);
+    }
+
+    static RecordBatchBuilder of(long timestamp, byte[] key, byte[] value) {
         long size = Packed.HEAD + Packed.ENTRY + (key == null ? 0L : key.length) + (value == null ? 0L : value.length);
-        return new RecordBatchBuilder(RecordBuffer.onHeap(DirectBuffer.grown(0, size))).add(key, value);
+        return new RecordBatchBuilder(RecordBuffer.onHeap(DirectBuffer.grown(0, size))).add(timestamp, key, value);
     }
 
     /**

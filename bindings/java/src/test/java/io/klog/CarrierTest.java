@@ -235,23 +235,6 @@ class CarrierTest {
     }
 
     @Test
-    void onlyAnAppendThatSyncsLeavesTheCarrier() throws Exception {
-        try (KlogManager manager = KlogManager.open(dir); KlogLog log = manager.logOrCreate("a", 0)) {
-            assertFalse(log.parksInAppend(new AppendOptions().durability(Durability.FSYNC)));
-            start(new ArrayList<>(), () -> {
-                assertFalse(log.parksInAppend(null));
-                assertTrue(log.parksInAppend(new AppendOptions().durability(Durability.FSYNC)));
-                log.alterConfig(KlogConfig.topic().set("flush.messages", 1));
-                assertTrue(log.parksInAppend(null));
-                assertEquals(0, log.append(null, new byte[1]));
-                log.alterConfig(null, "flush.messages");
-                assertFalse(log.parksInAppend(null));
-                return null;
-            }).get();
-        }
-    }
-
-    @Test
     void handlersRunOnVirtualThreads() throws Exception {
         SubscribeOptions options = new SubscribeOptions().stopAtEnd(true).threadFactory(virtualThreads());
         try (Store store = Store.open(dir)) {

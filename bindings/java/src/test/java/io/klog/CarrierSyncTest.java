@@ -1,0 +1,80 @@
+package io.klog;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.nio.ByteBuffer;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.FutureTask;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.EnabledForJreRange;
+import org.junit.jupiter.api.condition.EnabledOnOs;
+import org.junit.jupiter.api.condition.JRE;
+import org.junit.jupiter.api.condition.OS;
+import org.junit.jupiter.api.io.TempDir;
+
+/** No append of a virtual thread syncs on its carrier, whatever makes it sync. */
+@EnabledOnOs(OS.LINUX)
+@EnabledForJreRange(min = JRE.JAVA_21)
+class CarrierSyncTest {
+    private static final byte[] KEY = {1};
+    private static final byte[] VALUE = new byte[300];
+
+    @TempDir
+    Path dir;
+
+    @Test
+    void appendsSyncOnlyOffTheCarrier() throws Exception {
+        String shim = dir.resolve("carrier_syncs.so").toString();
+        String source = Here.root().resolve("bindings/java/src/test/c/carrier_syncs.c").toString();
+        assertEquals(new Here.Ended(0, ""), Here.run(List.of("cc", "-shared", "-fPIC", source, "-o", shim)));
+        List<String> command = new ArrayList<>(List.of("env", "LD_PRELOAD=" + shim));
+        command.addAll(Here.mainCommand(List.of(), CarrierSyncTest.class, dir.resolve("data").toString()));
+        Here.Ended ended = Here.run(command);
+        assertEquals(0, ended.status(), ended.output());
+        assertTrue(ended.output().contains("sync elsewhere"));
+        assertFalse(ended.output().contains("sync on a carrier"));
+    }
+
+    public static void main(String[] arguments) throws Exception {
+        // The second start finds the log loaded from the disk.
+        for (int start = 0; start < 2; start++) {
+            try (KlogManager manager = KlogManager.open(Path.of(arguments[0]))) {
+                FutureTask<Void> task = new FutureTask<>(() -> appendInEveryWay(manager), null);
+                Thread.class.getMethod("startVirtualThread", Runnable.class).invoke(null, task);
+                task.get();
+            }
+        }
+    }
+
+    private static void appendInEveryWay(KlogManager manager) {
+        KlogLog log = manager.logOrCreate("t", 0);
+        KlogLog source = manager.logOrCreate("source", 0);
+        RecordBatchBuilder batch = new RecordBatchBuilder().add(KEY, VALUE);
+        long last = source.append(batch).firstOffset();
+        ByteBuffer direct = ByteBuffer.allocateDirect(1000);
+        source.read(last, direct);
+        direct.flip();
+        ByteBuffer heap = ByteBuffer.allocate(1000).put(direct.duplicate()).flip();
+        List<Runnable> appends = List.of(() -> log.append(KEY, VALUE), () -> log.append(batch), () -> log.appendRaw(direct, null),
+                () -> log.appendRaw(heap, null), () -> manager.appendAll(List.of(new AppendItem(log, batch)), null),
+                () -> log.append(batch, new AppendOptions().durability(Durability.FSYNC)),
+                () -> log.append(batch, new AppendOptions().leaderEpoch((int) log.endOffset())));
+        List<Runnable> causes = List.of(log::roll, () -> log.truncateTo(log.endOffset() - 1),
+                () -> log.configure(KlogConfig.topic().set("flush.messages", 2)),
+                () -> log.configure(KlogConfig.topic().set("internal.segment.bytes", 1024)));
+        for (Runnable append : appends) {
+            for (Runnable cause : causes) {
+                cause.run();
+                long end = log.endOffset();
+                for (int n = 0; n < 5; n++) {
+                    append.run();
+                }
+                assertEquals(end + 5, log.endOffset());
+            }
+        }
+    }
+}
