@@ -1,20 +1,20 @@
 //! Unix stream sockets in a directory. They never block or raise a signal, and a forked child does not inherit them.
 
 use std::collections::VecDeque;
-use std::ffi::CString;
+use std::ffi::{CString, OsStr};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use super::descriptor::{self, Counted};
 use super::fork::ParentOnlyFile;
-use super::platform::{SHUTDOWN_DISCARDS, checked};
+use super::platform::{POLL_REPORTS_HANG_UP, SHUTDOWN_DISCARDS, checked};
 use super::{Deadline, parent_of};
 use crate::error::{Error, Result};
 
@@ -128,9 +128,7 @@ impl Socket {
         if alias.is_dir() {
             return self.call_at_short(&alias.join(name), call);
         }
-        let random = getrandom::u64().map_err(|e| io::Error::other(e.to_string()))?;
-        let alias = std::env::temp_dir().join(format!("klog-{random:x}"));
-        symlink(dir, &alias)?;
+        let alias = link_to(dir, name, &[&std::env::temp_dir(), Path::new("/tmp")])?;
         let outcome = self.call_at_short(&alias.join(name), call);
         fs::remove_file(alias).and(outcome)
     }
@@ -311,6 +309,8 @@ fn transferred(outcome: io::Result<usize>) -> Option<usize> {
 pub(crate) struct Interest(libc::pollfd);
 
 impl Interest {
+    pub(crate) const REPORTS_HANG_UP: bool = POLL_REPORTS_HANG_UP;
+
     pub(crate) fn new(fd: RawFd, reads: bool, writes: bool) -> Self {
         let events = if reads { libc::POLLIN } else { 0 } | if writes { libc::POLLOUT } else { 0 };
         Self(libc::pollfd {
@@ -320,7 +320,7 @@ impl Interest {
         })
     }
 
-    /// Waits only for the end of a connection. Other systems than Linux need not report that.
+    /// Waits only for the end of a connection. That requires [`Self::REPORTS_HANG_UP`].
     pub(crate) fn in_hang_up(fd: RawFd) -> Self {
         Self(libc::pollfd {
             fd,
@@ -345,6 +345,20 @@ pub(crate) fn poll(all: &mut [Interest], deadline: Deadline) {
     });
     // SAFETY: the entries have the layout of `pollfd`, and outlive the call.
     unsafe { libc::poll(all.as_mut_ptr().cast(), all.len() as libc::nfds_t, ms) };
+}
+
+/// Links to `dir` from the first of the `places` that takes the link, and leaves room for a socket `name` behind it.
+///
+/// Any failure is ENAMETOOLONG, because a caller would take ENOENT for a socket that nobody listens on yet.
+fn link_to(dir: &Path, name: &OsStr, places: &[&Path]) -> io::Result<PathBuf> {
+    let random = getrandom::u64().map_err(|e| io::Error::other(e.to_string()))?;
+    let links = places
+        .iter()
+        .map(|place| place.join(format!("klog-{random:x}")));
+    let mut short = links.filter(|link| link.join(name).as_os_str().len() <= PATH_BYTES_MAX);
+    short
+        .find(|link| symlink(dir, link).is_ok())
+        .ok_or_else(|| io::Error::from_raw_os_error(libc::ENAMETOOLONG))
 }
 
 /// Polls without sleeping for a moment first. Waking a thread takes longer than a quick request does.
@@ -382,6 +396,26 @@ impl EagerPoll {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_link_avoids_places_that_are_missing_or_too_long() {
+        let root = tempfile::tempdir_in("/tmp").unwrap();
+        let (missing, long) = (
+            root.path().join("missing"),
+            root.path().join("x".repeat(80)),
+        );
+        fs::create_dir(&long).unwrap();
+        let link = |places: &[&Path]| link_to(&long, OsStr::new("socket"), places);
+        assert_eq!(
+            link(&[&missing, &long]).unwrap_err().raw_os_error(),
+            Some(libc::ENAMETOOLONG)
+        );
+        let made = link(&[&missing, &long, root.path()]).unwrap();
+        assert_eq!(
+            (made.parent(), fs::read_link(&made).unwrap()),
+            (Some(root.path()), long)
+        );
+    }
 
     #[test]
     fn a_small_buffer_is_enlarged() {

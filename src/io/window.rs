@@ -7,6 +7,7 @@ use std::sync::atomic::{Ordering, fence};
 use memmap2::{MmapOptions, MmapRaw};
 
 use super::mapping::Permit;
+use super::platform::SYNC_COVERS_MAPPINGS;
 use super::revoked::RevokedInChild;
 use crate::types::to_usize;
 
@@ -62,8 +63,7 @@ impl Window {
     fn move_to(&mut self, file: &fs::File, position: u64) {
         let start = position - position % WINDOW_BYTES;
         (self.range, self.map) = (start..start + WINDOW_BYTES, None);
-        // Elsewhere a sync of the file is not known to cover the pages of a mapping.
-        let permit = Permit::take().filter(|_| cfg!(target_os = "linux"));
+        let permit = Permit::take().filter(|_| SYNC_COVERS_MAPPINGS);
         self.map = permit.and_then(|permit| {
             let mut options = MmapOptions::new();
             options.offset(start).len(to_usize(WINDOW_BYTES));

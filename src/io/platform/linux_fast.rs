@@ -21,6 +21,12 @@ pub(crate) const LOCKS_CARRY_PID: bool = false;
 /// Whether shutting a socket down discards the bytes that it has received.
 pub(crate) const SHUTDOWN_DISCARDS: bool = false;
 
+/// Whether a poll for no event still reports the end of a connection.
+pub(crate) const POLL_REPORTS_HANG_UP: bool = true;
+
+/// Whether the sync of a file includes what was written to it through a mapping.
+pub(crate) const SYNC_COVERS_MAPPINGS: bool = true;
+
 /// Whether descriptor 0, 1 or 2 is closed or holds an [`O_PATH`] placeholder. Poll rejects both.
 pub(crate) fn is_standard_closed() -> bool {
     let mut streams = [0, 1, 2].map(|fd| libc::pollfd {

@@ -26,8 +26,9 @@ mod posix_sync;
 use posix as chosen;
 
 pub(super) use chosen::{
-    Event, Futex, LOCKS_CARRY_PID, Notifier, O_PATH, SHUTDOWN_DISCARDS, TimedEvent, birth_time,
-    is_standard_closed, next_data, sync_all, sync_data,
+    Event, Futex, LOCKS_CARRY_PID, Notifier, O_PATH, POLL_REPORTS_HANG_UP, SHUTDOWN_DISCARDS,
+    SYNC_COVERS_MAPPINGS, TimedEvent, birth_time, is_standard_closed, next_data, sync_all,
+    sync_data,
 };
 pub(super) use os::{
     O_LARGEFILE, ResidentMemory, allocate, drop_pages, exchange, is_xfs, process_name, rename_new,

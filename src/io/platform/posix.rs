@@ -25,6 +25,12 @@ pub(crate) const LOCKS_CARRY_PID: bool = true;
 /// macOS flushes the receive buffer.
 pub(crate) const SHUTDOWN_DISCARDS: bool = true;
 
+/// POSIX promises that only together with a wish to read.
+pub(crate) const POLL_REPORTS_HANG_UP: bool = false;
+
+/// POSIX promises that only for `msync`.
+pub(crate) const SYNC_COVERS_MAPPINGS: bool = false;
+
 /// A directory that is open for reading rejects writes too.
 pub(crate) const O_PATH: libc::c_int = libc::O_RDONLY;
 

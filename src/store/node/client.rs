@@ -75,7 +75,7 @@ struct Pending {
 
 impl Calls {
     fn expects_frames(&self) -> bool {
-        !self.awaited.is_empty() || !self.listens_until.has_passed() || !cfg!(target_os = "linux")
+        !self.awaited.is_empty() || !self.listens_until.has_passed() || !Interest::REPORTS_HANG_UP
     }
 
     /// Records which frames the end of a call leaves to come.

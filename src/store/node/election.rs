@@ -81,10 +81,9 @@ impl Election {
             Ok(None) if unreachable_at.is_some_and(|at| at.has_passed()) => Err(if is_denied {
                 denied(error)
             } else {
-                locked(
-                    dir,
-                    &format!("but is out of reach ({error}); use one machine and one mount"),
-                )
+                // macOS refuses connections once the backlog of a stopped owner is full.
+                let advice = "use one machine and one mount, or continue it if it is stopped";
+                locked(dir, &format!("but is out of reach ({error}); {advice}"))
             }),
             Ok(None) => {
                 self.unreachable_at = unreachable_at.or_else(|| Some(Deadline::within(SETTLE)));
