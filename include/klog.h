@@ -788,6 +788,23 @@ klog_status klog_store_nack(klog_store store,
 #define KLOG_NACK_SPARE 5
 
 /**
+ * Acknowledges a worker's job, and receives its next one if that can start at once. Both take one request and one write,
+ * which the threads of this subscription share. count receives 1 or 0; after 0, call klog_subscription_receive. The
+ * pointers are valid as if that had returned them.
+ *
+ * It waits for the owner and fails as klog_store_ack does with a null call, and then receives nothing. Once the cancel
+ * token of the subscription's latest receive is fired, it only acknowledges. delivery may point into out.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). delivery, out and count are required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_subscription_ack_and_receive(klog_subscription subscription,
+                                              const klog_delivery *delivery,
+                                              klog_message *out,
+                                              size_t *count,
+                                              klog_error *err);
+
+/**
  * Leaves the group. Records that are not acknowledged are delivered again, at no cost of an attempt. Waiting calls
  * return KLOG_ERR_CLOSED.
  *
@@ -2560,6 +2577,21 @@ klog_status klog_store_read_key_packed(klog_store store,
                                        size_t cap,
                                        uint32_t *more,
                                        klog_error *err);
+
+/**
+ * As klog_subscription_ack_and_receive, but writes a packed buffer. A job that does not fit stays for the next receive, and
+ * count is 0.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). delivery, out, buf and count are required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_subscription_ack_and_receive_packed(klog_subscription subscription,
+                                                     const klog_delivery *delivery,
+                                                     klog_delivery *out,
+                                                     void *buf,
+                                                     size_t cap,
+                                                     size_t *count,
+                                                     klog_error *err);
 
 /**
  * As klog_store_send_later, for a packed buffer with one record.
@@ -5413,7 +5445,7 @@ klog_status klog_abi_check(uint32_t abi,
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 1638985359907575020
+#define KLOG_LAYOUT_HASH 8991956300865192445
 
 /* ==============================================================================================================
  * 25. Statuses and error flags

@@ -16,6 +16,7 @@ mod compaction;
 mod costs;
 mod dead_jobs;
 mod endurance;
+mod exchanges;
 mod expiry;
 mod formats;
 mod gate;

@@ -193,6 +193,73 @@ pub extern "C" fn klog_subscription_receive_packed(
     })
 }
 
+/// Acknowledges a worker's job, and receives its next one if that can start at once. Both take one request and one write,
+/// which the threads of this subscription share. count receives 1 or 0; after 0, call klog_subscription_receive. The
+/// pointers are valid as if that had returned them.
+///
+/// It waits for the owner and fails as klog_store_ack does with a null call, and then receives nothing. Once the cancel
+/// token of the subscription's latest receive is fired, it only acknowledges. delivery may point into out.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). delivery, out and count are required; err is nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_subscription_ack_and_receive(
+    subscription: klog_subscription,
+    delivery: *const klog_delivery,
+    out: *mut klog_message,
+    count: *mut usize,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_subscription_ack_and_receive", err, |_| {
+        let count = args::array_mut(count, 1, "count")?;
+        count.fill(0);
+        let token = records::token(delivery)?;
+        let out = args::array_mut(out, 1, "out")?;
+        with_subscription(subscription, |open| {
+            if let Some(job) = open.ack_and_receive(token)? {
+                lent::give_received(open, vec![job], out);
+                count.fill(1);
+            }
+            Ok(())
+        })
+    })
+}
+
+/// As klog_subscription_ack_and_receive, but writes a packed buffer. A job that does not fit stays for the next receive, and
+/// count is 0.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). delivery, out, buf and count are required; err is nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_subscription_ack_and_receive_packed(
+    subscription: klog_subscription,
+    delivery: *const klog_delivery,
+    out: *mut klog_delivery,
+    buf: *mut c_void,
+    cap: usize,
+    count: *mut usize,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_subscription_ack_and_receive_packed", err, |_| {
+        let count = args::array_mut(count, 1, "count")?;
+        count.fill(0);
+        let token = records::token(delivery)?;
+        let (out, buffer) = (
+            args::array_mut(out, 1, "out")?,
+            args::buffer(buf, cap, "buf")?,
+        );
+        with_subscription(subscription, |open| {
+            if let Some(job) = open.ack_and_receive(token)? {
+                match records::pack(std::slice::from_ref(&job), out, buffer) {
+                    Ok(packed) => count.fill(packed),
+                    Err(_) => open.put_back(job),
+                }
+            }
+            Ok(())
+        })
+    })
+}
+
 /// Leaves the group. Records that are not acknowledged are delivered again, at no cost of an attempt. Waiting calls
 /// return KLOG_ERR_CLOSED.
 ///

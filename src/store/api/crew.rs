@@ -225,8 +225,12 @@ impl Crew<'_> {
     }
 
     fn run_jobs(&self, worker: &Arc<Worker>) -> Result<()> {
+        let mut next = None;
         loop {
-            let job = match self.subscription.receive(self.patience) {
+            let job = match next
+                .take()
+                .map_or_else(|| self.subscription.receive(self.patience), Ok)
+            {
                 Err(e) if e.kind() == ErrorKind::End || self.patience.check().is_err() => {
                     return Ok(());
                 }
@@ -251,7 +255,10 @@ impl Crew<'_> {
             drop(state);
             let answered = match answer {
                 _ if is_replaced => Ok(()),
-                None => worker.store.ack(job.token, &Patience::ENDLESS),
+                None if self.patience.check().is_err() => {
+                    worker.store.ack(job.token, &Patience::ENDLESS)
+                }
+                None => (self.subscription.ack_and_receive(job.token)).map(|job| next = job),
                 Some(nack) => worker.store.nack(job.token, nack, &Patience::ENDLESS),
             };
             CURRENT.set(outer);

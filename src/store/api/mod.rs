@@ -2,6 +2,7 @@
 
 pub mod admin;
 mod crew;
+mod exchange;
 mod holdings;
 mod jobs;
 mod keys;

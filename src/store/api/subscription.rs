@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::exchange::{self, Exchanged, Exchanges};
 use super::holdings::{Answering, Holdings};
 use super::unanswered::{Memory, Unanswered};
 use super::{Store, Topic};
@@ -48,6 +49,7 @@ pub(in crate::store) struct Member {
     pub(super) unanswered: Unanswered,
     /// The calls that wait for a record.
     receivers: WaitLine,
+    exchanges: Exchanges,
 }
 
 #[derive(Debug, Default)]
@@ -62,6 +64,13 @@ struct State {
 }
 
 impl State {
+    /// Numbers the next request for records.
+    fn next_take(&mut self, max: usize) -> Take {
+        self.take.serial += 1;
+        self.take.max = max.try_into().unwrap_or(u32::MAX);
+        self.take
+    }
+
     /// Has the next fetch start at the records that were read ahead.
     fn unread(&mut self, log_index_of: impl Fn(&Delivery) -> u32) {
         for record in self.ready.drain(..).rev() {
@@ -119,12 +128,11 @@ impl Member {
         }
         while state.ready.is_empty() {
             self.tell_holdings(node, patience)?;
-            (state.take.serial, state.take.max) =
-                (state.take.serial + 1, max.try_into().unwrap_or(u32::MAX));
+            let take = state.next_take(max);
             let request = match self.reader.options.work {
                 Some(_) => Request::Take {
                     reader: Arc::clone(&self.reader),
-                    take: state.take,
+                    take,
                 },
                 None => Request::Fetch {
                     reader: Arc::clone(&self.reader),
@@ -289,12 +297,59 @@ impl Member {
         if is_not_held || reply.is_ok() {
             self.note_answered(token);
         }
-        // The earlier owner may have lost this answer, and the present one may have heard that the record is held.
+        self.tell_new_owner(node, link);
+        reply.map(drop)
+    }
+
+    /// Must follow an answer that began under `link`. The earlier owner may have lost it, and the present one may have heard that the
+    /// record is held.
+    fn tell_new_owner(&self, node: &Node, link: u64) {
         if let Some(holdings) = self.holdings.as_ref().filter(|_| node.links() != link) {
             holdings.tell_again();
             node.inbox.wake(&self.reader.topic);
         }
-        reply.map(drop)
+    }
+
+    /// Acknowledges jobs, and takes at most as many. It declines whenever an ordinary receive or answer has more to do.
+    fn exchange(
+        &self,
+        node: &Node,
+        tokens: &[Token],
+        patience: &Patience<'_>,
+    ) -> Result<Exchanged<Vec<Delivery>>> {
+        let state = self.state.try_lock_for(exchange::WAIT_MAX);
+        let (Some(mut state), Some(holdings)) = (state, &self.holdings) else {
+            return Ok(Exchanged::Declined);
+        };
+        let link = node.links();
+        if self.is_stopping() || !state.ready.is_empty() || !holdings.is_told(link) {
+            return Ok(Exchanged::Declined);
+        }
+        let request = Request::Exchange {
+            reader: Arc::clone(&self.reader),
+            acks: tokens.to_vec(),
+            take: state.next_take(tokens.len()),
+        };
+        node.unsynced.note_answer();
+        let _answering: Vec<_> = tokens.iter().map(|one| holdings.answering(*one)).collect();
+        let exchanged = match node.call_for(Call::of(&request), Some(self), patience) {
+            Ok(Reply::Records { records, .. }) => {
+                state.take.confirmed = state.take.serial;
+                for token in tokens {
+                    self.note_answered(*token);
+                }
+                holdings.add(&records);
+                Ok(Exchanged::Done(records))
+            }
+            Ok(_) => Err(unexpected_reply()),
+            Err(e) if matches!(e.kind(), ErrorKind::NotHeld | ErrorKind::Unsupported) => {
+                Ok(Exchanged::Declined)
+            }
+            Err(e) => Err(e),
+        };
+        drop(state);
+        self.tell_new_owner(node, link);
+        exchanged
     }
 
     /// Fetches the records again that were read ahead together with a refused token, because the group may have been reset.
@@ -380,6 +435,7 @@ impl Subscription {
             view: Mutex::default(),
             unanswered: Unanswered::default(),
             receivers: WaitLine::default(),
+            exchanges: Exchanges::default(),
         });
         store.node().register(id.number, &member);
         let opened = Self {
@@ -466,6 +522,43 @@ impl Subscription {
             .wait(&self.member.reader.topic, line, patience, || {
                 self.member.try_receive(node, max, patience, consume)
             })
+    }
+
+    /// Acknowledges a worker's job as [`Store::ack`] does without a timeout, and returns its next job if one can start at once.
+    /// Otherwise, follow with [`Self::receive`]. Both take one write, which the threads of this subscription share.
+    ///
+    /// Once the token of the latest receive is fired, it only acknowledges.
+    pub fn ack_and_receive(&self, token: Token) -> Result<Option<Delivery>> {
+        let (node, member) = (self.store.node(), &self.member);
+        node.check_open()?;
+        if !self.is_worker() || token.member != member.reader.id {
+            return Err(Error::invalid_argument(
+                "the record is not a job of this subscription; acknowledge it through the store",
+            ));
+        }
+        let request = |tokens: &[Token]| member.exchange(node, tokens, &Patience::ENDLESS);
+        match member.exchanges.join(token, request)? {
+            Exchanged::Done(job) => Ok(job),
+            Exchanged::Declined => self.store.ack(token, &Patience::ENDLESS).map(|()| None),
+        }
+    }
+
+    /// What [`Self::ack_and_receive`] does for several threads that meet in it.
+    #[cfg(feature = "sim")]
+    #[doc(hidden)]
+    pub fn exchange(&self, tokens: &[Token], patience: &Patience<'_>) -> Result<Vec<Delivery>> {
+        match self.member.exchange(self.store.node(), tokens, patience)? {
+            Exchanged::Done(jobs) => Ok(jobs),
+            Exchanged::Declined => self
+                .store
+                .ack_many(tokens.to_vec(), patience)
+                .map(|()| Vec::new()),
+        }
+    }
+
+    /// Keeps a job for the next receive.
+    pub(crate) fn put_back(&self, job: Delivery) {
+        self.member.state.lock().ready.push_back(job);
     }
 
     /// Leaves the group. Unacknowledged records are delivered again, at no cost of an attempt, and waiting calls fail with CLOSED.

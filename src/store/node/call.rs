@@ -253,6 +253,7 @@ fn is_shortage(request: &Request, error: &Error) -> bool {
             Request::Fetch { .. }
                 | Request::Take { .. }
                 | Request::Answer { .. }
+                | Request::Exchange { .. }
                 | Request::Holds { .. }
         )
 }

@@ -127,6 +127,9 @@ impl Requests {
                 token,
                 nack,
             } => subscriptions.answer(session, reader, *token, nack.as_ref(), call.view(0)),
+            Request::Exchange { reader, acks, take } => {
+                subscriptions.exchange(session, reader, acks, *take)
+            }
             Request::Holds { reader, held } => {
                 subscriptions.keep_only(session, reader, held).map(done)
             }

@@ -323,6 +323,13 @@ pub(super) enum Request {
         reader: Arc<Reader>,
         token: Token,
     },
+    /// Acknowledges jobs and takes others, in one write. The reply is `Records`, which may have none. It fails with NOT_HELD, and
+    /// acknowledges nothing, if one of the jobs will be delivered again.
+    Exchange {
+        reader: Arc<Reader>,
+        acks: Vec<Token>,
+        take: Take,
+    },
 }
 
 #[derive(Debug)]
@@ -392,6 +399,7 @@ impl Request {
             } => Some((1, "skip jobs without repeating finished ones")),
             Self::IsHeld { .. } => Some((2, "tell whether a job is still held")),
             Self::SpareAttempt { .. } => Some((2, "spare the last attempt of a job")),
+            Self::Exchange { .. } => Some((2, "acknowledge and take jobs at once")),
             Self::Write(write) if write.restarts_schedule() => Some((2, "restart a schedule")),
             Self::Write(write) => (!write.timers.is_empty()).then_some((1, "send later")),
             Self::Jobs {
@@ -451,6 +459,7 @@ impl Request {
             | Self::Fetch { .. }
             | Self::Take { .. }
             | Self::Answer { .. }
+            | Self::Exchange { .. }
             | Self::Holds { .. } => true,
             Self::Write(write) => !write.acks.is_empty(),
             _ => false,
@@ -528,6 +537,7 @@ impl Request {
             }
             | Self::EndOffsets { .. }
             | Self::IsHeld { .. }
+            | Self::Exchange { .. }
             | Self::SpareAttempt { .. } => true,
         }
     }
@@ -536,7 +546,11 @@ impl Request {
     pub(super) fn is_quick(&self) -> bool {
         matches!(
             self,
-            Self::Get { .. } | Self::Fetch { .. } | Self::Take { .. } | Self::Answer { .. }
+            Self::Get { .. }
+                | Self::Fetch { .. }
+                | Self::Take { .. }
+                | Self::Answer { .. }
+                | Self::Exchange { .. }
         )
     }
 

@@ -561,9 +561,22 @@ fn the_additions_of_revision_2_keep_their_bytes() {
         reader: reader(Start::Earliest),
         token: TOKEN,
     };
+    let exchange = Request::Exchange {
+        reader: reader(Start::Earliest),
+        acks: vec![TOKEN],
+        take: Take {
+            serial: 56,
+            confirmed: 55,
+            max: 1,
+        },
+    };
     check(
         "revision-2/request",
-        vec![("is-held", is_held), ("spare", spare)],
+        vec![
+            ("is-held", is_held),
+            ("spare", spare),
+            ("exchange", exchange),
+        ],
     );
     let every = When::Every(Duration::from_millis(95));
     let restart = TimerAction::Restart(every, Message::unkeyed("value"));

@@ -420,6 +420,7 @@ enums! {
         21 EndOffsets { topic },
         22 IsHeld { reader, token },
         23 SpareAttempt { reader, token },
+        24 Exchange { reader, acks, take },
     }
     Reply {
         0 Done,

@@ -19,6 +19,8 @@ pub(super) enum Call {
     Receive(Name, usize),
     Take(usize),
     Answer(Ack, Token, Option<Nack>),
+    /// Acknowledges jobs and takes others in one request, as for several threads.
+    Exchange(Vec<(Ack, Token)>),
     Tick,
 }
 
@@ -90,6 +92,13 @@ impl Call {
                     14..17 => Some(Nack::Retry("failed".into())),
                     17 => Some(Nack::Reject("rejected".into())),
                     18 => Some(Nack::Postpone(Duration::from_millis(DELAY_MS as u64))),
+                    20.. if matches!(ack, Ack::Job(_)) => {
+                        let others =
+                            unanswered.extract_if(.., |(ack, _)| matches!(ack, Ack::Job(_)));
+                        let others = others.take(*random.pick(&[0, 0, 1, 7]));
+                        let jobs = [(ack, delivery)].into_iter().chain(others);
+                        return Self::Exchange(jobs.map(|(ack, job)| (ack, job.token)).collect());
+                    }
                     _ => None,
                 };
                 Self::Answer(
@@ -109,16 +118,18 @@ impl Call {
             Self::Take(_) => "take",
             Self::Answer(_, _, None) => "ack",
             Self::Answer(..) => "nack",
+            Self::Exchange(_) => "exchange",
             Self::Tick => "tick",
         }
     }
 
-    /// The record that it answers.
-    pub(super) fn answered(&self) -> Option<(Ack, Token)> {
+    /// The records that it answers.
+    pub(super) fn answered(&self) -> Vec<(Ack, Token)> {
         match self {
-            Self::Transfer(write, token) => Some((write.ack?, *token)),
-            Self::Answer(ack, token, _) => Some((*ack, *token)),
-            _ => None,
+            Self::Transfer(write, token) => write.ack.iter().map(|ack| (*ack, *token)).collect(),
+            Self::Answer(ack, token, _) => vec![(*ack, *token)],
+            Self::Exchange(jobs) => jobs.clone(),
+            _ => Vec::new(),
         }
     }
 
@@ -134,6 +145,12 @@ impl Call {
             Self::Answer(ack, _, None) => model.acknowledge(*ack, Finished::Maybe),
             Self::Answer(Ack::Job(id), ..) => {
                 model.jobs.entry(*id).and_modify(|job| job.holder = None);
+                model.blur();
+            }
+            Self::Exchange(jobs) => {
+                for (ack, _) in jobs {
+                    model.acknowledge(*ack, Finished::Maybe);
+                }
                 model.blur();
             }
             Self::Answer(..) | Self::Take(_) => model.blur(),
@@ -205,6 +222,16 @@ impl Call {
             Self::Answer(ack, token, _) => {
                 store.ack(*token, NOW)?;
                 world.model.acknowledge(*ack, Finished::Unsynced);
+            }
+            Self::Exchange(jobs) => {
+                let tokens: Vec<_> = jobs.iter().map(|(_, token)| *token).collect();
+                let worker = world.process(at).worker.as_ref().unwrap();
+                let next = worker.exchange(&tokens, NOW)?;
+                assert!(next.len() <= tokens.len());
+                for (ack, _) in jobs {
+                    world.model.acknowledge(*ack, Finished::Unsynced);
+                }
+                return Ok(next);
             }
             Self::Tick => world
                 .processes

@@ -434,22 +434,22 @@ impl World {
         }
     }
 
-    /// Answers a record again whose answer has failed, and may have been lost.
-    pub(super) fn give_back(&mut self, at: usize, answered: Option<(Ack, Token)>) {
-        match answered {
-            Some((Ack::Job(id), token)) => {
-                postpone(self, at, token);
-                self.model.blur();
-                if let Some(job) = self.model.jobs.get_mut(&id) {
-                    job.holder.take_if(|holder| *holder == at);
+    /// Answers records again whose answers have failed, and may have been lost.
+    pub(super) fn give_back(&mut self, at: usize, answered: Vec<(Ack, Token)>) {
+        for (ack, token) in answered {
+            let Ack::Job(id) = ack else {
+                match self.store(at).ack(token, NOW) {
+                    Ok(()) => self.model.acknowledge(ack, Finished::Unsynced),
+                    Err(e) => assert_eq!(e.kind(), ErrorKind::NotHeld, "{e}"),
                 }
-                self.find_letters();
+                continue;
+            };
+            postpone(self, at, token);
+            self.model.blur();
+            if let Some(job) = self.model.jobs.get_mut(&id) {
+                job.holder.take_if(|holder| *holder == at);
             }
-            Some((ack, token)) => match self.store(at).ack(token, NOW) {
-                Ok(()) => self.model.acknowledge(ack, Finished::Unsynced),
-                Err(e) => assert_eq!(e.kind(), ErrorKind::NotHeld, "{e}"),
-            },
-            None => {}
+            self.find_letters();
         }
     }
 
@@ -458,7 +458,7 @@ impl World {
         let process = self.processes[at].as_mut();
         let unanswered = process.map(|process| std::mem::take(&mut process.unanswered));
         for (ack, record) in unanswered.unwrap_or_default() {
-            self.give_back(at, Some((ack, record.token)));
+            self.give_back(at, vec![(ack, record.token)]);
         }
     }
 }

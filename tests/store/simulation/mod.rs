@@ -427,7 +427,9 @@ fn every_rule_of_the_store_holds() {
     seeds.check();
     let faults = ["kill of the owner", "kill of the caller", "power cut"]
         .iter()
-        .flat_map(|fault| ["send", "transfer", "take"].map(|call| format!("{fault} in {call}")));
+        .flat_map(|fault| {
+            ["send", "transfer", "take", "exchange"].map(|call| format!("{fault} in {call}"))
+        });
     let others = [
         "refusal",
         "snapshot",

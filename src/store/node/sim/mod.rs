@@ -270,6 +270,7 @@ impl SimProcess {
         if let Request::Fetch { reader, .. }
         | Request::Take { reader, .. }
         | Request::Answer { reader, .. }
+        | Request::Exchange { reader, .. }
         | Request::Holds { reader, .. }
         | Request::IsHeld { reader, .. }
         | Request::SpareAttempt { reader, .. }

@@ -9,12 +9,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Assignment, Finishing};
+use super::Assignment;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{MEMBERSHIP, MemberId, Membership};
 use crate::manager::WriteBatch;
 use crate::store::owner::commits::{RECHECK, StoredGroup};
-use crate::store::owner::queue::{TokenState, WorkQueue};
+use crate::store::owner::queue::{Finishing, TokenState, WorkQueue};
 use crate::store::owner::sessions::{Liveness, Sessions};
 use crate::store::owner::views;
 use crate::store::protocol::View;

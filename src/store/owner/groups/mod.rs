@@ -7,7 +7,6 @@
 //! *slot*, which exists in either case. A caller that locks several groups must do so in the order of their topics and then their names.
 
 mod assignment;
-mod finishing;
 mod group;
 mod locked;
 mod transactions;
@@ -28,7 +27,6 @@ use crate::store::owner::topics::{Catalog, Topic, is_own_dead_letters};
 use crate::store::protocol::Reader;
 
 pub(crate) use assignment::Assignment;
-pub(crate) use finishing::Finishing;
 pub(crate) use group::{Group, Mode, not_held};
 pub(crate) use locked::LockedGroup;
 use transactions::TransactionQueue;

@@ -9,13 +9,13 @@
 
 use std::sync::Arc;
 
-use super::{Finishing, Group, GroupHandle, Groups, LockedGroup};
+use super::{Group, GroupHandle, Groups, LockedGroup};
 use crate::error::{ErrorKind, Result};
 use crate::log::Witness;
 use crate::manager::{Queued, WriteBatch, WriteQueue};
 use crate::store::Token;
 use crate::store::owner::commits::StoredGroup;
-use crate::store::owner::queue::TokenState;
+use crate::store::owner::queue::{Finishing, TokenState};
 use crate::store::owner::sessions::Session;
 use crate::store::protocol::{Reader, Write, outcome_unknown};
 

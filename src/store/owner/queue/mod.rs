@@ -20,7 +20,7 @@
 //!
 //! | File | Decides |
 //! |---|---|
-//! | `id` | How jobs and sources are named |
+//! | `id`, `finishing` | How jobs and sources are named, and the records that one write acknowledges |
 //! | `state` | What an event does to a job in memory, which job is next, and when one is dead |
 //! | `stored`, `load`, `progress` | When the jobs are written, and how they are read with and without loading the group |
 //! | `dispatch`, `window`, `prefetch` | When records become jobs, how many may, and the cache of their records |
@@ -37,6 +37,7 @@ mod copy;
 mod dead;
 mod dispatch;
 mod expiry;
+mod finishing;
 mod id;
 mod letters;
 mod load;
@@ -72,6 +73,7 @@ pub(crate) use chosen::Chosen;
 use dead::{DeadJobs, DeadJobsMut};
 use dispatch::Dispatcher;
 pub(crate) use dispatch::Worker;
+pub(crate) use finishing::Finishing;
 pub(crate) use id::{JobId, Source};
 pub use letters::restored_letter_header;
 pub(crate) use letters::{last_failure, restore_identity};
@@ -216,16 +218,18 @@ impl WorkQueue {
 
 /// The requests of workers.
 impl WorkQueue {
-    /// Starts up to `take.max` attempts for a worker. The attempts are stored before the worker gets the records.
+    /// Starts up to `take.max` attempts for a worker. The attempts are stored before the worker gets the records. The same
+    /// write acknowledges the held jobs in `finishing`. After an error, some of those may be finished.
     pub(crate) fn take(
         &mut self,
         group: StoredGroup<'_>,
         worker: Worker<'_>,
         take: Take,
+        finishing: &Finishing,
     ) -> Result<Vec<Delivery>> {
         // How many records were deleted before any worker got them. The first delivery reports that.
         let mut missed = 0;
-        let started = self.stored.change(group, |change| {
+        let started = self.stored.change_finishing(group, finishing, |change| {
             self.dispatcher.finish_gone(change)?;
             self.mover.move_all(group, change, worker.on_corruption)?;
             let mut started = self.dispatcher.start_jobs(group, change, worker, take)?;
@@ -247,6 +251,15 @@ impl WorkQueue {
     /// Finishes a held job.
     pub(crate) fn acknowledge(&mut self, group: StoredGroup<'_>, id: JobId) -> Result<()> {
         self.stored.finish(group, id.source, &[id.offset]).map(drop)
+    }
+
+    /// Finishes those of the held jobs that are not finished yet.
+    pub(crate) fn acknowledge_all(
+        &mut self,
+        group: StoredGroup<'_>,
+        finishing: &Finishing,
+    ) -> Result<()> {
+        self.stored.finish_all(group, finishing)
     }
 
     /// Adds the acknowledgements of the held jobs at the sorted `offsets` to an atomic write. If that write succeeds, the caller must call

@@ -3,7 +3,7 @@
 //! A *job* is a record that the group has read and not finished. The jobs of each log, their *source*, are stored as *notes*: small
 //! values beside the group's committed offset for that log.
 //!
-//! A change gets mutable jobs only inside the three methods whose names start with `change`, and is stored when they return. If that
+//! A change gets mutable jobs only inside the methods whose names start with `change`, and is stored when they return. If that
 //! write fails, the change is stored with the next one. An acknowledgement has the opposite order: the state without its job is stored
 //! first, so that a failed write finishes nothing.
 //!
@@ -19,7 +19,7 @@ use std::time::Duration;
 use super::state::{Failure, Jobs, SeenDelays, SourceChanges};
 use super::waits::Waits;
 use super::window::HeldState;
-use super::{JobId, Source};
+use super::{Finishing, JobId, Source};
 use crate::error::Result;
 use crate::format::group_notes::{ACTIVE, Extras, MemberId};
 use crate::log::Log;
@@ -157,8 +157,18 @@ impl StoredJobs {
         group: StoredGroup<'_>,
         change: impl FnOnce(&mut Change<'_>) -> Result<T>,
     ) -> Result<T> {
+        self.change_finishing(group, &Finishing::default(), change)
+    }
+
+    /// As [`Self::change`], and the write of each source also finishes its jobs in `finishing`.
+    pub(super) fn change_finishing<T>(
+        &mut self,
+        group: StoredGroup<'_>,
+        finishing: &Finishing,
+        change: impl FnOnce(&mut Change<'_>) -> Result<T>,
+    ) -> Result<T> {
         let outcome = change(&mut Change(self))?;
-        self.store(group)?;
+        self.store_finishing(group, finishing)?;
         Ok(outcome)
     }
 
@@ -189,6 +199,10 @@ impl StoredJobs {
 
     /// Stores what is not stored yet, and has the workers woken when the next delay or time limit ends.
     pub(super) fn store(&mut self, group: StoredGroup<'_>) -> Result<()> {
+        self.store_finishing(group, &Finishing::default())
+    }
+
+    fn store_finishing(&mut self, group: StoredGroup<'_>, finishing: &Finishing) -> Result<()> {
         if let Some(left_ms) = self.jobs.next_deadline_ms(self.now()) {
             let left_ms = left_ms.clamp(1, DEADLINE_CHECK_MS);
             group.wake_within(Duration::from_millis(left_ms.unsigned_abs()));
@@ -208,7 +222,24 @@ impl StoredJobs {
             group.store(&self.logs[0], None, &[(ACTIVE, extras.write())])?;
             self.stored_extras = extras;
         }
+        // Acknowledgements come first, so that a crash in between does not charge a worker for both its old job and its new one.
+        self.finish_all(group, finishing)?;
         self.store_sources(group).map(drop)
+    }
+
+    /// Runs [`Self::finish`] for each source in `finishing`. Jobs that are already finished are skipped.
+    pub(super) fn finish_all(
+        &mut self,
+        group: StoredGroup<'_>,
+        finishing: &Finishing,
+    ) -> Result<()> {
+        for (index, offsets) in finishing.by_log() {
+            let source = self.jobs.source(index);
+            let mut offsets = offsets.to_vec();
+            offsets.retain(|offset| self.jobs.get(source.job(*offset)).is_some());
+            self.finish(group, source, &offsets)?;
+        }
+        Ok(())
     }
 
     fn store_sources(&mut self, group: StoredGroup<'_>) -> Result<Option<Arc<Log>>> {

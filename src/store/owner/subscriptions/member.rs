@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use super::Subscriptions;
 use crate::error::{Error, ErrorKind, Result};
-use crate::store::owner::groups::not_held;
-use crate::store::owner::queue::{TokenState, Worker};
+use crate::store::owner::groups::{Group, not_held};
+use crate::store::owner::queue::{Finishing, TokenState, WorkQueue, Worker};
 use crate::store::owner::read::OnCorruption;
 use crate::store::owner::sessions::Session;
 use crate::store::protocol::{Progress, Reader, Reply, Take, View};
@@ -48,15 +48,15 @@ impl Subscriptions {
         Ok(reply)
     }
 
-    fn try_take(&self, session: &Arc<Session>, reader: &Reader, take: Take) -> Result<Reply> {
-        let topic = self.catalog.topic_of(reader)?;
-        let version = topic.signal().version();
-        let handle = self.groups.of_member(session, &topic, reader)?;
-        let stored = handle.stored();
-        let mut locked = handle.lock();
-        let group = locked.enter(session, reader)?;
+    /// Must precede the start of any job for a request.
+    fn begin_take<'g, 'w>(
+        &'w self,
+        session: &'w Session,
+        reader: &'w Reader,
+        group: &'g mut Group,
+        take: Take,
+    ) -> Result<(&'g mut WorkQueue, Worker<'w>)> {
         let latest = group.note_request(reader.id, take.serial);
-        let is_paused = group.is_paused();
         // A request that the worker has given up may arrive after its next one, and must start nothing.
         let is_outdated = latest > Some(take.serial);
         let (Some(queue), Some(worker), false) =
@@ -70,9 +70,21 @@ impl Subscriptions {
         if latest != Some(take.confirmed) {
             queue.take_back(reader.id, take.confirmed);
         }
+        Ok((queue, worker))
+    }
+
+    fn try_take(&self, session: &Arc<Session>, reader: &Reader, take: Take) -> Result<Reply> {
+        let topic = self.catalog.topic_of(reader)?;
+        let version = topic.signal().version();
+        let handle = self.groups.of_member(session, &topic, reader)?;
+        let stored = handle.stored();
+        let mut locked = handle.lock();
+        let group = locked.enter(session, reader)?;
+        let is_paused = group.is_paused();
+        let (queue, worker) = self.begin_take(session, reader, group, take)?;
         // A paused group starts nothing, but its jobs still expire and become dead letters.
         let max = if is_paused { 0 } else { take.max };
-        let mut taken = queue.take(stored, worker, Take { max, ..take });
+        let mut taken = queue.take(stored, worker, Take { max, ..take }, &Finishing::default());
         if reader.options.stop_at_end && taken.as_ref().is_ok_and(Vec::is_empty) {
             if queue.is_done() {
                 // The other workers that wait for the end have reached it too.
@@ -97,6 +109,51 @@ impl Subscriptions {
                 progress: Progress::default(),
             }),
         }
+    }
+
+    /// Acknowledges jobs, and gives the worker up to `take.max` others that can start while those are still held. So the next job of
+    /// the same key is not among them.
+    ///
+    /// Only the acknowledgements can fail it. A worker without a job follows with [`Self::take`], which then waits, finds the end, or
+    /// returns the error that has kept the job from starting.
+    pub(crate) fn exchange(
+        &self,
+        session: &Session,
+        reader: &Reader,
+        acks: &[Token],
+        take: Take,
+    ) -> Result<Reply> {
+        let knows_isolations = self.resume_isolations().is_ok();
+        let topic = self.catalog.topic_of(reader)?;
+        let handle = self.groups.of_member(session, &topic, reader)?;
+        let stored = handle.stored();
+        let mut locked = handle.lock();
+        let group = locked.enter(session, reader)?;
+        let may_start = knows_isolations && !group.is_paused();
+        let (queue, worker) = self.begin_take(session, reader, group, take)?;
+        let mut finishing = Finishing::default();
+        for &token in acks {
+            match queue.jobs().token_state(token) {
+                TokenState::Held => finishing.add(token),
+                TokenState::Finished => {}
+                TokenState::Lost => return Err(not_held(stored, token, TokenState::Lost)),
+            }
+        }
+        let taken = may_start.then(|| queue.take(stored, worker, take, &finishing));
+        let records = if let Some(Ok(records)) = taken {
+            records
+        } else {
+            queue.acknowledge_all(stored, &finishing)?;
+            Vec::new()
+        };
+        queue.report_failures(stored, session);
+        if !records.is_empty() {
+            queue.report_blockage(stored, session, None);
+        }
+        Ok(Reply::Records {
+            records,
+            progress: Progress::default(),
+        })
     }
 
     /// Acknowledges a record, or with a `nack` ends its attempt. The `view` identifies the records that the member has seen in that log,

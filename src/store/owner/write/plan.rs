@@ -19,9 +19,9 @@ use crate::io::Stopwatch;
 use crate::log::{Witness, WriteDurability};
 use crate::manager::WriteBatch;
 use crate::store::owner::commits::StoredGroup;
-use crate::store::owner::groups::{self, Finishing, Group, GroupHandle, group_of, not_held};
+use crate::store::owner::groups::{self, Group, GroupHandle, group_of, not_held};
 use crate::store::owner::lookup;
-use crate::store::owner::queue::TokenState;
+use crate::store::owner::queue::{Finishing, TokenState};
 use crate::store::owner::sends::{
     Admission, Chunk, Target, admit, admit_at_once, chunks_of, unless_stored,
 };

@@ -1,4 +1,4 @@
-//! The records that one atomic write acknowledges in one consumer group.
+//! The records that one write acknowledges in one consumer group.
 //!
 //! A consumer acknowledges a record with the `Token` of its delivery, which has the record's offset and the index of its log.
 
@@ -20,14 +20,14 @@ impl Finishing {
         }
     }
 
-    pub(super) fn contains(&self, token: Token) -> bool {
+    pub(crate) fn contains(&self, token: Token) -> bool {
         let offsets = self.0.get(&token.log_index);
         offsets.is_some_and(|offsets| offsets.binary_search(&Offset(token.offset)).is_ok())
     }
 
     /// Returns the records of the `tokens`, together with those that `self` has in the same logs. `self` is unchanged, so the caller can
     /// drop the result if it refuses these acknowledgements, or else pass it to [`Self::merge`].
-    pub(super) fn extended_by(&self, tokens: impl Iterator<Item = Token>) -> Self {
+    pub(crate) fn extended_by(&self, tokens: impl Iterator<Item = Token>) -> Self {
         let mut extended = Self::default();
         for token in tokens {
             let earlier = || self.0.get(&token.log_index).cloned().unwrap_or_default();
@@ -38,7 +38,7 @@ impl Finishing {
     }
 
     /// Adds a result of [`Self::extended_by`]. Its lists replace those of the same logs, whose offsets they include.
-    pub(super) fn merge(&mut self, extended: Self) {
+    pub(crate) fn merge(&mut self, extended: Self) {
         self.0.extend(extended.0);
     }
 
