@@ -156,6 +156,20 @@ func (s *Subscription) receive(ctx context.Context, r *messageReader, out *C.klo
 	return err
 }
 
+// ackAndReceive acknowledges a worker's job, and returns its next one, or nil if none can start at once.
+func (s *Subscription) ackAndReceive(job *Message) (*Message, error) {
+	r := messageReaders.Get().(*messageReader)
+	defer messageReaders.Put(r)
+	var count C.size_t
+	err := cError()
+	r.delivery = job.delivery
+	status := C.klog_subscription_ack_and_receive_packed(s.c, &r.delivery, &r.delivery, unsafe.Pointer(&r.buf[0]), C.size_t(len(r.buf)), &count, &err)
+	if count == 0 {
+		return nil, newError(status, &err)
+	}
+	return r.message(s.topic.store)
+}
+
 // All yields what Receive returns. It ends at io.EOF, or after yielding any other error. If a panic leaves a worker's
 // loop, closing the subscription or the store fails the attempt of its job, if it then holds exactly one.
 func (s *Subscription) All(ctx context.Context) iter.Seq2[*Message, error] {

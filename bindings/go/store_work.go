@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"runtime/debug"
 	"sync"
@@ -115,22 +116,25 @@ func (c *crew) end(err error) {
 // work is one worker.
 func (c *crew) work(isReplaced *bool) error {
 	base := context.WithValue(context.WithoutCancel(c.ctx), workContext{}, c.ctx)
-	for job, err := range c.jobs.All(c.ctx) {
-		if err != nil {
-			return unlessCancelled(err)
+	var job *Message
+	var err error
+	for err == nil && !*isReplaced {
+		if job == nil {
+			if job, err = c.jobs.Receive(c.ctx); err == io.EOF {
+				return nil
+			} else if err != nil {
+				return unlessCancelled(err)
+			}
 		}
 		job.crew = c
 		running := c.watch(base, job)
 		c.run(running.ctx, job, func(result error) {
 			if *isReplaced = !running.end(); !*isReplaced {
-				err = answer(c.caller, c.ctx, job, result)
+				job, err = c.answer(job, result)
 			}
 		})
-		if err != nil || *isReplaced {
-			return err
-		}
 	}
-	return nil
+	return err
 }
 
 // replace starts another worker for one whose handler hangs, and returns when that handler has.
@@ -187,19 +191,24 @@ func (c *crew) logPanic(job *Message, value any) {
 	slog.Error("klog: a handler panicked", "panic", value, "stack", string(debug.Stack()), storeAttrs(topic.store.dir, about))
 }
 
-// answer finishes a job, and returns an error if the worker must end.
-func answer(caller, ctx context.Context, job *Message, result error) error {
-	if caller.Err() != nil {
-		// The handler can see a cancellation before it has reached ctx.
-		<-ctx.Done()
+// answer finishes a job. It returns the worker's next job if that came with the answer, and an error if the worker must end.
+func (c *crew) answer(job *Message, result error) (next *Message, err error) {
+	if c.caller.Err() != nil {
+		// The handler can see a cancellation before it has reached c.ctx.
+		<-c.ctx.Done()
 	}
-	if err := job.finish(ctx, result); err != nil && !errors.Is(err, ErrNotHeld) {
-		return err
+	if result == nil && c.ctx.Err() == nil {
+		next, err = c.jobs.ackAndReceive(job)
+	} else {
+		err = job.finish(c.ctx, result)
+	}
+	if err != nil && !errors.Is(err, ErrNotHeld) {
+		return nil, err
 	}
 	if result == errHandlerExited { //nolint:errorlint // A handler may return it wrapped, from a Work of its own.
-		return result
+		return nil, result
 	}
-	return nil
+	return next, nil
 }
 
 // finish answers a job with its handler's result.

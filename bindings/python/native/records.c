@@ -351,12 +351,30 @@ static PyObject *receive_records(PyObject *Py_UNUSED(module), PyObject *args) {
     return result;
 }
 
+/* The job must be an instance of Fields. */
+static PyObject *ack_and_receive(PyObject *Py_UNUSED(module), PyObject *args) {
+    unsigned long long subscription;
+    PyObject *job, *type;
+    if (!PyArg_ParseTuple(args, "KOO", &subscription, &job, &type)) {
+        return NULL;
+    }
+    const message_fields *done = (message_fields *)job;
+    klog_message next;
+    size_t count = 0;
+    klog_error err = KLOG_INIT(klog_error);
+    PyThreadState *thread = PyEval_SaveThread();
+    klog_status status = klog_subscription_ack_and_receive((klog_subscription){subscription}, &done->delivery, &next, &count, &err);
+    PyEval_RestoreThread(thread);
+    return status == KLOG_OK ? new_messages(type, done->topic, &next, count) : fail(&err);
+}
+
 /* Adds the calls and the type to cffi's module. Returns 1 on success. cffi calls it without the GIL. */
 int add_record_functions(void) {
     static PyMethodDef functions[] = {
         {"send", send_records, METH_VARARGS, NULL},
         {"get", get_record, METH_VARARGS, NULL},
         {"receive", receive_records, METH_VARARGS, NULL},
+        {"ack_and_receive", ack_and_receive, METH_VARARGS, NULL},
         {"unpack", unpack_page, METH_VARARGS, NULL},
         {0},
     };

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import suppress
 from queue import Empty
+from typing import TypeVar
 
 from . import _arguments
 from ._errors import Cancelled, FullError, NotHeldError, error
@@ -13,6 +14,8 @@ from ._events import logger
 from ._native import lib
 from ._records import StoredRecord
 from ._running import RunningJob
+
+_Job = TypeVar("_Job", bound=StoredRecord)
 
 _FULL_DELAY_SECONDS = 0.1
 # How long after its time limit, or after its job was revoked, a handler counts as hung.
@@ -93,22 +96,30 @@ class Outcomes:
         # Classes are known by name, because some libraries create theirs again for each client.
         self._traced: set[tuple[str, str]] = set()
 
-    def answer(self, job: StoredRecord, outcome: Outcome) -> None:
-        """Raises what must end the work, such as SystemExit, once it has cost the job an attempt."""
+    def answer(
+        self, job: _Job, outcome: Outcome, ack_and_claim: Callable[[_Job], _Job | None] | None = None
+    ) -> _Job | None:
+        """Returns the next job if `ack_and_claim` has got one.
+
+        Raises what must end the work, such as SystemExit, once it has cost the job an attempt.
+        """
         failure = outcome.failure
         if isinstance(failure, KeyboardInterrupt):
             raise failure
         if outcome.result is not None:
             require_finished(outcome.result)
         try:
-            if failure is None:
-                job._ack()
-            else:
+            if failure is not None:
                 self._nack(job, failure)
+            elif ack_and_claim:
+                return ack_and_claim(job)
+            else:
+                job._ack()
         except NotHeldError:
             pass  # The handler has answered, or the job is no longer its own.
         if failure is not None and not isinstance(failure, Exception | asyncio.CancelledError):
             raise failure
+        return None
 
     def _nack(self, job: StoredRecord, failure: BaseException) -> None:
         chain = list(causes(failure))

@@ -154,6 +154,11 @@ class Receiver(Generic[M]):
         _native.receive(self._open_id(), 1, False, self._class, self.topic, claimed, timeout_ms)
         return claimed[0]
 
+    def ack_and_claim(self, job: M) -> M | None:
+        """Returns the worker's next job if one can start at once. Unlike an acknowledgement, it cannot be cancelled."""
+        claimed = _native.ack_and_receive(self._open_id(), job, self._class)
+        return claimed[0] if claimed else None
+
     def note_exit(self, failure: object) -> None:
         if self._last_job:
             self._last_job.note_exit(failure)

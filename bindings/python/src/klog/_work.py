@@ -126,15 +126,16 @@ class _Crew:
     def _work(self, worker: _Worker) -> None:
         jobs, receiver = self._jobs, self._receiver
         work_is_stopping.set(jobs.is_stopping)
+        job: Message | None = None
         try:
-            while job := receiver.handle.events.wait(receiver.topic.name, jobs.claim, -1, line=jobs):
+            while job := job or receiver.handle.events.wait(receiver.topic.name, jobs.claim, -1, line=jobs):
                 running = worker.running = RunningJob(job)
                 running_job.set(running)
                 outcome = _handle(self._handler, job)
                 worker.running = None
                 if not running.settle():
                     return
-                self._outcomes.answer(job, outcome)
+                job = self._outcomes.answer(job, outcome, None if jobs.is_stopping() else receiver.ack_and_claim)
         except BaseException as failure:
             self._failures.append(failure)
         worker.has_ended = True

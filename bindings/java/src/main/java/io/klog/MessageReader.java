@@ -7,6 +7,9 @@ final class MessageReader implements StoreCall {
         int into(Frame frame, long call, long out, DirectBuffer buffer);
     }
 
+    /** The size at first. A frame keeps a larger buffer. */
+    static final int BUFFER_BYTES = 4096;
+
     private final Store store;
     private final Source source;
     /** The record of the last call that succeeded. */
@@ -19,7 +22,7 @@ final class MessageReader implements StoreCall {
 
     @Override
     public int with(Backend calls, Frame frame, long call) {
-        DirectBuffer buffer = frame.bulk(4096);
+        DirectBuffer buffer = frame.bulk(BUFFER_BYTES);
         long out = frame.out(Layout.DELIVERY_SIZE);
         int status = source.into(frame, call, out, buffer);
         while (status == Status.BUFFER_TOO_SMALL.code()) {
@@ -27,12 +30,17 @@ final class MessageReader implements StoreCall {
             status = source.into(frame, call, out, buffer);
         }
         if (status == Status.OK.code()) {
-            RecordView view = new RecordView();
-            view.open(buffer.bytes);
-            view.moveTo(Packed.HEAD);
-            message = new Message(store, view.copy(), frame.outBytes(0, Layout.DELIVERY_SIZE));
+            message = unpack(store, frame, buffer);
         }
         return status;
+    }
+
+    /** Copies the record that a call has written to the buffer, and its klog_delivery to the frame. */
+    static Message unpack(Store store, Frame frame, DirectBuffer buffer) {
+        RecordView view = new RecordView();
+        view.open(buffer.bytes);
+        view.moveTo(Packed.HEAD);
+        return new Message(store, view.copy(), frame.outBytes(0, Layout.DELIVERY_SIZE));
     }
 
     /** Makes the call as a lookup. Returns null if the key is absent. */

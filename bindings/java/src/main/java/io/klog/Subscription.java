@@ -80,6 +80,19 @@ public final class Subscription implements Iterable<Message>, AutoCloseable {
     }
 
     /** Repeats a receive until it succeeds, or until the end, the deadline or the stop. */
+    /** Acknowledges a worker's job. Returns its next one, or null if none can start at once. */
+    Message ackAndReceive(Message job) {
+        Frame frame = Frame.take();
+        try {
+            DirectBuffer buffer = frame.bulk(MessageReader.BUFFER_BYTES);
+            frame.check(Library.calls().subscriptionAckAndReceivePacked(handle.id, job.in(frame), frame.out(Layout.DELIVERY_SIZE),
+                    buffer.address, buffer.capacity(), frame.number(), frame.error()));
+            return frame.numberValue() == 0 ? null : MessageReader.unpack(store, frame, buffer);
+        } finally {
+            frame.give();
+        }
+    }
+
     private void await(StoreCall reader, Deadline deadline, CancelToken stop) throws InterruptedException {
         store.events.await(records, turn, stop, deadline, reader, (status, frame) -> {
             // Any other timeout means that the owner does not answer, which must not look like the end.

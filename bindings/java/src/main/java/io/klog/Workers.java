@@ -48,6 +48,8 @@ final class Workers {
         final Thread thread = threads.newThread(() -> work(this));
         /** Its latest job, or null. */
         volatile RunningJob running;
+        /** The job that has come with its last acknowledgement. Only its own thread uses it. */
+        Message claimed;
     }
 
     Workers(String name, Subscription jobs, Topic.Handler handler, Signal cancel, CancelToken stop, SubscribeOptions options) {
@@ -189,7 +191,7 @@ final class Workers {
 
     private void work(Worker worker) {
         try {
-            for (Message job = next(); job != null; job = next()) {
+            for (Message job = next(worker); job != null; job = next(worker)) {
                 if (!runJob(worker, job)) {
                     return;
                 }
@@ -214,7 +216,7 @@ final class Workers {
                 return false;
             }
             if (!running.isRevoked()) {
-                answer(job, thrown);
+                answer(worker, job, thrown);
             }
             return true;
         } finally {
@@ -222,7 +224,14 @@ final class Workers {
         }
     }
 
-    private Message next() {
+    private Message next(Worker worker) {
+        Message claimed = worker.claimed;
+        if (claimed != null) {
+            worker.claimed = null;
+            // An interrupt was meant for the previous job.
+            Thread.interrupted();
+            return claimed;
+        }
         turn.lock();
         try {
             while (!isStopping()) {
@@ -248,9 +257,11 @@ final class Workers {
         }
     }
 
-    private void answer(Message job, Throwable thrown) {
+    private void answer(Worker worker, Message job, Throwable thrown) {
         try {
-            if (thrown == null) {
+            if (thrown == null && !isStopping()) {
+                worker.claimed = jobs.ackAndReceive(job);
+            } else if (thrown == null) {
                 job.ack();
             } else if (isStopping() && (isFull(thrown) || isCancellation(thrown))) {
                 job.postpone(Duration.ZERO);
