@@ -14,9 +14,12 @@ type Store struct {
 	c             C.klog_store
 	dir           string
 	events        *storeEvents
-	lines         keyLines
+	reads         *gate
+	lines         *keyLines
 	subscriptions handles
 	closing       sync.Once
+	// The library has one lock for creating and closing handles. Transactions wait for this one instead, without a thread.
+	txnHandles sync.Mutex
 	// By *Subscription, the *Message whose loop a panic has left.
 	abandoned sync.Map
 }
@@ -56,7 +59,7 @@ func OpenStore(ctx context.Context, dir string, opts *StoreOptions) (*Store, err
 		return nil, err
 	}
 	s := &Store{c: c, dir: dir}
-	outsideBubble(func() { s.events = startStoreEvents(c, dir) })
+	outsideBubble(func() { s.events, s.reads, s.lines = startStoreEvents(c, dir), newGate(), newKeyLines() })
 	return s, nil
 }
 
@@ -106,7 +109,7 @@ func (s *Store) Verify(ctx context.Context) error {
 
 // Metrics returns the metrics of the store and its logs as OpenMetrics text.
 func (s *Store) Metrics(ctx context.Context) (string, error) {
-	return storeText(ctx, func(call *C.klog_call, buf *C.char, size C.size_t, needed *C.size_t, err *C.klog_error) C.klog_status {
+	return s.readText(ctx, func(call *C.klog_call, buf *C.char, size C.size_t, needed *C.size_t, err *C.klog_error) C.klog_status {
 		return C.klog_store_metrics(s.c, call, buf, size, needed, err)
 	})
 }

@@ -23,7 +23,11 @@ func (s *Subscription) ReceiveMany(ctx context.Context, limit int) ([]*Message, 
 	if err := s.receive(ctx, &r.messageReader, &r.deliveries[0], most); err != nil {
 		return nil, err
 	}
-	return r.messages(s.topic.store)
+	messages, err := r.messages(s.topic.store)
+	for _, message := range messages {
+		message.answers = s.answers
+	}
+	return messages, err
 }
 
 // AckMany is like Message.Ack for messages of one Store, on all their partitions. It is not atomic: after ErrNotHeld the
@@ -39,6 +43,8 @@ func AckMany(messages []*Message) error {
 		}
 		deliveries[i] = message.delivery
 	}
-	call, err := C.klog_call{timeout_ms: answerTimeoutMS}, cError()
-	return newError(C.klog_store_ack_many(store, &deliveries[0], C.size_t(len(deliveries)), &call, &err), &err)
+	return messages[0].answering(func() error {
+		call, err := C.klog_call{timeout_ms: answerTimeoutMS}, cError()
+		return newError(C.klog_store_ack_many(store, &deliveries[0], C.size_t(len(deliveries)), &call, &err), &err)
+	})
 }

@@ -11,6 +11,9 @@ import (
 // storeCall is a call of a function that takes a klog_call.
 type storeCall func(*C.klog_call, *C.klog_error) C.klog_status
 
+// storeCaller is callStore, or a function that adds a wait to it.
+type storeCaller func(context.Context, storeCall) error
+
 // callStore makes a call that ctx can cancel.
 func callStore(ctx context.Context, call storeCall) error {
 	return cancellable(ctx, func(token C.klog_cancel, err *C.klog_error) C.klog_status {
@@ -18,10 +21,10 @@ func callStore(ctx context.Context, call storeCall) error {
 	})
 }
 
-// storeText is callStore for a call that returns a text.
-func storeText(ctx context.Context, ask func(*C.klog_call, *C.char, C.size_t, *C.size_t, *C.klog_error) C.klog_status) (result string, failed error) {
-	failed = callStore(ctx, func(call *C.klog_call, err *C.klog_error) (status C.klog_status) {
-		// callStore reports the error, with the cause of a cancellation.
+// readText is Store.read for a call that returns a text.
+func (s *Store) readText(ctx context.Context, ask func(*C.klog_call, *C.char, C.size_t, *C.size_t, *C.klog_error) C.klog_status) (result string, failed error) {
+	failed = s.read(ctx, func(call *C.klog_call, err *C.klog_error) (status C.klog_status) {
+		// read reports the error, with the cause of a cancellation.
 		result, _ = text(func(buf *C.char, size C.size_t, needed *C.size_t, _ *C.klog_error) C.klog_status {
 			status = ask(call, buf, size, needed, err)
 			return status

@@ -10,13 +10,6 @@ import (
 	"syscall"
 )
 
-// Each call in the library holds a thread, so an event must not release all its waiters at once. Writes get more, because
-// concurrent ones share a sync.
-const (
-	maxReceives = 16
-	maxWrites   = 128
-)
-
 // spaceSignal is the key of the signal for space. The other keys are topic names.
 const spaceSignal = ""
 
@@ -157,14 +150,4 @@ func (e *storeEvents) write(ctx context.Context, call storeCall) error {
 		full.Status = ErrNoSpace
 	}
 	return full
-}
-
-// acquire takes a slot of a semaphore.
-func acquire(ctx context.Context, slots chan struct{}) error {
-	select {
-	case slots <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return cancelled(ctx)
-	}
 }

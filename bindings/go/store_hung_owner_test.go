@@ -13,11 +13,43 @@ import (
 	klog "klog/bindings/go"
 )
 
-func TestWorkStopsWhileTheOwnerHangs(t *testing.T) {
-	if dir := os.Getenv("KLOG_TEST_STORE"); dir != "" {
+// serveAsOwner must begin a test that calls startOwner. It returns true in the owner process, when the test must end.
+func serveAsOwner(t *testing.T) bool {
+	dir := os.Getenv("KLOG_TEST_STORE")
+	if dir != "" {
 		topicOf(t, storeAt(t, dir, nil), "t", klog.KindQueue, "a")
 		must[int](t)(os.Stdout.WriteString("open\n"))
 		must[[]byte](t)(io.ReadAll(os.Stdin))
+	}
+	return dir != ""
+}
+
+// startOwner starts a process that owns the store in dir until the end of the test. The queue "t" has one record.
+func startOwner(t *testing.T, dir string) *os.Process {
+	owner := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
+	owner.Env = append(os.Environ(), "KLOG_TEST_STORE="+dir)
+	input := must[io.WriteCloser](t)(owner.StdinPipe())
+	output := bufio.NewReader(must[io.ReadCloser](t)(owner.StdoutPipe()))
+	expectError(t, owner.Start(), nil)
+	t.Cleanup(func() {
+		expectError(t, owner.Process.Signal(syscall.SIGCONT), nil)
+		expectError(t, input.Close(), nil)
+		expectError(t, owner.Wait(), nil)
+	})
+	expectEqual(t, must[string](t)(output.ReadString('\n')), "open\n")
+	return owner.Process
+}
+
+func stopProcess(process *os.Process) error {
+	if err := process.Signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	_, err := syscall.Wait4(process.Pid, nil, syscall.WUNTRACED, nil)
+	return err
+}
+
+func TestWorkStopsWhileTheOwnerHangs(t *testing.T) {
+	if serveAsOwner(t) {
 		return
 	}
 	if testing.Short() {
@@ -25,23 +57,14 @@ func TestWorkStopsWhileTheOwnerHangs(t *testing.T) {
 	}
 	t.Parallel()
 	dir := t.TempDir()
-	owner := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
-	owner.Env = append(os.Environ(), "KLOG_TEST_STORE="+dir)
-	input := must[io.WriteCloser](t)(owner.StdinPipe())
-	output := bufio.NewReader(must[io.ReadCloser](t)(owner.StdoutPipe()))
-	expectError(t, owner.Start(), nil)
-	expectEqual(t, must[string](t)(output.ReadString('\n')), "open\n")
+	owner := startOwner(t, dir)
 	jobs := topicOf(t, storeAt(t, dir, nil), "t", klog.KindQueue)
 	running, stop := context.WithCancel(ctx)
 	defer stop()
 	ended := started(func() error {
 		return jobs.Work(running, "g", 1, func(context.Context, *klog.Message) error {
 			defer stop()
-			if err := owner.Process.Signal(syscall.SIGSTOP); err != nil {
-				return err
-			}
-			_, err := syscall.Wait4(owner.Process.Pid, nil, syscall.WUNTRACED, nil)
-			return err
+			return stopProcess(owner)
 		}, nil)
 	})
 	select {
@@ -50,7 +73,5 @@ func TestWorkStopsWhileTheOwnerHangs(t *testing.T) {
 	case <-time.After(90 * time.Second):
 		t.Error("the acknowledgement waits without a limit")
 	}
-	expectError(t, owner.Process.Signal(syscall.SIGCONT), nil)
-	expectError(t, input.Close(), nil)
-	expectError(t, owner.Wait(), nil)
+	expectError(t, owner.Signal(syscall.SIGCONT), nil)
 }

@@ -74,7 +74,7 @@ func (t *Topic) ListJobs(ctx context.Context, filter JobFilter, after string, li
 	}
 	at, size := chars(t.name)
 	most := C.uint32_t(min(max(limit, 0), math.MaxInt32))
-	all, err := storeText(ctx, func(call *C.klog_call, buf *C.char, capacity C.size_t, needed *C.size_t, err *C.klog_error) C.klog_status {
+	all, err := t.store.readText(ctx, func(call *C.klog_call, buf *C.char, capacity C.size_t, needed *C.size_t, err *C.klog_error) C.klog_status {
 		return C.klog_go_list_jobs(t.store.c, at, size, raw, terminated(filter.Group), terminated(filter.ID), first(filter.Key),
 			terminated(after), most, call, buf, capacity, needed, err)
 	})

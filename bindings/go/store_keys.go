@@ -45,7 +45,7 @@ func (t *Topic) Scan(ctx context.Context, keys KeyRange, limit int) iter.Seq2[*M
 		rest, left := keys, limit
 		at, size := chars(t.name)
 		for {
-			page, more, err := t.page(ctx, left, func(r *pageReader, most C.size_t, call *C.klog_call, err *C.klog_error) C.klog_status {
+			page, more, err := t.page(ctx, t.store.read, left, func(r *pageReader, most C.size_t, call *C.klog_call, err *C.klog_error) C.klog_status {
 				return C.klog_go_scan_keys(t.store.c, at, size, rest.lengths(), first(rest.Prefix), first(rest.Start), first(rest.End),
 					first(rest.After), call, &r.deliveries[0], most, first(r.buf), C.size_t(len(r.buf)), &r.more, err)
 			})
@@ -73,7 +73,7 @@ func (t *Topic) Scan(ctx context.Context, keys KeyRange, limit int) iter.Seq2[*M
 func (t *Topic) CountKeys(ctx context.Context, keys KeyRange) (int64, error) {
 	var count C.uint64_t
 	at, size := chars(t.name)
-	err := callStore(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
+	err := t.store.read(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
 		return C.klog_go_count_keys(t.store.c, at, size, keys.lengths(), first(keys.Prefix), first(keys.Start), first(keys.End),
 			first(keys.After), call, &count, err)
 	})
@@ -84,24 +84,24 @@ func (t *Topic) CountKeys(ctx context.Context, keys KeyRange) (int64, error) {
 // only at the end, so start 0 and NoLimit return all. Records with a nil value are included. The messages cannot be
 // acknowledged.
 func (t *Topic) ReadKey(ctx context.Context, key []byte, start int64, limit int) ([]*Message, error) {
-	return t.readKey(ctx, C.klog_txn{}, key, start, limit)
+	return t.readKey(ctx, t.store.read, C.klog_txn{}, key, start, limit)
 }
 
 // ReadKey is like Topic.ReadKey. If the key gets another record before the commit, the transaction runs again. It
 // returns only stored records, and not the transaction's own sends.
 func (tx *Tx) ReadKey(topic *Topic, key []byte, start int64, limit int) (messages []*Message, err error) {
-	err = tx.read(topic, key, func() error {
-		messages, err = topic.readKey(tx.ctx, tx.c, key, start, limit)
+	err = tx.read(topic, key, func(run storeCaller) error {
+		messages, err = topic.readKey(tx.ctx, run, tx.c, key, start, limit)
 		return err
 	})
 	return messages, err
 }
 
-func (t *Topic) readKey(ctx context.Context, txn C.klog_txn, key []byte, start int64, limit int) ([]*Message, error) {
+func (t *Topic) readKey(ctx context.Context, run storeCaller, txn C.klog_txn, key []byte, start int64, limit int) ([]*Message, error) {
 	var all []*Message
 	at, size := chars(t.name)
 	for {
-		page, more, err := t.page(ctx, limit-len(all), func(r *pageReader, most C.size_t, call *C.klog_call, err *C.klog_error) C.klog_status {
+		page, more, err := t.page(ctx, run, limit-len(all), func(r *pageReader, most C.size_t, call *C.klog_call, err *C.klog_error) C.klog_status {
 			return C.klog_go_read_key(t.store.c, txn, at, size, first(key), C.size_t(len(key)), C.int64_t(start), call,
 				&r.deliveries[0], most, first(r.buf), C.size_t(len(r.buf)), &r.more, err)
 		})
@@ -119,14 +119,14 @@ func (t *Topic) readKey(ctx context.Context, txn C.klog_txn, key []byte, start i
 type pageCall func(r *pageReader, most C.size_t, call *C.klog_call, err *C.klog_error) C.klog_status
 
 // page reads up to limit records in one call. If more follow, it returns at least one.
-func (t *Topic) page(ctx context.Context, limit int, read pageCall) (page []*Message, more bool, failed error) {
+func (t *Topic) page(ctx context.Context, run storeCaller, limit int, read pageCall) (page []*Message, more bool, failed error) {
 	most, failed := pageSize(limit)
 	if failed != nil {
 		return nil, false, failed
 	}
 	r := pageReaders.Get().(*pageReader)
 	defer pageReaders.Put(r)
-	if err := callStore(ctx, r.fitting(func(call *C.klog_call, err *C.klog_error) C.klog_status {
+	if err := run(ctx, r.fitting(func(call *C.klog_call, err *C.klog_error) C.klog_status {
 		return read(r, most, call, err)
 	})); err != nil {
 		return nil, false, err

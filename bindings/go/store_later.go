@@ -82,7 +82,7 @@ func (tx *Tx) CancelSend(topic *Topic, id string) (cancelled bool, err error) {
 	return cancelled, err
 }
 
-func (tx *Tx) call(call storeCall) error { return callStore(tx.ctx, call) }
+func (tx *Tx) call(call storeCall) error { return tx.store.read(tx.ctx, call) }
 
 func (t *Topic) sendLater(txn C.klog_txn, record Record, when When, id string, run func(storeCall) error) (bool, error) {
 	if when.refusal != "" {

@@ -12,6 +12,7 @@ import "C"
 
 import (
 	"bytes"
+	"context"
 	"sync"
 	"time"
 )
@@ -31,6 +32,8 @@ type Message struct {
 
 	store    C.klog_store
 	delivery C.klog_delivery
+	// answers is set if a subscription has received it.
+	answers *gate
 	// crew is set if Work has received it.
 	crew *crew
 }
@@ -39,8 +42,18 @@ type Message struct {
 // is synced within 100 ms, and can be repeated. It returns ErrNotHeld if the record will be delivered again, and
 // ErrClosed if its subscription is closed.
 func (m *Message) Ack() error {
-	err := cError()
-	return newError(C.klog_store_ack(m.store, &m.delivery, &C.klog_call{timeout_ms: answerTimeoutMS}, &err), &err)
+	return m.answering(func() error {
+		err := cError()
+		return newError(C.klog_store_ack(m.store, &m.delivery, &C.klog_call{timeout_ms: answerTimeoutMS}, &err), &err)
+	})
+}
+
+// answering runs an answer in a slot. Without a subscription, the library refuses it at once.
+func (m *Message) answering(answer func() error) error {
+	if m.answers == nil {
+		return answer()
+	}
+	return m.answers.pass(context.Background(), answer)
 }
 
 // Retry ends a worker's attempt as failed. The record is delivered again after its delay, or becomes a dead letter with
@@ -61,7 +74,7 @@ func (m *Message) Postpone(delay time.Duration) error {
 }
 
 func (m *Message) nack(how C.uint32_t, delay time.Duration, reason string) error {
-	return m.nackWithin(answerTimeoutMS, how, delay, reason)
+	return m.answering(func() error { return m.nackWithin(answerTimeoutMS, how, delay, reason) })
 }
 
 func (m *Message) nackWithin(timeoutMS C.int64_t, how C.uint32_t, delay time.Duration, reason string) error {

@@ -9,7 +9,7 @@ import "context"
 // before the call.
 func (t *Topic) EndOffsets(ctx context.Context) (ends []Position, failed error) {
 	at, size := chars(t.name)
-	failed = callStore(ctx, func(call *C.klog_call, err *C.klog_error) (status C.klog_status) {
+	failed = t.store.read(ctx, func(call *C.klog_call, err *C.klog_error) (status C.klog_status) {
 		ends, status = readPositions(func(buf *C.klog_position, capacity C.size_t, count *C.size_t) C.klog_status {
 			return C.klog_store_end_offsets(t.store.c, at, size, call, buf, capacity, count, err)
 		})

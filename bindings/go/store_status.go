@@ -48,7 +48,7 @@ type GroupStatus struct {
 
 // Status lists the topics with their sizes, and their groups with their lag.
 func (s *Store) Status(ctx context.Context) (StoreStatus, error) {
-	all, err := storeText(ctx, func(call *C.klog_call, buf *C.char, size C.size_t, needed *C.size_t, err *C.klog_error) C.klog_status {
+	all, err := s.readText(ctx, func(call *C.klog_call, buf *C.char, size C.size_t, needed *C.size_t, err *C.klog_error) C.klog_status {
 		return C.klog_store_status(s.c, call, buf, size, needed, err)
 	})
 	status := StoreStatus{Topics: map[string]TopicStatus{}}

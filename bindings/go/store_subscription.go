@@ -57,6 +57,8 @@ type Subscription struct {
 	c     C.klog_subscription
 	// One receiver waits at a time, so that a record does not wake every worker.
 	turn chan struct{}
+	// answers is not shared with other subscriptions, whose answers may outlast this one while the owner hangs.
+	answers *gate
 	// The token of all receives of a Work. Once it is fired, answers no longer wait for the owner without a limit.
 	stop     C.klog_cancel
 	isWorker bool
@@ -81,7 +83,8 @@ func (t *Topic) Subscribe(ctx context.Context, group string, opts *SubscribeOpti
 	for _, delay := range o.Delays {
 		delays = append(delays, millis(delay))
 	}
-	s := &Subscription{topic: t, turn: sharedChan(1), isWorker: o.Work}
+	s := &Subscription{topic: t, isWorker: o.Work}
+	outsideBubble(func() { s.turn, s.answers = make(chan struct{}, 1), newGate() })
 	at, size := chars(t.name)
 	groupAt, groupSize := requiredChars(group)
 	if err := callStore(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
@@ -138,7 +141,11 @@ func (s *Subscription) Receive(ctx context.Context) (*Message, error) {
 	if err := s.receive(ctx, r, &r.delivery, 1); err != nil {
 		return nil, err
 	}
-	return r.message(s.topic.store)
+	message, err := r.message(s.topic.store)
+	if err == nil {
+		message.answers = s.answers
+	}
+	return message, err
 }
 
 // receive waits for 1 to most records, and writes them to r and out. The caller has the turn.

@@ -134,14 +134,14 @@ func (t *Topic) SendRecords(ctx context.Context, records ...Record) ([]Position,
 
 // Get returns the latest record of a key in a table or a history, or nil if the key is absent.
 func (t *Topic) Get(ctx context.Context, key []byte) (*Message, error) {
-	return t.get(ctx, C.klog_txn{}, key)
+	return t.get(ctx, t.store.read, C.klog_txn{}, key)
 }
 
-func (t *Topic) get(ctx context.Context, txn C.klog_txn, key []byte) (*Message, error) {
+func (t *Topic) get(ctx context.Context, run storeCaller, txn C.klog_txn, key []byte) (*Message, error) {
 	r := messageReaders.Get().(*messageReader)
 	defer messageReaders.Put(r)
 	at, size := chars(t.name)
-	if err := callStore(ctx, r.fitting(func(call *C.klog_call, err *C.klog_error) C.klog_status {
+	if err := run(ctx, r.fitting(func(call *C.klog_call, err *C.klog_error) C.klog_status {
 		return C.klog_go_get(t.store.c, txn, at, size, first(key), C.size_t(len(key)), call, &r.delivery, first(r.buf), C.size_t(len(r.buf)), err)
 	})); err != nil {
 		return nil, err

@@ -9,7 +9,7 @@ import (
 )
 
 // LinePlaces, ContendedKeys and TakenPlaces are for the external tests.
-const LinePlaces = linePlaces
+const LinePlaces = 1 + sharedPlaces
 
 func ContendedKeys(s *Store) int {
 	s.lines.mu.Lock()
@@ -21,28 +21,28 @@ func TakenPlaces(s *Store) (count int) {
 	s.lines.mu.Lock()
 	defer s.lines.mu.Unlock()
 	for _, line := range s.lines.byKey {
-		count += len(line.places)
+		count += len(line.own)
 	}
-	return count
+	return count + len(s.lines.shared)
 }
 
 func TestAWaitInAFullLineEndsWithItsContextOrWhenTheOwnerHangs(t *testing.T) {
-	var lines keyLines
+	lines := newKeyLines()
 	key := topicKey{"t", "k"}
-	first := turns{lines: &lines, isWritten: map[topicKey]bool{key: true}}
+	first := turns{lines: lines, isWritten: map[topicKey]bool{key: true}}
 	first.noteConflict()
 	line := lines.byKey[key]
-	for range linePlaces - 1 {
-		line.places <- struct{}{}
+	for range sharedPlaces {
+		lines.shared <- struct{}{}
 	}
 	waiting := make(chan error)
 	await := func(ctx context.Context) {
-		other := turns{lines: &lines}
-		err := other.read(ctx, key, func() error { return errors.New("it has read out of turn") })
+		other := turns{lines: lines}
+		err := other.read(ctx, key, func(bool) error { return errors.New("it has read out of turn") })
 		other.leave()
 		waiting <- err
 	}
-	_ = first.read(t.Context(), key, func() error {
+	_ = first.read(t.Context(), key, func(bool) error {
 		done, cancel := context.WithCancel(t.Context())
 		cancel()
 		go await(done)
@@ -77,12 +77,12 @@ func memberOfNewLines(lines *keyLines, keys ...topicKey) *turns {
 }
 
 func TestAFailedReadLetsTheOthersInItsLineReadAtOnce(t *testing.T) {
-	var lines keyLines
+	lines := newKeyLines()
 	key := topicKey{"t", "k"}
-	first := memberOfNewLines(&lines, key)
+	first := memberOfNewLines(lines, key)
 	defer first.leave()
 	line := lines.byKey[key]
-	_ = first.read(t.Context(), key, func() error { return ErrDirOffline })
+	_ = first.read(t.Context(), key, func(bool) error { return ErrDirOffline })
 	if lines.byKey[key] != nil || line.failure != nil {
 		t.Fatal("the line remains, or has failed with", line.failure)
 	}
@@ -90,13 +90,13 @@ func TestAFailedReadLetsTheOthersInItsLineReadAtOnce(t *testing.T) {
 }
 
 func TestACancelledReadFailsNoOtherMemberOfItsLine(t *testing.T) {
-	var lines keyLines
+	lines := newKeyLines()
 	key := topicKey{"t", "k"}
-	first := memberOfNewLines(&lines, key)
+	first := memberOfNewLines(lines, key)
 	defer first.leave()
 	group, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
-	_ = first.read(group, key, func() error {
+	_ = first.read(group, key, func(bool) error {
 		cancel(ErrTimedOut)
 		return cancelled(group)
 	})
@@ -105,20 +105,39 @@ func TestACancelledReadFailsNoOtherMemberOfItsLine(t *testing.T) {
 	}
 }
 
-func TestATransactionWithManyKeysHoldsABoundedNumberOfPlaces(t *testing.T) {
-	keys := make([]topicKey, 2*maxHeldPlaces)
+func TestATransactionWithManyKeysHoldsOnePlace(t *testing.T) {
+	keys := make([]topicKey, 500)
 	for i := range keys {
 		keys[i].key = strconv.Itoa(i)
 	}
-	var lines keyLines
-	batch := memberOfNewLines(&lines, keys...)
+	lines := newKeyLines()
+	batch := memberOfNewLines(lines, keys...)
 	for _, key := range keys {
-		_ = batch.read(t.Context(), key, func() error { return nil })
+		_ = batch.read(t.Context(), key, func(bool) error { return nil })
 	}
-	if len(batch.held) != maxHeldPlaces {
-		t.Error(len(batch.held), "places are held")
+	if held := TakenPlaces(&Store{lines: lines}); held > 1 {
+		t.Error(held, "places are held")
 	}
 	if batch.leave(); len(lines.byKey) != 0 {
 		t.Error("lines remain")
+	}
+}
+
+func TestAKeyIsReadWhileOtherKeysHaveAllSharedPlacesAndWaits(t *testing.T) {
+	lines := newKeyLines()
+	for tryAcquire(lines.shared) || tryAcquire(lines.otherWaits) {
+	}
+	contended := topicKey{"t", "contended"}
+	member := memberOfNewLines(lines, contended)
+	defer member.leave()
+	for _, key := range []topicKey{contended, {"t", "other"}} {
+		if err := member.read(t.Context(), key, func(mayWait bool) error {
+			if mayWait {
+				return errors.New("it may wait on one more thread")
+			}
+			return nil
+		}); err != nil {
+			t.Error(key, err)
+		}
 	}
 }

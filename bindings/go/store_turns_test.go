@@ -3,7 +3,6 @@ package klog_test
 import (
 	"context"
 	"errors"
-	"runtime/pprof"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -49,6 +48,9 @@ func TestAThousandTransactionsOnOneKeyTakeTurns(t *testing.T) {
 		"after other keys": func(tx *klog.Tx, stock *klog.Topic, number int) error {
 			return errors.Join(errorOf(tx.Get(stock, []byte("price"))), increment(tx, stock, strconv.Itoa(number)), increment(tx, stock, "k"))
 		},
+		"before other keys": func(tx *klog.Tx, stock *klog.Topic, number int) error {
+			return errors.Join(increment(tx, stock, "k"), increment(tx, stock, strconv.Itoa(number)), errorOf(tx.Get(stock, []byte("price"))))
+		},
 		"read key": func(tx *klog.Tx, stock *klog.Topic, _ int) error {
 			return errors.Join(errorOf(tx.ReadKey(stock, []byte("k"), 0, 1)), increment(tx, stock, "k"))
 		},
@@ -58,7 +60,7 @@ func TestAThousandTransactionsOnOneKeyTakeTurns(t *testing.T) {
 			store := storeAt(t, t.TempDir(), nil)
 			stock := topicOf(t, store, "stock", klog.KindHistory)
 			runs := updateTogether(t, store, count, func(tx *klog.Tx, number int) error { return update(tx, stock, number) })
-			t.Logf("%d runs, %d threads", runs, pprof.Lookup("threadcreate").Count())
+			t.Logf("%d runs", runs)
 			expectEqual(t, string(must[*klog.Message](t)(stock.Get(ctx, []byte("k"))).Value), strconv.Itoa(count))
 			expectEqual(t, runs < 10*count, true)
 			expectEqual(t, klog.ContendedKeys(store), 0)
@@ -74,6 +76,17 @@ func TestTransactionsThatReadTwoKeysInEitherOrderFinish(t *testing.T) {
 	})
 	t.Logf("%d runs", runs)
 	expectEqual(t, string(must[*klog.Message](t)(accounts.Get(ctx, []byte("0"))).Value), "300")
+}
+
+func TestTransactionsThatNestFinish(t *testing.T) {
+	store := storeAt(t, t.TempDir(), nil)
+	stock := topicOf(t, store, "stock", klog.KindTable)
+	limit := within(t)
+	updateTogether(t, store, 300, func(tx *klog.Tx, _ int) error {
+		return errors.Join(increment(tx, stock, "outer"), errorOf(stock.Get(limit, []byte("outer"))),
+			store.Update(limit, func(inner *klog.Tx) error { return increment(inner, stock, "inner") }))
+	})
+	expectEqual(t, string(must[*klog.Message](t)(stock.Get(ctx, []byte("outer"))).Value), "300")
 }
 
 func TestTransactionsThatHangGiveUpTheirPlaces(t *testing.T) {

@@ -31,11 +31,18 @@ func (s *Store) Update(ctx context.Context, fn func(*Tx) error) error {
 
 // update calls onCommit after the write is stored, while the transaction is still open.
 func (s *Store) update(ctx context.Context, fn func(*Tx) error, onCommit func(C.klog_txn) error) error {
-	tx, err := &Tx{ctx: ctx, store: s, turns: &turns{lines: &s.lines}}, cError()
-	if status := C.klog_txn_begin(s.c, &tx.c, &err); status != C.KLOG_OK {
-		return newError(status, &err)
+	tx, err := &Tx{ctx: ctx, store: s, turns: &turns{lines: s.lines}}, cError()
+	s.txnHandles.Lock()
+	begun := C.klog_txn_begin(s.c, &tx.c, &err)
+	s.txnHandles.Unlock()
+	if begun != C.KLOG_OK {
+		return newError(begun, &err)
 	}
-	defer C.klog_txn_close(tx.c)
+	defer func() {
+		s.txnHandles.Lock()
+		defer s.txnHandles.Unlock()
+		C.klog_txn_close(tx.c)
+	}()
 	defer tx.turns.leave()
 	for {
 		tx.failed = nil
@@ -46,7 +53,7 @@ func (s *Store) update(ctx context.Context, fn func(*Tx) error, onCommit func(C.
 			status := C.klog_txn_commit(tx.c, flagIf(failed != nil, C.KLOG_TXN_DISCARD), call, err)
 			if status == C.KLOG_ERR_WOULD_BLOCK {
 				// The transaction that will free the space may be waiting for a place.
-				tx.turns.givePlacesBack()
+				tx.turns.givePlaceBack()
 			}
 			return status
 		})
@@ -62,8 +69,8 @@ func (s *Store) update(ctx context.Context, fn func(*Tx) error, onCommit func(C.
 
 // Get is like Topic.Get, and sees the transaction's own sends.
 func (tx *Tx) Get(topic *Topic, key []byte) (message *Message, err error) {
-	err = tx.read(topic, key, func() error {
-		message, err = topic.get(tx.ctx, tx.c, key)
+	err = tx.read(topic, key, func(run storeCaller) error {
+		message, err = topic.get(tx.ctx, run, tx.c, key)
 		return err
 	})
 	return message, err
@@ -95,8 +102,15 @@ func (tx *Tx) Ack(message *Message) error {
 }
 
 // read is the step that reads a key, in turn with other transactions.
-func (tx *Tx) read(topic *Topic, key []byte, get func() error) error {
-	return tx.step(topic.store.c, func() error { return tx.turns.read(tx.ctx, topicKey{topic.name, string(key)}, get) })
+func (tx *Tx) read(topic *Topic, key []byte, get func(storeCaller) error) error {
+	return tx.step(topic.store.c, func() error {
+		return tx.turns.read(tx.ctx, topicKey{topic.name, string(key)}, func(mayWait bool) error {
+			if mayWait {
+				return get(callStore)
+			}
+			return get(tx.store.read)
+		})
+	})
 }
 
 // step runs an operation on a topic or message of store, unless an earlier one has failed.
