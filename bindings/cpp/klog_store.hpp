@@ -176,18 +176,23 @@ public:
      * than there are workers, the work ends with a warning and KLOG_ERR_TIMED_OUT. A handler is also replaced a second after
      * another thread or process has retried or discarded its job. The call returns only after every handler has.
      *
-     * Failed attempts, dead letters and other warnings go to the logger of Store::open.
+     * logger gets each error or exception that fails an attempt, and the warning about hung handlers. The threads of the work call
+     * it. The store also reports failed attempts and dead letters, at a bounded rate, to the logger of Store::open or to standard
+     * error. Without a logger, the warning about hung handlers goes there too.
      */
     template <class Handler>
     Result<void> work(std::string_view group, int workers, Handler &&handler, SubscribeOptions options = {},
-                      const Cancel *cancel = nullptr) const {
+                      const Cancel *cancel = nullptr, Logger logger = {}) const {
         if (workers < 1) return detail::invalid_argument("work needs at least one worker");
         options.flags |= KLOG_SUBSCRIBE_WORK;
         CallOptions waiting;
         waiting.cancel = cancel;
         auto jobs = subscribe(group, options, waiting);
         if (!jobs) return jobs.status() == KLOG_ERR_CANCELLED ? Result<void>() : jobs.error();
-        return detail::Workers<Handler>(store_, *jobs, name_, handler, cancel, options.time_limit, warnings_.get()).run(workers);
+        std::optional<detail::WarningSink> own;
+        detail::WorkLog log{name_, group, warnings_.get(), nullptr};
+        if (logger) log.warnings = log.failures = &own.emplace(std::move(logger));
+        return detail::Workers<Handler>(store_, *jobs, handler, cancel, options.time_limit, log).run(workers);
     }
 
     /** The queue of the records that a group's workers gave up on. Headers give each record's origin and last error. */
@@ -412,8 +417,8 @@ public:
         return Store(store);
     }
     /**
-     * The same, and the warnings of the store and of its work go to logger. A thread calls it, until the store is closed or
-     * destroyed. That thread takes all events, so KLOG_STORE_EVENTS is refused; do not use events, fd or KLOG_CALL_NOTIFY.
+     * The same, and the warnings of the store go to logger. A thread calls it, until the store is closed or destroyed.
+     * That thread takes all events, so KLOG_STORE_EVENTS is refused; do not use events, fd or KLOG_CALL_NOTIFY.
      */
     static Result<Store> open(const std::filesystem::path &dir, StoreOptions options, const CallOptions &waiting, Logger logger) {
         if (!logger) return open(dir, options, waiting);

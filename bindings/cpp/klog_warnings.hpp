@@ -2,6 +2,7 @@
 #ifndef KLOG_WARNINGS_HPP
 #define KLOG_WARNINGS_HPP
 
+#include <atomic>
 #include <cstdio>
 #include <functional>
 #include <memory>
@@ -17,19 +18,20 @@ inline namespace v0 {
 
 /**
  * Takes one warning, without a final newline. Calls do not overlap, and exceptions are ignored. It may use its store, but must not
- * close it. The last warnings can arrive during the close, when calls of the store fail.
+ * close it, except by calling exit. The last warnings can arrive during the close, when calls of the store fail.
  */
 using Logger = std::function<void(std::string_view)>;
 
 namespace detail {
 
-/** A store's logger. Its topics share it, because work may outlive the Store. */
+/** The logger of a store or of one work. A store's topics share it, because work may outlive the Store. */
 class WarningSink {
 public:
     explicit WarningSink(Logger logger) : logger_(std::move(logger)) {}
 
     void warn(std::string_view text) {
         const std::lock_guard<std::mutex> lock(mutex_);
+        caller_ = std::this_thread::get_id();
 #if defined(__cpp_exceptions)
         try {
             logger_(text);
@@ -38,10 +40,14 @@ public:
 #else
         logger_(text);
 #endif
+        caller_ = std::thread::id();
     }
+
+    bool is_running_on_this_thread() const noexcept { return caller_ == std::this_thread::get_id(); }
 
 private:
     std::mutex mutex_;
+    std::atomic<std::thread::id> caller_{std::thread::id()};
     Logger logger_;
 };
 
@@ -55,7 +61,8 @@ inline void warn(WarningSink *sink, const std::string &text) {
 class WarningThread {
 public:
     WarningThread(klog_store store, Cancel stop, Logger logger)
-        : store_(store), stop_(std::move(stop)), sink_(std::make_shared<WarningSink>(std::move(logger))), thread_([this] { run(); }) {}
+        : store_(store), stop_(std::move(stop)), sink_(std::make_shared<WarningSink>(std::move(logger))),
+          thread_(run, store, stop_.raw(), sink_) {}
     WarningThread(const WarningThread &) = delete;
     WarningThread &operator=(const WarningThread &) = delete;
     ~WarningThread() {
@@ -71,27 +78,32 @@ public:
         std::int32_t unused = -1;
         if (klog_store_fd(store_, &unused, nullptr) == KLOG_ERR_FORKED) {
             // A child does not have the thread, and a join or a detach could reach one of its own.
-            new (&thread_) std::thread();
-            return;
+            return abandon_thread();
         }
         stop_.fire();
-        while (take_warnings({0, {}, 0, 0}, [this](const std::string &text) { remaining_.push_back(text); })) {}
+        while (take_warnings(store_, {0, {}, 0, 0}, [this](const std::string &text) { remaining_.push_back(text); })) {}
     }
 
     /** Logs the remaining warnings. It must follow the close of the store, which ends the logger's own waits for that. */
     void finish() noexcept {
+        // The logger has called exit, which destroys a static Store. That call never returns, so no other can follow it.
+        const bool is_exiting = sink_->is_running_on_this_thread();
+        if (is_exiting) abandon_thread();
         if (thread_.joinable()) thread_.join();
-        for (const std::string &text : std::exchange(remaining_, {})) sink_->warn(text);
+        for (const std::string &text : std::exchange(remaining_, {})) warn(is_exiting ? nullptr : sink_.get(), text);
     }
 
 private:
-    void run() const {
-        while (take_warnings({-1, stop_.raw(), 0, 0}, [this](const std::string &text) { sink_->warn(text); })) {}
+    void abandon_thread() noexcept { new (&thread_) std::thread(); }
+
+    /** It uses no member, because an abandoned thread outlives them. */
+    static void run(klog_store store, klog_cancel stop, const std::shared_ptr<WarningSink> &sink) {
+        while (take_warnings(store, {-1, stop, 0, 0}, [&sink](const std::string &text) { sink->warn(text); })) {}
     }
 
     template <class F>
-    bool take_warnings(const klog_call &call, F &&take) const {
-        const auto events = call_for_text([&](auto... output) { return klog_store_events(store_, &call, output...); });
+    static bool take_warnings(klog_store store, const klog_call &call, F &&take) {
+        const auto events = call_for_text([&](auto... output) { return klog_store_events(store, &call, output...); });
         if (!events) return false;
         each_line(*events, [&take](const std::vector<std::string> &line) {
             if (line[0] == "warning") take(line[1]);

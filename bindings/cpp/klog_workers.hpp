@@ -56,14 +56,34 @@ Result<void> guarded(F &&f) {
 #endif
 }
 
+/** What one work logs, and where. */
+struct WorkLog {
+    std::string_view topic;
+    std::string_view group;
+    /** Null for standard error. */
+    WarningSink *warnings;
+    /** Null unless the work has its own logger. The store's logger already gets failures from the library. */
+    WarningSink *failures;
+
+    std::string place(std::int32_t partition, std::int64_t offset) const {
+        return "offset " + std::to_string(offset) + " of " + std::string(topic) + "-" + std::to_string(partition);
+    }
+
+    /** The text has the form of the library's warning. */
+    void note_failure(const Message &job, const std::string &reason) const {
+        if (failures == nullptr) return;
+        failures->warn("group " + std::string(group) + ": attempt " + std::to_string(job.attempt()) + " of the job at " +
+                       place(job.partition(), job.offset()) + " failed: " + reason);
+    }
+};
+
 /** Each worker receives jobs and runs the handler. A supervisor replaces those whose handlers hang, and ends the others after a failure. */
 template <class Handler>
 class Workers {
 public:
-    Workers(klog_store store, const Subscription &jobs, std::string_view topic, Handler &handler, const Cancel *cancel,
-            std::chrono::milliseconds time_limit, WarningSink *warnings) noexcept
-        : store_(store), jobs_(jobs), topic_(topic), handler_(handler), time_limit_(std::min(time_limit, time_limit_max)),
-          warnings_(warnings) {
+    Workers(klog_store store, const Subscription &jobs, Handler &handler, const Cancel *cancel,
+            std::chrono::milliseconds time_limit, const WorkLog &log) noexcept
+        : store_(store), jobs_(jobs), handler_(handler), time_limit_(std::min(time_limit, time_limit_max)), log_(log) {
         waiting_.cancel = cancel;
     }
 
@@ -217,7 +237,7 @@ private:
         if (pending_warning_.empty()) return;
         lock.unlock();
         static_cast<void>(guarded([this] {
-            warn(warnings_, std::exchange(pending_warning_, {}));
+            warn(log_.warnings, std::exchange(pending_warning_, {}));
             return Result<void>();
         }));
         lock.lock();
@@ -276,8 +296,8 @@ private:
             return {};
         }
         const std::string text = "the work ends, because " + std::to_string(hung) +
-                                 " handlers have not returned after their time limit; the last runs the job at offset " +
-                                 std::to_string(last.offset) + " of " + std::string(topic_) + "-" + std::to_string(last.partition);
+                                 " handlers have not returned after their time limit; the last runs the job at " +
+                                 log_.place(last.partition, last.offset);
         // The caller gets the error only once the handlers have returned.
         pending_warning_ = text;
         return error_of(KLOG_ERR_TIMED_OUT, 0, text);
@@ -305,15 +325,17 @@ private:
         if (status == KLOG_OK) return job.ack();
         if (status == KLOG_ERR_LOG_FULL || status == KLOG_ERR_NO_SPACE) return job.postpone(full_store_delay);
         if (status == KLOG_ERR_CANCELLED && running_job->is_stopping()) return job.postpone({});
-        return job.retry(outcome.reason);
+        // The answer comes first, because a logger may block or exit.
+        auto answered = job.retry(outcome.reason);
+        log_.note_failure(job, outcome.reason);
+        return answered;
     }
 
     klog_store store_;
     const Subscription &jobs_;
-    std::string_view topic_;
     Handler &handler_;
     std::chrono::milliseconds time_limit_;
-    WarningSink *warnings_;
+    WorkLog log_;
     /** Only the supervisor uses it. It is logged without the lock, because a logger may block. */
     std::string pending_warning_;
     CallOptions waiting_;

@@ -205,6 +205,64 @@ void the_logger_has_every_warning_when_its_store_ends(const path &dir) {
     }
 }
 
+void the_logger_of_a_work_has_each_failure_of_its_handler(const path &dir) {
+    std::string of_store;
+    auto store = logging_to(dir, of_store);
+    // These are more failures than the store reports in a period.
+    auto jobs = queue(store, "jobs", {"good", "bad", "bad", "bad", "bad", "bad", "bad"});
+    const auto handler = [](const klog::Message &job) -> klog::Result<void> {
+        if (job.value_text() == "good") return {};
+#if defined(__cpp_exceptions)
+        if (job.attempt() == 2) throw klog::Error(KLOG_ERR_BUSY);
+#endif
+        return klog::Error(KLOG_ERR_BUSY);
+    };
+    std::multiset<std::string> logged;
+    const auto logger = [&logged](std::string_view text) {
+        logged.emplace(text);
+#if defined(__cpp_exceptions)
+        throw std::runtime_error("a logger may fail");
+#endif
+    };
+    must(jobs.work("g", 4, handler, {KLOG_SUBSCRIBE_STOP_AT_END, KLOG_START_EARLIEST, 0, 3, {0ms}}, nullptr, logger));
+    const std::string reason = klog::Error(KLOG_ERR_BUSY).what();
+    CHECK(logged.size() == 18 && logged.count("group g: attempt 2 of the job at offset 6 of jobs-0 failed: " + reason) == 1);
+    must(store.close());
+    CHECK(of_store.find("so it is a dead letter") != std::string::npos);
+}
+
+/** Runs in a child, which the logger of the store or of the work ends. */
+void exit_in_a_logger(const path &dir, bool is_of_store) {
+    static std::promise<void> has_worked;
+    static klog::Store store;
+    const klog::Logger exiting = [is_of_store](std::string_view) {
+        if (is_of_store) has_worked.get_future().wait();
+        std::exit(7); // NOLINT(concurrency-mt-unsafe): this is what the case tests
+    };
+    const klog::Logger silent = [](std::string_view) {};
+    alarm(60);
+    store = must(klog::Store::open(dir, {}, {}, is_of_store ? exiting : silent));
+    const auto fail = [](const klog::Message &) -> klog::Result<void> { return klog::Error(KLOG_ERR_BUSY); };
+    const klog::SubscribeOptions once{KLOG_SUBSCRIBE_STOP_AT_END, KLOG_START_EARLIEST, 0, 1};
+    // The second warning is still queued at the exit.
+    must(queue(store, "jobs", {"a", "b"}).work("g", 1, fail, once, nullptr, is_of_store ? silent : exiting));
+    has_worked.set_value();
+    pause();
+}
+
+void a_logger_may_exit_beside_a_static_store(const char *program, const path &dir) {
+    for (const char *role : {"exit-in-store", "exit-in-work"}) {
+        const path own = dir / role;
+        const pid_t child = fork();
+        if (child == 0) {
+            execl(program, program, own.c_str(), role, nullptr);
+            _exit(1);
+        }
+        int status = -1;
+        CHECK(waitpid(child, &status, 0) == child && WIFEXITED(status) && WEXITSTATUS(status) == 7);
+    }
+}
+
 void a_close_ends_the_wait_of_a_logger_that_sends(const path &dir) {
     for (const std::string end : {"closed", "replaced", "destroyed"}) {
         std::optional<klog::Topic> alerts;
@@ -263,7 +321,7 @@ void a_nul_shortens_no_path_and_no_text_of_a_transaction(const klog::Store &stor
     CHECK(store.update(schedule).status() == KLOG_ERR_INVALID_ARGUMENT && store.update(cancel).status() == KLOG_ERR_INVALID_ARGUMENT);
 }
 
-void hung_handlers_are_replaced_up_to_a_bound(const path &dir) {
+void hung_handlers_are_replaced_up_to_a_bound(const path &dir, bool work_has_logger) {
     std::string logged;
     auto store = logging_to(dir, logged);
     auto jobs = queue(store, "hanging", {});
@@ -274,11 +332,15 @@ void hung_handlers_are_replaced_up_to_a_bound(const path &dir) {
         ++started;
         while (must(store.status()).topics.at("hanging").groups.at("g").members > 0) std::this_thread::sleep_for(200ms);
     };
-    const auto worked = jobs.work("g", 16, hang, {0, KLOG_START_EARLIEST, 0, 1, {0ms}, 10ms});
+    std::string of_work;
+    klog::Logger logger;
+    if (work_has_logger) logger = [&of_work](std::string_view text) { of_work += text; };
+    const auto worked = jobs.work("g", 16, hang, {0, KLOG_START_EARLIEST, 0, 1, {0ms}, 10ms}, nullptr, logger);
     CHECK(worked.status() == KLOG_ERR_TIMED_OUT && worked.error().message().find("of hanging-0") != std::string::npos);
     CHECK(started >= 32 && started < 48);
     must(store.close());
-    CHECK(logged.find(worked.error().message()) != std::string::npos);
+    CHECK((logged.find(worked.error().message()) == std::string::npos) == work_has_logger);
+    CHECK(!work_has_logger || of_work == worked.error().message());
 }
 
 void the_handler_of_a_discarded_job_is_replaced(const klog::Store &store) {
@@ -484,6 +546,7 @@ void a_close_ends_the_waiting_workers(klog::Store &store) {
 int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an exception fails the test
     CHECK(argc > 2);
     const path dir = argv[1];
+    if (const std::string_view role = argv[2]; role.rfind("exit-in-", 0) == 0) exit_in_a_logger(dir, role == "exit-in-store");
     auto store = must(klog::Store::open(dir / "data", {KLOG_STORE_EVENTS, 64 << 20}));
     if (std::string_view(argv[2]) == "send") {
         queue(store, "shared", {"from the child"});
@@ -501,10 +564,13 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     for (const auto time_limit : {0ms, 3600000ms}) each_outcome_has_the_effect_in_the_table(store, argv[2], time_limit);
     a_handler_may_use_space_that_a_full_queue_leaves(store);
     the_logger_has_every_warning_when_its_store_ends(dir / "logged");
+    the_logger_of_a_work_has_each_failure_of_its_handler(dir / "failing");
+    a_logger_may_exit_beside_a_static_store(argv[0], dir);
     a_close_ends_the_wait_of_a_logger_that_sends(dir / "alerting");
     a_forked_child_replaces_a_store_that_has_a_logger(dir / "forked");
     a_nul_shortens_no_path_and_no_text_of_a_transaction(store, dir / "nul");
-    hung_handlers_are_replaced_up_to_a_bound(dir / "hanging");
+    hung_handlers_are_replaced_up_to_a_bound(dir / "hanging", false);
+    hung_handlers_are_replaced_up_to_a_bound(dir / "hanging-logged", true);
 #if defined(__cpp_exceptions)
     an_exception_that_leaves_a_receive_loop_costs_an_attempt(store);
 #endif

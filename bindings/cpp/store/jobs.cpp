@@ -21,7 +21,8 @@ int main(int argc, char **argv) try {
     klog::SubscribeOptions options{KLOG_SUBSCRIBE_STOP_AT_END};
     options.attempts = 3;
     options.delays = {std::chrono::milliseconds(10)};
-    jobs.work("mail", 8, deliver, options).value();
+    const auto log_failure = [](std::string_view text) { std::clog << "mailer: " << text << '\n'; };
+    jobs.work("mail", 8, deliver, options, nullptr, log_failure).value();
     std::cout << "sent " << sent << " mails\n";
 
     auto dead = jobs.dead_letters("mail").subscribe("", {KLOG_SUBSCRIBE_STOP_AT_END}).value();
