@@ -257,8 +257,21 @@ public:
 
 private:
     friend class Topic;
+    template <class>
+    friend class detail::Workers;
 
     static constexpr std::size_t batch_records = 4096;
+
+    /** Acknowledges a worker's job, and sets next if another can start at once. */
+    Result<void> ack_and_receive(const Message &job, std::optional<Message> &next) const {
+        klog_message message{};
+        std::size_t count = 0;
+        auto done = detail::call([&](klog_error *err) {
+            return klog_subscription_ack_and_receive(raw(), &job.delivery(), &message, &count, err);
+        });
+        if (count > 0) next.emplace(store_, message);
+        return done;
+    }
 
     /** Without a timeout, KLOG_ERR_TIMED_OUT means that the owner does not answer. */
     static bool has_no_record(klog_status status, const CallOptions &options) noexcept {

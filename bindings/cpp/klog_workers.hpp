@@ -165,15 +165,15 @@ private:
     }
 
     Result<void> run_jobs(Worker &worker) {
-        for (;;) {
-            auto job = jobs_.receive(waiting_);
+        for (std::optional<Message> next;;) {
+            auto job = next ? Result<std::optional<Message>>(std::exchange(next, std::nullopt)) : jobs_.receive(waiting_);
             if (!job) return job.status() == KLOG_ERR_CANCELLED ? Result<void>() : job.error();
             if (!*job || !begin(worker, **job)) return {};
             (*job)->is_from_work_ = true;
             running_job = &worker.job;
             const Outcome outcome = outcome_of(**job);
             if (!advance(worker, Stage::Answering)) return {};
-            auto answered = answer(**job, outcome);
+            auto answered = outcome.status == KLOG_OK ? jobs_.ack_and_receive(**job, next) : nack(**job, outcome);
             if (!answered && answered.status() != KLOG_ERR_NOT_HELD) return answered;
             if (!advance(worker, Stage::Receiving)) return {};
         }
@@ -320,9 +320,8 @@ private:
 #endif
     }
 
-    Result<void> answer(const Message &job, const Outcome &outcome) const {
+    Result<void> nack(const Message &job, const Outcome &outcome) const {
         const klog_status status = outcome.status;
-        if (status == KLOG_OK) return job.ack();
         if (status == KLOG_ERR_LOG_FULL || status == KLOG_ERR_NO_SPACE) return job.postpone(full_store_delay);
         if (status == KLOG_ERR_CANCELLED && running_job->is_stopping()) return job.postpone({});
         // The answer comes first, because a logger may block or exit.

@@ -141,11 +141,7 @@ func (s *Subscription) Receive(ctx context.Context) (*Message, error) {
 	if err := s.receive(ctx, r, &r.delivery, 1); err != nil {
 		return nil, err
 	}
-	message, err := r.message(s.topic.store)
-	if err == nil {
-		message.answers = s.answers
-	}
-	return message, err
+	return s.message(r)
 }
 
 // receive waits for 1 to most records, and writes them to r and out. The caller has the turn.
@@ -168,13 +164,24 @@ func (s *Subscription) ackAndReceive(job *Message) (*Message, error) {
 	r := messageReaders.Get().(*messageReader)
 	defer messageReaders.Put(r)
 	var count C.size_t
-	err := cError()
 	r.delivery = job.delivery
-	status := C.klog_subscription_ack_and_receive_packed(s.c, &r.delivery, &r.delivery, unsafe.Pointer(&r.buf[0]), C.size_t(len(r.buf)), &count, &err)
+	err := s.answers.pass(context.Background(), func() error {
+		err, buf := cError(), unsafe.Pointer(&r.buf[0])
+		return newError(C.klog_subscription_ack_and_receive_packed(s.c, &r.delivery, &r.delivery, buf, C.size_t(len(r.buf)), &count, &err), &err)
+	})
 	if count == 0 {
-		return nil, newError(status, &err)
+		return nil, err
 	}
-	return r.message(s.topic.store)
+	return s.message(r)
+}
+
+// message copies the record that r has received.
+func (s *Subscription) message(r *messageReader) (*Message, error) {
+	message, err := r.message(s.topic.store)
+	if err == nil {
+		message.answers = s.answers
+	}
+	return message, err
 }
 
 // All yields what Receive returns. It ends at io.EOF, or after yielding any other error. If a panic leaves a worker's
