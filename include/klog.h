@@ -788,20 +788,21 @@ klog_status klog_store_nack(klog_store store,
 #define KLOG_NACK_SPARE 5
 
 /**
- * Acknowledges a worker's job, and receives its next one if that can start at once. Both take one request and one write,
- * which the threads of this subscription share. count receives 1 or 0; after 0, call klog_subscription_receive. The
- * pointers are valid as if that had returned them.
+ * Acknowledges count jobs of a worker, and receives up to as many, as far as they can start at once. That takes one request and
+ * one write, which the threads of this subscription share. received gets their number; call klog_subscription_receive for
+ * the rest. The pointers are valid as if that had returned them.
  *
- * It waits for the owner and fails as klog_store_ack does with a null call, and then receives nothing. Once the cancel
- * token of the subscription's latest receive is fired, it only acknowledges. delivery may point into out.
+ * It waits for the owner and fails as klog_store_ack_many does with a null call, and then receives nothing. Once the cancel
+ * token of the subscription's latest receive is fired, it only acknowledges. deliveries may point into out.
  *
- * Thread class T0 (thread-safe), cost class C4 (may wait). delivery, out and count are required; err is nullable.
+ * Thread class T0 (thread-safe), cost class C4 (may wait). deliveries, out and received are required; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_subscription_ack_and_receive(klog_subscription subscription,
-                                              const klog_delivery *delivery,
+                                              const klog_delivery *deliveries,
+                                              size_t count,
                                               klog_message *out,
-                                              size_t *count,
+                                              size_t *received,
                                               klog_error *err);
 
 /**
@@ -2579,18 +2580,19 @@ klog_status klog_store_read_key_packed(klog_store store,
                                        klog_error *err);
 
 /**
- * As klog_subscription_ack_and_receive, but writes a packed buffer. A job that does not fit stays for the next receive, and
- * count is 0.
+ * As klog_subscription_ack_and_receive, but writes a packed buffer unless received is 0. Jobs that do not fit stay for the next
+ * receives.
  *
- * Thread class T0 (thread-safe), cost class C4 (may wait). delivery, out, buf and count are required; err is nullable.
+ * Thread class T0 (thread-safe), cost class C4 (may wait). deliveries, out, buf and received are required; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_subscription_ack_and_receive_packed(klog_subscription subscription,
-                                                     const klog_delivery *delivery,
+                                                     const klog_delivery *deliveries,
+                                                     size_t count,
                                                      klog_delivery *out,
                                                      void *buf,
                                                      size_t cap,
-                                                     size_t *count,
+                                                     size_t *received,
                                                      klog_error *err);
 
 /**

@@ -267,7 +267,7 @@ private:
         klog_message message{};
         std::size_t count = 0;
         auto done = detail::call([&](klog_error *err) {
-            return klog_subscription_ack_and_receive(raw(), &job.delivery(), &message, &count, err);
+            return klog_subscription_ack_and_receive(raw(), &job.delivery(), 1, &message, &count, err);
         });
         if (count > 0) next.emplace(store_, message);
         return done;

@@ -23,6 +23,11 @@ func (s *Subscription) ReceiveMany(ctx context.Context, limit int) ([]*Message, 
 	if err := s.receive(ctx, &r.messageReader, &r.deliveries[0], most); err != nil {
 		return nil, err
 	}
+	return s.messages(r)
+}
+
+// messages copies the records that r has received.
+func (s *Subscription) messages(r *pageReader) ([]*Message, error) {
 	messages, err := r.messages(s.topic.store)
 	for _, message := range messages {
 		message.answers = s.answers

@@ -5,8 +5,6 @@ package klog
 
 #cgo noescape klog_store_ack
 #cgo nocallback klog_store_ack
-#cgo noescape klog_subscription_ack_and_receive_packed
-#cgo nocallback klog_subscription_ack_and_receive_packed
 */
 import "C"
 

@@ -141,7 +141,11 @@ func (s *Subscription) Receive(ctx context.Context) (*Message, error) {
 	if err := s.receive(ctx, r, &r.delivery, 1); err != nil {
 		return nil, err
 	}
-	return s.message(r)
+	message, err := r.message(s.topic.store)
+	if err == nil {
+		message.answers = s.answers
+	}
+	return message, err
 }
 
 // receive waits for 1 to most records, and writes them to r and out. The caller has the turn.
@@ -157,31 +161,6 @@ func (s *Subscription) receive(ctx context.Context, r *messageReader, out *C.klo
 		return io.EOF
 	}
 	return err
-}
-
-// ackAndReceive acknowledges a worker's job, and returns its next one, or nil if none can start at once.
-func (s *Subscription) ackAndReceive(job *Message) (*Message, error) {
-	r := messageReaders.Get().(*messageReader)
-	defer messageReaders.Put(r)
-	var count C.size_t
-	r.delivery = job.delivery
-	err := s.answers.pass(context.Background(), func() error {
-		err, buf := cError(), unsafe.Pointer(&r.buf[0])
-		return newError(C.klog_subscription_ack_and_receive_packed(s.c, &r.delivery, &r.delivery, buf, C.size_t(len(r.buf)), &count, &err), &err)
-	})
-	if count == 0 {
-		return nil, err
-	}
-	return s.message(r)
-}
-
-// message copies the record that r has received.
-func (s *Subscription) message(r *messageReader) (*Message, error) {
-	message, err := r.message(s.topic.store)
-	if err == nil {
-		message.answers = s.answers
-	}
-	return message, err
 }
 
 // All yields what Receive returns. It ends at io.EOF, or after yielding any other error. If a panic leaves a worker's

@@ -78,6 +78,7 @@ type crew struct {
 	stop        context.CancelFunc
 	timeLimit   time.Duration
 	hungMax     int64
+	exchanges   exchanges
 	hung        atomic.Int64
 	// workers omits those that were replaced.
 	workers sync.WaitGroup
@@ -116,6 +117,7 @@ func (c *crew) end(err error) {
 // work is one worker.
 func (c *crew) work(isReplaced *bool) error {
 	base := context.WithValue(context.WithoutCancel(c.ctx), workContext{}, c.ctx)
+	own := newExchanger()
 	var job *Message
 	var err error
 	for err == nil && !*isReplaced {
@@ -127,10 +129,11 @@ func (c *crew) work(isReplaced *bool) error {
 			}
 		}
 		job.crew = c
+		own.done = job.delivery
 		running := c.watch(base, job)
 		c.run(running.ctx, job, func(result error) {
 			if *isReplaced = !running.end(); !*isReplaced {
-				job, err = c.answer(job, result)
+				job, err = c.answer(own, job, result)
 			}
 		})
 	}
@@ -192,13 +195,13 @@ func (c *crew) logPanic(job *Message, value any) {
 }
 
 // answer finishes a job. It returns the worker's next job if that came with the answer, and an error if the worker must end.
-func (c *crew) answer(job *Message, result error) (next *Message, err error) {
+func (c *crew) answer(own *exchanger, job *Message, result error) (next *Message, err error) {
 	if c.caller.Err() != nil {
 		// The handler can see a cancellation before it has reached c.ctx.
 		<-c.ctx.Done()
 	}
 	if result == nil && c.ctx.Err() == nil {
-		next, err = c.jobs.ackAndReceive(job)
+		next, err = c.exchanges.join(c.jobs, own)
 	} else {
 		err = job.finish(c.ctx, result)
 	}

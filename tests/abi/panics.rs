@@ -340,11 +340,12 @@ fn call_store_by_name(name: &str, e: *mut klog_error) -> klog_status {
             klog_subscription_receive_packed(subscription, null(), null_mut(), 0, null_mut(), 0, e)
         }
         "klog_subscription_ack_and_receive" => {
-            klog_subscription_ack_and_receive(subscription, null(), null_mut(), null_mut(), e)
+            klog_subscription_ack_and_receive(subscription, null(), 0, null_mut(), null_mut(), e)
         }
         "klog_subscription_ack_and_receive_packed" => klog_subscription_ack_and_receive_packed(
             subscription,
             null(),
+            0,
             null_mut(),
             null_mut(),
             0,

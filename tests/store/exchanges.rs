@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use klog::TopicKind::Queue;
 use klog::io::sim::{Fault, OpKind};
-use klog::store::{Message, Nack, StoreOptions};
+use klog::store::{Message, Nack, SimProcess, StoreOptions};
 use klog::{CancelToken, ErrorKind, Patience};
 
 use crate::setup::*;
@@ -25,7 +25,7 @@ fn a_job_takes_one_write_and_its_acknowledgement_survives_a_kill() {
         let mut job = jobs.receive(NOW).unwrap();
         let before = sim.fs.counts();
         for _ in 0..200 {
-            job = jobs.ack_and_receive(job.token).unwrap().unwrap();
+            job = jobs.ack_and_receive(&[job.token]).unwrap().remove(0);
         }
         let after = sim.fs.counts();
         assert!(after.writes - before.writes <= 210, "{before:?} {after:?}");
@@ -33,7 +33,7 @@ fn a_job_takes_one_write_and_its_acknowledgement_survives_a_kill() {
             (after.syncs, group_status(process.store()).running),
             (before.syncs, 1)
         );
-        owner.inspect(|owner| owner.kill());
+        owner.inspect(SimProcess::kill);
         process.kill();
         let process = sim.start();
         let next = worker(&process.store().named("q"), &retries(5, 0))
@@ -55,10 +55,10 @@ fn it_only_acknowledges_if_no_job_may_start() {
         let receive = || jobs.receive(&soon().cancelled_by(&stop)).unwrap();
         let (a1, b1) = (receive(), receive());
         topic.pause_group("w", NOW).unwrap();
-        assert_eq!(jobs.ack_and_receive(a1.token).unwrap(), None);
+        assert_eq!(jobs.ack_and_receive(&[a1.token]).unwrap(), []);
         topic.resume_group("w", NOW).unwrap();
         stop.fire();
-        assert_eq!(jobs.ack_and_receive(b1.token).unwrap(), None);
+        assert_eq!(jobs.ack_and_receive(&[b1.token]).unwrap(), []);
         let status = group_status(store);
         assert_eq!(
             (status.running, texts(&drain(&jobs))),
@@ -75,7 +75,7 @@ fn it_fails_as_an_acknowledgement_does_and_then_starts_nothing() {
         let [jobs, other] = [0; 2].map(|_| worker(&topic, &retries(5, 3_600_000)));
         let job = jobs.receive(NOW).unwrap();
         fails(
-            other.ack_and_receive(job.token),
+            other.ack_and_receive(&[job.token]),
             ErrorKind::InvalidArgument,
             "not a job of this",
         );
@@ -83,14 +83,18 @@ fn it_fails_as_an_acknowledgement_does_and_then_starts_nothing() {
             .nack(job.token, Nack::Retry("it broke".into()), NOW)
             .unwrap();
         fails(
-            jobs.ack_and_receive(job.token),
+            jobs.ack_and_receive(&[job.token]),
             ErrorKind::NotHeld,
             "answered",
         );
         assert_eq!(group_status(store).running, 0);
         let job = jobs.receive(NOW).unwrap();
         jobs.close();
-        fails(jobs.ack_and_receive(job.token), ErrorKind::Closed, "closed");
+        fails(
+            jobs.ack_and_receive(&[job.token]),
+            ErrorKind::Closed,
+            "closed",
+        );
     });
 }
 
@@ -105,7 +109,7 @@ fn a_job_that_cannot_be_read_does_not_fail_the_acknowledgement() {
     send(&topic, "b");
     sim.fs
         .inject(Fault::once(OpKind::Read, "q-0", libc::ENOMEM));
-    assert_eq!(jobs.ack_and_receive(job.token).unwrap(), None);
+    assert_eq!(jobs.ack_and_receive(&[job.token]).unwrap(), []);
     let next = jobs.receive(NOW).unwrap();
     assert_eq!(
         (text(&next), next.attempt, group_status(process.store()).lag),
@@ -122,7 +126,7 @@ fn an_older_owner_gets_an_ordinary_acknowledgement() {
     send(&topic, "a b");
     let jobs = worker(&topic, &retries(5, 0));
     let job = jobs.receive(NOW).unwrap();
-    assert_eq!(jobs.ack_and_receive(job.token).unwrap(), None);
+    assert_eq!(jobs.ack_and_receive(&[job.token]).unwrap(), []);
     assert_eq!(
         (group_status(client.store()).lag, texts(&drain(&jobs))),
         (1, "b".to_owned())

@@ -363,7 +363,7 @@ static PyObject *ack_and_receive(PyObject *Py_UNUSED(module), PyObject *args) {
     size_t count = 0;
     klog_error err = KLOG_INIT(klog_error);
     PyThreadState *thread = PyEval_SaveThread();
-    klog_status status = klog_subscription_ack_and_receive((klog_subscription){subscription}, &done->delivery, &next, &count, &err);
+    klog_status status = klog_subscription_ack_and_receive((klog_subscription){subscription}, &done->delivery, 1, &next, &count, &err);
     PyEval_RestoreThread(thread);
     return status == KLOG_OK ? new_messages(type, done->topic, &next, count) : fail(&err);
 }

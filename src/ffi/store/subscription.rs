@@ -193,71 +193,76 @@ pub extern "C" fn klog_subscription_receive_packed(
     })
 }
 
-/// Acknowledges a worker's job, and receives its next one if that can start at once. Both take one request and one write,
-/// which the threads of this subscription share. count receives 1 or 0; after 0, call klog_subscription_receive. The
-/// pointers are valid as if that had returned them.
+/// Acknowledges count jobs of a worker, and receives up to as many, as far as they can start at once. That takes one request and
+/// one write, which the threads of this subscription share. received gets their number; call klog_subscription_receive for
+/// the rest. The pointers are valid as if that had returned them.
 ///
-/// It waits for the owner and fails as klog_store_ack does with a null call, and then receives nothing. Once the cancel
-/// token of the subscription's latest receive is fired, it only acknowledges. delivery may point into out.
+/// It waits for the owner and fails as klog_store_ack_many does with a null call, and then receives nothing. Once the cancel
+/// token of the subscription's latest receive is fired, it only acknowledges. deliveries may point into out.
 ///
-/// Thread class T0 (thread-safe), cost class C4 (may wait). delivery, out and count are required; err is nullable.
+/// Thread class T0 (thread-safe), cost class C4 (may wait). deliveries, out and received are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_subscription_ack_and_receive(
     subscription: klog_subscription,
-    delivery: *const klog_delivery,
+    deliveries: *const klog_delivery,
+    count: usize,
     out: *mut klog_message,
-    count: *mut usize,
+    received: *mut usize,
     err: *mut klog_error,
 ) -> klog_status {
     guard("klog_subscription_ack_and_receive", err, |_| {
-        let count = args::array_mut(count, 1, "count")?;
-        count.fill(0);
-        let token = records::token(delivery)?;
-        let out = args::array_mut(out, 1, "out")?;
+        let received = args::array_mut(received, 1, "received")?;
+        received.fill(0);
+        let tokens = tokens(deliveries, count)?;
+        let out = args::array_mut(out, count, "out")?;
         with_subscription(subscription, |open| {
-            if let Some(job) = open.ack_and_receive(token)? {
-                lent::give_received(open, vec![job], out);
-                count.fill(1);
-            }
+            let jobs = open.ack_and_receive(&tokens)?;
+            received.fill(jobs.len());
+            lent::give_received(open, jobs, out);
             Ok(())
         })
     })
 }
 
-/// As klog_subscription_ack_and_receive, but writes a packed buffer. A job that does not fit stays for the next receive, and
-/// count is 0.
+/// As klog_subscription_ack_and_receive, but writes a packed buffer unless received is 0. Jobs that do not fit stay for the next
+/// receives.
 ///
-/// Thread class T0 (thread-safe), cost class C4 (may wait). delivery, out, buf and count are required; err is nullable.
+/// Thread class T0 (thread-safe), cost class C4 (may wait). deliveries, out, buf and received are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_subscription_ack_and_receive_packed(
     subscription: klog_subscription,
-    delivery: *const klog_delivery,
+    deliveries: *const klog_delivery,
+    count: usize,
     out: *mut klog_delivery,
     buf: *mut c_void,
     cap: usize,
-    count: *mut usize,
+    received: *mut usize,
     err: *mut klog_error,
 ) -> klog_status {
     guard("klog_subscription_ack_and_receive_packed", err, |_| {
-        let count = args::array_mut(count, 1, "count")?;
-        count.fill(0);
-        let token = records::token(delivery)?;
+        let received = args::array_mut(received, 1, "received")?;
+        received.fill(0);
+        let tokens = tokens(deliveries, count)?;
         let (out, buffer) = (
-            args::array_mut(out, 1, "out")?,
+            args::array_mut(out, count, "out")?,
             args::buffer(buf, cap, "buf")?,
         );
         with_subscription(subscription, |open| {
-            if let Some(job) = open.ack_and_receive(token)? {
-                match records::pack(std::slice::from_ref(&job), out, buffer) {
-                    Ok(packed) => count.fill(packed),
-                    Err(_) => open.put_back(job),
-                }
-            }
+            let mut jobs = open.ack_and_receive(&tokens)?;
+            // The acknowledgements have succeeded, so a small buffer is left for the next receive to report.
+            let packed = records::pack(&jobs, out, buffer).unwrap_or(0);
+            open.put_back(jobs.split_off(packed));
+            received.fill(packed);
             Ok(())
         })
     })
+}
+
+fn tokens(deliveries: *const klog_delivery, count: usize) -> Result<Vec<Token>> {
+    let all = args::array(deliveries, count, "deliveries")?.iter();
+    Ok(all.map(|one| Token::from_words(one.token)).collect())
 }
 
 /// Leaves the group. Records that are not acknowledged are delivered again, at no cost of an attempt. Waiting calls
@@ -311,8 +316,7 @@ pub extern "C" fn klog_store_ack_many(
 ) -> klog_status {
     guard("klog_store_ack_many", err, |_| {
         with_store(store, call, |store, patience| {
-            let all = args::array(deliveries, count, "deliveries")?.iter();
-            store.ack_many(all.map(|one| Token::from_words(one.token)), patience)
+            store.ack_many(tokens(deliveries, count)?, patience)
         })
     })
 }

@@ -258,7 +258,8 @@ impl Crew<'_> {
                 None if self.patience.check().is_err() => {
                     worker.store.ack(job.token, &Patience::ENDLESS)
                 }
-                None => (self.subscription.ack_and_receive(job.token)).map(|job| next = job),
+                None => (self.subscription.ack_and_receive(&[job.token]))
+                    .map(|mut jobs| next = jobs.pop()),
                 Some(nack) => worker.store.nack(job.token, nack, &Patience::ENDLESS),
             };
             CURRENT.set(outer);

@@ -19,13 +19,14 @@ pub(super) const WAIT_MAX: Duration = Duration::from_millis(20);
 
 /// What an exchange has done for one worker, or for all.
 #[derive(Debug)]
-pub(super) enum Exchanged<T> {
-    Done(T),
+pub(super) enum Exchanged {
+    /// With the next jobs.
+    Done(Vec<Delivery>),
     /// The jobs may not be acknowledged. Each worker must do that alone.
     Declined,
 }
 
-type Outcome = Result<Exchanged<Option<Delivery>>>;
+type Outcome = Result<Exchanged>;
 
 #[derive(Debug, Default)]
 pub(super) struct Exchanges(Mutex<State>);
@@ -39,7 +40,8 @@ struct State {
 
 #[derive(Debug)]
 struct Worker {
-    token: Token,
+    /// Several if its thread calls for several handlers.
+    tokens: Vec<Token>,
     outcome: Mutex<Option<Outcome>>,
     /// Given with the outcome, and when it should lead.
     woken: Permit,
@@ -69,15 +71,15 @@ impl Drop for Running<'_> {
 }
 
 impl Exchanges {
-    /// Has the job of `token` take part in an exchange. If this worker leads it, `request` gets the tokens of all its workers, and
+    /// Has the jobs of `tokens` take part in an exchange. If this worker leads it, `request` gets the tokens of all its workers, and
     /// returns at most one job for each.
     pub(super) fn join(
         &self,
-        token: Token,
-        request: impl FnOnce(&[Token]) -> Result<Exchanged<Vec<Delivery>>>,
+        tokens: &[Token],
+        request: impl FnOnce(&[Token]) -> Outcome,
     ) -> Outcome {
         let own = Arc::new(Worker {
-            token,
+            tokens: tokens.to_vec(),
             outcome: Mutex::default(),
             woken: Permit::default(),
         });
@@ -112,8 +114,13 @@ impl Exchanges {
 }
 
 impl Running<'_> {
-    fn lead(self, request: impl FnOnce(&[Token]) -> Result<Exchanged<Vec<Delivery>>>) {
-        let tokens: Vec<_> = self.workers.iter().map(|worker| worker.token).collect();
+    fn lead(self, request: impl FnOnce(&[Token]) -> Outcome) {
+        let tokens: Vec<_> = self
+            .workers
+            .iter()
+            .flat_map(|worker| &worker.tokens)
+            .copied()
+            .collect();
         let mut jobs = match request(&tokens) {
             Ok(Exchanged::Done(jobs)) => Ok(jobs.into_iter()),
             Ok(Exchanged::Declined) => return,
@@ -121,7 +128,7 @@ impl Running<'_> {
         };
         for worker in &self.workers {
             *worker.outcome.lock() = Some(match &mut jobs {
-                Ok(jobs) => Ok(Exchanged::Done(jobs.next())),
+                Ok(jobs) => Ok(Exchanged::Done(jobs.take(worker.tokens.len()).collect())),
                 Err(error) => Err(error.clone()),
             });
         }
@@ -176,12 +183,12 @@ mod tests {
         };
         let work = |first| {
             for offset in first..first + 200 {
-                let outcome = exchanges.join(token(offset), request);
+                let outcome = exchanges.join(&[token(offset)], request);
                 let mut acknowledged = acknowledged.lock();
                 let count = acknowledged.extract_if(.., |one| *one == offset).count();
                 match outcome {
-                    Ok(Exchanged::Done(job)) => {
-                        assert_eq!((job.unwrap().token.offset, count), (offset, 1));
+                    Ok(Exchanged::Done(jobs)) => {
+                        assert_eq!((jobs.len(), jobs[0].token.offset, count), (1, offset, 1));
                     }
                     Ok(Exchanged::Declined) => assert_eq!(count, 0),
                     Err(_) => assert_eq!(count, 1),
@@ -198,14 +205,15 @@ mod tests {
         let ((started, has_started), (ended, has_ended)) = (channel(), channel::<()>());
         scope(|scope| {
             scope.spawn(move || {
-                exchanges.join(token(0), |_| {
+                exchanges.join(&[token(0)], |_| {
                     started.send(()).unwrap();
                     has_ended.recv().unwrap_err();
                     Ok(Exchanged::Declined)
                 })
             });
             has_started.recv().unwrap();
-            let outcome = exchanges.join(token(1), |_| Err(Error::invalid_argument("it has led")));
+            let outcome =
+                exchanges.join(&[token(1)], |_| Err(Error::invalid_argument("it has led")));
             assert!(matches!(outcome, Ok(Exchanged::Declined)));
             drop(ended);
         });

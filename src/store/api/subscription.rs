@@ -316,7 +316,7 @@ impl Member {
         node: &Node,
         tokens: &[Token],
         patience: &Patience<'_>,
-    ) -> Result<Exchanged<Vec<Delivery>>> {
+    ) -> Result<Exchanged> {
         let state = self.state.try_lock_for(exchange::WAIT_MAX);
         let (Some(mut state), Some(holdings)) = (state, &self.holdings) else {
             return Ok(Exchanged::Declined);
@@ -524,30 +524,32 @@ impl Subscription {
             })
     }
 
-    /// Acknowledges a worker's job as [`Store::ack`] does without a timeout, and returns its next job if one can start at once.
-    /// Otherwise, follow with [`Self::receive`]. Both take one write, which the threads of this subscription share.
+    /// Acknowledges a worker's jobs as [`Store::ack_many`] does without a timeout. For each it returns another job, as far as those can
+    /// start at once; follow with [`Self::receive`] for the rest. All that takes one write, which the threads of this subscription share.
     ///
     /// Once the token of the latest receive is fired, it only acknowledges.
-    pub fn ack_and_receive(&self, token: Token) -> Result<Option<Delivery>> {
-        let (node, member) = (self.store.node(), &self.member);
-        node.check_open()?;
-        if !self.is_worker() || token.member != member.reader.id {
-            return Err(Error::invalid_argument(
-                "the record is not a job of this subscription; acknowledge it through the store",
-            ));
-        }
-        let request = |tokens: &[Token]| member.exchange(node, tokens, &Patience::ENDLESS);
-        match member.exchanges.join(token, request)? {
-            Exchanged::Done(job) => Ok(job),
-            Exchanged::Declined => self.store.ack(token, &Patience::ENDLESS).map(|()| None),
-        }
+    pub fn ack_and_receive(&self, tokens: &[Token]) -> Result<Vec<Delivery>> {
+        self.ack_and_receive_within(tokens, &Patience::ENDLESS)
     }
 
-    /// What [`Self::ack_and_receive`] does for several threads that meet in it.
-    #[cfg(feature = "sim")]
+    /// For the simulation. The threads that share a request also share the `patience` of one of them.
     #[doc(hidden)]
-    pub fn exchange(&self, tokens: &[Token], patience: &Patience<'_>) -> Result<Vec<Delivery>> {
-        match self.member.exchange(self.store.node(), tokens, patience)? {
+    pub fn ack_and_receive_within(
+        &self,
+        tokens: &[Token],
+        patience: &Patience<'_>,
+    ) -> Result<Vec<Delivery>> {
+        let (node, member) = (self.store.node(), &self.member);
+        node.check_open()?;
+        if !self.is_worker() || tokens.iter().any(|token| token.member != member.reader.id) {
+            return Err(Error::invalid_argument(
+                "a record is not a job of this subscription; acknowledge it through the store",
+            ));
+        }
+        match member
+            .exchanges
+            .join(tokens, |all| member.exchange(node, all, patience))?
+        {
             Exchanged::Done(jobs) => Ok(jobs),
             Exchanged::Declined => self
                 .store
@@ -556,9 +558,11 @@ impl Subscription {
         }
     }
 
-    /// Keeps a job for the next receive.
-    pub(crate) fn put_back(&self, job: Delivery) {
-        self.member.state.lock().ready.push_back(job);
+    /// Keeps jobs for the next receives.
+    pub(crate) fn put_back(&self, jobs: Vec<Delivery>) {
+        if !jobs.is_empty() {
+            self.member.state.lock().ready.extend(jobs);
+        }
     }
 
     /// Leaves the group. Unacknowledged records are delivered again, at no cost of an attempt, and waiting calls fail with CLOSED.

@@ -226,7 +226,7 @@ impl Call {
             Self::Exchange(jobs) => {
                 let tokens: Vec<_> = jobs.iter().map(|(_, token)| *token).collect();
                 let worker = world.process(at).worker.as_ref().unwrap();
-                let next = worker.exchange(&tokens, NOW)?;
+                let next = worker.ack_and_receive_within(&tokens, NOW)?;
                 assert!(next.len() <= tokens.len());
                 for (ack, _) in jobs {
                     world.model.acknowledge(*ack, Finished::Unsynced);

@@ -85,7 +85,7 @@ public final class Subscription implements Iterable<Message>, AutoCloseable {
         Frame frame = Frame.take();
         try {
             DirectBuffer buffer = frame.bulk(MessageReader.BUFFER_BYTES);
-            frame.check(Library.calls().subscriptionAckAndReceivePacked(handle.id, job.in(frame), frame.out(Layout.DELIVERY_SIZE),
+            frame.check(Library.calls().subscriptionAckAndReceivePacked(handle.id, job.in(frame), 1, frame.out(Layout.DELIVERY_SIZE),
                     buffer.address, buffer.capacity(), frame.number(), frame.error()));
             return frame.numberValue() == 0 ? null : MessageReader.unpack(store, frame, buffer);
         } finally {
