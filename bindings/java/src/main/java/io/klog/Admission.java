@@ -8,8 +8,7 @@ import java.util.function.Supplier;
  * burst could exhaust, so the others wait here before they take any. It also leaves threads for other stores if an owner hangs.
  */
 final class Admission {
-    /** Enough that a lane never waits for its next call. */
-    private static final int CALLS_MAX = 2 * VirtualThreadCalls.WIDTH;
+    private static final int CALLS_MAX = VirtualThreadCalls.WIDTH;
 
     private final Semaphore places = new Semaphore(CALLS_MAX, true);
 

@@ -19,8 +19,8 @@ import java.util.function.Predicate;
  * while the virtual thread parks. Only numbers are passed between the two; the caller prepares and reads the call's memory.
  */
 final class VirtualThreadCalls implements InvocationHandler {
-    /** The width of a lane, and so the sends that can share a sync. More threads cost more time than the saved syncs. */
-    static final int WIDTH = 128;
+    /** The width of a lane, and so the sends that can share a sync. Beyond this, more threads cost as much as the saved syncs. */
+    static final int WIDTH = 256;
     /** More than the 256 reads that the library lets wait for one key's turn, so that they cannot fill a lane. */
     private static final int WIDTH_OF_ALL = 512;
     /** Thread.isVirtual, or null before Java 19. */
