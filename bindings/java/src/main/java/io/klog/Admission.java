@@ -1,23 +1,49 @@
 package io.klog;
 
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
 
-/**
- * Limits the virtual threads that are making one kind of call to one store. A queued call holds about 20 KiB of direct memory, which a
- * burst could exhaust, so the others wait here before they take any. It also leaves threads for other stores if an owner hangs.
- */
+/** Limits the threads that are making one kind of call to one store. The others wait here, for as long as {@link CallLimit} allows. */
 final class Admission {
-    private static final int CALLS_MAX = VirtualThreadCalls.WIDTH;
+    private final Semaphore places;
+    private final BooleanSupplier isCurrentLimited;
 
-    private final Semaphore places = new Semaphore(CALLS_MAX, true);
-
-    /** Returns whether it has taken a place. The call goes ahead in either case, and reports its own timeout or interrupt. */
-    boolean enter(Deadline deadline) {
-        return VirtualThreadCalls.isCurrentVirtual() && KeyGates.admit(places, deadline);
+    private Admission(int places, BooleanSupplier isCurrentLimited) {
+        this.places = new Semaphore(places, true);
+        this.isCurrentLimited = isCurrentLimited;
     }
 
+    static Admission ofAllThreads(int places) {
+        return new Admission(places, () -> true);
+    }
+
+    /**
+     * Admits as many as a lane runs. A call in a lane's queue holds about 20 KiB of direct memory, which a burst could exhaust, so the
+     * others wait before they take any. That also leaves threads for other stores if an owner hangs.
+     */
+    static Admission ofVirtualThreads() {
+        return new Admission(VirtualThreadCalls.WIDTH, VirtualThreadCalls::isCurrentVirtual);
+    }
+
+    /**
+     * Returns whether it has taken a place. The call goes ahead in either case, and reports its own timeout or interrupt. A pinned
+     * thread does not wait, because the holders may need its carrier. There are no more such threads than carriers.
+     */
+    boolean enter(Deadline deadline) {
+        try {
+            return isCurrentLimited.getAsBoolean() && (places.tryAcquire(0, TimeUnit.MILLISECONDS)
+                    || !Pinning.isCurrentPinned() && places.tryAcquire(deadline.leftMs(CallLimit.startQueueing()), TimeUnit.MILLISECONDS));
+        } catch (InterruptedException interrupted) {
+            Thread.currentThread().interrupt();
+            return false;
+        }
+    }
+
+    /** Must follow each enter. */
     void leave(boolean hasPlace) {
+        CallLimit.endQueueing();
         if (hasPlace) {
             places.release();
         }

@@ -119,7 +119,7 @@ final class Frame {
         }
     }
 
-    /** Changes a field of an earlier struct of this frame. */
+    /** Changes a field of any struct of this frame. */
     void putLong(long address, long value) {
         bytes.putLong((int) (address - memory.address), value);
     }

@@ -5,8 +5,6 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.Semaphore;
-import java.util.concurrent.TimeUnit;
 import java.util.function.Supplier;
 
 /**
@@ -17,15 +15,13 @@ import java.util.function.Supplier;
  */
 final class KeyGates {
     /** Enough that the next transaction is already in the library when a turn ends. */
-    private static final int READERS_MAX = 4;
-    /** The library's default timeout. It bounds the wait behind reads that a hung owner does not answer. */
-    private static final long WAIT_MS_MAX = 30_000;
+    static final int READERS_MAX = 4;
 
     /** By topic and key. A gate exists only while it has users. */
     private final Map<List<Object>, Gate> gates = new ConcurrentHashMap<>();
 
     private static final class Gate {
-        final Semaphore readers = new Semaphore(READERS_MAX, true);
+        final Admission readers = Admission.ofAllThreads(READERS_MAX);
         /** Changed only inside the map's compute. */
         int users;
     }
@@ -38,29 +34,10 @@ final class KeyGates {
             used.users++;
             return used;
         });
-        boolean isAdmitted = false;
         try {
-            isAdmitted = admit(gate.readers, deadline);
-            return read.get();
+            return gate.readers.run(deadline, read);
         } finally {
-            if (isAdmitted) {
-                gate.readers.release();
-            }
             gates.compute(id, (same, used) -> --used.users == 0 ? null : used);
-        }
-    }
-
-    /**
-     * Takes a permit. Returns false at the deadline, after the longest wait, or after an interrupt, which stays set. A pinned thread
-     * does not wait, because the holders may need its carrier. There are no more such threads than carriers.
-     */
-    static boolean admit(Semaphore permits, Deadline deadline) {
-        try {
-            return permits.tryAcquire(0, TimeUnit.MILLISECONDS)
-                    || !Pinning.isCurrentPinned() && permits.tryAcquire(deadline.leftMs(WAIT_MS_MAX), TimeUnit.MILLISECONDS);
-        } catch (InterruptedException interrupted) {
-            Thread.currentThread().interrupt();
-            return false;
         }
     }
 }

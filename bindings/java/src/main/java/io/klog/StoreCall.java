@@ -20,7 +20,6 @@ interface StoreCall {
     static long in(Frame frame, long timeoutMs, long cancel, BooleanSupplier isCancelled, int flags) {
         long call = frame.in(Layout.CALL_SIZE);
         CallLimit.set(frame, call, timeoutMs, isCancelled);
-        frame.inLong(Layout.CALL_TIMEOUT_MS, timeoutMs);
         frame.inLong(Layout.CALL_CANCEL, cancel);
         frame.inInt(Layout.CALL_FLAGS, flags);
         return call;
@@ -32,7 +31,7 @@ interface StoreCall {
 
     /** For a call that waits only for the owner, to which a timeout of 0 would give 30 seconds. */
     static long in(Frame frame, Deadline deadline) {
-        long leftMs = deadline.leftMs();
+        long leftMs = deadline.leftMs(CallLimit.OWNER_ONLY);
         return in(frame, leftMs == 0 ? 1 : leftMs, 0, 0);
     }
 

@@ -29,7 +29,7 @@ final class StoreEvents {
     /** An empty element ends the logger. */
     private final BlockingQueue<Optional<String>> warnings = new LinkedBlockingQueue<>();
     private final Signal space = new Signal();
-    private final Admission writes = new Admission();
+    private final Admission writes = Admission.ofVirtualThreads();
     private final Map<String, Signal> records = new ConcurrentHashMap<>();
     /** Why the thread has ended. */
     private volatile Status ended;
@@ -110,7 +110,12 @@ final class StoreEvents {
 
     /** Makes a call that waits for space. In a handler, the wait also ends when its workers stop. */
     <T> T write(Deadline deadline, StoreCall call, Function<Frame, T> result) throws InterruptedException {
-        return repeat(space, null, null, deadline, call, (status, frame) -> {
+        return write(deadline, false, call, result);
+    }
+
+    /** A write that acknowledges outlasts a hung owner, unless it has a deadline. */
+    <T> T write(Deadline deadline, boolean acknowledges, StoreCall call, Function<Frame, T> result) throws InterruptedException {
+        return repeat(space, null, null, deadline, acknowledges, call, (status, frame) -> {
             frame.check(status);
             return result.apply(frame);
         });
@@ -120,7 +125,7 @@ final class StoreEvents {
     <T> T await(Signal signal, ReentrantLock turn, CancelToken stop, Deadline deadline, StoreCall call, Output<T> output)
             throws InterruptedException {
         try {
-            return repeat(signal, turn, stop, deadline, call, output);
+            return repeat(signal, turn, stop, deadline, true, call, output);
         } finally {
             if (turn.isHeldByCurrentThread()) {
                 turn.unlock();
@@ -129,8 +134,8 @@ final class StoreEvents {
     }
 
     /** Repeats a call after each signal until it does not block. The end of stop, which may be null, acts like the deadline. */
-    private <T> T repeat(Signal signal, ReentrantLock turn, CancelToken readStop, Deadline deadline, StoreCall call, Output<T> output)
-            throws InterruptedException {
+    private <T> T repeat(Signal signal, ReentrantLock turn, CancelToken readStop, Deadline deadline, boolean outlastsOwner,
+            StoreCall call, Output<T> output) throws InterruptedException {
         StoreCall.checkInterrupt();
         String blocker = null;
         for (;;) {
@@ -148,7 +153,8 @@ final class StoreEvents {
                         StoreCall.checkInterrupt();
                     }
                     frame = Frame.take();
-                    long timeoutMs = stop != null && stop.signal.hasEnded() ? 0 : deadline.leftMs();
+                    long timeoutMs = stop != null && stop.signal.hasEnded() ? 0
+                            : outlastsOwner ? deadline.leftMs() : deadline.leftMs(CallLimit.OWNER_ONLY);
                     // A timeout of 0 would give a hung owner 30 more seconds.
                     boolean isLast = timeoutMs == 0 && (blocker != null || hadTime && deadline.passed());
                     long limitMs = isLast ? 1 : timeoutMs;

@@ -380,7 +380,9 @@ public final class Topic {
      */
     public Subscription subscribe(String group, SubscribeOptions options, Duration timeout) {
         StoreCall join = join(group, options, 0);
-        return new Subscription(this, Call.number((calls, frame) -> join.with(calls, frame, StoreCall.in(frame, timeout))));
+        // Without a timeout, it outlasts a hung owner.
+        return new Subscription(this, Call.number((calls, frame) ->
+                join.with(calls, frame, timeout == null ? StoreCall.in(frame, -1, 0, 0) : StoreCall.in(frame, timeout))));
     }
 
     private StoreCall join(String group, SubscribeOptions options, int flags) {

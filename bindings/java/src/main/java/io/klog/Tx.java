@@ -27,6 +27,7 @@ public final class Tx {
     private final Deadline deadline;
     /** Whether this run of the function has read a key, and so may have the turn with it. */
     private boolean hasRead;
+    private boolean hasAck;
 
     private Tx(Store store, Deadline deadline) {
         this.deadline = deadline;
@@ -55,6 +56,7 @@ public final class Tx {
     /** Returns false after a conflict. */
     private <E extends Exception> boolean attempt(Body<E> body) throws E, InterruptedException {
         hasRead = false;
+        hasAck = false;
         try {
             body.run(this);
         } catch (Exception failure) {
@@ -65,7 +67,7 @@ public final class Tx {
             throw failure;
         }
         try {
-            return store.events.write(deadline, (calls, frame, call) -> calls.txnCommit(id, 0, call, frame.error()), frame -> true);
+            return store.events.write(deadline, hasAck, (calls, frame, call) -> calls.txnCommit(id, 0, call, frame.error()), frame -> true);
         } catch (KeyMismatchException conflict) {
             return false;
         }
@@ -263,6 +265,7 @@ public final class Tx {
     public void ack(Message message) {
         checkSame(message.store);
         Call.run((calls, frame) -> calls.txnAck(id, message.in(frame), frame.error()));
+        hasAck = true;
     }
 
     private void checkSame(Store other) {
