@@ -225,6 +225,20 @@
               </systemPropertyVariables>
             </configuration>
           </execution>
+          <!-- The tests with this tag, where a monitor pins. It is in no phase: tests/run/java runs it on the built jar. -->
+          <execution>
+            <id>jdk21</id>
+            <configuration>
+              <jvm>${jdk21.home}/bin/java</jvm>
+              <groups>jdk21</groups>
+              <classesDirectory>${project.build.directory}/${project.build.finalName}.jar</classesDirectory>
+              <summaryFile>${project.build.directory}/failsafe-reports/jdk21.xml</summaryFile>
+              <reportNameSuffix>jdk21</reportNameSuffix>
+              <systemPropertyVariables>
+                <klog.backend>jni</klog.backend>
+              </systemPropertyVariables>
+            </configuration>
+          </execution>
         </executions>
       </plugin>
     </plugins>

@@ -28,6 +28,7 @@ import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Assumptions;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
@@ -132,6 +133,7 @@ class CarrierTest {
     }
 
     @Test
+    @Tag("jdk21")
     void callsParkWhileTheOwnerHangs() throws Exception {
         Topic topic = connect(TopicKind.HISTORY);
         topic.send("k", "v");
@@ -240,6 +242,7 @@ class CarrierTest {
 
     /** The first calls keep their places for the library's 30 seconds, and the queued ones have only the short limit. */
     @Test
+    @Tag("jdk21")
     void theTimeInAQueueCountsTowardsTheOwnersLimit() throws Exception {
         Topic topic = connect(TopicKind.TABLE);
         Topic jobs = client.topic("jobs", TopicKind.QUEUE);
@@ -304,6 +307,7 @@ class CarrierTest {
     }
 
     @Test
+    @Tag("jdk21")
     void handlersRunOnVirtualThreads() throws Exception {
         SubscribeOptions options = new SubscribeOptions().stopAtEnd(true).threadFactory(virtualThreads());
         try (Store store = Store.open(dir)) {

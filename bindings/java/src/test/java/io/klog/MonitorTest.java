@@ -12,11 +12,13 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Assumptions;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 
 /** Before Java 24, a virtual thread keeps its carrier inside a monitor. It must not wait there for threads that need a carrier. */
+@Tag("jdk21")
 class MonitorTest {
     @ParameterizedTest
     @CsvSource({"send, 1", "get, 2", "update, 2", "endOffsets, 2", "close, 1"})
