@@ -77,6 +77,9 @@ pub(super) struct Node {
     next_transaction: AtomicU64,
     presence: Arc<Presence>,
     thread: Mutex<Option<JoinHandle<()>>>,
+    /// A recent [`Self::owner_clause`], and when it is outdated. Finding the process takes milliseconds, and thousands of calls may
+    /// time out together.
+    silent_owner: Mutex<(String, Deadline)>,
 }
 
 /// The result of one attempt to replace a link.
@@ -144,6 +147,7 @@ impl Node {
             next_transaction: AtomicU64::new(0),
             presence,
             thread: Mutex::default(),
+            silent_owner: Mutex::new((String::new(), Deadline::AT_ONCE)),
             host,
             disk,
             inbox,
@@ -223,10 +227,14 @@ impl Node {
     }
 
     fn no_owner(&self, error: Error) -> Error {
+        let (clause, outdated) = &mut *self.silent_owner.lock();
+        if outdated.has_passed() {
+            *clause = self.owner_clause();
+            *outdated = Deadline::within(PAUSE_MAX);
+        }
         error.because(format_args!(
-            "the owner of the store {} takes no requests{}",
-            self.host.dir.display(),
-            self.owner_clause()
+            "the owner of the store {} takes no requests{clause}",
+            self.host.dir.display()
         ))
     }
 
