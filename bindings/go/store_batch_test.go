@@ -60,3 +60,20 @@ func TestReceiveManyWaitsOnlyForTheFirstRecord(t *testing.T) {
 	expectError(t, klog.AckMany(append(batch, received(t, other))), klog.ErrInvalidArgument)
 	expectError(t, klog.AckMany(nil), nil)
 }
+
+// Such a job does not fit the buffer of the call that acknowledges the previous one, and reaches a worker that is already waiting.
+func TestLargeJobsThatSendTheNextOneNeverStall(t *testing.T) {
+	queue := topicOf(t, storeAt(t, t.TempDir(), nil), "t", klog.KindQueue)
+	value := make([]byte, 300<<10)
+	working, stop := context.WithCancel(within(t))
+	defer stop()
+	expectError(t, errorOf(queue.Send(ctx, nil, value)), nil)
+	expectError(t, queue.Work(working, "g", 2, func(ctx context.Context, job *klog.Message) error {
+		if job.Offset == 300 {
+			stop()
+			return nil
+		}
+		return errorOf(queue.Send(ctx, nil, value))
+	}, nil), nil)
+	expectError(t, working.Err(), context.Canceled)
+}

@@ -1,12 +1,14 @@
 //! A worker's acknowledgement and its next job in one request.
 
 use std::collections::BTreeMap;
+use std::iter::successors;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use klog::TopicKind::Queue;
 use klog::io::sim::{Fault, OpKind};
 use klog::store::{Message, Nack, SimProcess, StoreOptions};
-use klog::{CancelToken, ErrorKind, Patience};
+use klog::{CancelToken, ErrorKind, Patience, Store};
 
 use crate::setup::*;
 use crate::support::random::Random;
@@ -171,4 +173,64 @@ fn workers_that_share_requests_run_each_job_once_and_in_the_order_of_its_key() {
         );
         assert_eq!(group_status(store).lag, 0);
     });
+}
+
+#[test]
+fn one_worker_gets_the_jobs_in_the_order_of_their_offsets() {
+    both(|store, _| {
+        let topic = store.topic("q", Queue).unwrap();
+        send(&topic, "a1 a2 a3 b1 b2 c1");
+        let jobs = worker(&topic, &retries(5, 0));
+        let first = jobs.receive(NOW).ok();
+        let all = successors(first, |job| {
+            jobs.ack_and_receive(&[job.token]).unwrap().pop()
+        });
+        assert_eq!(texts(&all.collect::<Vec<_>>()), "a1 a2 a3 b1 b2 c1");
+    });
+}
+
+#[test]
+fn an_acknowledgement_after_a_failed_exchange_is_stored() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let topic = process.store().topic("q", Queue).unwrap();
+    send(&topic, "a b");
+    let jobs = worker(&topic, &retries(5, 0));
+    let job = jobs.receive(NOW).unwrap();
+    let mut fault = Fault::once(OpKind::Write, "__consumer_offsets", libc::ENOSPC);
+    fault.times = u64::MAX;
+    sim.fs.inject(fault);
+    jobs.ack_and_receive_within(&[job.token], NOW).unwrap_err();
+    process.store().ack(job.token, NOW).unwrap_err();
+    sim.fs.clear_faults();
+    process.store().ack(job.token, NOW).unwrap();
+    process.kill();
+    let process = sim.start();
+    let left = drain(&worker(&process.store().named("q"), &retries(5, 0)));
+    assert_eq!((&*texts(&left), left[0].attempt), ("b", 1));
+}
+
+#[test]
+fn a_stop_while_the_owner_hangs_starts_no_job() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(Store::open(dir.path()).unwrap());
+    let owner = owner_of(dir.path());
+    let store = Store::open(dir.path()).unwrap();
+    let topic = store.topic("q", Queue).unwrap();
+    send(&topic, "a b");
+    let (jobs, stop) = (worker(&topic, &retries(5, 0)), CancelToken::default());
+    let job = jobs.receive(&soon().cancelled_by(&stop)).unwrap();
+    let process = owner_id(&store);
+    signal(process, "STOP");
+    std::thread::scope(|scope| {
+        let next = scope.spawn(|| jobs.ack_and_receive(&[job.token]));
+        std::thread::sleep(Duration::from_millis(100));
+        stop.fire();
+        signal(process, "CONT");
+        assert_eq!(next.join().unwrap().unwrap(), []);
+    });
+    let left = jobs.receive(&soon()).unwrap();
+    assert_eq!((text(&left), left.attempt), ("b", 1));
+    store.close().unwrap();
+    owner.end();
 }

@@ -550,6 +550,19 @@ impl Subscription {
             .exchanges
             .join(tokens, |all| member.exchange(node, all, patience))?
         {
+            // The request may have waited long for the owner, and no job should start that late.
+            Exchanged::Done(jobs) if member.is_stopping() => {
+                for job in jobs {
+                    // After a failure the close refunds the attempt.
+                    let _ = member.answer(
+                        node,
+                        job.token,
+                        Some(Nack::Postpone(Duration::ZERO)),
+                        patience,
+                    );
+                }
+                Ok(Vec::new())
+            }
             Exchanged::Done(jobs) => Ok(jobs),
             Exchanged::Declined => self
                 .store
@@ -562,6 +575,8 @@ impl Subscription {
     pub(crate) fn put_back(&self, jobs: Vec<Delivery>) {
         if !jobs.is_empty() {
             self.member.state.lock().ready.extend(jobs);
+            // A receive that waits has heard from the owner that there is no job.
+            self.store.node().inbox.wake(&self.member.reader.topic);
         }
     }
 

@@ -20,6 +20,10 @@ impl Finishing {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(crate) fn contains(&self, token: Token) -> bool {
         let offsets = self.0.get(&token.log_index);
         offsets.is_some_and(|offsets| offsets.binary_search(&Offset(token.offset)).is_ok())

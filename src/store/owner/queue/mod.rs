@@ -219,7 +219,7 @@ impl WorkQueue {
 /// The requests of workers.
 impl WorkQueue {
     /// Starts up to `take.max` attempts for a worker. The attempts are stored before the worker gets the records. The same
-    /// write acknowledges the held jobs in `finishing`. After an error, some of those may be finished.
+    /// write acknowledges the held jobs in `finishing`. After an error, those are finished but may not be stored.
     pub(crate) fn take(
         &mut self,
         group: StoredGroup<'_>,
@@ -253,13 +253,13 @@ impl WorkQueue {
         self.stored.finish(group, id.source, &[id.offset]).map(drop)
     }
 
-    /// Finishes those of the held jobs that are not finished yet.
+    /// Finishes held jobs, as [`Self::take`] does, without starting any.
     pub(crate) fn acknowledge_all(
         &mut self,
         group: StoredGroup<'_>,
         finishing: &Finishing,
     ) -> Result<()> {
-        self.stored.finish_all(group, finishing)
+        self.stored.change_finishing(group, finishing, |_| Ok(()))
     }
 
     /// Adds the acknowledgements of the held jobs at the sorted `offsets` to an atomic write. If that write succeeds, the caller must call

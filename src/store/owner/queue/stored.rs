@@ -4,7 +4,7 @@
 //! values beside the group's committed offset for that log.
 //!
 //! A change gets mutable jobs only inside the methods whose names start with `change`, and is stored when they return. If that
-//! write fails, the change is stored with the next one. An acknowledgement has the opposite order: the state without its job is stored
+//! write fails, the change is stored with the next one. An acknowledgement by itself has the opposite order: the state without its job is stored
 //! first, so that a failed write finishes nothing.
 //!
 //! The few methods that change jobs without storing them are at the end. If this process exits first, the next process to own the store
@@ -160,16 +160,25 @@ impl StoredJobs {
         self.change_finishing(group, &Finishing::default(), change)
     }
 
-    /// As [`Self::change`], and the write of each source also finishes its jobs in `finishing`.
+    /// As [`Self::change`], after finishing the jobs in `finishing`. So `change` finds their keys free, and one write stores both.
+    /// After an error they are finished only in memory, and their workers must not be told that until a later write has succeeded.
     pub(super) fn change_finishing<T>(
         &mut self,
         group: StoredGroup<'_>,
         finishing: &Finishing,
         change: impl FnOnce(&mut Change<'_>) -> Result<T>,
     ) -> Result<T> {
-        let outcome = change(&mut Change(self))?;
-        self.store_finishing(group, finishing)?;
-        Ok(outcome)
+        for (index, offsets) in finishing.by_log() {
+            let source = self.jobs.source(index);
+            for offset in offsets {
+                self.jobs.finish(source.job(*offset));
+            }
+        }
+        let outcome = change(&mut Change(self));
+        if !finishing.is_empty() {
+            self.wake_after_finish(group);
+        }
+        outcome.and_then(|outcome| self.store_finishing(group, finishing).map(|()| outcome))
     }
 
     /// Runs `change`, which affects one source, and stores that without the sorted offsets in `finishing`. Returns the offsets log
@@ -223,23 +232,10 @@ impl StoredJobs {
             self.stored_extras = extras;
         }
         // Acknowledgements come first, so that a crash in between does not charge a worker for both its old job and its new one.
-        self.finish_all(group, finishing)?;
-        self.store_sources(group).map(drop)
-    }
-
-    /// Runs [`Self::finish`] for each source in `finishing`. Jobs that are already finished are skipped.
-    pub(super) fn finish_all(
-        &mut self,
-        group: StoredGroup<'_>,
-        finishing: &Finishing,
-    ) -> Result<()> {
-        for (index, offsets) in finishing.by_log() {
-            let source = self.jobs.source(index);
-            let mut offsets = offsets.to_vec();
-            offsets.retain(|offset| self.jobs.get(source.job(*offset)).is_some());
-            self.finish(group, source, &offsets)?;
+        for (index, _) in finishing.by_log() {
+            self.finish(group, self.jobs.source(index), &[])?;
         }
-        Ok(())
+        self.store_sources(group).map(drop)
     }
 
     fn store_sources(&mut self, group: StoredGroup<'_>) -> Result<Option<Arc<Log>>> {
@@ -292,9 +288,12 @@ impl StoredJobs {
     pub(super) fn complete(&mut self, group: StoredGroup<'_>, source: Source, offsets: &[Offset]) {
         self.jobs.mark_stored(source, offsets);
         self.held_state.update(self.jobs.unfinished());
-        if offsets.is_empty() {
-            return;
+        if !offsets.is_empty() {
+            self.wake_after_finish(group);
         }
+    }
+
+    fn wake_after_finish(&mut self, group: StoredGroup<'_>) {
         // The jobs of one key run in order, so the end of a job may have made the next one ready.
         if self.waits.note_finished() || self.jobs.selection().next_ready().is_some() {
             group.wake();

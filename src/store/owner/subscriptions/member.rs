@@ -111,8 +111,7 @@ impl Subscriptions {
         }
     }
 
-    /// Acknowledges jobs, and gives the worker up to `take.max` others that can start while those are still held. So the next job of
-    /// the same key is not among them.
+    /// Acknowledges jobs, and then gives the worker up to `take.max` others, with one write.
     ///
     /// Only the acknowledgements can fail it. A worker without a job follows with [`Self::take`], which then waits, finds the end, or
     /// returns the error that has kept the job from starting.
@@ -181,7 +180,8 @@ impl Subscriptions {
             match (state, nack) {
                 (TokenState::Held, None) => queue.acknowledge(stored, id)?,
                 (TokenState::Held, Some(nack)) => queue.nack(stored, worker, id, nack)?,
-                (TokenState::Finished, None) => {}
+                // An exchange whose write has failed may have finished it.
+                (TokenState::Finished, None) => queue.store(stored)?,
                 _ => return Err(not_held(stored, token, state)),
             }
             return Ok(Reply::Done);

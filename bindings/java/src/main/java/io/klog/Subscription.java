@@ -79,7 +79,6 @@ public final class Subscription implements Iterable<Message>, AutoCloseable {
         return reader.message;
     }
 
-    /** Repeats a receive until it succeeds, or until the end, the deadline or the stop. */
     /** Acknowledges a worker's job. Returns its next one, or null if none can start at once. */
     Message ackAndReceive(Message job) {
         Frame frame = Frame.take();
@@ -93,6 +92,7 @@ public final class Subscription implements Iterable<Message>, AutoCloseable {
         }
     }
 
+    /** Repeats a receive until it succeeds, or until the end, the deadline or the stop. */
     private void await(StoreCall reader, Deadline deadline, CancelToken stop) throws InterruptedException {
         store.events.await(records, turn, stop, deadline, reader, (status, frame) -> {
             // Any other timeout means that the owner does not answer, which must not look like the end.

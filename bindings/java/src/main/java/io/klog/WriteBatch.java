@@ -105,7 +105,7 @@ public final class WriteBatch implements AutoCloseable {
         Frame frame = Frame.take();
         try {
             int status = Library.calls().writeBatchResult(handle.id, item, frame.out(Layout.APPEND_RESULT_SIZE), frame.error());
-            return KlogLog.appended(status, frame);
+            return LogAppends.result(status, frame);
         } finally {
             frame.give();
         }
