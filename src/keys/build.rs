@@ -1,18 +1,23 @@
-//! Builds runs, from the records of a log or from other runs. It takes no lock, and changes no index.
+//! Builds runs, from the records of a log or from other runs. It does not lock or change the state of an index.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
+
 use super::follow::{Follower, Lane};
+use super::gaps::{self, GAP_ENTRIES_MIN, Gaps, STORED_GAPS_MAX};
 use super::merge::Merged;
 use super::range::Span;
 use super::run::Run;
+use super::walk::Walk;
 use super::write::RunWriter;
 use super::{Fault, Outcome, has_all_records, proof};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::key_index::{Footer, Locator, Proof, offset_of};
+use crate::format::key_index::{Footer, Gap, Locator, Proof, offset_of, stem_of};
 use crate::log_table::SpareCursors;
-use crate::types::Offset;
+use crate::types::{Offset, to_usize};
 
 /// The memory in which entries are sorted.
 const SORT_BYTES: usize = 6 << 20;
@@ -27,6 +32,8 @@ pub(super) struct Builder<'a> {
     pub(super) cursors: &'a SpareCursors,
     /// Whether a run may be kept in memory if its file cannot be written.
     pub(super) may_use_memory: bool,
+    /// Where scans have found gaps. The next run takes these.
+    pub(super) found_gaps: &'a Mutex<BTreeSet<Vec<u8>>>,
     /// Runs between the steps of the work, and can end it.
     pub(super) between: &'a dyn Fn() -> Result<()>,
 }
@@ -79,7 +86,7 @@ impl Builder<'_> {
             if base >= until {
                 return Ok(());
             }
-            let Some(run) = self.read_log(base)? else {
+            let Some(run) = self.read_log(runs, base)? else {
                 return Ok(());
             };
             runs.push(Arc::new(run));
@@ -90,8 +97,8 @@ impl Builder<'_> {
         }
     }
 
-    /// Builds one run of the records from `base` on.
-    fn read_log(&self, base: Offset) -> Outcome<Option<Run>> {
+    /// Builds one run of the records from `base` on, which follows the `earlier` ones.
+    fn read_log(&self, earlier: &[Arc<Run>], base: Offset) -> Outcome<Option<Run>> {
         let log = &self.lane.log;
         let limit = self.limit();
         if base >= limit {
@@ -124,13 +131,75 @@ impl Builder<'_> {
         entries.sort_unstable_by(|a, b| sort_key(a).cmp(sort_key(b)));
         let offsets = base..boundary.offset;
         let proof = proof::of(log, &segments, &offsets)?;
-        let footer = self.footer(offsets, proof, follower.has_foreign_keys);
+        let entries: Vec<_> = entries
+            .iter()
+            .map(|entry| (sort_key(entry), entry.locator))
+            .collect();
+        let gaps = self.find_gaps(earlier, &entries)?;
+        let footer = self.footer(offsets, proof, follower.has_foreign_keys, gaps);
         let estimate = sort_keys.len() + entries.len() * Locator::BYTES;
         let run = self.write(&footer, estimate as u64, |writer| {
             let mut all = entries.iter();
-            all.try_for_each(|entry| writer.add(sort_key(entry), entry.locator))
+            all.try_for_each(|(sort_key, locator)| writer.add(sort_key, *locator))
         })?;
         Ok(Some(run))
+    }
+
+    /// The gaps for a run of these sorted `entries`.
+    ///
+    /// A search of all keys would make each run cost as much as the whole index. So it only follows the deleted keys from a few
+    /// starts: the earlier gaps, those that scans have found, and a sample of the new tombstones.
+    fn find_gaps(&self, earlier: &[Arc<Run>], entries: &[(&[u8], Locator)]) -> Outcome<Vec<Gap>> {
+        let mut known = Gaps::of(earlier.last().iter().flat_map(|run| &run.footer.gaps));
+        let mut tombstones = Vec::new();
+        for of_key in entries.chunk_by(|a, b| stem_of(a.0) == stem_of(b.0)) {
+            let (sort_key, latest) = of_key[0];
+            if latest.is_tombstone {
+                tombstones.push(stem_of(sort_key));
+            } else {
+                known.exclude(stem_of(sort_key));
+            }
+        }
+        let mut starts = std::mem::take(&mut *self.found_gaps.lock());
+        starts.extend(known.within(&Span::default()).map(|gap| gap.from.clone()));
+        let stride = (tombstones.len() / STORED_GAPS_MAX).max(to_usize(GAP_ENTRIES_MIN));
+        starts.extend(tombstones.iter().step_by(stride).map(|stem| stem.to_vec()));
+        if starts.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut merged = Merged::new();
+        merged.add((), entries.iter())?;
+        for run in earlier {
+            merged.add((), run.read(Span::default()))?;
+        }
+        // Only tombstones count, because a power cut can undo a rise of the log start offset.
+        let mut walk = Walk::new(merged, &known, Offset::ZERO, None);
+        let mut step_bytes = 0;
+        for start in starts {
+            if !walk.skip_to(&start)? {
+                continue;
+            }
+            while walk
+                .next()?
+                .is_some_and(|latest| latest.locator.is_tombstone)
+            {
+                self.count_step(&mut step_bytes, walk.stem.len())?;
+            }
+        }
+        let stretches = walk.finish().into_iter();
+        Ok(gaps::largest(
+            stretches.map(|stretch| stretch.gap).collect(),
+        ))
+    }
+
+    /// Adds the bytes of a key to those of the present step, and ends that when it is full.
+    fn count_step(&self, step_bytes: &mut usize, key_bytes: usize) -> Result<()> {
+        *step_bytes += key_bytes;
+        if *step_bytes < KEY_BYTES_PER_STEP {
+            return Ok(());
+        }
+        *step_bytes = 0;
+        (self.between)()
     }
 
     /// Builds one run from consecutive ones.
@@ -150,7 +219,8 @@ impl Builder<'_> {
         let has_foreign_keys = runs
             .iter()
             .any(|run| run.footer.partitioned_by != self.lane.count);
-        let footer = self.footer(offsets, proof, has_foreign_keys);
+        let gaps = runs.last().map(|last| last.footer.gaps.clone());
+        let footer = self.footer(offsets, proof, has_foreign_keys, gaps.unwrap_or_default());
         let start = log.version().start;
         let estimate = runs.iter().map(|run| run.bytes()).sum();
         let merged = self.write(&footer, estimate, |writer| {
@@ -163,12 +233,8 @@ impl Builder<'_> {
                 if offset_of(&head.sort_key) >= start {
                     writer.add(&head.sort_key, head.locator)?;
                 }
-                step_bytes += head.sort_key.len();
+                self.count_step(&mut step_bytes, head.sort_key.len())?;
                 merged.advance()?;
-                if step_bytes >= KEY_BYTES_PER_STEP {
-                    step_bytes = 0;
-                    (self.between)()?;
-                }
             }
             Ok(())
         })?;
@@ -178,13 +244,20 @@ impl Builder<'_> {
         Ok(merged)
     }
 
-    fn footer(&self, offsets: Range<Offset>, proof: Proof, has_foreign_keys: bool) -> Footer {
+    fn footer(
+        &self,
+        offsets: Range<Offset>,
+        proof: Proof,
+        has_foreign_keys: bool,
+        gaps: Vec<Gap>,
+    ) -> Footer {
         Footer {
             offsets,
             has_all_records: has_all_records(&self.lane.log),
             partitioned_by: if has_foreign_keys { 0 } else { self.lane.count },
             proof,
             sections: Vec::new(),
+            gaps,
         }
     }
 

@@ -1,11 +1,15 @@
 //! Finds the entries that answer a get, a scan or a read of one key. Nothing here reads a record.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::sync::Arc;
 
+use super::gaps::Gaps;
 use super::merge::{Merged, Sorted};
 use super::range::{Span, after_stem};
 use super::run::Run;
 use super::state::{Runs, State};
+use super::walk::{Stretch, Walk};
 use super::{KeyIndex, Outcome};
 use crate::format::key_index::filter::KeyHash;
 use crate::format::key_index::{Locator, RunId, offset_of, stem_of};
@@ -17,12 +21,15 @@ use crate::types::{Offset, TimestampMs};
 pub(crate) struct Visible<'a> {
     /// For a lane, the offset from which it does not see records. That is at least the durable offset, which only rises.
     pub(crate) end: &'a dyn Fn(usize) -> Offset,
+    /// For a lane, the lowest `end` of any caller from now on.
+    pub(crate) seen_by_all: &'a dyn Fn(usize) -> Offset,
     pub(crate) is_expired: &'a dyn Fn(TimestampMs) -> bool,
 }
 
 impl Visible<'_> {
     pub(crate) const ALL: Self = Self {
         end: &|_| Offset::MAX,
+        seen_by_all: &|_| Offset::MAX,
         is_expired: &|_| false,
     };
 }
@@ -132,19 +139,6 @@ impl Snapshot {
         Self::new(lane, state, entries.into_iter().rev())
     }
 
-    /// For [`KeyIndex::visit_latest`]. If the tail has more than `keys_max` keys in `span`, that is shortened.
-    fn for_scan(lane: usize, state: &State, span: &mut Span, end: Offset, keys_max: usize) -> Self {
-        let mut previous = &[][..];
-        let mut latest = in_tail(state, span, end).filter(|(sort_key, _)| {
-            std::mem::replace(&mut previous, stem_of(sort_key)) != previous
-        });
-        let snapshot = Self::new(lane, state, latest.by_ref().take(keys_max));
-        if let Some((sort_key, _)) = latest.next() {
-            span.end_by(stem_of(sort_key).to_vec());
-        }
-        snapshot
-    }
-
     fn origin_of(&self, run: &Run) -> Origin {
         Origin {
             run: Some(run.id()),
@@ -223,7 +217,135 @@ impl Snapshot {
     }
 }
 
+/// What a scan takes from the state of a lane.
+struct ScanSnapshot {
+    entries: Snapshot,
+    gaps: Gaps,
+    tail_id: Arc<()>,
+}
+
+impl ScanSnapshot {
+    /// If the lane has more than `keys_max` gaps in `span`, or keys in its tail, that is shortened.
+    fn new(
+        lane: usize,
+        state: &State,
+        span: &mut Span,
+        end: Offset,
+        keys_max: usize,
+        skips_gaps: bool,
+    ) -> Self {
+        let whole = span.clone();
+        let mut gaps = state.gaps.within(&whole).take_while(|_| skips_gaps);
+        let copied = Gaps::of(gaps.by_ref().take(keys_max));
+        if let Some(gap) = gaps.next() {
+            span.end_by(gap.from.clone());
+        }
+        let whole = span.clone();
+        let tail: &mut dyn Iterator<Item = _> = if skips_gaps {
+            &mut state.tail_outside_gaps(&whole)
+        } else {
+            &mut in_tail(state, &whole, Offset::MAX)
+        };
+        let mut previous = &[][..];
+        let mut latest = tail.filter(|(sort_key, _)| {
+            offset_of(sort_key) < end
+                && std::mem::replace(&mut previous, stem_of(sort_key)) != previous
+        });
+        let entries = Snapshot::new(lane, state, latest.by_ref().take(keys_max));
+        if let Some((sort_key, _)) = latest.next() {
+            span.end_by(stem_of(sort_key).to_vec());
+        }
+        Self {
+            entries,
+            gaps: copied,
+            tail_id: Arc::clone(&state.tail_id),
+        }
+    }
+
+    fn walk<'a>(&'a self, span: &'a Span) -> Outcome<Walk<'a, Origin>> {
+        let Snapshot { origin, runs, tail } = &self.entries;
+        let mut merged = Merged::new();
+        merged.add(*origin, tail.iter())?;
+        for run in runs.iter() {
+            merged.add(self.entries.origin_of(run), run.read(span.clone()))?;
+        }
+        Ok(Walk::new(
+            merged,
+            &self.gaps,
+            origin.version.start,
+            span.below.as_deref(),
+        ))
+    }
+}
+
+/// Passes the stem and the latest entry of each key that is present in the `walks`, one for each lane, until `visit` returns false.
+/// Returns the sort key after that key.
+fn visit_walks(
+    walks: &mut [Walk<'_, Origin>],
+    visible: Visible<'_>,
+    mut visit: impl FnMut(&[u8], &Hit) -> Outcome<bool>,
+) -> Outcome<Option<Vec<u8>>> {
+    // For each lane that has another key, its stem is in the heap and its entry in the list.
+    let mut stems = BinaryHeap::new();
+    let mut hits = vec![None; walks.len()];
+    // The lanes that have the present key, each with a copy of its stem.
+    let mut holders: Vec<_> = (0..walks.len()).map(|lane| (Vec::new(), lane)).collect();
+    loop {
+        for (mut stem, lane) in holders.drain(..) {
+            if let Some(latest) = walks[lane].next()? {
+                hits[lane] = Some(Hit {
+                    offset: latest.offset,
+                    locator: latest.locator,
+                    origin: latest.tag,
+                });
+                stem.clone_from(&walks[lane].stem);
+                stems.push(Reverse((stem, lane)));
+            }
+        }
+        while let Some(Reverse((stem, _))) = stems.peek()
+            && holders.first().is_none_or(|(first, _)| first == stem)
+        {
+            holders.extend(stems.pop().map(|holder| holder.0));
+        }
+        let Some((stem, _)) = holders.first() else {
+            return Ok(None);
+        };
+        let latest = holders.iter().filter_map(|(_, lane)| hits[*lane]);
+        if let Some(hit) = latest
+            .max_by_key(Hit::rank)
+            .filter(|hit| hit.is_present(visible))
+            && !visit(stem, &hit)?
+        {
+            return Ok(Some(after_stem(stem)));
+        }
+    }
+}
+
 impl KeyIndex {
+    /// Returns a snapshot of each lane, and shortens `span` to what they all cover.
+    fn snapshots_for_scan(
+        &self,
+        span: &mut Span,
+        keys_max: usize,
+        visible: Visible<'_>,
+        skips_gaps: bool,
+    ) -> Outcome<Vec<ScanSnapshot>> {
+        let mut snapshots = Vec::with_capacity(self.partitions.len());
+        for (lane, partition) in self.partitions.iter().enumerate() {
+            let state = partition.current()?;
+            if skips_gaps && state.has_foreign_keys() {
+                // A tombstone may then hide a value in another lane, so no tombstone can be skipped.
+                drop(state);
+                return self.snapshots_for_scan(span, keys_max, visible, false);
+            }
+            let end = (visible.end)(lane);
+            snapshots.push(ScanSnapshot::new(
+                lane, &state, span, end, keys_max, skips_gaps,
+            ));
+        }
+        Ok(snapshots)
+    }
+
     /// Passes the stem and the latest entry of each key in `span` that is present, in order, until `visit` returns false. Copies at
     /// most `keys_max` keys of each tail. Returns the sort key from which the span remains to be visited because of that.
     pub(super) fn visit_latest(
@@ -231,60 +353,23 @@ impl KeyIndex {
         span: &Span,
         keys_max: usize,
         visible: Visible<'_>,
-        mut visit: impl FnMut(&[u8], &Hit) -> Outcome<bool>,
+        visit: impl FnMut(&[u8], &Hit) -> Outcome<bool>,
     ) -> Outcome<Option<Vec<u8>>> {
         let mut covered = span.clone();
-        let mut snapshots = Vec::with_capacity(self.partitions.len());
-        for (lane, partition) in self.partitions.iter().enumerate() {
-            let state = partition.current()?;
-            let end = (visible.end)(lane);
-            snapshots.push(Snapshot::for_scan(
-                lane,
-                &state,
-                &mut covered,
-                end,
-                keys_max,
-            ));
-        }
-        let mut merged = Merged::new();
-        for snapshot in &snapshots {
-            merged.add(snapshot.origin, snapshot.tail.iter())?;
-            for run in snapshot.runs.iter() {
-                merged.add(snapshot.origin_of(run), run.read(covered.clone()))?;
+        let snapshots = self.snapshots_for_scan(&mut covered, keys_max, visible, true)?;
+        let walks = snapshots.iter().map(|snapshot| snapshot.walk(&covered));
+        let mut walks = walks.collect::<Outcome<Vec<_>>>()?;
+        let stopped = visit_walks(&mut walks, visible, visit)?;
+        for (lane, walk) in walks.into_iter().enumerate() {
+            let new = walk.finish().into_iter().filter(Stretch::saves_reads);
+            let gaps: Vec<_> = new.map(|stretch| stretch.gap).collect();
+            if !gaps.is_empty() {
+                let seen_by_all = (visible.seen_by_all)(lane);
+                self.partitions[lane].add_gaps(gaps, &snapshots[lane].tail_id, seen_by_all);
             }
         }
-        let mut stem = Vec::new();
-        // The latest entry of the present key in each lane that has one.
-        let mut latest: Vec<Hit> = Vec::new();
-        while let Some(first) = merged
-            .peek()
-            .filter(|head| !covered.ends_before(&head.sort_key))
-        {
-            stem.clear();
-            stem.extend_from_slice(stem_of(&first.sort_key));
-            latest.clear();
-            while let Some(head) = merged.peek().filter(|head| stem_of(&head.sort_key) == stem) {
-                let hit = Hit {
-                    offset: offset_of(&head.sort_key),
-                    locator: head.locator,
-                    origin: head.tag,
-                };
-                if hit.offset >= hit.origin.version.start
-                    && latest.iter().all(|later| later.lane() != hit.lane())
-                {
-                    latest.push(hit);
-                }
-                merged.advance()?;
-            }
-            let hit = latest.iter().max_by_key(|hit| hit.rank());
-            if let Some(hit) = hit.filter(|hit| hit.is_present(visible))
-                && !visit(&stem, hit)?
-            {
-                return Ok(Some(after_stem(&stem)));
-            }
-        }
-        Ok(covered
+        Ok(stopped.or(covered
             .below
-            .filter(|below| span.below.as_ref() != Some(below)))
+            .filter(|below| span.below.as_ref() != Some(below))))
     }
 }

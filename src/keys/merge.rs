@@ -7,18 +7,29 @@ use std::collections::binary_heap::PeekMut;
 use super::Outcome;
 use crate::format::key_index::Locator;
 
+/// A skip reads so many entries of a source before it seeks, because a seek in a run reads a block again.
+const STEPS_BEFORE_SEEK: u64 = 16;
+
 /// Entries in ascending order of their sort keys.
 pub(super) trait Sorted {
     /// Writes the next sort key, and returns its locator. It is not called again after `None`.
     fn next(&mut self, sort_key: &mut Vec<u8>) -> Outcome<Option<Locator>>;
+
+    /// Continues at `sort_key`, which is above the last one that it has returned.
+    fn seek(&mut self, sort_key: &[u8]);
 }
 
-impl Sorted for std::slice::Iter<'_, (Vec<u8>, Locator)> {
+impl<K: AsRef<[u8]>> Sorted for std::slice::Iter<'_, (K, Locator)> {
     fn next(&mut self, sort_key: &mut Vec<u8>) -> Outcome<Option<Locator>> {
         Ok(Iterator::next(self).map(|(next, locator)| {
-            sort_key.clone_from(next);
+            next.as_ref().clone_into(sort_key);
             *locator
         }))
+    }
+
+    fn seek(&mut self, sort_key: &[u8]) {
+        let rest = self.as_slice();
+        *self = rest[rest.partition_point(|(key, _)| key.as_ref() < sort_key)..].iter();
     }
 }
 
@@ -29,6 +40,14 @@ pub(super) struct Head<'a, T> {
     /// What the source was added with.
     pub(super) tag: T,
     rest: Box<dyn Sorted + 'a>,
+}
+
+impl<T> Head<'_, T> {
+    /// Returns false at the end of the source.
+    fn advance(&mut self) -> Outcome<bool> {
+        let next = self.rest.next(&mut self.sort_key)?;
+        Ok(next.inspect(|locator| self.locator = *locator).is_some())
+    }
 }
 
 /// The lowest sort key is the greatest, so that it is the top of a heap.
@@ -77,13 +96,33 @@ impl<'a, T> Merged<'a, T> {
     }
 
     pub(super) fn advance(&mut self) -> Outcome<()> {
-        if let Some(mut top) = self.0.peek_mut() {
-            let head = &mut *top;
-            match head.rest.next(&mut head.sort_key)? {
-                Some(locator) => head.locator = locator,
-                None => drop(PeekMut::pop(top)),
-            }
+        if let Some(mut top) = self.0.peek_mut()
+            && !top.advance()?
+        {
+            PeekMut::pop(top);
         }
         Ok(())
+    }
+
+    /// Moves past the entries before `sort_key`. Returns their number, unless they were too many to read.
+    pub(super) fn skip_to(&mut self, sort_key: &[u8]) -> Outcome<Option<u64>> {
+        let mut passed = Some(0);
+        while let Some(mut top) = self.0.peek_mut().filter(|top| *top.sort_key < *sort_key) {
+            let mut steps = 0;
+            let mut has_entry = true;
+            while has_entry && *top.sort_key < *sort_key {
+                if steps == STEPS_BEFORE_SEEK {
+                    top.rest.seek(sort_key);
+                    passed = None;
+                }
+                has_entry = top.advance()?;
+                steps += 1;
+            }
+            passed = passed.map(|passed| passed + steps);
+            if !has_entry {
+                PeekMut::pop(top);
+            }
+        }
+        Ok(passed)
     }
 }

@@ -6,6 +6,7 @@ mod build;
 mod content;
 mod fetch;
 mod follow;
+mod gaps;
 mod lookup;
 mod merge;
 mod partition;
@@ -15,6 +16,7 @@ mod reader;
 mod run;
 mod state;
 mod upkeep;
+mod walk;
 mod write;
 
 use std::collections::BTreeSet;
@@ -45,6 +47,8 @@ pub(crate) const TAIL_BYTES: u64 = 2 << 20;
 const TAIL_SHARES_MAX: u64 = 16;
 /// How often a call starts again without progress, because a log has changed or a new run was unusable.
 const ATTEMPTS_MAX: usize = 20;
+/// A round of a scan copies up to so many keys of a tail, under the lock of its partition.
+const TAIL_KEYS_MAX: usize = 4096;
 /// What a record counts for in a page, beside its own bytes.
 const RECORD_OVERHEAD_BYTES: usize = 64;
 
@@ -238,11 +242,12 @@ impl KeyIndex {
         let mut rest = Span::of(range);
         let mut page = Filling::new(size);
         let mut is_full = false;
+        // It doubles with each round, so that a tail full of tombstones takes few.
+        let mut keys_max = size.records.clamp(64, TAIL_KEYS_MAX) + 1;
         while !is_full {
             let resume = self.retrying(|| {
                 let count = page.records.len();
                 let span = rest.clone();
-                let keys_max = page.left.records.clamp(64, 4096) + 1;
                 let visited = self.visit_latest(&span, keys_max, visible, |stem, hit| {
                     is_full = !page.add(self, &key_of(stem), hit)?;
                     if !is_full {
@@ -262,6 +267,7 @@ impl KeyIndex {
                 Some(from) => rest.from = from,
                 None => break,
             }
+            keys_max = (2 * keys_max).min(TAIL_KEYS_MAX + 1);
         }
         Ok(page.finish(!is_full))
     }

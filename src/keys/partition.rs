@@ -11,13 +11,15 @@ use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard, RwLockW
 
 use super::build::Builder;
 use super::follow::Lane;
+use super::gaps::STORED_GAPS_MAX;
 use super::run::Run;
 use super::state::State;
 use super::{Fault, Outcome};
 use crate::error::Result;
-use crate::format::key_index::RunId;
+use crate::format::key_index::{Gap, RunId};
 use crate::log::Version;
 use crate::log_table::SpareCursors;
+use crate::types::Offset;
 
 /// A lookup builds runs itself at so many times the backlog at which the upkeep does.
 const LAG_MAX: u64 = 4;
@@ -33,6 +35,8 @@ pub(super) struct Partition {
     rejected: Mutex<BTreeSet<RunId>>,
     /// Held while stale runs are rebuilt, and taken before the state.
     pub(super) rebuilding: Mutex<()>,
+    /// The starts of the gaps that scans have found since the last run was built. A leaf lock.
+    found_gaps: Mutex<BTreeSet<Vec<u8>>>,
     is_looked_up: AtomicBool,
     /// After a failure the upkeep leaves it alone until this time on the monotonic clock.
     pub(super) rests_until_ms: AtomicI64,
@@ -47,6 +51,7 @@ impl Partition {
             state: RwLock::default(),
             rejected: Mutex::default(),
             rebuilding: Mutex::default(),
+            found_gaps: Mutex::default(),
             is_looked_up: false.into(),
             rests_until_ms: i64::MIN.into(),
         }
@@ -61,7 +66,26 @@ impl Partition {
             lane: &self.lane,
             cursors: &self.cursors,
             may_use_memory: self.is_looked_up(),
+            found_gaps: &self.found_gaps,
             between,
+        }
+    }
+
+    /// Keeps the gaps that a scan has found, unless the tail has started again since its snapshot.
+    pub(super) fn add_gaps(&self, gaps: Vec<Gap>, tail_id: &Arc<()>, seen_by_all: Offset) {
+        let mut slot = self.state.write();
+        let Some(state) = slot
+            .as_mut()
+            .filter(|state| Arc::ptr_eq(&state.tail_id, tail_id))
+        else {
+            return;
+        };
+        let mut found = self.found_gaps.lock();
+        for gap in gaps {
+            if found.len() < STORED_GAPS_MAX {
+                found.insert(gap.from.clone());
+            }
+            state.add_gap(gap, seen_by_all);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Ranges of keys, as callers state them and as the index compares them.
 
-use crate::format::key_index::{put_offset, put_prefix, put_stem};
+use crate::format::key_index::{Gap, put_offset, put_prefix, put_stem};
 use crate::types::Offset;
 
 /// Selects the keys that match every field. Keys compare as unsigned bytes, and the default selects all.
@@ -48,7 +48,16 @@ pub(super) fn stem(key: &[u8]) -> Vec<u8> {
 
 /// Sorts after the entries with this stem, and before those of any later key.
 pub(super) fn after_stem(stem: &[u8]) -> Vec<u8> {
-    [stem, &[0xff]].concat()
+    let mut out = Vec::with_capacity(stem.len() + 1);
+    set_after_stem(&mut out, stem);
+    out
+}
+
+/// As [`after_stem`], into an existing buffer.
+pub(super) fn set_after_stem(out: &mut Vec<u8>, stem: &[u8]) {
+    out.clear();
+    out.extend_from_slice(stem);
+    out.push(0xff);
 }
 
 /// The lowest byte string above `sort_key`.
@@ -85,6 +94,13 @@ impl Span {
         Self {
             from: stem.to_vec(),
             below: Some(below),
+        }
+    }
+
+    pub(super) fn of_gap(gap: &Gap) -> Self {
+        Self {
+            from: gap.from.clone(),
+            below: Some(gap.below.clone()),
         }
     }
 

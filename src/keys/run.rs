@@ -280,4 +280,10 @@ impl Sorted for RunReader<'_> {
         sort_key.extend_from_slice(blocks.key());
         Ok(Some(*blocks.value()))
     }
+
+    fn seek(&mut self, sort_key: &[u8]) {
+        sort_key.clone_into(&mut self.span.from);
+        self.blocks = None;
+        self.read_ahead = 0;
+    }
 }

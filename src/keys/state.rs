@@ -1,14 +1,17 @@
 //! The index of one log at one moment: its runs, and a tail in memory for the records after them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
 use super::build::end_of;
 use super::follow::{Follower, Lane};
+use super::gaps::Gaps;
+use super::range::Span;
 use super::run::Run;
 use super::{Fault, has_all_records, proof};
 use crate::error::Result;
-use crate::format::key_index::{Locator, RunId};
+use crate::format::key_index::{Gap, Locator, RunId, offset_of, stem_of};
 use crate::log::{Log, Version};
 use crate::log_table::SpareCursors;
 use crate::types::Offset;
@@ -24,6 +27,11 @@ pub(super) struct State {
     /// An entry for every record from the end of the runs to the position of the follower, by sort key.
     pub(super) tail: BTreeMap<Vec<u8>, Locator>,
     pub(super) follower: Follower,
+    /// No lookup finds a key in these, whichever records it sees. They start as those of the last run. Each value that joins the
+    /// tail is excluded, and scans add more.
+    pub(super) gaps: Gaps,
+    /// Replaced whenever the tail starts again.
+    pub(super) tail_id: Arc<()>,
     /// That of the log when the runs were last checked against it.
     pub(super) version: Version,
     has_foreign_runs: bool,
@@ -65,6 +73,8 @@ impl State {
             runs: Runs::default(),
             tail: BTreeMap::new(),
             follower: Follower::new(version.start),
+            gaps: Gaps::default(),
+            tail_id: Arc::default(),
             version,
             has_foreign_runs: false,
             stuck_backlog: 0,
@@ -103,6 +113,45 @@ impl State {
     pub(super) fn restart_tail(&mut self) {
         self.tail.clear();
         self.follower = Follower::new(self.runs_end());
+        self.gaps = Gaps::of(self.runs.last().iter().flat_map(|run| &run.footer.gaps));
+        self.tail_id = Arc::default();
+    }
+
+    /// The entries of the tail in `span`, except for those in gaps.
+    pub(super) fn tail_outside_gaps<'a>(
+        &'a self,
+        span: &'a Span,
+    ) -> impl Iterator<Item = (&'a Vec<u8>, &'a Locator)> {
+        let from = |from: &[u8]| self.tail.range::<[u8], _>((Included(from), Unbounded));
+        let mut entries = from(&span.from);
+        std::iter::from_fn(move || {
+            loop {
+                let entry = entries.next().filter(|entry| !span.ends_before(entry.0))?;
+                match self.gaps.holding(entry.0) {
+                    Some(gap) => entries = from(&gap.below),
+                    None => return Some(entry),
+                }
+            }
+        })
+    }
+
+    /// Adds a gap that a scan has found since the tail has started. It excludes the keys that have got a value meanwhile, and
+    /// those whose tombstone is not below `seen_by_all`.
+    pub(super) fn add_gap(&mut self, gap: Gap, seen_by_all: Offset) {
+        let span = Span::of_gap(&gap);
+        let mut previous = &[][..];
+        let excluded: Vec<_> = self
+            .tail_outside_gaps(&span)
+            .filter(|(sort_key, locator)| {
+                let is_latest = std::mem::replace(&mut previous, stem_of(sort_key)) != previous;
+                is_latest && (!locator.is_tombstone || offset_of(sort_key) >= seen_by_all)
+            })
+            .map(|(sort_key, _)| stem_of(sort_key).to_vec())
+            .collect();
+        self.gaps.insert(gap);
+        for stem in excluded {
+            self.gaps.exclude(&stem);
+        }
     }
 
     /// Whether offsets may now stand for other records than those that it has indexed.
@@ -148,11 +197,21 @@ impl State {
     /// Reads the tail up to the present log end offset.
     pub(super) fn read_tail(&mut self, lane: &Lane, cursors: &SpareCursors) -> Result<()> {
         let end = lane.log.end_offset();
-        let Self { tail, follower, .. } = self;
+        let Self {
+            tail,
+            follower,
+            gaps,
+            ..
+        } = self;
         if follower.position >= end {
             return Ok(());
         }
-        let mut put = |sort_key: &[u8], locator| _ = tail.insert(sort_key.to_vec(), locator);
+        let mut put = |sort_key: &[u8], locator: Locator| {
+            if !locator.is_tombstone {
+                gaps.exclude(stem_of(sort_key));
+            }
+            tail.insert(sort_key.to_vec(), locator);
+        };
         cursors.with(&lane.log, follower.position, |cursor| {
             while follower.step(lane, cursor, end, &mut put)? {}
             Ok(())

@@ -18,7 +18,7 @@ use crate::setup::*;
 type Files = Vec<(PathBuf, Vec<u8>)>;
 
 /// A machine on which an index gets a file for every 20 KB.
-fn machine(disk: SimFs) -> Sim {
+pub(crate) fn machine(disk: SimFs) -> Sim {
     let mut sim = Sim::new().with_disk(disk);
     sim.machine.set_index_tail_bytes(20_000);
     sim

@@ -15,6 +15,7 @@ mod support;
 mod compaction;
 mod costs;
 mod dead_jobs;
+mod deleted_keys;
 mod endurance;
 mod exchanges;
 mod expiry;

@@ -7,8 +7,9 @@ use crate::format::varint::{read_varlong, write_varlong};
 use crate::types::Offset;
 
 const MAGIC: &[u8] = b"klogkeys";
-/// A file of another version is rebuilt.
-const VERSION: u32 = 1;
+/// A file of any other version is rebuilt. A run without gaps has the first version, so that klog 0.5.0 can use it.
+const VERSION_WITHOUT_GAPS: u32 = 1;
+const VERSION_WITH_GAPS: u32 = 2;
 /// The length of the footer, the version and the magic.
 pub(crate) const TRAILER_BYTES: usize = 16;
 /// In every format, so many bytes of a batch include its offset, its length and its checksum.
@@ -24,6 +25,17 @@ pub(crate) struct Footer {
     pub(crate) proof: Proof,
     /// In the order of their keys. None is empty.
     pub(crate) sections: Vec<Section>,
+    /// In order. They hold for all records of the log below the end of the run, including those of earlier runs.
+    pub(crate) gaps: Vec<Gap>,
+}
+
+/// A range of sort keys in which every key is deleted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Gap {
+    pub(crate) from: Vec<u8>,
+    pub(crate) below: Vec<u8>,
+    /// An estimate of the entries in it, which decides whether it is worth storing.
+    pub(crate) entries: u64,
 }
 
 /// What a log looked like when a run was built from it.
@@ -106,15 +118,27 @@ impl Footer {
             put_number(out, section.table.len());
             put_number(out, section.filter.len());
         }
+        let mut version = VERSION_WITHOUT_GAPS;
+        if !self.gaps.is_empty() {
+            version = VERSION_WITH_GAPS;
+            put_number(out, self.gaps.len());
+            for gap in &self.gaps {
+                put_bytes(out, &gap.from);
+                put_bytes(out, &gap.below);
+                put_number(out, gap.entries);
+            }
+        }
         let len = u32::try_from(out.len() - start).unwrap_or(u32::MAX);
         out.extend(len.to_be_bytes());
-        out.extend(VERSION.to_be_bytes());
+        out.extend(version.to_be_bytes());
         out.extend_from_slice(MAGIC);
     }
 
-    /// The length of the footer before a `trailer`, if that is one of this version.
+    /// The length of the footer before a `trailer`, if that is of a known version.
     pub(crate) fn len_before(trailer: &[u8]) -> Option<usize> {
-        let is_known = trailer.ends_with(MAGIC) && u32_at(trailer, 4) == Some(VERSION);
+        let version = u32_at(trailer, 4)?;
+        let is_known =
+            trailer.ends_with(MAGIC) && matches!(version, VERSION_WITHOUT_GAPS | VERSION_WITH_GAPS);
         Some(u32_at(trailer, 0).filter(|_| is_known)? as usize)
     }
 
@@ -150,8 +174,21 @@ impl Footer {
                     filter: next_range(fields.number()?)?,
                 })
             })?,
+            gaps: if fields.0.is_empty() {
+                Vec::new()
+            } else {
+                fields.list(|fields| {
+                    Some(Gap {
+                        from: fields.bytes()?,
+                        below: fields.bytes()?,
+                        entries: fields.number()?,
+                    })
+                })?
+            },
         };
         let is_whole = fields.0.is_empty() && end == position && !footer.offsets.is_empty();
-        is_whole.then_some(footer)
+        let bounds = footer.gaps.iter().flat_map(|gap| [&gap.from, &gap.below]);
+        let is_ordered = bounds.is_sorted_by(|a, b| a < b);
+        (is_whole && is_ordered).then_some(footer)
     }
 }

@@ -12,7 +12,9 @@ use std::ffi::OsStr;
 use super::bytes::{i64_at, u32_at};
 use crate::types::{Offset, TimestampMs};
 
-pub(crate) use footer::{BATCH_HEAD_BYTES, Footer, Proof, Section, SegmentSize, TRAILER_BYTES};
+pub(crate) use footer::{
+    BATCH_HEAD_BYTES, Footer, Gap, Proof, Section, SegmentSize, TRAILER_BYTES,
+};
 
 /// The subdirectory of a partition.
 pub(crate) const DIR: &str = "klog-keys";

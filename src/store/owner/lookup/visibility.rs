@@ -52,6 +52,13 @@ impl<'a> Visibility<'a> {
         };
         look(Visible {
             end: &end,
+            seen_by_all: &|log_index| {
+                if self.topic.first_log().is_followed() {
+                    Offset::MAX
+                } else {
+                    self.topic.returned_below(log_index)
+                }
+            },
             is_expired: &|time: TimestampMs| self.max_age.has_passed(Some(time.0)),
         })
     }

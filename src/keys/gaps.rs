@@ -1,0 +1,87 @@
+//! The *gaps* of a partition: ranges in which every key is deleted, so that a scan can skip their entries.
+//!
+//! The tombstones themselves stay in the index, because gets and conditions need their offsets.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+
+use super::range::{Span, after_stem};
+use crate::format::key_index::Gap;
+
+/// Fewer entries are as cheap to read as to skip.
+pub(super) const GAP_ENTRIES_MIN: u64 = 32;
+/// A run stores only its largest gaps, because a load reads all footers and the next run checks each gap again.
+pub(super) const STORED_GAPS_MAX: usize = 256;
+const STORED_GAP_BYTES_MAX: usize = 32 << 10;
+
+/// Gaps that do not overlap, by their start. Each covers either all entries of a key or none.
+#[derive(Clone, Default)]
+pub(super) struct Gaps(BTreeMap<Vec<u8>, Gap>);
+
+impl Gaps {
+    pub(super) fn of<'a>(gaps: impl IntoIterator<Item = &'a Gap>) -> Self {
+        let by_start = gaps.into_iter().map(|gap| (gap.from.clone(), gap.clone()));
+        Self(by_start.collect())
+    }
+
+    pub(super) fn holding(&self, sort_key: &[u8]) -> Option<&Gap> {
+        let mut earlier = self.0.range::<[u8], _>((Unbounded, Included(sort_key)));
+        let (_, gap) = earlier.next_back()?;
+        (*sort_key < *gap.below).then_some(gap)
+    }
+
+    /// The gaps that overlap `span`, in order.
+    pub(super) fn within<'a>(&'a self, span: &'a Span) -> impl Iterator<Item = &'a Gap> {
+        let later = self.0.range::<[u8], _>((Excluded(&*span.from), Unbounded));
+        let first = self.holding(&span.from).into_iter();
+        first
+            .chain(later.map(|(_, gap)| gap))
+            .take_while(|gap| !span.ends_before(&gap.from))
+    }
+
+    /// Adds a gap, and joins it with those that it overlaps.
+    pub(super) fn insert(&mut self, mut gap: Gap) {
+        let span = Span::of_gap(&gap);
+        let overlapped: Vec<_> = self.within(&span).map(|old| old.from.clone()).collect();
+        for old in overlapped.iter().filter_map(|from| self.0.remove(from)) {
+            gap.from = gap.from.min(old.from);
+            gap.below = gap.below.max(old.below);
+            gap.entries = gap.entries.max(old.entries);
+        }
+        self.0.insert(gap.from.clone(), gap);
+    }
+
+    /// Takes a key out of its gap, if it is in one.
+    pub(super) fn exclude(&mut self, stem: &[u8]) {
+        let Some(gap) = self.holding(stem).cloned() else {
+            return;
+        };
+        self.0.remove(&gap.from);
+        // Either part may have nearly all entries, so neither is dropped.
+        let entries = (gap.entries / 2).max(GAP_ENTRIES_MIN);
+        for (from, below) in [(gap.from, stem.to_vec()), (after_stem(stem), gap.below)] {
+            if from < below {
+                let part = Gap {
+                    from,
+                    below,
+                    entries,
+                };
+                self.0.insert(part.from.clone(), part);
+            }
+        }
+    }
+}
+
+/// Those of the `gaps` that a run stores, in order.
+pub(super) fn largest(mut gaps: Vec<Gap>) -> Vec<Gap> {
+    gaps.sort_by_key(|gap| Reverse(gap.entries));
+    let mut bytes_left = STORED_GAP_BYTES_MAX;
+    gaps.retain(|gap| {
+        let left = bytes_left.checked_sub(gap.from.len() + gap.below.len());
+        left.inspect(|left| bytes_left = *left).is_some()
+    });
+    gaps.truncate(STORED_GAPS_MAX);
+    gaps.sort_by(|a, b| a.from.cmp(&b.from));
+    gaps
+}
