@@ -435,15 +435,20 @@ pub fn create_dir_all(fs: &dyn FileSystem, path: &Path) -> Result<()> {
     if exists(fs, path)? {
         return sync_name(fs, path);
     }
-    let parent = path.parent().filter(|p| !p.as_os_str().is_empty());
-    if let Some(parent) = parent {
-        create_dir_all(fs, parent)?;
-    }
-    fs.create_dir(path)?;
+    create_dir_unnamed(fs, path)?;
     match parent_of(path) {
         Some(parent) => fs.sync_dir(parent),
         None => Ok(()),
     }
+}
+
+/// As [`create_dir_all`] for a missing directory, but leaves the sync of its own name to the caller.
+pub(crate) fn create_dir_unnamed(fs: &dyn FileSystem, path: &Path) -> Result<()> {
+    let parent = path.parent().filter(|p| !p.as_os_str().is_empty());
+    if let Some(parent) = parent {
+        create_dir_all(fs, parent)?;
+    }
+    fs.create_dir(path)
 }
 
 /// Replaces a small file so that a power cut leaves the old or the new content, never a mixture: write `NAME.tmp`,

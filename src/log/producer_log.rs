@@ -189,6 +189,11 @@ impl ProducerLog {
         Ok(true)
     }
 
+    /// Whether there are no producers, and the only snapshot is that of the present state.
+    pub(super) fn has_only_empty_snapshot(&self) -> bool {
+        self.producers.is_empty() && self.snapshots.iter().eq([&self.map_end])
+    }
+
     /// The file of the snapshot of the present state, if there is one.
     pub(super) fn current_snapshot(&self) -> Option<PathBuf> {
         let exists = self.snapshots.contains(&self.map_end);

@@ -79,6 +79,54 @@ fn a_short_run_syncs_only_the_topic_that_it_uses() {
     }
 }
 
+#[test]
+fn a_new_store_takes_few_syncs_for_its_first_send() {
+    let sim = Sim::at("/home/data");
+    klog::io::create_dir_all(&sim.fs, Path::new("/home")).unwrap();
+    let first_run = cost_of(&sim.fs, || send_and_close(&sim.start()));
+    assert_eq!(first_run.syncs, 16);
+}
+
+/// Also after a kill at any step of the first run, which the next owner must not take for durable.
+#[test]
+fn a_power_cut_during_the_first_run_loses_nothing_that_has_returned() {
+    let sim = Sim::at("/new/store");
+    sim.fs.record_moments();
+    let process = sim.start();
+    let queue = process.store().topic("t0", Queue).unwrap();
+    let before_declared = sim.fs.take_moments();
+    sim.fs.record_moments();
+    send(&queue, "a");
+    let before_sent = sim.fs.take_moments();
+    sim.fs.record_moments();
+    process.store().close().unwrap();
+    let mut later = sim.fs.take_moments();
+    later.push(sim.fs.clone());
+    let check = |disk: &SimFs, is_declared: bool, allowed: &[&str]| {
+        for seed in 0..6 {
+            let restarted = sim.with_disk(disk.after_power_cut(seed)).start();
+            let store = restarted.store();
+            assert!(!is_declared || topic_status(store, "t0").kind == Some(Queue));
+            let found = texts(&read(&store.topic("t0", Queue).unwrap()));
+            assert!(allowed.contains(&&*found), "{found:?}");
+            store.verify(&soon()).unwrap();
+        }
+    };
+    for (moments, is_declared, allowed, after_next) in [
+        (before_declared, false, &[""][..], &["b"][..]),
+        (before_sent, true, &["", "a"], &["b", "a b"]),
+        (later, true, &["a"], &["a b"]),
+    ] {
+        for moment in moments {
+            check(&moment, is_declared, allowed);
+            let killed = sim.with_disk(moment.after_kill());
+            let next = killed.start();
+            send(&next.store().topic("t0", Queue).unwrap(), "b");
+            check(&killed.fs, true, after_next);
+        }
+    }
+}
+
 /// Such a log ends at its checkpointed recovery point, but that end is not synced.
 #[test]
 fn recovery_syncs_a_truncation_that_a_kill_has_interrupted() {

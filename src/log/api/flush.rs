@@ -130,6 +130,16 @@ impl Log {
         self.sync_properties()
     }
 
+    /// As [`Self::store_properties`]. If the log is new, its first flush stores the content, which saves two syncs. No other thread
+    /// may move or delete a new log meanwhile.
+    pub(crate) fn store_properties_with_first_flush(&self, content: Vec<u8>) -> Result<()> {
+        if !self.flusher.amend_new_properties(&content) {
+            return self.store_properties(content);
+        }
+        self.flush()?;
+        self.sync_properties()
+    }
+
     /// Stores a `klog.properties` that waits for the next flush.
     pub(crate) fn sync_properties(&self) -> Result<()> {
         self.local.health().check()?;

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use super::DirHealth;
 use crate::error::{ErrorKind, Result};
+use crate::format::checkpoint::{self, Offsets};
 use crate::io::{FileSystem, read_file, replace_file, replace_file_unnamed};
 
 /// When a checkpoint file is written.
@@ -59,7 +60,14 @@ impl DirHealth {
                 };
                 state.stored.insert(name, stored);
             }
-            if state.stored[name].as_ref() == Some(&content) {
+            // An empty file also means no entries. Outside a store it is replaced, so that the bytes are those of Kafka.
+            let is_equal = |stored: &Vec<u8>| {
+                *stored == content
+                    || stored.is_empty()
+                        && self.space().is_store()
+                        && content == checkpoint::write(&Offsets::default())
+            };
+            if state.stored[name].as_ref().is_some_and(is_equal) {
                 return Ok(());
             }
         }

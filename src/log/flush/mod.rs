@@ -278,6 +278,23 @@ impl Flusher {
         *self.unsynced_properties.lock() = Some(file);
     }
 
+    /// Gives a new log's `klog.properties` another `content` before its first flush. Returns false if it is too late for that, or
+    /// if the content is shorter, because the file is overwritten in place.
+    pub(super) fn amend_new_properties(&self, content: &[u8]) -> bool {
+        let is_provisional = self
+            .unsynced_properties
+            .lock()
+            .as_ref()
+            .is_some_and(|file| file.is_new);
+        let is_new = is_provisional && self.has_unsynced_entries();
+        let mut unsynced = self.unsynced_properties.lock();
+        let file = unsynced
+            .as_mut()
+            .filter(|file| is_new && file.is_new && file.content.len() <= content.len());
+        file.map(|file| content.clone_into(&mut file.content))
+            .is_some()
+    }
+
     /// Stores the deferred `klog.properties`, if there is one.
     pub(super) fn sync_properties(&self) -> Result<()> {
         let mut unsynced = self.unsynced_properties.lock();

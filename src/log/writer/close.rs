@@ -9,7 +9,7 @@ use crate::log::published::Version;
 use crate::segment::{FileChanges, Segment, sync_if_exists};
 use crate::types::Offset;
 
-/// The state of a log whose files were all durable.
+/// The state of a log whose files were all durable or empty.
 #[derive(Debug)]
 pub(super) struct AtLoad {
     active: Weak<Segment>,
@@ -54,7 +54,10 @@ impl WriterGuard<'_> {
                 Some(path) => sync_if_exists(self.local.fs(), &path)?,
                 None => state.producers.take_snapshot(Durability::Synced)?,
             }
-            self.local.sync_dir()?;
+            // A load that finds no snapshot at all gets the same state, if that is empty.
+            if !is_only_appended || !state.producers.has_only_empty_snapshot() {
+                self.local.sync_dir()?;
+            }
         }
         // The snapshots that the next load would remove, so that it finds nothing to do. This need not be durable.
         let segments = self.published.segments();

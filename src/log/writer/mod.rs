@@ -77,7 +77,7 @@ struct State {
     /// The active segment's share of `segment.jitter.ms` (log.md 2.3).
     roll_jitter_ms: i64,
     sync: SyncState,
-    /// `None` unless all files were durable after the load, and nothing but appends has followed.
+    /// `None` unless all files were durable or empty after the load, and nothing but appends has followed.
     at_load: Option<AtLoad>,
     limits: Limits,
     syncs: fill::Syncs,
@@ -165,7 +165,8 @@ impl Writer {
         loaded: Loaded,
         options: &LoadOptions,
     ) -> Self {
-        let is_durable = options.new_name.is_none() && loaded.files == LoadedFiles::Durable;
+        // The files of a new log are empty, so the sync of their names, which precedes any close, makes them durable.
+        let is_durable = options.new_name.is_some() || loaded.files == LoadedFiles::Durable;
         let writer = Self {
             local: Arc::clone(local),
             published: Arc::clone(published),

@@ -25,13 +25,14 @@ use super::report::Report;
 use super::write_batch::Item;
 use super::write_queue::WriteQueue;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::checkpoint::{Buffered, CLEANER_FILE};
+use crate::format::checkpoint::{Buffered, CLEANER_FILE, HIGH_WATERMARK_FILE};
 use crate::format::marker;
 use crate::format::meta_properties::MetaProperties;
+use crate::format::store_file::FILE as STORE_FILE;
 use crate::format::uuid::Uuid;
 use crate::io::{
-    File, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, exists, read_parsed,
-    remove_file_if_exists,
+    DirEntry, EntryKind, File, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, exists,
+    read_parsed, remove_file_if_exists,
 };
 use crate::log::{DirHealth, Event, EventKind, Log, LogPlace, Outcome, Shutdown, Urgency};
 use crate::types::TopicPartition;
@@ -289,6 +290,9 @@ impl LogDir {
         // Beside a read-only manager, an owner that is starting may remove it first.
         self.was_clean = has_marker && remove_file_if_exists(fs, &marker)?;
         if !self.was_clean {
+            if self.is_new_store(fs)? {
+                return Ok(Shutdown::Unclean);
+            }
             // A killed owner may have removed the marker, or created logs, without syncing the directory.
             return fs.sync_dir(&self.path).map(|()| Shutdown::Unclean);
         }
@@ -298,6 +302,17 @@ impl LogDir {
             let _ = write_marker(fs, &marker, &content).and_then(|file| file.sync());
         })?;
         Ok(Shutdown::Clean)
+    }
+
+    /// Whether this is a store that no owner has used, so that a killed one has left nothing to sync. It has no log, and never had
+    /// a marker: every shutdown makes the high watermark checkpoint durable before that.
+    fn is_new_store(&self, fs: &dyn FileSystem) -> Result<bool> {
+        let is_used = |entry: &DirEntry| {
+            entry.kind == EntryKind::Dir
+                || entry.name == HIGH_WATERMARK_FILE
+                || entry.name == STORE_FILE
+        };
+        Ok(self.health.space().is_store() && !fs.list(&self.path)?.iter().any(is_used))
     }
 
     /// Releases the directory to other managers and processes.

@@ -167,6 +167,9 @@ impl Topics {
             // A failure here fails the move, at the copy's next flush.
             let _ = future.store_properties(content.clone());
         }
+        if self.config().broker.is_for_store {
+            return log.store_properties_with_first_flush(content);
+        }
         log.store_properties(content)
     }
 

@@ -33,7 +33,7 @@ use crate::format::group_notes::MemberId;
 use crate::format::store_file::OWNER_LOCK;
 use crate::io::fork::{forks, watch_forks};
 use crate::io::{
-    Deadline, FileSystem, Holder, Stopwatch, WatchedFs, changes, create_dir_all, thread,
+    Deadline, FileSystem, Holder, Stopwatch, WatchedFs, changes, create_dir_unnamed, thread,
 };
 use crate::manager::read_stored_limit;
 use crate::service::Patience;
@@ -110,10 +110,10 @@ impl Node {
         if let Setting::Limit(limit) = options.max_bytes {
             crate::io::check_limit(&host.dir, None, limit)?;
         }
-        // The owner syncs the name of an existing directory.
+        // The owner syncs the directory's name before it stores anything there.
         let exists = crate::io::exists(&*host.fs, &host.dir)?;
         if !exists && !options.read_only {
-            create_dir_all(&*host.fs, &host.dir)?;
+            create_dir_unnamed(&*host.fs, &host.dir)?;
         } else if !exists {
             let text = format!(
                 "{} does not exist, and a read-only store creates nothing; check the path",

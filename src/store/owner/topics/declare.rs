@@ -212,22 +212,28 @@ fn create(
     set: &ConfigSet,
 ) -> Result<Arc<Topic>> {
     let overrides = set.topic_overrides()?;
+    let manager = catalog.context.manager();
+    let store_kind = || manager.declare_topic(name, declared, &overrides);
     if catalog
         .find(name)?
         .is_none_or(|topic| topic.kind().is_none())
     {
         catalog.complete_deletions()?;
-        create_partitions(catalog, name, declared)?;
+        create_partitions(catalog, name, declared, store_kind)?;
+    } else {
+        store_kind()?;
     }
-    catalog
-        .context
-        .manager()
-        .declare_topic(name, declared, &overrides)?;
     catalog.topic(name)
 }
 
-/// Durably gives a topic without a kind exactly the declared partitions. Any others are empty, and are deleted.
-fn create_partitions(catalog: &Catalog, name: &str, declared: Declared) -> Result<()> {
+/// Durably gives a topic without a kind exactly the declared partitions, and then its kind. Any other partitions are empty, and are
+/// deleted.
+fn create_partitions(
+    catalog: &Catalog,
+    name: &str,
+    declared: Declared,
+    store_kind: impl Fn() -> Result<()>,
+) -> Result<()> {
     let manager = catalog.context.manager();
     let before = catalog.logs_of(name)?;
     let count = declared.partitions.cast_signed();
@@ -238,6 +244,8 @@ fn create_partitions(catalog: &Catalog, name: &str, declared: Declared) -> Resul
     {
         catalog.forget(name);
     }
+    // A single new partition cannot be missing where its kind is found, so its first flush stores both.
+    let is_stored_at_once = before.is_empty() && count == 1;
     let create_all = || {
         for log in before
             .iter()
@@ -250,9 +258,11 @@ fn create_partitions(catalog: &Catalog, name: &str, declared: Declared) -> Resul
             let initial = declared.kind.initial_overrides();
             manager.get_or_create_with(&partition, &CreateOptions::default(), Some(&initial))
         });
-        logs.collect::<Result<Vec<_>>>()?
-            .iter()
-            .try_for_each(|log| log.flush())
+        let logs = logs.collect::<Result<Vec<_>>>()?;
+        if is_stored_at_once {
+            store_kind()?;
+        }
+        logs.iter().try_for_each(|log| log.flush())
     };
     if let Err(error) = create_all() {
         // A failed declaration of a new topic leaves nothing behind, if that is still possible.
@@ -261,6 +271,9 @@ fn create_partitions(catalog: &Catalog, name: &str, declared: Declared) -> Resul
         }
         return Err(error);
     }
+    if is_stored_at_once {
+        return Ok(());
+    }
     if declared.kind == TopicKind::Queue {
         // A copy of a cluster's topic lacks the offsets of its transaction markers, which must not count as jobs.
         let is_copy = |log: &&Arc<Log>| log.topic_id().is_some() && log.size_bytes() > 0;
@@ -268,7 +281,7 @@ fn create_partitions(catalog: &Catalog, name: &str, declared: Declared) -> Resul
             manager.note_gaps(log)?;
         }
     }
-    Ok(())
+    store_kind()
 }
 
 /// Returns the dead-letter queue of a group, which is created even in a full store, because the workers are what frees space.
