@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Bell, Deadline, thread};
+use crate::log::Log;
 use crate::manager::Manager;
 
 /// The longest that the thread sleeps: the clock may be set, and keys may change.
@@ -99,6 +100,14 @@ impl Shared {
             return Ok(());
         }
         let mut cleaners = self.cleaners.lock();
+        // Many stores never compact a log. The thread of the tasks checks again within a second.
+        let is_compacted = |log: &Arc<Log>| log.config().cleanup_policy.compact;
+        if cleaners.is_empty()
+            && manager.config().broker.is_for_store
+            && !manager.logs().iter().any(is_compacted)
+        {
+            return Ok(());
+        }
         // Those with the highest numbers end first.
         while cleaners.last().is_some_and(JoinHandle::is_finished) {
             if let Some(ended) = cleaners.pop() {

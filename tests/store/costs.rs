@@ -500,6 +500,29 @@ fn an_idle_owner_seldom_wakes_up() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
+fn the_cleaner_starts_with_the_first_compacted_topic() {
+    let dir = tempfile::tempdir().unwrap();
+    fill_topics(&Store::open(dir.path()).unwrap(), 1);
+    let owner = owner_of(dir.path());
+    let client = Store::open(dir.path()).unwrap();
+    let tasks = in_proc(&format!("{}/task", owner_id(&client)));
+    let has_thread = |name: &str| {
+        let mut tasks = std::fs::read_dir(&tasks).unwrap();
+        tasks.any(|task| {
+            std::fs::read_to_string(task.unwrap().path().join("comm"))
+                .is_ok_and(|comm| comm.starts_with(name))
+        })
+    };
+    eventually(|| has_thread("klog-background"));
+    assert!(!has_thread("klog-cleaner"));
+    client.topic("table", Table).unwrap();
+    eventually(|| has_thread("klog-cleaner"));
+    drop(client);
+    owner.end();
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
 fn a_job_wakes_few_of_many_idle_workers() {
     const JOBS: u64 = 11;
     for workers in [8, 80] {

@@ -4,6 +4,7 @@ import threading
 import pytest
 from support import until, waiters
 
+import klog
 from klog import _text
 
 
@@ -26,3 +27,18 @@ def test_a_logger_that_blocks_or_fails_delays_no_wait(store, jobs, pool, monkeyp
     jobs.send("a")
     assert received.result(30).value == b"a" and logged.wait(30)
     finished.set()
+
+
+def test_the_logging_thread_starts_with_the_first_warning(tmp_path, caplog):
+    before = set(threading.enumerate())
+
+    def started():
+        return [thread.name for thread in set(threading.enumerate()) - before].count("klog-warnings")
+
+    with klog.open(tmp_path) as store:
+        assert started() == 0
+        for message in "first", "second":
+            store._handle().events._queue_warning(message)
+        until(lambda: caplog.messages == ["first", "second"])
+        assert started() == 1
+    until(lambda: started() == 0)

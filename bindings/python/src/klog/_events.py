@@ -75,13 +75,13 @@ class Events:
         self._warnings: SimpleQueue[str | None] = SimpleQueue()
         # The queues of the threads that log a warning themselves, with the text by which each knows it.
         self._claims: dict[SimpleQueue[str], str] = {}
+        self._has_logging_thread = False
         self.flush()
         descriptor = ffi.new("int32_t *")
         check(lib.klog_store_fd, [store], descriptor)
         # The store closes its own descriptor, possibly while the thread polls.
         self._ready = io.FileIO(os.dup(descriptor[0]))
         self._stopped, self._stop = map(io.FileIO, os.pipe(), "rw")
-        threading.Thread(target=self._log_warnings, name="klog-warnings", daemon=True).start()
         threading.Thread(target=self._run, name="klog-events", daemon=True).start()
 
     def _run(self) -> None:
@@ -114,6 +114,11 @@ class Events:
     def _queue_warning(self, message: str) -> None:
         if self._warnings.qsize() < _WARNINGS_MAX:
             self._warnings.put(message)
+        if not self._has_logging_thread:
+            # If no thread can start, the next warning tries again, and the close logs what is left.
+            with suppress(RuntimeError):
+                threading.Thread(target=self._log_warnings, name="klog-warnings", daemon=True).start()
+                self._has_logging_thread = True
 
     def _dispatch(self, warn: Callable[[str], None]) -> None:
         with suppress(TimedOutError):
