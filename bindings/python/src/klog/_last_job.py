@@ -1,17 +1,20 @@
 """An exception that leaves a worker's receive loop costs the job an attempt, so that the job cannot end every run."""
 
-import asyncio
 from contextlib import suppress
 
 from . import _arguments
 from ._calls import request
 from ._errors import Cancelled, EndError, Error, FullError, TimedOutError
 from ._native import ffi, lib
-from ._outcomes import causes, describe
+from ._outcomes import causes, describe, is_task_cancellation
 
 _ANSWER_SECONDS = 8
-# An orderly stop, or a wait that is not the job's fault.
-_FREE = KeyboardInterrupt, GeneratorExit, asyncio.CancelledError, Cancelled, EndError, FullError, TimedOutError
+_FREE = KeyboardInterrupt, GeneratorExit, Cancelled, EndError, FullError, TimedOutError
+
+
+def _is_free(failure: BaseException) -> bool:
+    """Whether it is an orderly stop, or a wait that is not the job's fault."""
+    return isinstance(failure, _FREE) or is_task_cancellation(failure)
 
 
 class LastJob:
@@ -26,7 +29,7 @@ class LastJob:
 
     def note_exit(self, failure: object) -> None:
         """Takes the exception with which a block ends, or None."""
-        if isinstance(failure, BaseException) and not any(isinstance(cause, _FREE) for cause in causes(failure)):
+        if isinstance(failure, BaseException) and not any(map(_is_free, causes(failure))):
             self._reason = describe(failure)
 
     def settle(self, store: object) -> None:

@@ -1,7 +1,7 @@
 """What the outcome of a handler does to its job, and what happens to a handler that hangs."""
 
-import asyncio
 import inspect
+import sys
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import suppress
@@ -47,6 +47,11 @@ def causes(failure: BaseException | None) -> Iterator[BaseException]:
             return
         yield failure
         failure = failure.__cause__
+
+
+def is_task_cancellation(failure: BaseException) -> bool:
+    """Whether it is asyncio's CancelledError. asyncio is slow to import, so klog leaves that to the program."""
+    return isinstance(failure, getattr(sys.modules.get("asyncio.exceptions"), "CancelledError", ()))
 
 
 def describe(failure: BaseException) -> str:
@@ -117,7 +122,7 @@ class Outcomes:
                 job._ack()
         except NotHeldError:
             pass  # The handler has answered, or the job is no longer its own.
-        if failure is not None and not isinstance(failure, Exception | asyncio.CancelledError):
+        if failure is not None and not isinstance(failure, Exception) and not is_task_cancellation(failure):
             raise failure
         return None
 
