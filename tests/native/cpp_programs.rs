@@ -73,12 +73,13 @@ fn the_header_compiles_in_every_mode_without_a_warning() {
 }
 
 /// What is as good as it is in C, without a class.
-const LEFT_IN_C: [&str; 9] = [
+const LEFT_IN_C: [&str; 10] = [
     "klog_features",
     "klog_version_number",
     "klog_version_string",
     "klog_store_get_packed",
     "klog_subscription_receive_packed",
+    "klog_subscription_ack_and_receive_packed",
     "klog_txn_get_packed",
     "klog_store_scan_packed",
     "klog_store_read_key_packed",

@@ -29,7 +29,7 @@ class CoverageTest {
             entry("tableAppendIf", STRUCTS),
             entry("writeBatchAppend", STRUCTS),
             entry("storeSend", STRUCTS), entry("storeGet", STRUCTS), entry("subscriptionReceive", STRUCTS),
-            entry("storeSendLater", STRUCTS), entry("txnSendLater", STRUCTS),
+            entry("subscriptionAckAndReceive", STRUCTS), entry("storeSendLater", STRUCTS), entry("txnSendLater", STRUCTS),
             entry("storeScan", STRUCTS), entry("storeReadKey", STRUCTS), entry("txnReadKey", STRUCTS),
             entry("txnSend", STRUCTS), entry("txnGet", STRUCTS), entry("storeFd", "one thread per store waits in storeEvents"),
             entry("decode", BATCHES), entry("decodePacked", BATCHES), entry("encode", BATCHES), entry("encodePacked", BATCHES),
