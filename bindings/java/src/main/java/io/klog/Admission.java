@@ -7,6 +7,9 @@ import java.util.function.Supplier;
 
 /** Limits the threads that are making one kind of call to one store. The others wait here, for as long as {@link CallLimit} allows. */
 final class Admission {
+    /** Twice as many as a lane runs, so that a thread of the lane finds its next call without being woken. */
+    static final int VIRTUAL_THREADS_MAX = 2 * VirtualThreadCalls.WIDTH;
+
     private final Semaphore places;
     private final BooleanSupplier isCurrentLimited;
 
@@ -20,11 +23,11 @@ final class Admission {
     }
 
     /**
-     * Admits as many as a lane runs. A call in a lane's queue holds about 20 KiB of direct memory, which a burst could exhaust, so the
-     * others wait before they take any. That also leaves threads for other stores if an owner hangs.
+     * A call in a lane's queue holds about 20 KiB of direct memory, which a burst could exhaust, so the others wait before they take
+     * any. That also leaves threads for other stores if an owner hangs.
      */
     static Admission ofVirtualThreads() {
-        return new Admission(VirtualThreadCalls.WIDTH, VirtualThreadCalls::isCurrentVirtual);
+        return new Admission(VIRTUAL_THREADS_MAX, VirtualThreadCalls::isCurrentVirtual);
     }
 
     /**

@@ -24,6 +24,7 @@ import org.junit.jupiter.api.io.TempDir;
 class CarrierSyncTest {
     private static final byte[] KEY = {1};
     private static final byte[] VALUE = new byte[300];
+    private static final int ONE_BATCH_BYTES = 500;
 
     @TempDir
     Path dir;
@@ -56,11 +57,11 @@ class CarrierSyncTest {
         KlogLog log = manager.logOrCreate("t", 0);
         KlogLog source = manager.logOrCreate("source", 0);
         RecordBatchBuilder batch = new RecordBatchBuilder().add(KEY, VALUE);
-        long last = source.append(batch).firstOffset();
-        ByteBuffer direct = ByteBuffer.allocateDirect(1000);
-        source.read(last, direct);
+        source.append(batch);
+        ByteBuffer direct = ByteBuffer.allocateDirect(ONE_BATCH_BYTES);
+        source.read(0, direct);
         direct.flip();
-        ByteBuffer heap = ByteBuffer.allocate(1000).put(direct.duplicate()).flip();
+        ByteBuffer heap = ByteBuffer.allocate(ONE_BATCH_BYTES).put(direct.duplicate()).flip();
         List<Runnable> appends = List.of(() -> log.append(KEY, VALUE), () -> log.append(batch), () -> log.appendRaw(direct, null),
                 () -> log.appendRaw(heap, null), () -> manager.appendAll(List.of(new AppendItem(log, batch)), null),
                 () -> log.append(batch, new AppendOptions().durability(Durability.FSYNC)),

@@ -63,7 +63,7 @@ class CoverageTest {
         List<String> exported = found(Files.readString(Here.root().resolve("packaging/klog.map")), "klog_([a-z0-9_]+);")
                 .stream().map(CoverageTest::method).toList();
         assertTrue(exported.size() > 90, exported.size() + " functions");
-        List<String> called = found(sources(), "calls(?:\\(\\))?\\s*\\.([a-zA-Z]+)\\(");
+        List<String> called = found(sources(), "[cC]alls(?:\\(\\w*\\))?\\s*\\.([a-zA-Z]+)\\(");
         Map<String, String> uncalled = new TreeMap<>();
         exported.stream().filter(f -> !called.contains(f)).forEach(f -> uncalled.put(f, NOT_OFFERED.getOrDefault(f, "no reason")));
         assertEquals(new TreeMap<>(NOT_OFFERED), uncalled);
