@@ -1,13 +1,12 @@
 //! Appends with `KLOG_APPEND_NONBLOCK`.
 
-use std::sync::Arc;
-
 use klog::log::WriteDurability::{PageCache, Synced};
 use klog::types::LeaderEpoch;
-use klog::{AppendOptions, ErrorKind, Log, Manager, ManagerOptions, MissingDir, Offset, SimFs};
+use klog::{AppendOptions, ErrorKind, Log, Manager, Offset, SimFs};
 
 use crate::support::engine::{Home, NOW, builder, log, rec};
 use crate::support::random::Random;
+use crate::zero_fill::open_on;
 
 const LOGS: usize = 24;
 
@@ -26,17 +25,6 @@ fn any_home(random: &mut Random) -> Home {
         }
     }
     home
-}
-
-fn open(disk: &SimFs, home: &Home) -> Manager {
-    Manager::open(ManagerOptions {
-        fs: Arc::new(disk.clone()),
-        dirs: vec!["/d".into()],
-        missing_dir: MissingDir::Create,
-        recovery_threads: Some(0),
-        ..home.options()
-    })
-    .unwrap()
 }
 
 /// Changes what the next append may have to do first. Any of these may fail on a full disk.
@@ -110,7 +98,7 @@ fn a_nonblocking_append_writes_without_a_sync_or_changes_nothing() {
         let (home, mut disk, mut epoch) = (any_home(&mut random), SimFs::new(), 0);
         for _ in 0..3 {
             disk.set_capacity(1 << 40);
-            let manager = open(&disk, &home);
+            let manager = open_on(&disk, &home);
             let logs: Vec<_> = (0..LOGS)
                 .map(|n| log(&manager, &format!("t-{n}")))
                 .collect();

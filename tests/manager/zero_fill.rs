@@ -44,7 +44,7 @@ fn mapped() -> Home {
     Home::new().set_broker("klog.append.mmap", true)
 }
 
-fn open_on(disk: &SimFs, home: &Home) -> Manager {
+pub(crate) fn open_on(disk: &SimFs, home: &Home) -> Manager {
     Manager::open(ManagerOptions {
         fs: Arc::new(disk.clone()),
         dirs: vec!["/d".into()],
