@@ -7,8 +7,9 @@ import java.util.function.Supplier;
 
 /** Limits the threads that are making one kind of call to one store. The others wait here, for as long as {@link CallLimit} allows. */
 final class Admission {
-    /** Twice as many as a lane runs, so that a thread of the lane finds its next call without being woken. */
-    static final int VIRTUAL_THREADS_MAX = 2 * VirtualThreadCalls.WIDTH;
+    static final int READS_MAX = VirtualThreadCalls.WIDTH;
+    /** Twice as many as a lane runs, so that the threads that a sync releases together find their next calls without being woken. */
+    static final int WRITES_MAX = 2 * VirtualThreadCalls.WIDTH;
 
     private final Semaphore places;
     private final BooleanSupplier isCurrentLimited;
@@ -26,8 +27,8 @@ final class Admission {
      * A call in a lane's queue holds about 20 KiB of direct memory, which a burst could exhaust, so the others wait before they take
      * any. That also leaves threads for other stores if an owner hangs.
      */
-    static Admission ofVirtualThreads() {
-        return new Admission(VIRTUAL_THREADS_MAX, VirtualThreadCalls::isCurrentVirtual);
+    static Admission ofVirtualThreads(int places) {
+        return new Admission(places, VirtualThreadCalls::isCurrentVirtual);
     }
 
     /**

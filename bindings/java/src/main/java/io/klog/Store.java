@@ -17,9 +17,9 @@ public final class Store implements AutoCloseable {
     final Handle.Children subscriptions = new Handle.Children();
     final StoreEvents events;
     final KeyGates keyGates = new KeyGates();
-    final Admission lookups = Admission.ofVirtualThreads();
+    final Admission lookups = Admission.ofVirtualThreads(Admission.READS_MAX);
     /** For the first reads of transactions, which may wait for a turn. */
-    final Admission firstReads = Admission.ofVirtualThreads();
+    final Admission firstReads = Admission.ofVirtualThreads(Admission.READS_MAX);
     final KlogLogger logger;
     private final ReentrantLock closing = new ReentrantLock();
 

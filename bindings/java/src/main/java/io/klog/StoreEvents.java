@@ -29,7 +29,7 @@ final class StoreEvents {
     /** An empty element ends the logger. */
     private final BlockingQueue<Optional<String>> warnings = new LinkedBlockingQueue<>();
     private final Signal space = new Signal();
-    private final Admission writes = Admission.ofVirtualThreads();
+    private final Admission writes = Admission.ofVirtualThreads(Admission.WRITES_MAX);
     private final Map<String, Signal> records = new ConcurrentHashMap<>();
     /** Why the thread has ended. */
     private volatile Status ended;

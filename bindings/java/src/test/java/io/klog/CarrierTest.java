@@ -251,8 +251,8 @@ class CarrierTest {
         Message job = from.receive();
         pauseOwner();
         start(KeyGates.READERS_MAX, () -> client.updateWithPositions(tx -> tx.get(topic, "k")));
-        start(Admission.VIRTUAL_THREADS_MAX, () -> topic.get("k"));
-        start(Admission.VIRTUAL_THREADS_MAX, () -> topic.send("k", "v"));
+        start(Admission.READS_MAX, () -> topic.get("k"));
+        start(Admission.WRITES_MAX, () -> topic.send("k", "v"));
         awaitParked();
         CallLimit.ownerMs = SHORT_OWNER_MS;
         Future<?> ack = start(() -> client.updateWithPositions(tx -> tx.ack(job)));
