@@ -46,6 +46,26 @@ fn at_each_limit(kind: TopicKind, test: impl Fn(&Store, &Topic)) {
     }
 }
 
+/// Only one job fits, so each send is refused at about the time at which the last job is finished.
+#[test]
+fn a_send_that_meets_the_last_acknowledgement_is_not_hopeless() {
+    const JOBS: usize = 300;
+    both_with(&limited(LIMIT), |store, _| {
+        let topic = declare(store, "q", Queue, |_| {}).unwrap();
+        let group = topic.subscribe("g").unwrap();
+        let job = || vec![Message::new("k", vec![0; 700_000])];
+        std::thread::scope(|threads| {
+            threads.spawn(|| (0..JOBS).for_each(|_| drop(topic.send_all(job(), &soon()).unwrap())));
+            let mut random = Random::new(1);
+            for _ in 0..JOBS {
+                let token = group.receive(&soon()).unwrap().token;
+                std::thread::sleep(std::time::Duration::from_micros(random.below(2000) as u64));
+                store.ack(token, NOW).unwrap();
+            }
+        });
+    });
+}
+
 #[test]
 fn a_full_queue_waits_for_its_slowest_group() {
     at_each_limit(Queue, |store, topic| {

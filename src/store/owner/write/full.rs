@@ -24,30 +24,39 @@ use crate::store::owner::space::{WriteKind, has_jobs};
 
 const SMALL_WRITE_BYTES: u64 = 16 << 10;
 
-/// Whether a refused write is repeated, or fails with its refusal. `kind` is its kind in the store.
-pub(super) fn should_wait(
+/// What becomes of a refused write.
+pub(super) enum Verdict {
+    Waits,
+    /// It fails, and its jobs have been postponed.
+    GivesWay,
+    /// Nothing that is in the store now will free enough.
+    Hopeless,
+}
+
+/// `kind` is the kind of the write in the store.
+pub(super) fn judge(
     writes: &Writes,
     session: &Session,
     refusal: &Error,
     targets: &[Target<'_>],
     acks: &mut [Acks<'_>],
     kind: WriteKind,
-) -> Result<bool> {
+) -> Result<Verdict> {
     if kind == WriteKind::Settles && refusal.is_no_space() && has_lost_reserve(writes) {
-        return Ok(true);
+        return Ok(Verdict::Waits);
     }
     if !can_free_space(writes, refusal, targets, &[]) {
-        return Ok(false);
+        return Ok(Verdict::Hopeless);
     }
     if kind == WriteKind::HandlerSend {
         end_stall(writes, session, refusal, targets)?;
     }
     for acks in acks {
         if give_way(writes, session, refusal, targets, acks)? {
-            return Ok(false);
+            return Ok(Verdict::GivesWay);
         }
     }
-    Ok(true)
+    Ok(Verdict::Waits)
 }
 
 /// Whether the disk has no space even for a small write that settles. Another program has then taken the reserve, and may give it back.

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::full::should_wait;
+use super::full::{Verdict, judge};
 use super::{Writes, effect};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Stopwatch;
@@ -32,6 +32,9 @@ use crate::store::owner::views;
 use crate::store::protocol::{Call, Condition, Reader, Reply, View, Write, outcome_unknown};
 use crate::store::{Position, Token};
 use crate::types::Offset;
+
+/// Other writes may free a little space all the time, and a write that cannot fit must still fail.
+const HOPELESS_ATTEMPTS_MAX: u32 = 4;
 
 /// The acknowledgements of a write in one group, which is locked.
 pub(super) struct Acks<'a> {
@@ -147,26 +150,46 @@ impl Plan<'_> {
                 finishing,
             });
         }
-        let version = writes.upkeep.space_version();
-        let stopwatch = Stopwatch::start();
-        let (kind, stored) = self.admit_and_store(&acks);
-        match stored.map_err(|e| writes.sends.at_limit(e)) {
-            Ok(positions) => {
-                for acks in &mut acks {
-                    acks.group.complete(acks.stored, &acks.finishing);
+        self.store_or_await_space(&mut acks)
+    }
+
+    /// A refusal is judged after it has happened, when the last jobs may just have been finished. So a write fails as hopeless only if
+    /// it is refused again after that judgement, while nothing else has freed space.
+    fn store_or_await_space(&self, acks: &mut [Acks<'_>]) -> Result<Reply> {
+        let Self {
+            writes, session, ..
+        } = *self;
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let version = writes.upkeep.space_version();
+            let stopwatch = Stopwatch::start();
+            let (kind, stored) = self.admit_and_store(acks);
+            let refusal = match stored.map_err(|e| writes.sends.at_limit(e)) {
+                Ok(positions) => {
+                    for acks in acks {
+                        acks.group.complete(acks.stored, &acks.finishing);
+                    }
+                    return Ok(Reply::Stored(positions));
                 }
-                Ok(Reply::Stored(positions))
-            }
-            Err(e) if e.lacks_space() => {
-                if !should_wait(writes, session, &e, &self.targets, &mut acks, kind)? {
-                    return Err(e);
+                Err(e) if e.lacks_space() => e,
+                Err(e) => return Err(e),
+            };
+            match judge(writes, session, &refusal, &self.targets, acks, kind)? {
+                Verdict::Waits => {
+                    writes
+                        .upkeep
+                        .await_space(session, version, stopwatch.elapsed_ns());
+                    return Ok(Reply::Full(refusal));
                 }
-                writes
-                    .upkeep
-                    .await_space(session, version, stopwatch.elapsed_ns());
-                Ok(Reply::Full(e))
+                Verdict::GivesWay => return Err(refusal),
+                Verdict::Hopeless => {
+                    let is_certain = attempts > 1 && writes.upkeep.space_version() == version;
+                    if is_certain || attempts == HOPELESS_ATTEMPTS_MAX {
+                        return Err(refusal);
+                    }
+                }
             }
-            Err(e) => Err(e),
         }
     }
 
