@@ -68,7 +68,7 @@ pub use mapping::Mapping;
 pub use overlay::OverlayFs;
 pub(crate) use patched::{Patch, Patches};
 pub use pin::{PinMemory, PinnedBytes};
-pub(crate) use pool::UnlinkWatch;
+pub(crate) use pool::{BorrowingWrites, UnlinkWatch};
 pub use pool::{PooledFs, default_max_open};
 pub use read_only::ReadOnlyFs;
 pub use real::RealFs;
@@ -220,7 +220,7 @@ pub trait File: Send + Sync + Debug {
     fn ready(&self) -> Result<()> {
         Ok(())
     }
-    /// False if the next use must open the file again, which may sync another one to close it.
+    /// False if the next write must find a descriptor for the file, which may sync another one to close it.
     fn is_open(&self) -> bool {
         true
     }

@@ -25,6 +25,8 @@ use super::{DirEntry, File, FileIdentity, FileLock, FileSystem, OpenMode, Stat};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::TimestampMs;
 
+pub(crate) use evict::BorrowingWrites;
+use evict::Closable;
 use file::PooledFile;
 pub(crate) use unlinked::UnlinkWatch;
 
@@ -87,6 +89,8 @@ struct Slot {
     is_touched: AtomicBool,
     /// Whether it was written to since it was last synced.
     is_dirty: AtomicBool,
+    /// Whether its descriptor was opened beyond a limit, so that a write must first make room.
+    is_borrowed: AtomicBool,
     /// Which file it was when it was closed last: another process may have put another one in its place.
     closed_as: Mutex<Option<FileIdentity>>,
     /// Whether it must stay open.
@@ -99,6 +103,14 @@ struct Slot {
     failed_in_eviction: AtomicBool,
     /// The first failed sync. Locked during every sync: Linux reports a failure to only one of two concurrent callers.
     failed_sync: Mutex<Option<Error>>,
+}
+
+/// How an opening gets its descriptor.
+#[derive(Clone, Copy)]
+struct Room {
+    closable: Closable,
+    /// Whether the budget of the process has room for it.
+    is_in_process: bool,
 }
 
 #[derive(Debug)]
@@ -147,7 +159,7 @@ impl PooledFs {
 
     /// Closes files until the process may open one more.
     pub(crate) fn free_descriptor(&self) {
-        self.pool.make_room_in_process();
+        self.pool.make_room_in_process(Closable::Any);
     }
 
     /// Calls `warn` the first time that a file has to be synced to free its descriptor.
@@ -232,13 +244,49 @@ impl Slot {
 
 impl Pool {
     /// The open file of a slot, opened if need be.
-    fn handle_of(&self, slot: &Arc<Slot>, fs: &dyn FileSystem) -> Result<Arc<Handle>> {
+    fn handle_of(
+        &self,
+        slot: &Arc<Slot>,
+        fs: &dyn FileSystem,
+        closable: Closable,
+    ) -> Result<Arc<Handle>> {
         if let Some(handle) = slot.handle.load_full() {
             slot.is_touched.store(true, Ordering::Relaxed);
             return Ok(handle);
         }
-        self.make_room_in_process();
-        self.retrying(|| self.reopen(&mut self.state.lock(), slot, fs))
+        let room = self.room_in_process(closable);
+        self.retrying(|| self.reopen(&mut self.state.lock(), slot, fs, room))
+    }
+
+    fn room_in_process(&self, closable: Closable) -> Room {
+        Room {
+            closable,
+            is_in_process: self.make_room_in_process(closable),
+        }
+    }
+
+    /// Makes room in this pool for the descriptor of `slot`, or else marks that as borrowed.
+    fn admit(&self, state: &mut MutexGuard<'_, State>, slot: &Slot, room: Room) {
+        evict::make_room(state, self.max_open, room.closable);
+        let fits = room.is_in_process && state.open < self.max_open;
+        // Another thread may have opened it during a sync.
+        if slot.handle.load().is_none() {
+            slot.is_borrowed.store(!fits, Ordering::SeqCst);
+        }
+    }
+
+    /// Makes room for a borrowed descriptor before it is written through. The caller holds its handle.
+    #[cold]
+    fn repay(&self, slot: &Slot) {
+        if Closable::for_write() == Closable::Any {
+            self.make_room_in_process(Closable::Any);
+            evict::make_room(
+                &mut self.state.lock(),
+                self.max_open.saturating_add(1),
+                Closable::Any,
+            );
+            slot.is_borrowed.store(false, Ordering::SeqCst);
+        }
     }
 
     fn reopen(
@@ -246,9 +294,10 @@ impl Pool {
         state: &mut MutexGuard<'_, State>,
         slot: &Arc<Slot>,
         fs: &dyn FileSystem,
+        room: Room,
     ) -> Result<Arc<Handle>> {
         if slot.handle.load().is_none() {
-            evict::make_room(state, self.max_open);
+            self.admit(state, slot, room);
         }
         if let Some(handle) = slot.handle.load_full() {
             return Ok(handle);
@@ -264,10 +313,10 @@ impl Pool {
     }
 
     /// Makes room for a file that is about to be opened, and lets it be known by its name.
-    fn reserve(&self, slot: &Arc<Slot>) {
-        self.make_room_in_process();
+    fn reserve(&self, slot: &Arc<Slot>, closable: Closable) {
+        let room = self.room_in_process(closable);
         let mut state = self.state.lock();
-        evict::make_room(&mut state, self.max_open);
+        self.admit(&mut state, slot, room);
         state.open += 1;
         let slots = state
             .in_use
@@ -331,7 +380,12 @@ impl Pool {
     fn pin(&self, slot: &Arc<Slot>, fs: &dyn FileSystem) -> Result<()> {
         self.retrying(|| {
             let mut state = self.state.lock();
-            self.reopen(&mut state, slot, fs)?;
+            // It will not count towards the limit, so it is not worth a sync.
+            let room = Room {
+                closable: Closable::Clean,
+                is_in_process: true,
+            };
+            self.reopen(&mut state, slot, fs, room)?;
             if !slot.is_pinned.swap(true, Ordering::SeqCst) {
                 state.open = state.open.saturating_sub(1);
                 if state.pinned.len() == state.pinned.capacity() {
@@ -404,6 +458,7 @@ impl FileSystem for PooledFs {
             handle: ArcSwapOption::empty(),
             is_touched: AtomicBool::new(false),
             is_dirty: AtomicBool::new(false),
+            is_borrowed: AtomicBool::new(false),
             closed_as: Mutex::new(None),
             is_pinned: AtomicBool::new(false),
             is_revoked: AtomicBool::new(false),
@@ -411,7 +466,11 @@ impl FileSystem for PooledFs {
             failed_in_eviction: AtomicBool::new(false),
             failed_sync: Mutex::new(self.pool.state.lock().unreported.get(path).cloned()),
         });
-        self.pool.reserve(&slot);
+        let closable = match mode {
+            OpenMode::Read | OpenMode::ReadWrite => Closable::Clean,
+            OpenMode::Create | OpenMode::Truncate => Closable::for_write(),
+        };
+        self.pool.reserve(&slot, closable);
         // Without the lock: others open theirs meanwhile.
         match self.pool.retrying(|| self.inner.open(path, mode)) {
             Ok(file) => {

@@ -23,7 +23,7 @@ use crate::format::batch::BatchHeader;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::offset_index::{self, OffsetEntry};
 use crate::format::time_index::{self, TimeEntry};
-use crate::io::{FileSystem, OpenMode};
+use crate::io::{BorrowingWrites, FileSystem, OpenMode};
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, to_usize};
 
 /// Index files up to this size are checked whole when a log is loaded.
@@ -279,6 +279,7 @@ impl Segment {
             Err(e) => return Err(e),
         }
         let (offsets, times) = self.derive_indexes()?.encode();
+        let _borrowing = BorrowingWrites::begin();
         // The bytes in memory serve as well: that the files cannot be written now is no reason to refuse a read.
         let _ = overwrite(&*self.fs, &offset_path, &offsets)
             .and_then(|()| overwrite(&*self.fs, &time_path, &times));

@@ -7,7 +7,8 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use super::{Pool, evict};
+use super::Pool;
+use super::evict::{self, Closable};
 use crate::io::descriptor::open_file_count;
 use crate::io::fork::PerProcess;
 
@@ -27,24 +28,30 @@ fn largest() -> Option<Arc<Pool>> {
 }
 
 impl Pool {
-    /// Closes files until the process may open one more. The caller holds no lock of a pool.
-    pub(super) fn make_room_in_process(&self) {
-        let Some(budget) = self.budget else { return };
+    /// Closes files until the process may open one more, and returns whether it may. The caller holds no lock of a pool.
+    pub(super) fn make_room_in_process(&self, closable: Closable) -> bool {
+        let Some(budget) = self.budget else {
+            return true;
+        };
         for _ in budget..=open_file_count() {
             // Closing another pool's file may cost a sync, so a pool with a fair share of clean files uses those.
             let has_enough = {
                 let state = self.state.lock();
                 state.dirty.is_empty() && state.open >= budget / 4
             };
-            let is_closed = has_enough && self.close_files(|_| 1)
-                || largest().is_some_and(|pool| pool.close_files(|_| 1));
+            let is_closed = has_enough && self.close_files(|_| 1, closable)
+                || largest().is_some_and(|pool| pool.close_files(|_| 1, closable))
+                || closable == Closable::Clean && self.close_files(|_| 1, closable);
             if !is_closed {
-                return;
+                return false;
             }
         }
+        true
     }
 
     /// The process is out of descriptors: closes half of the largest pool. Returns whether that was worth it.
+    ///
+    /// Nothing can be borrowed then, so even a read syncs rather than fail.
     pub(super) fn close_half(&self) -> bool {
         let largest = self.budget.and_then(|_| largest());
         let half = |open| {
@@ -54,13 +61,16 @@ impl Pool {
                 0
             }
         };
-        largest.as_deref().unwrap_or(self).close_files(half)
+        largest
+            .as_deref()
+            .unwrap_or(self)
+            .close_files(half, Closable::Any)
     }
 
     /// Closes `count(open files)` files. Returns whether it closed any.
-    fn close_files(&self, count: impl FnOnce(usize) -> usize) -> bool {
+    fn close_files(&self, count: impl FnOnce(usize) -> usize, closable: Closable) -> bool {
         let mut state = self.state.lock();
         let left = state.open.saturating_sub(count(state.open));
-        evict::make_room(&mut state, left + 1) > 0
+        evict::make_room(&mut state, left + 1, closable) > 0
     }
 }

@@ -3,7 +3,11 @@
 //! Clean files are closed first, the least recently used one first. A dirty file costs a sync. Among those the most recently
 //! opened one is chosen: when appends cycle through more partitions than there are descriptors, most files then stay open,
 //! whereas closing the oldest would cost a sync for every append.
+//!
+//! Only a write pays for such a sync. A read that finds no clean file *borrows* a descriptor beyond the limit. The borrowed file is
+//! clean, so the next opening closes it, and a write to it first makes room. The excess is thus at most the files being used at once.
 
+use std::cell::Cell;
 use std::fmt;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -26,12 +30,53 @@ impl fmt::Debug for Warning {
     }
 }
 
+/// The files that may be closed to make room.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Closable {
+    Clean,
+    /// Dirty ones too, after a sync.
+    Any,
+}
+
+thread_local! {
+    static FOR_WRITES: Cell<Closable> = const { Cell::new(Closable::Any) };
+}
+
+impl Closable {
+    /// What a write of this thread may close.
+    pub(super) fn for_write() -> Self {
+        FOR_WRITES.get()
+    }
+}
+
+/// While this exists, the thread's writes borrow descriptors as reads do. It is for a few writes by a caller that must not sync.
+pub(crate) struct BorrowingWrites(Closable);
+
+impl BorrowingWrites {
+    pub(crate) fn begin() -> Self {
+        Self(FOR_WRITES.replace(Closable::Clean))
+    }
+}
+
+impl Drop for BorrowingWrites {
+    fn drop(&mut self) {
+        FOR_WRITES.set(self.0);
+    }
+}
+
 /// Closes files until one more may be open. Releases the pool's lock while it syncs. Returns how many it closed.
-pub(super) fn make_room(state: &mut MutexGuard<'_, State>, max_open: usize) -> usize {
+pub(super) fn make_room(
+    state: &mut MutexGuard<'_, State>,
+    max_open: usize,
+    closable: Closable,
+) -> usize {
     let (mut busy, mut closed) = (Vec::new(), 0);
     while state.open >= max_open && busy.len() < BUSY_MAX {
-        let Some(slot) = choose(state) else { break };
-        if slot.is_dirty.load(Ordering::SeqCst)
+        let Some(slot) = choose(state, closable) else {
+            break;
+        };
+        if closable == Closable::Any
+            && slot.is_dirty.load(Ordering::SeqCst)
             && let Some(handle) = slot.handle.load_full()
         {
             let warning = state.warning.take();
@@ -60,7 +105,7 @@ pub(super) fn evictable(weak: &Weak<Slot>) -> Option<Arc<Slot>> {
 }
 
 /// Takes the next file to close out of its queue.
-fn choose(state: &mut State) -> Option<Arc<Slot>> {
+fn choose(state: &mut State, closable: Closable) -> Option<Arc<Slot>> {
     // Relaxed, pairs with nothing: the flag is only a hint.
     let was_used = |slot: &Slot| slot.is_touched.swap(false, Ordering::Relaxed);
     state.evictions += 1;
@@ -68,7 +113,8 @@ fn choose(state: &mut State) -> Option<Arc<Slot>> {
         && let Some(oldest) = state.dirty.pop_front()
         && let Some(slot) = evictable(&oldest)
     {
-        if !was_used(&slot) {
+        let may_close = closable == Closable::Any || !slot.is_dirty.load(Ordering::SeqCst);
+        if may_close && !was_used(&slot) {
             return Some(slot);
         }
         state.dirty.push_back(oldest);
@@ -86,6 +132,9 @@ fn choose(state: &mut State) -> Option<Arc<Slot>> {
         } else {
             return Some(slot);
         }
+    }
+    if closable == Closable::Clean {
+        return None;
     }
     std::iter::from_fn(|| state.dirty.pop_back()).find_map(|weak| evictable(&weak))
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use super::{Handle, LEAST_OPEN, Pool, Slot, evict};
+use super::{Closable, Handle, LEAST_OPEN, Pool, Slot, evict};
 use crate::error::Result;
 use crate::io::{File, FileIdentity, FileSystem, Mapping, PinMemory, PinnedBytes};
 
@@ -21,16 +21,41 @@ impl PooledFile {
     /// As [`Self::handle`], without touching the reference count of an open file.
     #[inline]
     fn with_handle<T>(&self, work: impl FnOnce(&Handle) -> Result<T>) -> Result<T> {
+        self.with_handle_by(Self::handle, work)
+    }
+
+    #[inline]
+    fn with_handle_by<T>(
+        &self,
+        open: impl FnOnce(&Self) -> Result<Arc<Handle>>,
+        work: impl FnOnce(&Handle) -> Result<T>,
+    ) -> Result<T> {
         let (loaded, reopened);
         loaded = self.slot.handle.load();
         let handle = if let Some(handle) = &*loaded {
             self.slot.is_touched.store(true, Ordering::Relaxed);
             handle
         } else {
-            reopened = self.handle()?;
+            reopened = open(self)?;
             &reopened
         };
         work(handle)
+    }
+
+    /// As [`Self::with_handle`], with a descriptor that is within the limits and so may become dirty.
+    #[inline]
+    fn with_writable<T>(&self, work: impl FnOnce(&Handle) -> Result<T>) -> Result<T> {
+        self.with_handle_by(Self::writable_handle, |handle| {
+            self.repay();
+            work(handle)
+        })
+    }
+
+    #[inline]
+    fn repay(&self) {
+        if self.slot.is_borrowed.load(Ordering::SeqCst) {
+            self.pool.repay(&self.slot);
+        }
     }
 
     #[inline]
@@ -42,7 +67,7 @@ impl PooledFile {
 
     #[inline]
     fn write_by(&self, write: impl FnOnce(&dyn File) -> Result<()>) -> Result<()> {
-        self.with_handle(|handle| {
+        self.with_writable(|handle| {
             self.mark_dirty();
             let written = write(&*handle.file);
             // A concurrent sync may have cleared the flag without covering this write.
@@ -52,7 +77,15 @@ impl PooledFile {
     }
 
     fn handle(&self) -> Result<Arc<Handle>> {
-        self.pool.handle_of(&self.slot, &*self.fs)
+        self.pool.handle_of(&self.slot, &*self.fs, Closable::Clean)
+    }
+
+    fn writable_handle(&self) -> Result<Arc<Handle>> {
+        let handle = self
+            .pool
+            .handle_of(&self.slot, &*self.fs, Closable::for_write())?;
+        self.repay();
+        Ok(handle)
     }
 }
 
@@ -81,15 +114,15 @@ impl Drop for PooledFile {
 
 impl File for PooledFile {
     fn keep_open(&self) -> Result<crate::io::KeptOpen> {
-        Ok(Some(self.handle()?))
+        Ok(Some(self.writable_handle()?))
     }
 
     fn is_open(&self) -> bool {
-        self.slot.handle.load().is_some()
+        self.slot.handle.load().is_some() && !self.slot.is_borrowed.load(Ordering::SeqCst)
     }
 
     fn ready(&self) -> Result<()> {
-        self.with_handle(|_| Ok(()))
+        self.with_writable(|_| Ok(()))
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> Result<usize> {
@@ -132,7 +165,7 @@ impl File for PooledFile {
     }
 
     fn set_len(&self, len: u64) -> Result<()> {
-        let handle = self.handle()?;
+        let handle = self.writable_handle()?;
         self.slot.is_dirty.store(true, Ordering::SeqCst);
         let cut = handle.mapped.set_len(&*handle.file, len);
         self.slot.is_dirty.store(true, Ordering::SeqCst);

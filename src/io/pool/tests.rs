@@ -89,6 +89,45 @@ fn what_was_written_is_synced_before_its_descriptor_goes() {
 }
 
 #[test]
+fn only_writes_sync_for_a_descriptor_and_at_most_one_is_borrowed() {
+    const LIMIT: usize = 4;
+    for seed in 0..20 {
+        let mut random = crate::io::sim::power::Random::new(seed);
+        let (disk, fs) = pooled(LIMIT);
+        let files: Vec<_> = (0..12).map(|n| abc(&fs, &format!("/d/{n}"))).collect();
+        let mut borrowed = 0;
+        for _ in 0..500 {
+            let n = random.below(12);
+            let (file, syncs) = (&files[n], disk.counts().syncs);
+            match random.below(8) {
+                0 => assert_eq!(content(&**file), *b"abc"),
+                1 => assert_eq!(file.len().unwrap(), 3),
+                2 => assert_eq!(
+                    content(&*fs.open(&path(n), OpenMode::Read).unwrap()),
+                    *b"abc"
+                ),
+                3 => {
+                    let _borrowing = BorrowingWrites::begin();
+                    let repaired = fs.open(&path(99), OpenMode::Create).unwrap();
+                    repaired.write_at(b"abc", 0).unwrap();
+                }
+                _ => {
+                    let is_at_once = file.is_open();
+                    file.write_at(b"abc", 0).unwrap();
+                    assert!(!is_at_once || disk.counts().syncs == syncs, "seed {seed}");
+                    assert!(is_at_once || fs.open_files() <= LIMIT, "seed {seed}");
+                    continue;
+                }
+            }
+            assert_eq!(disk.counts().syncs, syncs, "seed {seed}");
+            assert!(fs.open_files() <= LIMIT + 1, "seed {seed}");
+            borrowed += usize::from(fs.open_files() > LIMIT);
+        }
+        assert!(borrowed > 0, "seed {seed}");
+    }
+}
+
+#[test]
 fn a_sync_that_failed_then_is_told_by_the_next_one() {
     use crate::io::sim::{Fault, OpKind};
     let (disk, fs) = pooled(1);

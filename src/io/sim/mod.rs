@@ -13,7 +13,7 @@
 
 mod disk;
 mod lock;
-mod power;
+pub(super) mod power;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -107,6 +107,8 @@ impl WriterGuard<'_> {
         rank: Rank,
         blocking: Blocking,
     ) -> Result<Attempt> {
+        // Another thread can take the segment's descriptor after the check below.
+        let _borrowing = (blocking == Blocking::Refused).then(crate::io::BorrowingWrites::begin);
         if blocking == Blocking::Refused && !self.is_ready_for_plain_write()? {
             return Err(would_block(self.local));
         }

@@ -17,7 +17,7 @@ import org.junit.jupiter.api.condition.JRE;
 import org.junit.jupiter.api.condition.OS;
 import org.junit.jupiter.api.io.TempDir;
 
-/** No append of a virtual thread syncs on its carrier, whatever makes it sync. */
+/** No append or read of a virtual thread syncs on its carrier, whatever makes it sync. */
 @EnabledOnOs(OS.LINUX)
 @EnabledForJreRange(min = JRE.JAVA_21)
 @Tag("jdk21")
@@ -30,7 +30,7 @@ class CarrierSyncTest {
     Path dir;
 
     @Test
-    void appendsSyncOnlyOffTheCarrier() throws Exception {
+    void logsSyncOnlyOffTheCarrier() throws Exception {
         String shim = dir.resolve("carrier_syncs.so").toString();
         String source = Here.root().resolve("bindings/java/src/test/c/carrier_syncs.c").toString();
         assertEquals(new Here.Ended(0, ""), Here.run(List.of("cc", "-shared", "-fPIC", source, "-o", shim)));
@@ -46,9 +46,36 @@ class CarrierSyncTest {
         // The second start finds the log loaded from the disk.
         for (int start = 0; start < 2; start++) {
             try (KlogManager manager = KlogManager.open(Path.of(arguments[0]))) {
-                FutureTask<Void> task = new FutureTask<>(() -> appendInEveryWay(manager), null);
-                Thread.class.getMethod("startVirtualThread", Runnable.class).invoke(null, task);
-                task.get();
+                runVirtual(() -> appendInEveryWay(manager));
+            }
+        }
+        KlogConfig fewFiles = KlogConfig.broker().set("klog.max.open.files", 16);
+        try (KlogManager manager = KlogManager.open(new KlogManagerOptions(Path.of(arguments[0])).config(fewFiles))) {
+            runVirtual(() -> useMoreLogsThanDescriptors(manager));
+        }
+    }
+
+    private static void runVirtual(Runnable work) throws Exception {
+        FutureTask<Void> task = new FutureTask<>(work, null);
+        Thread.class.getMethod("startVirtualThread", Runnable.class).invoke(null, task);
+        task.get();
+    }
+
+    private static void useMoreLogsThanDescriptors(KlogManager manager) {
+        List<KlogLog> logs = new ArrayList<>();
+        for (int partition = 0; partition < 60; partition++) {
+            logs.add(manager.logOrCreate("many", partition));
+        }
+        for (int round = 0; round < 3; round++) {
+            logs.forEach(log -> log.append(KEY, VALUE));
+            for (KlogLog log : logs) {
+                ByteBuffer read = ByteBuffer.allocate(ONE_BATCH_BYTES);
+                log.read(0, read);
+                assertTrue(read.position() > VALUE.length);
+                if (round == 1) {
+                    log.append(KEY, VALUE);
+                    log.roll();
+                }
             }
         }
     }
