@@ -217,6 +217,7 @@ impl Groups {
         let file = self.poll(LOCK_WAIT_MS, || LockedFile::lock(fs, &path))?;
         let file = file.ok_or_else(|| in_use(log, group, &path))?;
         with_space(&|| file.allocate())?;
+        self.absent_files.outlast_searches();
         // Until now, others could commit for the group. The directory may also hold another log of this name by now.
         let offsets: Vec<_> = self.store.lock().shards().map(|(log, _)| log).collect();
         for offsets in offsets {

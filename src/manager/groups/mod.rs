@@ -10,6 +10,7 @@
 //! A consumer in another process commits to a *group file* in the partition directory instead (`consumer`). Every manager reads
 //! these files (`files`), and the owner copies them into `__consumer_offsets` (`fold`).
 
+mod absent;
 mod atomic;
 mod consumer;
 mod files;
@@ -35,6 +36,7 @@ use crate::format::offset_commit::{OFFSETS_TOPIC, check_group};
 use crate::log::{Cursor, CursorOptions, Log, WriteDurability};
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
+use absent::AbsentFiles;
 use consumer::Consumer;
 pub(crate) use notes::Noted;
 use position::Consumed;
@@ -102,6 +104,7 @@ pub(super) struct Groups {
     store: Arc<Store>,
     /// Present if the manager is read-only but may commit.
     consumer: OnceLock<Consumer>,
+    absent_files: AbsentFiles,
     context: Arc<Context>,
     registry: Arc<Registry>,
     dirs: Arc<Dirs>,
@@ -113,6 +116,7 @@ impl Groups {
         Self {
             store: Arc::new(Store::new(lower.context.disk())),
             consumer: OnceLock::new(),
+            absent_files: AbsentFiles::new(&**lower.context.disk()),
             context: Arc::clone(&lower.context),
             registry: Arc::clone(&lower.registry),
             dirs: Arc::clone(&lower.dirs),
@@ -280,7 +284,9 @@ impl Groups {
             if !(Offset::ZERO..=log.end_offset()).contains(&offset) {
                 return Err(out_of_range(log, group, offset));
             }
-            self.take_over(log, group, create)?;
+            self.absent_files.ensure(log.partition(), group, || {
+                self.take_over(log, group, create)
+            })?;
         }
         self.ensure_offsets_log(log, create)?;
         let mut state = self.store.lock();

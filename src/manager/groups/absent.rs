@@ -1,0 +1,109 @@
+//! Spares a busy work queue the search for a group file before each of its commits.
+//!
+//! A search that finds no file holds for [`VALIDITY`], and a consumer waits as long after it has created one. So a commit that begins
+//! after the consumer has claimed the group always finds the file.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::error::Result;
+use crate::io::{Deadline, FileSystem, thread};
+use crate::types::TopicPartition;
+
+/// Many jobs fit into this time. Consumers of earlier releases do not wait, but sync their new file and its directory.
+const VALIDITY: Duration = Duration::from_micros(200);
+
+/// The searches that have recently found no file.
+pub(super) struct AbsentFiles {
+    /// `None` on a simulated disk, where no result may depend on real time.
+    searches: Option<Mutex<Vec<Search>>>,
+}
+
+struct Search {
+    partition: TopicPartition,
+    group: String,
+    valid_until: Deadline,
+}
+
+impl AbsentFiles {
+    pub(super) fn new(fs: &dyn FileSystem) -> Self {
+        Self {
+            searches: fs.uses_descriptors().then(Mutex::default),
+        }
+    }
+
+    /// Runs `remove`, after which the group has no file in the partition, unless an earlier run still holds.
+    pub(super) fn ensure(
+        &self,
+        partition: &TopicPartition,
+        group: &str,
+        remove: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        let Some(searches) = &self.searches else {
+            return remove();
+        };
+        let holds = |search: &Search| {
+            search.partition == *partition
+                && search.group == group
+                && !search.valid_until.has_passed()
+        };
+        if searches.lock().iter().any(holds) {
+            return Ok(());
+        }
+        let search = Search {
+            partition: partition.clone(),
+            group: group.to_owned(),
+            valid_until: Deadline::within(VALIDITY),
+        };
+        remove()?;
+        let mut searches = searches.lock();
+        searches.retain(|search| !search.valid_until.has_passed());
+        searches.push(search);
+        Ok(())
+    }
+
+    /// Must follow a consumer's creation of a group file.
+    pub(super) fn outlast_searches(&self) {
+        if self.searches.is_some() {
+            thread::sleep(VALIDITY);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::error::Error;
+    use crate::io::RealFs;
+
+    #[test]
+    fn a_search_holds_only_for_its_group_and_until_a_consumer_could_start() {
+        let (absent, searches) = (AbsentFiles::new(&RealFs), Cell::new(0));
+        let searches_in = |partition, group| {
+            let before = searches.get();
+            let remove = || {
+                searches.set(before + 1);
+                Ok(())
+            };
+            absent
+                .ensure(&TopicPartition::new("t", partition), group, remove)
+                .unwrap();
+            searches.get() > before
+        };
+        for _ in 0..100 {
+            assert!(searches_in(0, "a") && searches_in(1, "a") && searches_in(0, "b"));
+            let busy = || Err(Error::invalid_argument("a consumer has the file"));
+            assert!(
+                absent
+                    .ensure(&TopicPartition::new("t", 0), "c", busy)
+                    .is_err()
+            );
+            assert!(searches_in(0, "c"));
+            absent.outlast_searches();
+        }
+        assert!((0..1000).any(|_| !searches_in(0, "a")));
+    }
+}
