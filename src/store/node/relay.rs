@@ -10,8 +10,11 @@ use crate::io::{Bell, Deadline};
 
 /// How often the second thread looks while requests are executed in this way. The connections wait at most twice as long.
 const TICK: Duration = Duration::from_millis(1);
-/// After a takeover, all requests go to the pool for this long.
-const PAUSE: Duration = Duration::from_millis(200);
+/// After a takeover, all requests go to the pool for a time. A single takeover may only mean that the thread was preempted, so the
+/// first pause is short. It doubles while takeovers follow each other within [`CALM`] of a pause's end.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+const CALM: Duration = Duration::from_millis(20);
 
 pub(super) struct Relay<T> {
     state: Mutex<State<T>>,
@@ -23,7 +26,10 @@ struct State<T> {
     /// How often something was parked.
     count: u64,
     standby: Standby,
+    pause: Duration,
     paused_until: Deadline,
+    /// Until when a takeover doubles the pause.
+    uneasy_until: Deadline,
     has_ended: bool,
 }
 
@@ -36,13 +42,27 @@ enum Standby {
     Ticking,
 }
 
+impl<T> State<T> {
+    fn begin_pause(&mut self) {
+        self.pause = if self.uneasy_until.has_passed() {
+            PAUSE_MIN
+        } else {
+            PAUSE_MAX.min(2 * self.pause)
+        };
+        self.paused_until = Deadline::within(self.pause);
+        self.uneasy_until = Deadline::within(self.pause + CALM);
+    }
+}
+
 impl<T> Relay<T> {
     pub(super) fn new() -> Self {
         let state = State {
             parked: None,
             count: 0,
             standby: Standby::Absent,
+            pause: PAUSE_MIN,
             paused_until: Deadline::AT_ONCE,
+            uneasy_until: Deadline::AT_ONCE,
             has_ended: false,
         };
         Self {
@@ -84,7 +104,7 @@ impl<T> Relay<T> {
             let is_unchanged = seen.replace(state.count) == Some(state.count);
             if is_unchanged && let Some(connections) = state.parked.take() {
                 state.standby = Standby::Absent;
-                state.paused_until = Deadline::within(PAUSE);
+                state.begin_pause();
                 return Some(connections);
             }
             if is_unchanged || state.standby == Standby::Absent {
