@@ -141,25 +141,41 @@ pub extern "C" fn klog_cursor_next(
             let max = places.len().min(open.max_records);
             take(open, ending, out, max)?;
             let given = open.cursor.given_last();
-            let unused = lend_header(Header {
-                key: &[],
-                value: None,
-            });
-            open.headers.resize(given.header_count(), unused);
-            let mut headers = open.headers.as_mut_slice();
-            for (place, record) in places.iter_mut().zip(given.iter()) {
-                let own = headers
-                    .split_off_mut(..record.headers.len())
-                    .unwrap_or_default();
-                for (place, header) in own.iter_mut().zip(record.headers) {
-                    *place = lend_header(header);
-                }
-                *place = lend(&record, own);
-            }
+            lend_all(given, places, &mut open.headers);
             let (count, first) = (given.len(), given.get(0).map(|record| record.offset.0));
             finish(open, out, count, first, 0)
         })
     })
+}
+
+/// Fills `places` with the records, whose headers point into `headers`.
+#[inline(never)]
+fn lend_all(given: RecordSlice<'_>, places: &mut [klog_record], headers: &mut Vec<klog_header>) {
+    let unused = lend_header(Header {
+        key: &[],
+        value: None,
+    });
+    headers.resize(given.header_count(), unused);
+    if headers.is_empty() {
+        let mut places = places;
+        for batch in given.batches() {
+            let own = places.split_off_mut(..batch.len()).unwrap_or_default();
+            for (place, record) in own.iter_mut().zip(batch) {
+                *place = lend(&record, &[]);
+            }
+        }
+        return;
+    }
+    let mut headers = headers.as_mut_slice();
+    for (place, record) in places.iter_mut().zip(given.iter()) {
+        let own = headers
+            .split_off_mut(..record.headers.len())
+            .unwrap_or_default();
+        for (place, header) in own.iter_mut().zip(record.headers) {
+            *place = lend_header(header);
+        }
+        *place = lend(&record, own);
+    }
 }
 
 /// Like klog_cursor_next, but writes a packed buffer of at most cap bytes. out->bytes is the size written. out->records

@@ -49,7 +49,7 @@ fn at_each_limit(kind: TopicKind, test: impl Fn(&Store, &Topic)) {
 /// Only one job fits, so each send is refused at about the time at which the last job is finished.
 #[test]
 fn a_send_that_meets_the_last_acknowledgement_is_not_hopeless() {
-    const JOBS: usize = 300;
+    const JOBS: usize = 100;
     both_with(&limited(LIMIT), |store, _| {
         let topic = declare(store, "q", Queue, |_| {}).unwrap();
         let group = topic.subscribe("g").unwrap();

@@ -164,6 +164,21 @@ impl<'c> RecordSlice<'c> {
         })
     }
 
+    /// All of them, batch by batch. A loop over one batch computes only once what its records share.
+    pub(crate) fn batches(
+        &self,
+    ) -> impl Iterator<Item = impl ExactSizeIterator<Item = Record<'c>> + use<'c>> + use<'c> {
+        let slice = *self;
+        let batches = self.given.chunk_by(|one, next| one.group == next.group);
+        batches.map(move |batch| {
+            let group = slice.group(&batch[0]);
+            let (source, facts) = (slice.source(group), group.facts);
+            batch
+                .iter()
+                .map(move |given| given.parts.of(source, &facts))
+        })
+    }
+
     /// How many headers the records have together.
     #[must_use]
     pub fn header_count(&self) -> usize {
