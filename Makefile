@@ -16,7 +16,7 @@ ORIGIN := $$ORIGIN
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help quickstart install dist go-lib go-bench check test gates test-more ci-all test-long header config-docs bench bench-long growth peers interop java java-install java-bench python-bench tools clean
+.PHONY: help quickstart install dist go-lib go-bench check test gates test-more ci-all test-long header config-docs bench bench-long growth peers jobs-bench interop java java-install java-bench python-bench tools clean
 
 help: ## List these commands.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
@@ -86,6 +86,7 @@ bench-long: interop ## The same with more rounds and larger logs; then other que
 	$(BENCH) --bench beside -- --long
 	$(BENCH) --bench growth -- --long
 	benches/peers/run --long
+	benches/peers/run jobs
 	-benches/application/run table
 	-benches/application/run log
 	-benches/application/run atomic
@@ -107,6 +108,9 @@ growth: ## Measure how time and memory grow with bytes, segments and partitions;
 
 peers: ## Benchmark against other embeddable queues and logs; writes target/bench-peers.txt.
 	benches/peers/run
+
+jobs-bench: ## Benchmark jobs against NATS and honker; writes target/bench-jobs.txt. KLOG_ARCHIVE=FILE takes a built library.
+	benches/peers/run jobs
 
 interop: tests/interop/target/klog-interop.jar ## Build the test driver for Kafka's storage classes.
 
