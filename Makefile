@@ -99,9 +99,10 @@ bench-long: interop ## The same with more rounds and larger logs; then other que
 	$(CARGO) bench --bench dump_log
 	$(CARGO) bench --bench push --features cluster
 
-go-bench: go-lib ## Benchmark the Go binding against C, and its idle workers.
+go-bench: go-lib ## Benchmark the Go binding against C, its idle workers, and its cost per job.
 	cd bindings/go && go test -run none -bench BesideC -benchtime 60x .
 	cd bindings/go && go test -run none -bench IdleWorkers -benchtime 300x .
+	cd bindings/go && go test -run none -bench Backlog -benchtime 200000x .
 
 growth: ## Measure how time and memory grow with bytes, segments and partitions; writes docs/growth.
 	$(BENCH) --bench growth

@@ -175,4 +175,10 @@ static inline klog_status klog_go_change_jobs(klog_store store, const char *topi
                     : klog_store_retry_jobs(store, topic, topic_len, &filter, call, count, err);
 }
 
+/* cgo looks up the target of a void pointer in the heap at each call, but not that of a char pointer. */
+static inline klog_status klog_go_ack_and_receive(klog_subscription subscription, klog_delivery *deliveries, size_t count,
+                                                  char *buf, size_t cap, size_t *received, klog_error *err) {
+    return klog_subscription_ack_and_receive_packed(subscription, deliveries, count, deliveries, buf, cap, received, err);
+}
+
 #endif

@@ -23,12 +23,12 @@ func (s *Subscription) ReceiveMany(ctx context.Context, limit int) ([]*Message, 
 	if err := s.receive(ctx, &r.messageReader, &r.deliveries[0], most); err != nil {
 		return nil, err
 	}
-	return s.messages(r)
+	return s.messages(r, nil)
 }
 
 // messages copies the records that r has received.
-func (s *Subscription) messages(r *pageReader) ([]*Message, error) {
-	messages, err := r.messages(s.topic.store)
+func (s *Subscription) messages(r *pageReader, room []*Message) ([]*Message, error) {
+	messages, err := r.messages(s.topic.store, room)
 	for _, message := range messages {
 		message.answers = s.answers
 	}

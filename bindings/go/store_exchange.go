@@ -3,15 +3,14 @@ package klog
 /*
 #include "shim.h"
 
-#cgo noescape klog_subscription_ack_and_receive_packed
-#cgo nocallback klog_subscription_ack_and_receive_packed
+#cgo noescape klog_go_ack_and_receive
+#cgo nocallback klog_go_ack_and_receive
 */
 import "C"
 
 import (
 	"runtime"
 	"sync"
-	"unsafe"
 )
 
 // exchanges lets the workers of one Work share the call that acknowledges their jobs and receives their next ones. The library
@@ -22,6 +21,8 @@ type exchanges struct {
 	mu sync.Mutex
 	// queue has the workers of the running call, starting with its leader, and then those that wait for the next.
 	queue []*exchanger
+	// room is the leader's memory for the received jobs.
+	room []*Message
 }
 
 // exchanger is the part of one worker in the exchanges.
@@ -56,7 +57,7 @@ func (e *exchanges) lead(jobs *Subscription) {
 	e.mu.Lock()
 	workers := e.queue[:min(len(e.queue), pageRecords)]
 	e.mu.Unlock()
-	next, err := jobs.ackAndReceive(workers)
+	next, err := jobs.ackAndReceive(workers, e.room)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if isOwnerHung(err) {
@@ -72,13 +73,17 @@ func (e *exchanges) lead(jobs *Subscription) {
 			worker.mustLead <- false
 		}
 	}
+	if len(next) > 0 {
+		clear(next)
+		e.room = next
+	}
 	if e.queue = append(e.queue[:0], e.queue[len(workers):]...); len(e.queue) > 0 {
 		e.queue[0].mustLead <- true
 	}
 }
 
 // ackAndReceive returns at most one job for each worker.
-func (s *Subscription) ackAndReceive(workers []*exchanger) ([]*Message, error) {
+func (s *Subscription) ackAndReceive(workers []*exchanger, room []*Message) ([]*Message, error) {
 	r := pageReaders.Get().(*pageReader)
 	defer pageReaders.Put(r)
 	for i, worker := range workers {
@@ -86,10 +91,9 @@ func (s *Subscription) ackAndReceive(workers []*exchanger) ([]*Message, error) {
 	}
 	var received C.size_t
 	err := cError()
-	status := C.klog_subscription_ack_and_receive_packed(s.c, &r.deliveries[0], C.size_t(len(workers)), &r.deliveries[0],
-		unsafe.Pointer(&r.buf[0]), C.size_t(len(r.buf)), &received, &err)
+	status := C.klog_go_ack_and_receive(s.c, &r.deliveries[0], C.size_t(len(workers)), first(r.buf), C.size_t(len(r.buf)), &received, &err)
 	if received == 0 {
 		return nil, newError(status, &err)
 	}
-	return s.messages(r)
+	return s.messages(r, room)
 }

@@ -131,6 +131,6 @@ func (t *Topic) page(ctx context.Context, run storeCaller, limit int, read pageC
 	})); err != nil {
 		return nil, false, err
 	}
-	page, failed = r.messages(t.store)
+	page, failed = r.messages(t.store, nil)
 	return page, r.more != 0, failed
 }

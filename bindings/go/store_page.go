@@ -33,12 +33,17 @@ func pageSize(limit int) (C.size_t, error) {
 	return C.size_t(min(limit, pageRecords)), nil
 }
 
-// messages copies each record that was read, so that a message does not keep its whole page alive.
-func (r *pageReader) messages(store *Store) ([]*Message, error) {
+// messages copies each record that was read, so that a message does not keep its whole page alive. The result uses the
+// memory of room, if that is large enough.
+func (r *pageReader) messages(store *Store, room []*Message) ([]*Message, error) {
 	if err := r.decoder.begin(r.buf); err != nil {
 		return nil, err
 	}
-	messages := make([]*Message, r.decoder.left)
+	count := int(r.decoder.left)
+	if room == nil || cap(room) < count {
+		room = make([]*Message, count)
+	}
+	messages := room[:count]
 	var record Record
 	for i := range messages {
 		if err := r.decoder.next(&record); err != nil {

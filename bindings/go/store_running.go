@@ -1,6 +1,7 @@
-//go:build cgo
-
 package klog
+
+// #include "shim.h"
+import "C"
 
 import (
 	"context"
@@ -15,57 +16,64 @@ const checkInterval = 500 * time.Millisecond
 // hungAfter is how long after the end of its context a handler counts as hung.
 const hungAfter = time.Second
 
-var errRevoked = errors.New("klog: the job was retried or discarded while it ran")
-
-// runningContext is the key under which a handler's context holds its runningJob.
-type runningContext struct{}
-
 // runningJob is a job while its handler runs. It is revoked if an operator retries or discards it meanwhile.
 type runningJob struct {
-	// A copy, because the handler may change its own.
-	job Message
-	// The handler's context.
-	ctx     context.Context
-	revoke  context.CancelCauseFunc
-	release context.CancelFunc
-	// watcher starts the goroutine that watches it, which a quick handler never needs.
-	watcher *time.Timer
-	ended   chan struct{}
+	crew *crew
+	// Copies, because the handler may change its Message.
+	delivery C.klog_delivery
+	offset   int64
+	// The handler's context is revocable, or a child of it with the time limit.
+	ctx       context.Context
+	revocable revocable
+	// release is nil without a time limit.
+	release func()
+	// ended is nil until the job is watched, which a quick handler never is.
+	ended chan struct{}
 	// isSettled is set by the worker when the handler has returned, or by the watcher when it replaces the worker.
 	isSettled atomic.Bool
 	// ownChanges counts the handler's running changes of jobs, and those that have revoked this one.
 	ownChanges atomic.Int32
 }
 
-// watch must precede the handler, and runningJob.end must follow it.
-func (c *crew) watch(base context.Context, job *Message) *runningJob {
-	r := &runningJob{job: *job, ended: make(chan struct{}), release: func() {}}
-	r.ctx, r.revoke = context.WithCancelCause(context.WithValue(base, runningContext{}, r))
-	first := checkInterval
+func newRunningJob(base context.Context, c *crew, job *Message) *runningJob {
+	r := &runningJob{crew: c, delivery: job.delivery, offset: job.Offset}
+	r.revocable.parent, r.revocable.job = base, r
+	r.ctx = &r.revocable
 	if c.timeLimit > 0 {
 		var cancel context.CancelFunc
 		r.ctx, cancel = context.WithTimeout(r.ctx, c.timeLimit)
 		// After the stop, the time limit must make no dead letter. The job's answer reports a lasting error.
-		unwatch := context.AfterFunc(c.ctx, func() { _ = r.job.spareAttempt() })
+		unwatch := context.AfterFunc(c.ctx, func() { _ = r.job().spareAttempt() })
 		r.release = func() {
 			unwatch()
 			cancel()
 		}
-		first = min(first, c.timeLimit)
 	}
-	r.watcher = time.AfterFunc(first, func() {
-		if r.awaitHang() && !r.isSettled.Swap(true) {
-			c.replace(r, errors.Is(context.Cause(r.ctx), errRevoked))
-		}
-	})
 	return r
 }
 
-// end returns false if the worker was replaced.
+// job returns the job. Its Record has only the offset.
+func (r *runningJob) job() *Message {
+	job := newMessage(r.crew.jobs.topic.store, r.delivery)
+	job.Offset, job.answers = r.offset, r.crew.jobs.answers
+	return job
+}
+
+// watch replaces the worker if the handler hangs. It returns when the handler has.
+func (r *runningJob) watch() {
+	if r.awaitHang() && !r.isSettled.Swap(true) {
+		r.crew.replace(r, errors.Is(context.Cause(r.ctx), errRevoked))
+	}
+}
+
+// end returns false if the worker was replaced. The job must no longer be with its watcher.
 func (r *runningJob) end() bool {
-	r.watcher.Stop()
-	close(r.ended)
-	r.release()
+	if r.ended != nil {
+		close(r.ended)
+	}
+	if r.release != nil {
+		r.release()
+	}
 	return !r.isSettled.Swap(true)
 }
 
@@ -73,8 +81,8 @@ func (r *runningJob) end() bool {
 func (r *runningJob) awaitHang() bool {
 	for r.ctx.Err() == nil {
 		// After an error the next check asks again.
-		if is, _ := r.job.isRevoked(checkInterval); is && r.ownChanges.Load() == 0 {
-			r.revoke(errRevoked)
+		if is, _ := r.job().isRevoked(checkInterval); is && r.ownChanges.Load() == 0 {
+			r.revocable.revoke()
 		}
 		select {
 		case <-r.ended:
@@ -100,7 +108,7 @@ func spareOwnJob(ctx context.Context) (done func()) {
 	}
 	r.ownChanges.Add(1)
 	return func() {
-		if is, err := r.job.isRevoked(checkInterval); !is && err == nil {
+		if is, err := r.job().isRevoked(checkInterval); !is && err == nil {
 			r.ownChanges.Add(-1)
 		}
 	}

@@ -4,7 +4,9 @@ package klog_test
 
 import (
 	"context"
+	"fmt"
 	"runtime"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,6 +33,39 @@ func TestTheClockOfABubbleRunsBesideAStoreAndAManager(t *testing.T) {
 		time.Sleep(time.Hour)
 		synctest.Wait()
 		expectEqual(t, time.Since(start), time.Hour+time.Minute)
+	})
+}
+
+// A worker's jobs share a timer. It fires during the second job, which is not yet due, and again in the third.
+func TestEachJobIsCheckedHalfASecondAfterItsOwnStart(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		jobs := topicOf(t, storeAt(t, t.TempDir(), nil), "jobs", klog.KindQueue, "quick", "quick", "revoked", "revoked", "quick")
+		var quick []context.Context
+		var waits []time.Duration
+		expectError(t, jobs.Work(t.Context(), "g", 1, func(own context.Context, job *klog.Message) error {
+			start := time.Now()
+			if string(job.Value) == "quick" {
+				quick = append(quick, own)
+				time.Sleep(300 * time.Millisecond)
+				return nil
+			}
+			child, cancel := context.WithTimeout(own, time.Minute)
+			defer cancel()
+			_, err := jobs.DiscardJobs(ctx, klog.JobFilter{Group: "g", State: klog.JobRunning})
+			<-child.Done()
+			waits = append(waits, time.Since(start))
+			for _, ended := range []context.Context{own, child} {
+				if cause := fmt.Sprint(context.Cause(ended)); !strings.Contains(cause, "discarded") {
+					t.Errorf("the cause is %s", cause)
+				}
+			}
+			return err
+		}, toEnd), nil)
+		expectEqual(t, fmt.Sprint(waits), "[500ms 500ms]")
+		expectEqual(t, len(quick), 3)
+		for _, own := range quick {
+			expectError(t, own.Err(), nil)
+		}
 	})
 }
 

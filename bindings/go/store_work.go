@@ -117,11 +117,13 @@ func (c *crew) end(err error) {
 // work is one worker.
 func (c *crew) work(isReplaced *bool) error {
 	base := context.WithValue(context.WithoutCancel(c.ctx), workContext{}, c.ctx)
-	own := newExchanger()
+	own, watcher := newExchanger(), newWatcher(c.timeLimit)
+	defer watcher.pause()
 	var job *Message
 	var err error
 	for err == nil && !*isReplaced {
 		if job == nil {
+			watcher.pause()
 			if job, err = c.jobs.Receive(c.ctx); err == io.EOF {
 				return nil
 			} else if err != nil {
@@ -130,8 +132,10 @@ func (c *crew) work(isReplaced *bool) error {
 		}
 		job.crew = c
 		own.done = job.delivery
-		running := c.watch(base, job)
+		running := newRunningJob(base, c, job)
+		watcher.begin(running)
 		c.run(running.ctx, job, func(result error) {
+			watcher.end()
 			if *isReplaced = !running.end(); !*isReplaced {
 				job, err = c.answer(own, job, result)
 			}
@@ -148,7 +152,7 @@ func (c *crew) replace(running *runningJob, isRevoked bool) {
 		hung = c.hung.Add(1)
 		defer c.hung.Add(-1)
 	}
-	if job := running.job; hung < c.hungMax {
+	if job := running.job(); hung < c.hungMax {
 		c.start()
 		c.workers.Done()
 	} else {
