@@ -11,10 +11,10 @@ use crate::io::{Bell, Deadline};
 /// How often the second thread looks while requests are executed in this way. The connections wait at most twice as long.
 const TICK: Duration = Duration::from_millis(1);
 /// After a takeover, all requests go to the pool for a time. A single takeover may only mean that the thread was preempted, so the
-/// first pause is short. It doubles while takeovers follow each other within [`CALM`] of a pause's end.
+/// first pause is short. It doubles while takeovers come within [`CALM`] of the end of a pause or of a slow request.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
-const CALM: Duration = Duration::from_millis(20);
+const CALM: Duration = Duration::from_millis(50);
 
 pub(super) struct Relay<T> {
     state: Mutex<State<T>>,
@@ -43,6 +43,13 @@ enum Standby {
 }
 
 impl<T> State<T> {
+    /// The thread whose request caused the takeover is free again.
+    fn note_return(&mut self) {
+        if self.count > 0 {
+            self.uneasy_until = self.uneasy_until.max(Deadline::within(CALM));
+        }
+    }
+
     fn begin_pause(&mut self) {
         self.pause = if self.uneasy_until.has_passed() {
             PAUSE_MIN
@@ -95,6 +102,7 @@ impl<T> Relay<T> {
     /// Waits for connections that stay parked for too long. Returns `None` after [`Self::end`].
     pub(super) fn stand_by(&self) -> Option<T> {
         let mut seen = None;
+        self.state.lock().note_return();
         loop {
             let heard = self.bell.listen();
             let mut state = self.state.lock();
