@@ -51,7 +51,7 @@ impl Pool {
 
     /// The process is out of descriptors: closes half of the largest pool. Returns whether that was worth it.
     ///
-    /// Nothing can be borrowed then, so even a read syncs rather than fail.
+    /// Nothing can be borrowed then, so without a clean file even a read syncs rather than fail.
     pub(super) fn close_half(&self) -> bool {
         let largest = self.budget.and_then(|_| largest());
         let half = |open| {
@@ -61,10 +61,8 @@ impl Pool {
                 0
             }
         };
-        largest
-            .as_deref()
-            .unwrap_or(self)
-            .close_files(half, Closable::Any)
+        let pool = largest.as_deref().unwrap_or(self);
+        pool.close_files(half, Closable::Clean) || pool.close_files(half, Closable::Any)
     }
 
     /// Closes `count(open files)` files. Returns whether it closed any.

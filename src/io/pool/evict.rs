@@ -5,7 +5,8 @@
 //! whereas closing the oldest would cost a sync for every append.
 //!
 //! Only a write pays for such a sync. A read that finds no clean file *borrows* a descriptor beyond the limit. The borrowed file is
-//! clean, so the next opening closes it, and a write to it first makes room. The excess is thus at most the files being used at once.
+//! clean, so a later opening closes it, and a write to it first makes room. The excess is thus at most [`READERS_SHARE`], and the
+//! files being used at that moment.
 
 use std::cell::Cell;
 use std::fmt;
@@ -20,6 +21,9 @@ use super::{Slot, State};
 const AGING_PERIOD: u64 = 4;
 /// After this many files turned out to be in use, the pool exceeds its limit until the next eviction.
 const BUSY_MAX: usize = 8;
+
+/// Reads keep this many files open beside the dirty ones. With one, reading two logs in turn would reopen a file each time.
+pub(super) const READERS_SHARE: usize = 4;
 
 /// Reports that the limit forces syncs.
 pub(super) struct Warning(pub(super) Box<dyn FnOnce() + Send>);
@@ -120,7 +124,16 @@ fn choose(state: &mut State, closable: Closable) -> Option<Arc<Slot>> {
         state.dirty.push_back(oldest);
     }
     let mut second_chances = state.ring.len();
-    while let Some(weak) = state.ring.pop_front() {
+    loop {
+        if closable == Closable::Clean
+            && !state.dirty.is_empty()
+            && state.ring.len() < READERS_SHARE
+        {
+            return None;
+        }
+        let Some(weak) = state.ring.pop_front() else {
+            break;
+        };
         let Some(slot) = evictable(&weak) else {
             continue;
         };

@@ -89,7 +89,7 @@ fn what_was_written_is_synced_before_its_descriptor_goes() {
 }
 
 #[test]
-fn only_writes_sync_for_a_descriptor_and_at_most_one_is_borrowed() {
+fn only_writes_sync_for_a_descriptor_and_few_are_borrowed() {
     const LIMIT: usize = 4;
     for seed in 0..20 {
         let mut random = crate::io::sim::power::Random::new(seed);
@@ -120,11 +120,30 @@ fn only_writes_sync_for_a_descriptor_and_at_most_one_is_borrowed() {
                 }
             }
             assert_eq!(disk.counts().syncs, syncs, "seed {seed}");
-            assert!(fs.open_files() <= LIMIT + 1, "seed {seed}");
+            assert!(
+                fs.open_files() <= LIMIT + evict::READERS_SHARE,
+                "seed {seed}"
+            );
             borrowed += usize::from(fs.open_files() > LIMIT);
         }
         assert!(borrowed > 0, "seed {seed}");
     }
+}
+
+#[test]
+fn a_few_files_are_read_in_turn_without_reopening_beside_dirty_ones() {
+    use crate::io::sim::{Fault, OpKind};
+    let (disk, fs) = pooled(8);
+    let files: Vec<_> = (0..20).map(|n| abc(&fs, &format!("/d/{n}"))).collect();
+    for file in &files[3..] {
+        file.write_at(b"abc", 0).unwrap();
+    }
+    let read_all = || files[..3].iter().all(|file| content(&**file) == *b"abc");
+    assert!((0..5).all(|_| read_all()));
+    for name in ["/d/0", "/d/1", "/d/2"] {
+        disk.inject(Fault::once(OpKind::Open, name, libc::EIO));
+    }
+    assert!((0..50).all(|_| read_all()));
 }
 
 #[test]
