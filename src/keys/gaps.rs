@@ -1,13 +1,20 @@
 //! The *gaps* of a partition: ranges in which every key is deleted, so that a scan can skip their entries.
 //!
 //! The tombstones themselves stay in the index, because gets and conditions need their offsets.
+//!
+//! The bounds of a gap name keys, and a run inherits its gaps from the earlier runs. A name must not outlast the entries of its key,
+//! so the upkeep rebuilds the runs from [`first_with_removed_key`] on.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
 
-use super::range::{Span, after_stem};
-use crate::format::key_index::Gap;
+use super::Outcome;
+use super::merge::Merged;
+use super::range::{Span, after_stem, stem_of_bound};
+use super::run::Run;
+use crate::format::key_index::{Gap, stem_of};
 
 /// Fewer entries are as cheap to read as to skip.
 pub(super) const GAP_ENTRIES_MIN: u64 = 32;
@@ -84,4 +91,26 @@ pub(super) fn largest(mut gaps: Vec<Gap>) -> Vec<Gap> {
     gaps.truncate(STORED_GAPS_MAX);
     gaps.sort_by(|a, b| a.from.cmp(&b.from));
     gaps
+}
+
+/// The index of the first of the `runs` with a gap whose bound names a key that none of them has an entry for.
+pub(super) fn first_with_removed_key(runs: &[Arc<Run>]) -> Outcome<Option<usize>> {
+    let mut first_runs = BTreeMap::new();
+    let mut entries = Merged::new();
+    for (index, run) in runs.iter().enumerate() {
+        let gaps = run.footer.gaps.iter();
+        for bound in gaps.flat_map(|gap| [&gap.from, &gap.below]) {
+            first_runs.entry(stem_of_bound(bound)).or_insert(index);
+        }
+        entries.add((), run.read(Span::default()))?;
+    }
+    let mut found = Vec::new();
+    for (stem, index) in first_runs {
+        entries.skip_to(stem)?;
+        let next = entries.peek();
+        if next.is_none_or(|next| stem_of(&next.sort_key) != stem) {
+            found.push(index);
+        }
+    }
+    Ok(found.into_iter().min())
 }

@@ -60,6 +60,11 @@ pub(super) fn set_after_stem(out: &mut Vec<u8>, stem: &[u8]) {
     out.push(0xff);
 }
 
+/// The stem in the bound of a gap, which is a stem or the result of [`after_stem`].
+pub(super) fn stem_of_bound(bound: &[u8]) -> &[u8] {
+    bound.strip_suffix(&[0xff]).unwrap_or(bound)
+}
+
 /// The lowest byte string above `sort_key`.
 pub(super) fn successor(sort_key: &[u8]) -> Vec<u8> {
     [sort_key, &[0]].concat()

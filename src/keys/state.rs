@@ -30,6 +30,8 @@ pub(super) struct State {
     /// No lookup finds a key in these, whichever records it sees. They start as those of the last run. Each value that joins the
     /// tail is excluded, and scans add more.
     pub(super) gaps: Gaps,
+    /// Whether the runs may have lost the entries of a key that one of their gaps names.
+    pub(super) has_unchecked_gaps: bool,
     /// Replaced whenever the tail starts again.
     pub(super) tail_id: Arc<()>,
     /// That of the log when the runs were last checked against it.
@@ -74,6 +76,7 @@ impl State {
             tail: BTreeMap::new(),
             follower: Follower::new(version.start),
             gaps: Gaps::default(),
+            has_unchecked_gaps: false,
             tail_id: Arc::default(),
             version,
             has_foreign_runs: false,
@@ -102,6 +105,12 @@ impl State {
         let old = std::mem::replace(&mut self.runs, runs.into());
         old.iter().for_each(|run| run.set_in_use(false));
         self.runs.iter().for_each(|run| run.set_in_use(true));
+        // Entries leave the index only with the first run or with a stale one. A load cannot know what has left.
+        let first_id = |runs: &Runs| runs.first().map(|run| run.id());
+        let may_have_lost_entries =
+            first_id(&old) != first_id(&self.runs) || old.iter().any(|run| run.is_stale());
+        self.has_unchecked_gaps = (self.has_unchecked_gaps || may_have_lost_entries)
+            && self.runs.iter().any(|run| !run.footer.gaps.is_empty());
         let mut runs = self.runs.iter();
         self.has_foreign_runs = runs.any(|run| run.footer.partitioned_by != lane.count);
         if self.runs_end() != old_end {

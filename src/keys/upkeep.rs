@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 use super::build::{Builder, RUNS_MAX, due_for_merge, end_of};
+use super::gaps::first_with_removed_key;
 use super::partition::Partition;
 use super::run::Run;
 use super::state::{Runs, State, backlog_after};
@@ -125,6 +126,7 @@ impl Partition {
             Some(state) if scope == Scope::Backlog => self.has_backlog(state, scope),
             Some(state) => {
                 state.version != version
+                    || state.has_unchecked_gaps
                     || self.has_backlog(state, scope)
                     || due_for_merge(state.runs(), u64::MAX).is_some()
                     || self.first_to_rebuild(state.runs()).is_some()
@@ -176,7 +178,34 @@ impl Partition {
             let merged = self.in_one_version(|_| builder.merge(&runs[first..]))?;
             self.install(&[Arc::new(merged)], version)?;
         }
+        drop(runs);
+        if !(upkeep.is_compacting)(log)
+            && let Some(_alone) = self.rebuilding.try_lock()
+            && self.inspect(|state| std::mem::take(&mut state.has_unchecked_gaps))?
+        {
+            self.drop_removed_keys(upkeep).inspect_err(|_| {
+                if let Some(state) = self.state.write().as_mut() {
+                    state.has_unchecked_gaps = true;
+                }
+            })?;
+        }
         Ok(())
+    }
+
+    /// Builds the runs again whose gaps name a key that has left the index. The next load checks what a close has no time for.
+    fn drop_removed_keys(&self, upkeep: &Upkeep<'_>) -> Outcome<()> {
+        let (runs, _) = self.runs()?;
+        let Some(first) = first_with_removed_key(&runs)? else {
+            return Ok(());
+        };
+        let backlog = backlog_after(&self.lane.log, runs[..first].last().map(|run| &**run));
+        if upkeep.scope == Scope::Closing && backlog > CLOSING_BACKLOG_MAX {
+            return Ok(());
+        }
+        let start = runs[first].offsets().start;
+        drop(runs);
+        let holding = |runs: &[Arc<Run>]| runs.iter().position(|run| run.offsets().end > start);
+        self.rebuild(holding, upkeep.meanwhile)
     }
 
     /// Extends the `kept` runs up to `until`, and returns those that are new.

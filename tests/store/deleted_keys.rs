@@ -6,7 +6,7 @@ use std::path::Path;
 
 use klog::SimFs;
 use klog::TopicKind::{self, History, Table};
-use klog::store::{KeyRange, Message, SimProcess, Topic};
+use klog::store::{KeyRange, Message, Position, SimProcess, Topic, admin};
 
 use crate::key_index::{index_files, machine};
 use crate::keys::{all, count};
@@ -257,6 +257,42 @@ fn a_tombstone_in_a_gap_still_hides_a_value_in_another_partition() {
     manager.close().unwrap();
     table.restart(true);
     table.scan(0, 1);
+}
+
+/// The records of a gap's last key are deleted, and those of its other keys stay.
+#[test]
+fn no_gap_keeps_the_name_of_a_key_whose_entries_have_left_the_index() {
+    let is_named = |sim: &Sim, number: usize| {
+        let stem = [key(number), vec![0, 0]].concat();
+        let has_stem = |content: &[u8]| content.windows(stem.len()).any(|bytes| bytes == stem);
+        index_files(sim)
+            .iter()
+            .any(|(_, content)| has_stem(content))
+    };
+    for is_killed in [false, true] {
+        let mut topic = Checked::new(History, 1);
+        for numbers in [6000..7000, 0..6000] {
+            topic.put(numbers.clone());
+            topic.delete(numbers);
+        }
+        topic.put(20_000..20_400);
+        assert!(is_named(&topic.sim, 6999));
+        let below = vec![Position {
+            partition: 0,
+            offset: klog::Offset(2000),
+        }];
+        admin::delete_records(&topic.topic, below).unwrap();
+        if is_killed {
+            topic.restart(true);
+            topic.load();
+        }
+        // These make the files that still have entries of those keys due for a merge.
+        topic.put(30_000..80_000);
+        assert!(!is_named(&topic.sim, 6999));
+        topic.restart(false);
+        topic.load();
+        assert_cheap(topic.scan(0, 2));
+    }
 }
 
 /// With `KLOG_WRITE_FIXTURE=DIR` it first writes such a store into DIR, from which the archive is made.
