@@ -523,6 +523,30 @@ fn the_cleaner_starts_with_the_first_compacted_topic() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
+fn an_owner_has_two_threads_until_a_client_connects() {
+    let dir = tempfile::tempdir().unwrap();
+    fill_topics(&Store::open(dir.path()).unwrap(), 1);
+    let owner = owner_of(dir.path());
+    let tasks = in_proc(&format!("{}/task", owner.id()));
+    let threads = || {
+        let tasks = std::fs::read_dir(&tasks).unwrap();
+        let mut names: Vec<_> = tasks
+            .filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("comm")).ok())
+            .filter_map(|comm| Some(comm.strip_prefix("klog-")?.trim().to_owned()))
+            .collect();
+        names.sort();
+        names.join(" ")
+    };
+    eventually(|| threads() == "background store");
+    let client = Store::open(dir.path()).unwrap();
+    assert_eq!(texts(&read(&client.named("t0"))), "a");
+    eventually(|| threads().ends_with("server server store"));
+    drop(client);
+    owner.end();
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
 fn a_job_wakes_few_of_many_idle_workers() {
     const JOBS: u64 = 11;
     for workers in [8, 80] {

@@ -89,6 +89,11 @@ impl Worker {
         self.next_line()
     }
 
+    /// The child's process id.
+    pub(crate) fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     /// The next line that the child says for its parent.
     pub(crate) fn next_line(&mut self) -> String {
         self.said

@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 
 def output_of(program: str, *arguments: object) -> str:
     command = [sys.executable, "-c", program, *map(str, arguments)]
@@ -37,3 +39,16 @@ with klog.open(sys.argv[1]) as store:
 print("returned")
 """
     assert output_of(program, tmp_path) == "returned"
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc")
+def test_an_idle_process_has_four_threads(tmp_path: object) -> None:
+    program = """
+import os, sys, time
+import klog
+with klog.open(sys.argv[1]) as store:
+    store.topic("jobs", klog.QUEUE).send("a")
+    time.sleep(0.1)
+    print(len(os.listdir("/proc/self/task")))
+"""
+    assert output_of(program, tmp_path) == "4"
