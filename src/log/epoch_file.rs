@@ -10,6 +10,17 @@ use crate::io::{
     replace_file_unnamed,
 };
 use crate::state::epochs::EpochCache;
+use crate::types::{LeaderEpoch, Offset};
+
+/// The leader epoch of an append that states none, in a log that has none.
+pub(super) const FIRST_EPOCH: LeaderEpoch = LeaderEpoch(0);
+
+/// The epochs of a new log after such an append.
+fn first_epochs() -> EpochCache {
+    let mut epochs = EpochCache::default();
+    let _ = epochs.assign(FIRST_EPOCH, Offset::ZERO);
+    epochs
+}
 
 /// The epoch cache and where it is stored.
 #[derive(Debug)]
@@ -107,6 +118,21 @@ impl EpochFile {
         // What the file says counts as loose from the moment it may be the new one.
         self.is_loose = true;
         self.store_by(next, replace_file_loosely)
+    }
+
+    /// Stores the epoch of a new log's first append in advance. The log's first flush syncs the file's name.
+    pub(super) fn store_first(&mut self) -> Result<()> {
+        self.store_by(first_epochs(), replace_file_unnamed)
+    }
+
+    /// Drops what [`Self::store_first`] has stored in a log that is still empty, without a write. Every load drops an epoch without
+    /// records, so the file already has the meaning of an empty one.
+    pub(super) fn forget_first(&mut self) {
+        if self.stored == Some(first_epochs()) {
+            self.cache = EpochCache::default();
+            self.stored = Some(EpochCache::default());
+            self.is_loose = false;
+        }
     }
 
     /// Makes what was stored loosely durable, but that it is this file and not the one before: that is up to the next sync of

@@ -12,6 +12,7 @@ use super::replay::{self, Replay};
 use super::report::{FindingKind, LoadNotes};
 use super::salvage::{LostMarkers, proven_markers};
 use super::segments;
+use crate::config::LogConfig;
 use crate::error::Result;
 use crate::format::batch::{Batch, BatchHeader};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
@@ -22,6 +23,9 @@ use crate::segment::{BatchScan, Consumer, Corruption, Segment, Step, sync_if_exi
 use crate::state::epochs::EpochCache;
 use crate::state::producers::Producers;
 use crate::types::{Offset, TimestampMs};
+
+/// One page; see [`ProducerLog::needs_no_snapshot`].
+const REPLAYED_BYTES_MAX: u64 = 4096;
 
 /// Whether a file is durable when the call returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,6 +193,18 @@ impl ProducerLog {
         Ok(true)
     }
 
+    /// Whether the log does without a snapshot: it is a store's, has neither producers nor snapshots, and is so short that replaying
+    /// it costs a load no more than reading one.
+    pub(super) fn needs_no_snapshot(&self, config: &LogConfig, segments: &[Arc<Segment>]) -> bool {
+        let is_short = |only: &Segment| {
+            only.base_offset() == Offset::ZERO && only.size_bytes() <= REPLAYED_BYTES_MAX
+        };
+        config.kind().is_some()
+            && self.producers.is_empty()
+            && self.snapshots.is_empty()
+            && matches!(segments, [only] if is_short(only))
+    }
+
     /// Whether there are no producers, and the only snapshot is that of the present state.
     pub(super) fn has_only_empty_snapshot(&self) -> bool {
         self.producers.is_empty() && self.snapshots.iter().eq([&self.map_end])
@@ -305,6 +321,18 @@ impl ProducerLog {
         shutdown: Shutdown,
         notes: &mut LoadNotes,
     ) -> Result<()> {
+        self.rebuild_unsaved(segments, range, shutdown, notes)?;
+        self.take_snapshot(Durability::Synced)
+    }
+
+    /// As [`Self::rebuild`], without the snapshot at the end.
+    pub(super) fn rebuild_unsaved(
+        &mut self,
+        segments: &[Arc<Segment>],
+        range: RebuildRange,
+        shutdown: Shutdown,
+        notes: &mut LoadNotes,
+    ) -> Result<()> {
         let base_from_last = |n| segments.iter().nth_back(n).map(|s| s.base_offset());
         let mut snapshot_at = [base_from_last(1), base_from_last(0)];
         // Without any snapshot Kafka believes a clean shutdown to mean that there were no producers, and writes empty
@@ -334,7 +362,7 @@ impl ProducerLog {
             self.replay(segments, range, &snapshot_at, notes)?;
         }
         self.map_end = range.end;
-        self.take_snapshot(Durability::Synced)
+        Ok(())
     }
 
     fn drop_out_of_range(&mut self, range: RebuildRange) -> Result<()> {

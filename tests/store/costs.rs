@@ -84,7 +84,10 @@ fn a_new_store_takes_few_syncs_for_its_first_send() {
     let sim = Sim::at("/home/data");
     klog::io::create_dir_all(&sim.fs, Path::new("/home")).unwrap();
     let first_run = cost_of(&sim.fs, || send_and_close(&sim.start()));
-    assert_eq!(first_run.syncs, 16);
+    assert_eq!(first_run.syncs, 12);
+    // None was left to the next run.
+    let idle_run = cost_of(&sim.fs, || sim.start().store().close().unwrap());
+    assert_eq!(idle_run.syncs, 3);
 }
 
 /// Also after a kill at any step of the first run, which the next owner must not take for durable.
@@ -100,6 +103,10 @@ fn a_power_cut_during_the_first_run_loses_nothing_that_has_returned() {
     let before_sent = sim.fs.take_moments();
     sim.fs.record_moments();
     process.store().close().unwrap();
+    let identity =
+        |disk: &SimFs| klog::io::read_file(disk, Path::new("/new/store/klog.store")).unwrap();
+    let stored = identity(&sim.fs);
+    assert!(stored.is_some());
     let mut later = sim.fs.take_moments();
     later.push(sim.fs.clone());
     let check = |disk: &SimFs, is_declared: bool, allowed: &[&str]| {
@@ -119,6 +126,10 @@ fn a_power_cut_during_the_first_run_loses_nothing_that_has_returned() {
     ] {
         for moment in moments {
             check(&moment, is_declared, allowed);
+            assert!(
+                !is_declared
+                    || (0..6).all(|seed| identity(&moment.after_power_cut(seed)) == stored)
+            );
             let killed = sim.with_disk(moment.after_kill());
             let next = killed.start();
             send(&next.store().topic("t0", Queue).unwrap(), "b");

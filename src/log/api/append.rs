@@ -341,6 +341,11 @@ impl Log {
         validation::target_codec(self.local.config().compression, Codec::None) != Codec::None
     }
 
+    /// Call it between the creation and the first flush, so that the first append has nothing to sync.
+    pub(crate) fn store_first_epoch(&self) -> Result<()> {
+        self.writer.lock().store_first_epoch()
+    }
+
     /// Runs the sync that an attempt has asked for.
     pub(super) fn take_step(&self, step: RollStep) -> Result<()> {
         match step {

@@ -35,7 +35,7 @@ use super::corruption_rules::{CorruptionRules, Custody};
 use super::dir::NewName;
 use super::epoch_file::{EpochFile, EpochFileState};
 use super::marker_file;
-use super::producer_log::{ProducerLog, RebuildRange, Shutdown};
+use super::producer_log::{Durability, ProducerLog, RebuildRange, Shutdown};
 use super::report::{FindingKind, LoadNotes};
 use super::segments::{SegmentList, preallocation, segment_options, with_limits};
 use crate::config::{LogConfig, OnCorruption};
@@ -265,6 +265,11 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         restart,
     };
     changed |= loader.open_segments(files)?;
+    let is_unused = |only: &Segment| only.base_offset() == Offset::ZERO && only.size_bytes() == 0;
+    if options.config.kind().is_some() && matches!(&loader.segments[..], [only] if is_unused(only))
+    {
+        loader.epochs.forget_first();
+    }
     let has_marker = entries.iter().any(|entry| entry.name == roll_marker::FILE);
     if has_marker && options.shutdown == Shutdown::Unclean {
         loader.unsynced_from = marker_file::unsynced_from(&**fs, dir)?.unwrap_or(Offset::MAX);
@@ -589,7 +594,10 @@ impl Loader<'_> {
         } else {
             self.options.shutdown
         };
-        producers.rebuild(segments.as_slice(), range, shutdown, &mut self.notes)?;
+        producers.rebuild_unsaved(segments.as_slice(), range, shutdown, &mut self.notes)?;
+        if !producers.needs_no_snapshot(&self.options.config, segments.as_slice()) {
+            producers.take_snapshot(Durability::Synced)?;
+        }
         if self.options.shutdown == Shutdown::Unclean
             && matches!(self.rules.custody, Custody::Quarantine)
         {

@@ -15,6 +15,7 @@ use crate::io::Rank;
 use crate::log::append_options::{
     AppendOptions, AppendResult, Blocking, LeaderEpochRule, WriteDurability,
 };
+use crate::log::epoch_file::FIRST_EPOCH;
 use crate::log::local::LocalLog;
 use crate::log::writer_history::add_writer;
 use crate::state::append_rules::TxnVersion;
@@ -494,7 +495,7 @@ fn record_count(stamped: &Stamped<'_>) -> u32 {
 /// The epoch to stamp (klog.h).
 fn leader_epoch(latest: Option<LeaderEpoch>, options: &AppendOptions) -> Result<LeaderEpoch> {
     let Some(epoch) = options.leader_epoch else {
-        return Ok(latest.unwrap_or(LeaderEpoch(0)));
+        return Ok(latest.unwrap_or(FIRST_EPOCH));
     };
     if epoch.0 < 0 {
         return Err(Error::invalid_argument(format!(

@@ -48,7 +48,10 @@ impl WriterGuard<'_> {
         let state = &mut *self.state;
         state.epochs.store()?;
         state.producers.set_map_end(state.end);
-        if !is_only_appended || !state.producers.reuse_snapshot(base)? {
+        let segments = self.published.segments();
+        let needs_none =
+            (state.producers).needs_no_snapshot(&self.local.config(), segments.as_slice());
+        if !is_only_appended || !needs_none && !state.producers.reuse_snapshot(base)? {
             match state.producers.current_snapshot() {
                 // A recovery or a summary may have left it unsynced.
                 Some(path) => sync_if_exists(self.local.fs(), &path)?,
@@ -60,7 +63,6 @@ impl WriterGuard<'_> {
             }
         }
         // The snapshots that the next load would remove, so that it finds nothing to do. This need not be durable.
-        let segments = self.published.segments();
         let bases: Vec<_> = segments.iter().map(|s| s.base_offset()).collect();
         state.producers.tidy(&bases, range)
     }

@@ -41,6 +41,20 @@ impl State {
 }
 
 impl WriterGuard<'_> {
+    /// Lets the first flush of a new, empty log also store the epoch of its first append, which then needs no sync.
+    pub(crate) fn store_first_epoch(&mut self) -> Result<()> {
+        self.check_writable()?;
+        let state = &mut *self.state;
+        if state.sync.awaits_first_flush()
+            && state.end == Offset::ZERO
+            && state.epochs.cache().is_empty()
+        {
+            let stored = state.epochs.store_first();
+            stored.map_err(|e| self.local.record_error(e))?;
+        }
+        Ok(())
+    }
+
     /// Changes the leader epochs durably, or not at all.
     pub(crate) fn change_epochs(
         &mut self,

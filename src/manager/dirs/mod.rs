@@ -133,7 +133,10 @@ impl Dirs {
         // Without a broker epoch, an empty marker means the same as a whole one.
         let written = write_marker(fs, &path, &marker::write(epoch));
         let written = written.and_then(|file| if epoch < 0 { Ok(()) } else { file.sync() });
-        written.and_then(|()| dir.sync()).map_err(|e| {
+        // All that the marker vouches for is durable, so losing it only costs a recovery. That is quick in a store.
+        let is_optional = epoch < 0 && dir.health.space().is_store();
+        let synced = written.and_then(|()| if is_optional { Ok(()) } else { dir.sync() });
+        synced.map_err(|e| {
             // Even an empty file would be read as a marker.
             let _ = fs.remove_file(&path);
             dir.record_error(e)

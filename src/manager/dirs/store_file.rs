@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{Dirs, LogDir, read_store_file};
 use crate::error::Result;
 use crate::format::store_file::{FILE, Identity, StoreFile};
-use crate::io::replace_file;
+use crate::io::{exists, replace_file, replace_file_unnamed};
 use crate::log::Log;
 use crate::manager::context::Context;
 
@@ -25,6 +25,11 @@ impl Dirs {
         };
         file.identity = Some(file.identity.map_or_else(Identity::random, Ok)?);
         file.max_bytes = max_bytes;
+        let path = dir.join(FILE);
+        if max_bytes.is_none() && self.registry.logs().is_empty() && !exists(context.fs(), &path)? {
+            // Without a limit or a log, the file has nothing to protect yet. The first flush of any log syncs this directory.
+            return context.essential(|| replace_file_unnamed(context.fs(), &path, &file.write()));
+        }
         write_store_file(context, dir, &file)
     }
 

@@ -259,6 +259,13 @@ fn create_partitions(
             manager.get_or_create_with(&partition, &CreateOptions::default(), Some(&initial))
         });
         let logs = logs.collect::<Result<Vec<_>>>()?;
+        for log in &logs {
+            match log.store_first_epoch() {
+                // The first send stores it then.
+                Err(e) if e.lacks_space() => break,
+                stored => stored?,
+            }
+        }
         if is_stored_at_once {
             store_kind()?;
         }
