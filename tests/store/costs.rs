@@ -6,9 +6,10 @@ use std::sync::{Barrier, Mutex};
 use std::time::Duration;
 
 use klog::TopicKind::{History, Queue, Table};
+use klog::format::writer_history::WrittenBy;
 use klog::io::sim::Counts;
 use klog::store::{Message, SimProcess, StoreOptions, Topic};
-use klog::{SimFs, Store};
+use klog::{Offset, SimFs, Store};
 
 use crate::setup::*;
 use crate::support::asleep::{in_proc, sleeps, thread_id};
@@ -366,6 +367,92 @@ fn a_get_returns_the_durable_value_while_a_send_waits_for_its_sync() {
     });
     assert_eq!(value(&table, "k").unwrap(), b"new");
     assert_eq!(value(&table, "added").unwrap(), b"new");
+}
+
+fn declare_partitions(process: &SimProcess, name: &str, partitions: u32) -> Topic {
+    declare(process.store(), name, Queue, |options| {
+        options.partitions = Some(partitions);
+    })
+    .unwrap()
+}
+
+/// A simulated process has no threads, so each sync that is counted is one that the send has waited for.
+#[test]
+fn the_first_deferred_send_waits_for_no_sync() {
+    for partitions in [1, 3] {
+        let mut sim = Sim::new();
+        // The topic is new, and then follows clean shutdowns and kills.
+        for (run, is_killed) in [false, true, true, false, false].into_iter().enumerate() {
+            let process = sim.start_with(deferring());
+            let topic = declare_partitions(&process, "t", partitions);
+            for record in numbered(0..10, b'a') {
+                let send = || drop(topic.send_all(vec![record], NOW).unwrap());
+                assert_eq!(cost_of(&sim.fs, send).syncs, 0, "in run {run}");
+            }
+            if !is_killed {
+                process.store().close().unwrap();
+            }
+            sim = sim.with_disk(sim.fs.after_kill());
+        }
+        let process = sim.start();
+        assert_eq!(read(&process.store().named("t")).len(), 50);
+        process.store().verify(&soon()).unwrap();
+    }
+}
+
+#[test]
+fn partitions_that_are_only_declared_get_no_new_writer() {
+    let costs = [1, 20].map(|partitions| {
+        let sim = Sim::new();
+        let run = |sends: usize, is_killed: bool| {
+            let cost = cost_of(&sim.fs, || {
+                let process = sim.start_with(deferring());
+                declare_partitions(&process, "unused", partitions);
+                let topic = declare_partitions(&process, "used", partitions);
+                if sends > 0 {
+                    topic.send_all(numbered(0..sends, b'a'), NOW).unwrap();
+                }
+                if is_killed {
+                    process.kill();
+                } else {
+                    process.store().close().unwrap();
+                }
+            });
+            cost.syncs
+        };
+        run(100, false);
+        // This run expects sends, and starts the writers.
+        run(0, false);
+        // After a kill, a declaration syncs the directory of each partition once, and nothing else.
+        let directories = 2 * u64::from(partitions);
+        [run(0, false), run(0, true), run(0, true) - directories]
+    });
+    assert_eq!(costs[0], costs[1]);
+}
+
+/// The kernel may write a deferred record back at any time.
+#[test]
+fn a_deferred_record_that_survives_a_power_cut_has_a_new_writer() {
+    let sim = Sim::new();
+    send_and_close(&sim.start());
+    sim.fs.record_moments();
+    let process = sim.start_with(deferring());
+    send_and_close(&process);
+    let mut survivors = 0;
+    for moment in sim.fs.take_moments() {
+        for seed in 0..6 {
+            let restarted = sim.with_disk(moment.after_power_cut(seed));
+            let manager = restarted.manager(klog::Access::Own, &[]);
+            let log = manager.log(&klog::TopicPartition::new("t0", 0)).unwrap();
+            let history = log.writer_history().unwrap();
+            assert_eq!(history.writer_of(Offset(0)), WrittenBy::Creator);
+            if log.end_offset() > Offset(1) {
+                assert!(matches!(history.writer_of(Offset(1)), WrittenBy::Writer(_)));
+                survivors += 1;
+            }
+        }
+    }
+    assert!(survivors > 0);
 }
 
 #[test]

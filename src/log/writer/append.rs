@@ -235,14 +235,38 @@ impl WriterGuard<'_> {
                 is_roll: false,
             }));
         }
-        if !self.state.is_recorded {
-            add_writer(self.local, self.state.end)?;
-            self.state.is_recorded = true;
-        }
+        self.record_writer()?;
         if !may_flush {
             self.request_marker(config);
         }
         Ok(None)
+    }
+
+    #[inline]
+    fn record_writer(&mut self) -> Result<()> {
+        if !self.state.is_recorded {
+            add_writer(self.local, self.state.end)?;
+            self.state.is_recorded = true;
+        }
+        Ok(())
+    }
+
+    /// Whether the next append must start a writer.
+    pub(crate) fn lacks_writer(&self) -> bool {
+        !self.state.is_recorded
+    }
+
+    /// Starts the writer of the next append. Returns the step that the caller must take before it tries again.
+    pub(crate) fn start_writer(&mut self) -> Result<RollStep> {
+        self.check_writable()?;
+        if self.state.sync.needs_flush_before_append(false) {
+            return Ok(RollStep::FlushFirst);
+        }
+        // After a gap the next append rolls, which must precede the new writer.
+        if !self.state.has_unrecorded_gap {
+            self.record_writer()?;
+        }
+        Ok(RollStep::Done)
     }
 
     #[inline]

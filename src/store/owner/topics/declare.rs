@@ -108,6 +108,27 @@ pub(crate) fn declare(
         catalog
             .groups()
             .ensure(session, &topic, group, Start::Earliest)
+    })?;
+    if session.defers_sync() {
+        start_writers(&catalog.context, &topic)?;
+    }
+    Ok(())
+}
+
+/// Runs the syncs that must precede this owner's first record in a partition, so that a deferred send does not wait for them.
+///
+/// It takes only the partitions whose last writer has appended something. So a partition that is no longer written costs these syncs
+/// once, not at each start. A full store leaves them to the send, because a consumer must still be able to declare its topic.
+fn start_writers(context: &Context, topic: &Topic) -> Result<()> {
+    let space = context.manager().space();
+    Log::flush_each(topic.logs(), |log| {
+        if !log.awaits_next_writer()? || space.refusing(&space.new_log(), 0).is_some() {
+            return Ok(());
+        }
+        match log.start_writer() {
+            Err(e) if e.lacks_space() => Ok(()),
+            started => started,
+        }
     })
 }
 
