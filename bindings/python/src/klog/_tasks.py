@@ -181,10 +181,20 @@ async def run(receiver: Receiver[M], handler: Callable[[M], object], workers: in
     executor = executor_for(receiver.handle, None)
     active: dict[RunningJob, asyncio.Future[None]] = {}
 
+    def answer_and_claim(job: M, outcome: Outcome) -> M | None:
+        """Saves a trip to a thread, which takes longer than both calls. Unlike `ack_and_claim`, it can be cancelled."""
+        outcomes.answer(job, outcome)
+        with suppress(WouldBlock):
+            return jobs.claim(-1)
+        return None
+
     async def work() -> None:
         # A task that a handler starts inherits this, and may outlive the work.
         work_is_stopping.set(lambda: jobs.is_stopping() and not all(task.done() for task in tasks))
-        while job := await wait(receiver.handle.events, receiver.topic.name, jobs.claim, -1, executor, jobs):
+        events = receiver.handle.events
+        ready: M | None = None
+        while job := ready or await wait(events, receiver.topic.name, jobs.claim, -1, executor, jobs):
+            ready = None
             running = RunningJob(job)
             running_job.set(running)
             active[running] = asyncio.get_running_loop().create_future()
@@ -194,7 +204,7 @@ async def run(receiver: Receiver[M], handler: Callable[[M], object], workers: in
             if outcome is None:
                 outcomes.abandon(running, task.done)
             elif not (is_revoked and isinstance(outcome.failure, asyncio.CancelledError)):
-                await call_on(executor, partial(outcomes.answer, job, outcome))
+                ready = await call_on(executor, partial(answer_and_claim, job, outcome))
 
     stopped = asyncio.create_task(stop.wait())
     watcher = asyncio.create_task(_watch(active, executor))
