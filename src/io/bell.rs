@@ -4,12 +4,10 @@
 //! behind the change. So no ring is lost: one that comes after the listening ends the sleep, or lets it not begin.
 //! Ringing takes no lock and allocates nothing: it may be done in a signal handler.
 
-use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
 
+use super::Deadline;
 use super::platform::{Futex, Notifier};
-use super::socket::{Interest, poll};
-use super::{Deadline, EventFd};
 
 /// What a ring adds to the counter. A nudge adds 1.
 const RING: u32 = 16;
@@ -22,7 +20,7 @@ pub struct Bell {
     rings: Futex,
     /// How many sleep, or are about to.
     sleepers: AtomicU32,
-    /// The descriptor that wakes a thread in [`Self::interruptibly`], or 0.
+    /// The descriptor that wakes a thread in [`Self::sleep_on`], or 0.
     interrupt: AtomicI32,
     /// How many threads may be writing to that descriptor.
     interrupting: AtomicU32,
@@ -62,7 +60,7 @@ impl Bell {
     fn interrupt(&self) {
         self.interrupting.fetch_add(1, Ordering::SeqCst);
         if let fd @ 1.. = self.interrupt.load(Ordering::SeqCst) {
-            // SAFETY: `interruptibly` keeps the descriptor open until the count has fallen.
+            // SAFETY: `sleep_on` keeps the descriptor open until the count has fallen.
             unsafe { libc::write(fd, 1u64.to_ne_bytes().as_ptr().cast(), 8) };
         }
         self.interrupting.fetch_sub(1, Ordering::SeqCst);
@@ -70,45 +68,11 @@ impl Bell {
 
     /// As [`Self::sleep`], but also ends when `notifier` has a notice. Only one thread may call this at a time.
     pub(super) fn sleep_on(&self, notifier: &Notifier, heard: Heard, deadline: Deadline) {
-        self.interruptibly(notifier.interrupt_fd(), || {
-            if !self.has_rung_since(heard) {
-                notifier.wait(deadline.left());
-            }
-        });
-    }
-
-    /// As [`Self::sleep`], but also ends when `fd` is readable, and returns whether it is. Setting `event` ends the sleep too, and
-    /// clears it again. Only one thread may call this at a time.
-    pub(crate) fn sleep_until_readable(
-        &self,
-        fd: RawFd,
-        event: &EventFd,
-        heard: Heard,
-        deadline: Deadline,
-    ) -> bool {
-        let mut both = [fd, event.raw_fd()].map(|fd| Interest::new(fd, true, false));
-        self.interruptibly(event.write_fd(), || {
-            // It polls even after a ring, or frequent rings would hide the descriptor.
-            let has_rung = self.listen() != heard;
-            poll(
-                &mut both,
-                if has_rung {
-                    Deadline::AT_ONCE
-                } else {
-                    deadline
-                },
-            );
-        });
-        if both[1].is_ready() {
-            event.clear();
+        self.interrupt
+            .store(notifier.interrupt_fd(), Ordering::SeqCst);
+        if !self.has_rung_since(heard) {
+            notifier.wait(deadline.left());
         }
-        both[0].is_ready()
-    }
-
-    /// Runs `wait`, during which each ring writes to `fd`.
-    fn interruptibly(&self, fd: RawFd, wait: impl FnOnce()) {
-        self.interrupt.store(fd, Ordering::SeqCst);
-        wait();
         self.interrupt.store(0, Ordering::SeqCst);
         while self.interrupting.load(Ordering::SeqCst) > 0 {
             std::thread::yield_now();

@@ -21,11 +21,6 @@ impl EventFd {
         self.0.raw_fd()
     }
 
-    /// The descriptor to which a write of 8 bytes has the effect of [`Self::set`].
-    pub(super) fn write_fd(&self) -> RawFd {
-        self.0.write_fd()
-    }
-
     /// Makes it readable.
     pub fn set(&self) {
         self.0.set();

@@ -42,7 +42,7 @@ print("returned")
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc")
-def test_an_idle_process_has_four_threads(tmp_path: object) -> None:
+def test_an_idle_process_has_five_threads(tmp_path: object) -> None:
     program = """
 import os, sys, time
 import klog
@@ -51,4 +51,4 @@ with klog.open(sys.argv[1]) as store:
     time.sleep(0.1)
     print(len(os.listdir("/proc/self/task")))
 """
-    assert output_of(program, tmp_path) == "4"
+    assert output_of(program, tmp_path) == "5"

@@ -116,10 +116,6 @@ impl Event {
         self.0.as_raw_fd()
     }
 
-    pub(crate) fn write_fd(&self) -> RawFd {
-        self.raw_fd()
-    }
-
     pub(crate) fn set(&self) {
         // Fails only if the counter is full, and so already readable.
         let _ = (&self.0).write(&1u64.to_ne_bytes());

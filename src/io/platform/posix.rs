@@ -117,10 +117,6 @@ impl Event {
         self.reader.as_raw_fd()
     }
 
-    pub(crate) fn write_fd(&self) -> RawFd {
-        self.writer.as_raw_fd()
-    }
-
     pub(crate) fn set(&self) {
         // Fails only if the buffer is full, and so already readable.
         let _ = (&self.writer).write(&[1]);

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use super::client::Client;
-use super::server::{IdleServer, Server};
+use super::server::Server;
 use super::{Inbox, Node};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::ProcessId;
@@ -51,10 +51,6 @@ pub(in crate::store) trait Link: Send + Sync {
         let _ = node.presence.renew();
         Deadline::within(INSPECTION)
     }
-    /// See [`Listener::idle_server`].
-    fn idle_server(&self) -> Option<IdleServer> {
-        None
-    }
     /// The owner lock, if this process must also own the next engine, to salvage.
     fn take_lock_for_salvage(&self) -> Option<Box<dyn FileLock>> {
         None
@@ -69,10 +65,6 @@ pub(in crate::store) trait Link: Send + Sync {
 pub(in crate::store) trait Listener: Send {
     /// False once its socket was removed.
     fn is_reachable(&self) -> bool;
-    /// The server, while it relies on the handle's thread to notice its first client.
-    fn idle_server(&self) -> Option<IdleServer> {
-        None
-    }
 }
 
 /// How processes reach each other: by sockets, or in a simulation.

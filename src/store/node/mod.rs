@@ -238,7 +238,7 @@ impl Node {
         ))
     }
 
-    /// Keeps the store owned, runs the owner's syncs and timers, and waits for its first client.
+    /// Keeps the store owned, and runs the owner's syncs and timers.
     fn run(&self) {
         let (bell, mut waited) = (&self.host.bell, Stopwatch::start());
         loop {
@@ -257,10 +257,7 @@ impl Node {
                 }
                 continue;
             };
-            let idle_server = self.link().and_then(|link| link.idle_server());
-            if let Some(server) = idle_server {
-                server.sleep(bell, heard, next);
-            } else if self.options.read_only {
+            if self.options.read_only {
                 changes::sleep(bell, heard, next);
             } else {
                 bell.sleep(heard, next);

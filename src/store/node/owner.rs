@@ -8,7 +8,6 @@ use parking_lot::Mutex;
 use super::Node;
 use super::link::{INSPECTION, Limit, Link, Listener, Outcome};
 use super::presence::Presence;
-use super::server::IdleServer;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::{Deadline, FileIdentity, FileLock, borrowing_reserve, remove_file_if_exists};
@@ -193,10 +192,6 @@ impl Link for Owner {
             Deadline::NEVER
         };
         self.engine.maintain(is_forced).or_earlier(inspection)
-    }
-
-    fn idle_server(&self) -> Option<IdleServer> {
-        self.sharing.lock().listener.as_ref()?.idle_server()
     }
 
     fn take_lock_for_salvage(&self) -> Option<Box<dyn FileLock>> {

@@ -1,7 +1,5 @@
 //! Serves other processes. One thread polls all sockets and never waits for a client; a bounded pool executes the requests,
 //! apart from a quick one that arrives alone ([`Relay`]).
-//!
-//! Most stores never have a client, so no thread starts before the first connection ([`IdleServer`]).
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -19,9 +17,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::socket::{EagerPoll, Interest, Socket, poll};
 use crate::io::thread::Permit;
-use crate::io::{
-    Bell, Deadline, EventFd, FileIdentity, FileSystem, Heard, default_max_open, thread,
-};
+use crate::io::{Deadline, EventFd, FileIdentity, FileSystem, default_max_open, thread};
 use crate::store::owner::{Engine, Host, Peer, Session};
 use crate::store::protocol::wire::{Wire, decode, first_number};
 use crate::store::protocol::{Greeting, Hello, OwnedCall, REQUEST_BYTES_MAX, Response, VERSION};
@@ -36,12 +32,11 @@ const UNSENT_BYTES_MAX: usize = 1 << 20;
 const BYTES_MAX: usize = 4 * REQUEST_BYTES_MAX;
 /// The time for a hello, and for taking the last replies.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The pause after the process has lacked a descriptor or a thread for a new connection.
-const ACCEPT_RETRY: Duration = Duration::from_millis(20);
 
 /// Dropping it replies to the running requests, and tells each client that the others were not executed.
 pub(super) struct Server {
     shared: Arc<Shared>,
+    first_thread: Option<JoinHandle<()>>,
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
     /// That of the socket's file.
@@ -59,14 +54,9 @@ struct Shared {
     running: AtomicUsize,
     pool: Mutex<Pool>,
     relay: Relay<Box<Poller>>,
-    /// The poller, until the first polling thread takes it.
-    unstarted: Mutex<Option<Box<Poller>>>,
-    /// They take turns at polling. Locked before `unstarted`.
-    threads: Mutex<Vec<JoinHandle<()>>>,
+    /// It takes turns at polling with the first. Most stores never have a client, so it starts with the first connection.
+    second_thread: Mutex<Option<JoinHandle<()>>>,
 }
-
-/// A server without threads. The handle's own thread watches its socket instead of sleeping.
-pub(in crate::store) struct IdleServer(Arc<Shared>);
 
 /// What the polling thread owns.
 struct Poller {
@@ -347,6 +337,15 @@ impl Shared {
         })
     }
 
+    /// Without a second thread, the pool executes all requests.
+    fn start_second_thread(self: &Arc<Self>) {
+        let mut second = self.second_thread.lock();
+        if second.is_none() && !self.is_stopping.load(SeqCst) {
+            let shared = Arc::clone(self);
+            *second = thread::spawn("klog-server", move || shared.serve(None)).ok();
+        }
+    }
+
     /// Runs on both polling threads, one of which starts with the `poller`.
     fn serve(self: &Arc<Self>, mut poller: Option<Box<Poller>>) {
         let mut expects_request = false;
@@ -422,7 +421,7 @@ impl Poller {
     }
 
     /// Reads, writes and accepts what [`Self::wait`] has found ready.
-    fn transfer(&mut self, shared: &Shared) {
+    fn transfer(&mut self, shared: &Arc<Shared>) {
         if self.interests[0].is_ready() {
             shared.event.clear();
         }
@@ -442,9 +441,10 @@ impl Poller {
                 let is_full = self.all.len() >= self.capacity;
                 self.all
                     .extend(shared.greet(socket, self.directory, is_full));
+                shared.start_second_thread();
             }
             // The application may have used up its descriptors.
-            Some(Err(_)) => self.rest_until = Some(Deadline::within(ACCEPT_RETRY)),
+            Some(Err(_)) => self.rest_until = Some(Deadline::within(Duration::from_millis(20))),
             None => {}
         }
     }
@@ -474,11 +474,11 @@ impl Server {
             running: 0.into(),
             pool: Mutex::default(),
             relay: Relay::new(),
-            unstarted: Mutex::default(),
-            threads: Mutex::default(),
+            second_thread: Mutex::default(),
         });
         let mut server = Self {
             shared: Arc::clone(&shared),
+            first_thread: None,
             fs: Arc::clone(&host.fs),
             path: host.dir.join(SOCKET),
             identity: None,
@@ -494,51 +494,13 @@ impl Server {
             eager: EagerPoll::default(),
         });
         server.identity = Some(host.fs.stat(&server.path)?.identity);
-        *shared.unstarted.lock() = Some(poller);
+        let serve = move || shared.serve(Some(poller));
+        server.first_thread = Some(thread::spawn("klog-server", serve)?);
         Ok(server)
     }
 }
 
-impl IdleServer {
-    /// As [`Bell::sleep`]. A connection ends the sleep too, and starts the polling threads, which accept it.
-    pub(super) fn sleep(&self, bell: &Bell, heard: Heard, deadline: Deadline) {
-        let shared = &self.0;
-        let unstarted = shared.unstarted.lock();
-        let Some(poller) = unstarted.as_ref() else {
-            return;
-        };
-        let listener = poller.listener.raw_fd();
-        // The server's drop sets the event, and then waits for the lock.
-        let has_client = !shared.is_stopping.load(SeqCst)
-            && bell.sleep_until_readable(listener, &shared.event, heard, deadline);
-        drop(unstarted);
-        if has_client && self.start_threads().is_err() {
-            bell.sleep(heard, deadline.or_earlier(Deadline::within(ACCEPT_RETRY)));
-        }
-    }
-
-    fn start_threads(&self) -> Result<()> {
-        let mut threads = self.0.threads.lock();
-        if self.0.is_stopping.load(SeqCst) {
-            return Ok(());
-        }
-        let (first, second) = (Arc::clone(&self.0), Arc::clone(&self.0));
-        threads.push(thread::spawn("klog-server", move || {
-            let poller = first.unstarted.lock().take();
-            first.serve(poller);
-        })?);
-        // Without a second thread, the pool executes all requests.
-        threads.extend(thread::spawn("klog-server", move || second.serve(None)));
-        Ok(())
-    }
-}
-
 impl Listener for Server {
-    fn idle_server(&self) -> Option<IdleServer> {
-        let is_idle = self.shared.threads.lock().is_empty();
-        is_idle.then(|| IdleServer(Arc::clone(&self.shared)))
-    }
-
     fn is_reachable(&self) -> bool {
         let found = self.fs.stat(&self.path);
         found.map_or_else(
@@ -554,10 +516,10 @@ impl Drop for Server {
         let _ = self.fs.remove_file(&self.path);
         self.shared.is_stopping.store(true, SeqCst);
         self.shared.event.set();
-        for thread in self.shared.threads.lock().drain(..) {
+        let second = self.shared.second_thread.lock().take();
+        for thread in self.first_thread.take().into_iter().chain(second) {
             let _ = thread.join();
         }
-        *self.shared.unstarted.lock() = None;
         let pool = std::mem::replace(
             &mut *self.shared.pool.lock(),
             Pool {
