@@ -14,6 +14,7 @@ use crate::format::uuid::Uuid;
 use crate::format::writer_history::{FILE, WriterHistory};
 use crate::io::{
     FileSystem, SMALL_FILE_BYTES_MAX, read_parsed, remove_file_if_exists, replace_file,
+    replace_file_unnamed,
 };
 use crate::types::Offset;
 
@@ -86,16 +87,35 @@ pub(super) fn add_gap_after_hole(local: &LocalLog, hole: Offset, gap: Range<Offs
     add(local, &[hole, gap.start, gap.end])
 }
 
+/// As [`add_writer`], before an append needs it. A failure of the temporary file has changed nothing, so the directory stays online.
+#[cold]
+pub(super) fn add_writer_early(local: &LocalLog, end: Offset) -> Result<()> {
+    if !is_kept(local) {
+        return Ok(());
+    }
+    let (dir, content) = (local.dir(), with_new_writer(local, &[end])?);
+    let replaced = replace_file_unnamed(local.fs(), &dir.join(FILE), &content);
+    local.forget_identity();
+    replaced?;
+    local.fs().sync_dir(&dir).map_err(|e| local.record_error(e))
+}
+
 fn add(local: &LocalLog, starts: &[Offset]) -> Result<()> {
     if !is_kept(local) {
         return Ok(());
     }
+    let content = with_new_writer(local, starts)?;
+    let stored = replace_file(local.fs(), &local.dir().join(FILE), &content);
+    local.forget_identity();
+    stored.map_err(|e| local.record_error(e))
+}
+
+/// The content of the file after one more writer, which has an entry at each of the `starts`.
+fn with_new_writer(local: &LocalLog, starts: &[Offset]) -> Result<Vec<u8>> {
     let mut history = load(local)?;
     let id = Uuid::random()?;
     for start in starts {
         history.add(*start, id);
     }
-    let stored = replace_file(local.fs(), &local.dir().join(FILE), &history.write());
-    local.forget_identity();
-    stored.map_err(|e| local.record_error(e))
+    Ok(history.write())
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use klog::TopicKind::{History, Queue, Table};
 use klog::format::writer_history::WrittenBy;
-use klog::io::sim::Counts;
+use klog::io::sim::{Counts, Fault, OpKind};
 use klog::store::{Message, SimProcess, StoreOptions, Topic};
 use klog::{Offset, SimFs, Store};
 
@@ -430,6 +430,31 @@ fn partitions_that_are_only_declared_get_no_new_writer() {
     assert_eq!(costs[0], costs[1]);
 }
 
+#[test]
+fn a_consumer_is_not_held_up_if_no_writer_can_start() {
+    for kind in [OpKind::Create, OpKind::Write, OpKind::Sync, OpKind::Rename] {
+        for errno in [libc::ENOSPC, libc::EDQUOT, libc::EIO] {
+            let sim = Sim::new();
+            let process = sim.start();
+            send(&declare_partitions(&process, "t", 1), "a");
+            process.store().close().unwrap();
+            let process = sim.start_with(deferring());
+            sim.fs.inject(Fault::once(kind, "klog.writers.tmp", errno));
+            let topic = declare_partitions(&process, "t", 1);
+            let group = topic.subscribe("g").unwrap();
+            process
+                .store()
+                .ack(group.receive(NOW).unwrap().token, NOW)
+                .unwrap();
+            // The send starts the writer.
+            assert!(
+                cost_of(&sim.fs, || send(&topic, "b")).syncs >= 2,
+                "{kind:?} {errno}"
+            );
+        }
+    }
+}
+
 /// The kernel may write a deferred record back at any time.
 #[test]
 fn a_deferred_record_that_survives_a_power_cut_has_a_new_writer() {
@@ -621,7 +646,7 @@ fn the_cleaner_starts_with_the_first_compacted_topic() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
-fn an_owner_has_two_threads_until_a_client_connects() {
+fn an_owner_has_three_threads_until_a_client_connects() {
     let dir = tempfile::tempdir().unwrap();
     fill_topics(&Store::open(dir.path()).unwrap(), 1);
     let owner = owner_of(dir.path());
@@ -635,7 +660,7 @@ fn an_owner_has_two_threads_until_a_client_connects() {
         names.sort();
         names.join(" ")
     };
-    eventually(|| threads() == "background store");
+    eventually(|| threads() == "background server store");
     let client = Store::open(dir.path()).unwrap();
     assert_eq!(texts(&read(&client.named("t0"))), "a");
     eventually(|| threads().ends_with("server server store"));

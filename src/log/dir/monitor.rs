@@ -85,7 +85,17 @@ impl Monitor {
         result
     }
 
-    /// How long the latest flush took.
+    /// Runs syncs that are no flush, but show as well how slow the disk is.
+    pub(crate) fn time_syncs<T>(&self, sync: impl FnOnce() -> T) -> T {
+        let watch = Stopwatch::start();
+        let result = sync();
+        // Relaxed, pairs with nothing: it is only a hint.
+        self.last_flush_ns
+            .store(watch.elapsed_ns(), Ordering::Relaxed);
+        result
+    }
+
+    /// How long the latest flush took, or [`Self::time_syncs`].
     pub(super) fn last_flush_ns(&self) -> u64 {
         self.last_flush_ns.load(Ordering::Relaxed)
     }

@@ -17,7 +17,7 @@ use crate::log::append_options::{
 };
 use crate::log::epoch_file::FIRST_EPOCH;
 use crate::log::local::LocalLog;
-use crate::log::writer_history::add_writer;
+use crate::log::writer_history::{add_writer, add_writer_early};
 use crate::state::append_rules::TxnVersion;
 use crate::types::{LeaderEpoch, MAX_RELATIVE_OFFSET, Offset, TimestampMs};
 
@@ -235,20 +235,14 @@ impl WriterGuard<'_> {
                 is_roll: false,
             }));
         }
-        self.record_writer()?;
-        if !may_flush {
-            self.request_marker(config);
-        }
-        Ok(None)
-    }
-
-    #[inline]
-    fn record_writer(&mut self) -> Result<()> {
         if !self.state.is_recorded {
             add_writer(self.local, self.state.end)?;
             self.state.is_recorded = true;
         }
-        Ok(())
+        if !may_flush {
+            self.request_marker(config);
+        }
+        Ok(None)
     }
 
     /// Whether the next append must start a writer.
@@ -263,8 +257,10 @@ impl WriterGuard<'_> {
             return Ok(RollStep::FlushFirst);
         }
         // After a gap the next append rolls, which must precede the new writer.
-        if !self.state.has_unrecorded_gap {
-            self.record_writer()?;
+        if !self.state.is_recorded && !self.state.has_unrecorded_gap {
+            let monitor = self.local.shared().monitor();
+            monitor.time_syncs(|| add_writer_early(self.local, self.state.end))?;
+            self.state.is_recorded = true;
         }
         Ok(RollStep::Done)
     }

@@ -110,7 +110,7 @@ pub(crate) fn declare(
             .ensure(session, &topic, group, Start::Earliest)
     })?;
     if session.defers_sync() {
-        start_writers(&catalog.context, &topic)?;
+        start_writers(&catalog.context, &topic);
     }
     Ok(())
 }
@@ -118,18 +118,15 @@ pub(crate) fn declare(
 /// Runs the syncs that must precede this owner's first record in a partition, so that a deferred send does not wait for them.
 ///
 /// It takes only the partitions whose last writer has appended something. So a partition that is no longer written costs these syncs
-/// once, not at each start. A full store leaves them to the send, because a consumer must still be able to declare its topic.
-fn start_writers(context: &Context, topic: &Topic) -> Result<()> {
+/// once, not at each start. A full store or a failure leaves them to the send, because a consumer must still be able to declare its topic.
+fn start_writers(context: &Context, topic: &Topic) {
     let space = context.manager().space();
-    Log::flush_each(topic.logs(), |log| {
-        if !log.awaits_next_writer()? || space.refusing(&space.new_log(), 0).is_some() {
-            return Ok(());
+    Log::flush_together(topic.logs(), |_, log| {
+        let has_space = || space.refusing(&space.new_log(), 0).is_none();
+        if log.awaits_next_writer().unwrap_or(false) && has_space() {
+            let _ = log.start_writer();
         }
-        match log.start_writer() {
-            Err(e) if e.lacks_space() => Ok(()),
-            started => started,
-        }
-    })
+    });
 }
 
 /// Gives their kind to the dead-letter queues that were copied together with a topic. The application cannot declare them.
