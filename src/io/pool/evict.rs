@@ -22,8 +22,10 @@ const AGING_PERIOD: u64 = 4;
 /// After this many files turned out to be in use, the pool exceeds its limit until the next eviction.
 const BUSY_MAX: usize = 8;
 
-/// Reads keep this many files open beside the dirty ones. With one, reading two logs in turn would reopen a file each time.
-pub(super) const READERS_SHARE: usize = 4;
+/// With fewer dirty files, a read borrows only if no file at all is clean.
+const MANY_DIRTY: usize = 16;
+/// Reads keep this many files open beside many dirty ones. With one, reading two logs in turn would reopen a file each time.
+const READERS_SHARE: usize = 4;
 
 /// Reports that the limit forces syncs.
 pub(super) struct Warning(pub(super) Box<dyn FnOnce() + Send>);
@@ -126,7 +128,7 @@ fn choose(state: &mut State, closable: Closable) -> Option<Arc<Slot>> {
     let mut second_chances = state.ring.len();
     loop {
         if closable == Closable::Clean
-            && !state.dirty.is_empty()
+            && state.dirty.len() >= MANY_DIRTY
             && state.ring.len() < READERS_SHARE
         {
             return None;
@@ -147,7 +149,11 @@ fn choose(state: &mut State, closable: Closable) -> Option<Arc<Slot>> {
         }
     }
     if closable == Closable::Clean {
-        return None;
+        let was_synced = |weak: &Weak<Slot>| {
+            evictable(weak).is_some_and(|slot| !slot.is_dirty.load(Ordering::SeqCst))
+        };
+        let at = state.dirty.iter().take(MANY_DIRTY).position(was_synced)?;
+        return evictable(&state.dirty.remove(at)?);
     }
     std::iter::from_fn(|| state.dirty.pop_back()).find_map(|weak| evictable(&weak))
 }

@@ -120,10 +120,7 @@ fn only_writes_sync_for_a_descriptor_and_few_are_borrowed() {
                 }
             }
             assert_eq!(disk.counts().syncs, syncs, "seed {seed}");
-            assert!(
-                fs.open_files() <= LIMIT + evict::READERS_SHARE,
-                "seed {seed}"
-            );
+            assert!(fs.open_files() <= LIMIT + 1, "seed {seed}");
             borrowed += usize::from(fs.open_files() > LIMIT);
         }
         assert!(borrowed > 0, "seed {seed}");
@@ -133,8 +130,8 @@ fn only_writes_sync_for_a_descriptor_and_few_are_borrowed() {
 #[test]
 fn a_few_files_are_read_in_turn_without_reopening_beside_dirty_ones() {
     use crate::io::sim::{Fault, OpKind};
-    let (disk, fs) = pooled(8);
-    let files: Vec<_> = (0..20).map(|n| abc(&fs, &format!("/d/{n}"))).collect();
+    let (disk, fs) = pooled(20);
+    let files: Vec<_> = (0..40).map(|n| abc(&fs, &format!("/d/{n}"))).collect();
     for file in &files[3..] {
         file.write_at(b"abc", 0).unwrap();
     }
@@ -144,6 +141,7 @@ fn a_few_files_are_read_in_turn_without_reopening_beside_dirty_ones() {
         disk.inject(Fault::once(OpKind::Open, name, libc::EIO));
     }
     assert!((0..50).all(|_| read_all()));
+    assert!(fs.open_files() <= 20 + 4);
 }
 
 #[test]
