@@ -1803,6 +1803,8 @@ typedef struct {
  * number, which is below max only at the end. To continue, set range->after to the last key. The pointers are valid until
  * this thread's next klog_store_scan, klog_store_read_key or klog_txn_read_key returns.
  *
+ * With KLOG_CALL_REVERSE in call->flags, it starts at the highest key of the range, and continues below range->after.
+ *
  * A scan holds up no writer. It returns once each key that exists throughout it, with a record that was its latest
  * meanwhile.
  *
@@ -1837,6 +1839,9 @@ klog_status klog_store_count_keys(klog_store store,
 /**
  * Returns the first max records of a key in a history, in order, from the offset start on. Records with a null value are
  * included. count and the pointers are as for klog_store_scan.
+ *
+ * With KLOG_CALL_REVERSE in call->flags, it returns the last max records below the offset start, the latest first. Pass
+ * INT64_MAX to start at the latest record, and the offset of the last record returned to continue.
  *
  * Thread class T0 (thread-safe), cost class C4 (may wait). topic, key, out and count are required; call and err are
  * nullable.
@@ -2347,6 +2352,12 @@ klog_status klog_store_delete_group(klog_store store,
  * age, so that none expires in its buffer. Other calls ignore it.
  */
 #define KLOG_CALL_READ_AHEAD 4
+
+/**
+ * Call: a scan starts at the highest key, and a read of one key at its latest record. See klog_store_scan and
+ * klog_store_read_key. Other calls ignore it.
+ */
+#define KLOG_CALL_REVERSE 8
 
 /**
  * Returns a descriptor that is readable while klog_store_events has an event. Only poll it; the store closes it.
@@ -5447,7 +5458,7 @@ klog_status klog_abi_check(uint32_t abi,
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 8991956300865192445
+#define KLOG_LAYOUT_HASH 7658515021125231159
 
 /* ==============================================================================================================
  * 25. Statuses and error flags

@@ -198,6 +198,9 @@ pub const KLOG_CALL_IN_HANDLER: u32 = 2;
 /// Call: the caller keeps the records of klog_subscription_receive for later. It gets one at a time from a topic with a maximum
 /// age, so that none expires in its buffer. Other calls ignore it.
 pub const KLOG_CALL_READ_AHEAD: u32 = 4;
+/// Call: a scan starts at the highest key, and a read of one key at its latest record. See klog_store_scan and
+/// klog_store_read_key. Other calls ignore it.
+pub const KLOG_CALL_REVERSE: u32 = 8;
 /// Topic: whatever kind it has.
 pub const KLOG_TOPIC_EXISTING: u32 = 0;
 /// Topic: keeps a record until every group has acknowledged it.

@@ -13,7 +13,7 @@ use super::range::Span;
 use super::run::Run;
 use super::walk::Walk;
 use super::write::RunWriter;
-use super::{Fault, Outcome, has_all_records, proof};
+use super::{Direction, Fault, Outcome, has_all_records, proof};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::key_index::{Footer, Gap, Locator, Proof, offset_of, stem_of};
 use crate::log_table::SpareCursors;
@@ -167,10 +167,10 @@ impl Builder<'_> {
         if starts.is_empty() {
             return Ok(Vec::new());
         }
-        let mut merged = Merged::new();
-        merged.add((), entries.iter())?;
+        let mut merged = Merged::new(Direction::Forward);
+        merged.add((), Box::new(entries.iter()))?;
         for run in earlier {
-            merged.add((), run.read(Span::default()))?;
+            merged.add((), Box::new(run.read(Span::default())))?;
         }
         // Only tombstones count, because a power cut can undo a rise of the log start offset.
         let mut walk = Walk::new(merged, &known, Offset::ZERO, None);
@@ -224,9 +224,9 @@ impl Builder<'_> {
         let start = log.version().start;
         let estimate = runs.iter().map(|run| run.bytes()).sum();
         let merged = self.write(&footer, estimate, |writer| {
-            let mut merged = Merged::new();
+            let mut merged = Merged::new(Direction::Forward);
             for run in runs {
-                merged.add((), run.read(Span::default()))?;
+                merged.add((), Box::new(run.read(Span::default())))?;
             }
             let mut step_bytes = 0;
             while let Some(head) = merged.peek() {

@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
-use super::Outcome;
 use super::merge::Merged;
 use super::range::{Span, after_stem, stem_of_bound};
 use super::run::Run;
+use super::{Direction, Outcome};
 use crate::format::key_index::{Gap, stem_of};
 
 /// Fewer entries are as cheap to read as to skip.
@@ -39,12 +39,13 @@ impl Gaps {
     }
 
     /// The gaps that overlap `span`, in order.
-    pub(super) fn within<'a>(&'a self, span: &'a Span) -> impl Iterator<Item = &'a Gap> {
-        let later = self.0.range::<[u8], _>((Excluded(&*span.from), Unbounded));
-        let first = self.holding(&span.from).into_iter();
-        first
-            .chain(later.map(|(_, gap)| gap))
-            .take_while(|gap| !span.ends_before(&gap.from))
+    pub(super) fn within<'a>(&'a self, span: &'a Span) -> impl DoubleEndedIterator<Item = &'a Gap> {
+        let gaps = (!span.is_empty()).then(|| {
+            let later = (Excluded(&*span.from), span.bounds().1);
+            let later = self.0.range::<[u8], _>(later).map(|(_, gap)| gap);
+            self.holding(&span.from).into_iter().chain(later)
+        });
+        gaps.into_iter().flatten()
     }
 
     /// Adds a gap, and joins it with those that it overlaps.
@@ -96,13 +97,13 @@ pub(super) fn largest(mut gaps: Vec<Gap>) -> Vec<Gap> {
 /// The index of the first of the `runs` with a gap whose bound names a key that none of them has an entry for.
 pub(super) fn first_with_removed_key(runs: &[Arc<Run>]) -> Outcome<Option<usize>> {
     let mut first_runs = BTreeMap::new();
-    let mut entries = Merged::new();
+    let mut entries = Merged::new(Direction::Forward);
     for (index, run) in runs.iter().enumerate() {
         let gaps = run.footer.gaps.iter();
         for bound in gaps.flat_map(|gap| [&gap.from, &gap.below]) {
             first_runs.entry(stem_of_bound(bound)).or_insert(index);
         }
-        entries.add((), run.read(Span::default()))?;
+        entries.add((), Box::new(run.read(Span::default())))?;
     }
     let mut found = Vec::new();
     for (stem, index) in first_runs {

@@ -1,16 +1,17 @@
 //! Finds the entries that answer a get, a scan or a read of one key. Nothing here reads a record.
 
-use std::cmp::Reverse;
+use std::cmp::Ordering;
 use std::collections::BinaryHeap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::gaps::Gaps;
 use super::merge::{Merged, Sorted};
-use super::range::{Span, after_stem};
+use super::range::Span;
 use super::run::Run;
 use super::state::{Runs, State};
 use super::walk::{Stretch, Walk};
-use super::{KeyIndex, Outcome};
+use super::{Direction, KeyIndex, Outcome};
 use crate::format::key_index::filter::KeyHash;
 use crate::format::key_index::{Locator, RunId, offset_of, stem_of};
 use crate::log::Version;
@@ -76,12 +77,21 @@ impl Hit {
     }
 }
 
+/// Selects the first records of a key in a direction.
+pub(super) struct Selection<'a> {
+    pub(super) stem: &'a [u8],
+    pub(super) offsets: Range<Offset>,
+    /// That of the offsets. The entries of a key are sorted from the latest on, so they are read in the opposite one.
+    pub(super) direction: Direction,
+    pub(super) limit: usize,
+}
+
 /// What a lookup takes from the state of a lane, so that it can continue without the lock.
 pub(super) struct Snapshot {
     /// That of its tail.
     origin: Origin,
     runs: Runs,
-    /// The entries of the tail that the lookup needs, in their order.
+    /// The entries of the tail that the lookup needs, in their order. A reverse scan has them in its own.
     tail: Vec<(Vec<u8>, Locator)>,
 }
 
@@ -120,23 +130,25 @@ impl Snapshot {
         Self::new(lane, state, in_tail(state, &span, end).next())
     }
 
-    /// For [`Self::records`], which returns up to `limit` of them, and for [`Self::latest`].
+    /// For [`Self::records`] and [`Self::latest`].
     pub(super) fn for_records(
         lane: usize,
         state: &State,
-        stem: &[u8],
-        lowest: Offset,
-        limit: usize,
+        selection: &Selection<'_>,
         visible: Visible<'_>,
     ) -> Self {
         let end = (visible.end)(lane);
-        let latest = in_tail(state, &Span::of_key(stem, Offset::ZERO), end).next();
-        let earliest = in_tail(state, &Span::of_key(stem, lowest), end)
-            .rev()
+        let latest = in_tail(state, &Span::of_key(selection.stem, Offset::ZERO), end).next();
+        let span = Span::of_records(selection.stem, &selection.offsets);
+        let first = (selection.direction.opposite())
+            .order(in_tail(state, &span, end))
             .filter(|(_, locator)| !(visible.is_expired)(locator.timestamp));
-        let mut entries: Vec<_> = earliest.take(limit).collect();
-        entries.extend(latest.filter(|latest| entries.last() != Some(latest)));
-        Self::new(lane, state, entries.into_iter().rev())
+        let mut entries: Vec<_> = first.take(selection.limit).collect();
+        if selection.direction == Direction::Forward {
+            entries.reverse();
+        }
+        let latest = latest.filter(|latest| entries.first() != Some(latest));
+        Self::new(lane, state, latest.into_iter().chain(entries))
     }
 
     fn origin_of(&self, run: &Run) -> Origin {
@@ -182,39 +194,64 @@ impl Snapshot {
         Ok(None)
     }
 
-    /// The entries of the key's first `limit` records from the offset `lowest` on.
+    /// The entries of the selected records.
     pub(super) fn records(
         &self,
-        stem: &[u8],
-        lowest: Offset,
-        limit: usize,
+        selection: &Selection<'_>,
         visible: Visible<'_>,
     ) -> Outcome<Vec<Hit>> {
-        let lowest = lowest.max(self.origin.version.start);
-        let is_wanted = |hit: &Hit| hit.offset >= lowest && !(visible.is_expired)(hit.timestamp());
-        let hash = KeyHash::of(stem);
+        let Selection {
+            stem,
+            direction,
+            limit,
+            ..
+        } = *selection;
+        let offsets = selection.offsets.start.max(self.origin.version.start)..selection.offsets.end;
+        let is_wanted =
+            |hit: &Hit| offsets.contains(&hit.offset) && !(visible.is_expired)(hit.timestamp());
+        let tail = direction.opposite().order(self.tail.iter());
+        let mut tail = tail.map(|entry| self.hit_in_tail(entry)).filter(is_wanted);
         let mut hits = Vec::new();
-        for (index, run) in self.runs.iter().enumerate() {
-            if hits.len() < limit
-                && run.offsets().end > lowest
-                && self.may_have(index, stem, hash)?
+        if direction == Direction::Reverse {
+            hits.extend(tail.by_ref());
+        }
+        let hash = KeyHash::of(stem);
+        let mut sort_key = Vec::new();
+        for (index, run) in direction.order(self.runs.iter().enumerate()) {
+            let overlaps = run.offsets().end > offsets.start && run.offsets().start < offsets.end;
+            if hits.len() >= limit || !overlaps || !self.may_have(index, stem, hash)? {
+                continue;
+            }
+            let mut entries = run.read_in(Span::of_records(stem, &offsets), direction.opposite());
+            while hits.len() < limit
+                && let Some(locator) = entries.next(&mut sort_key)?
             {
-                run.visit_ascending(stem, lowest, |offset, locator| {
-                    let hit = Hit {
-                        offset,
-                        locator,
-                        origin: self.origin_of(run),
-                    };
-                    hits.extend(Some(hit).filter(is_wanted));
-                    hits.len() < limit
-                })?;
+                let hit = Hit {
+                    offset: offset_of(&sort_key),
+                    locator,
+                    origin: self.origin_of(run),
+                };
+                hits.extend(Some(hit).filter(is_wanted));
             }
         }
-        let tail = self.tail.iter().rev().map(|entry| self.hit_in_tail(entry));
-        hits.extend(tail.filter(is_wanted));
+        hits.extend(tail);
         hits.truncate(limit);
         Ok(hits)
     }
+}
+
+/// Keeps the latest of each key's `entries`, which may be sorted in either direction.
+fn latest_of_each_key<'s>(
+    entries: impl Iterator<Item = (&'s Vec<u8>, &'s Locator)>,
+) -> impl Iterator<Item = (&'s Vec<u8>, &'s Locator)> {
+    let mut entries = entries.peekable();
+    std::iter::from_fn(move || {
+        let mut latest = entries.next()?;
+        while let Some(entry) = entries.next_if(|entry| stem_of(entry.0) == stem_of(latest.0)) {
+            latest = std::cmp::min_by_key(latest, entry, |entry| entry.0);
+        }
+        Some(latest)
+    })
 }
 
 /// What a scan takes from the state of a lane.
@@ -230,30 +267,27 @@ impl ScanSnapshot {
         lane: usize,
         state: &State,
         span: &mut Span,
+        direction: Direction,
         end: Offset,
         keys_max: usize,
         skips_gaps: bool,
     ) -> Self {
         let whole = span.clone();
-        let mut gaps = state.gaps.within(&whole).take_while(|_| skips_gaps);
+        let gaps = direction.order(state.gaps.within(&whole));
+        let mut gaps = gaps.take_while(|_| skips_gaps);
         let copied = Gaps::of(gaps.by_ref().take(keys_max));
         if let Some(gap) = gaps.next() {
-            span.end_by(gap.from.clone());
+            span.stop_at(direction.before_gap(gap).to_vec(), direction);
         }
-        let whole = span.clone();
         let tail: &mut dyn Iterator<Item = _> = if skips_gaps {
-            &mut state.tail_outside_gaps(&whole)
+            &mut state.tail_outside_gaps(span.clone(), direction)
         } else {
-            &mut in_tail(state, &whole, Offset::MAX)
+            &mut direction.order(in_tail(state, span, Offset::MAX))
         };
-        let mut previous = &[][..];
-        let mut latest = tail.filter(|(sort_key, _)| {
-            offset_of(sort_key) < end
-                && std::mem::replace(&mut previous, stem_of(sort_key)) != previous
-        });
+        let mut latest = latest_of_each_key(tail.filter(|(sort_key, _)| offset_of(sort_key) < end));
         let entries = Snapshot::new(lane, state, latest.by_ref().take(keys_max));
         if let Some((sort_key, _)) = latest.next() {
-            span.end_by(stem_of(sort_key).to_vec());
+            span.stop_at(direction.before_key(stem_of(sort_key)), direction);
         }
         Self {
             entries,
@@ -262,29 +296,51 @@ impl ScanSnapshot {
         }
     }
 
-    fn walk<'a>(&'a self, span: &'a Span) -> Outcome<Walk<'a, Origin>> {
+    fn walk<'a>(&'a self, span: &'a Span, direction: Direction) -> Outcome<Walk<'a, Origin>> {
         let Snapshot { origin, runs, tail } = &self.entries;
-        let mut merged = Merged::new();
-        merged.add(*origin, tail.iter())?;
+        let mut merged = Merged::new(direction);
+        merged.add(*origin, Box::new(tail.iter()))?;
         for run in runs.iter() {
-            merged.add(self.entries.origin_of(run), run.read(span.clone()))?;
+            merged.add(
+                self.entries.origin_of(run),
+                run.read_in(span.clone(), direction),
+            )?;
         }
         Ok(Walk::new(
             merged,
             &self.gaps,
             origin.version.start,
-            span.below.as_deref(),
+            span.end(direction),
         ))
     }
 }
 
+/// The stem of the next key of a lane. The one that a scan reaches first is the greatest.
+#[derive(PartialEq, Eq)]
+struct NextKey {
+    stem: Vec<u8>,
+    direction: Direction,
+}
+
+impl Ord for NextKey {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.direction.priority(&self.stem, &other.stem)
+    }
+}
+
+impl PartialOrd for NextKey {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
 /// Passes the stem and the latest entry of each key that is present in the `walks`, one for each lane, until `visit` returns false.
-/// Returns the sort key after that key.
 fn visit_walks(
     walks: &mut [Walk<'_, Origin>],
+    direction: Direction,
     visible: Visible<'_>,
     mut visit: impl FnMut(&[u8], &Hit) -> Outcome<bool>,
-) -> Outcome<Option<Vec<u8>>> {
+) -> Outcome<()> {
     // For each lane that has another key, its stem is in the heap and its entry in the list.
     let mut stems = BinaryHeap::new();
     let mut hits = vec![None; walks.len()];
@@ -299,16 +355,16 @@ fn visit_walks(
                     origin: latest.tag,
                 });
                 stem.clone_from(&walks[lane].stem);
-                stems.push(Reverse((stem, lane)));
+                stems.push((NextKey { stem, direction }, lane));
             }
         }
-        while let Some(Reverse((stem, _))) = stems.peek()
-            && holders.first().is_none_or(|(first, _)| first == stem)
+        while let Some((next, _)) = stems.peek()
+            && holders.first().is_none_or(|(first, _)| *first == next.stem)
         {
-            holders.extend(stems.pop().map(|holder| holder.0));
+            holders.extend(stems.pop().map(|(next, lane)| (next.stem, lane)));
         }
         let Some((stem, _)) = holders.first() else {
-            return Ok(None);
+            return Ok(());
         };
         let latest = holders.iter().filter_map(|(_, lane)| hits[*lane]);
         if let Some(hit) = latest
@@ -316,7 +372,7 @@ fn visit_walks(
             .filter(|hit| hit.is_present(visible))
             && !visit(stem, &hit)?
         {
-            return Ok(Some(after_stem(stem)));
+            return Ok(());
         }
     }
 }
@@ -326,6 +382,7 @@ impl KeyIndex {
     fn snapshots_for_scan(
         &self,
         span: &mut Span,
+        direction: Direction,
         keys_max: usize,
         visible: Visible<'_>,
         skips_gaps: bool,
@@ -336,30 +393,34 @@ impl KeyIndex {
             if skips_gaps && state.has_foreign_keys() {
                 // A tombstone may then hide a value in another lane, so no tombstone can be skipped.
                 drop(state);
-                return self.snapshots_for_scan(span, keys_max, visible, false);
+                return self.snapshots_for_scan(span, direction, keys_max, visible, false);
             }
             let end = (visible.end)(lane);
             snapshots.push(ScanSnapshot::new(
-                lane, &state, span, end, keys_max, skips_gaps,
+                lane, &state, span, direction, end, keys_max, skips_gaps,
             ));
         }
         Ok(snapshots)
     }
 
     /// Passes the stem and the latest entry of each key in `span` that is present, in order, until `visit` returns false. Copies at
-    /// most `keys_max` keys of each tail. Returns the sort key from which the span remains to be visited because of that.
+    /// most `keys_max` keys of each tail. Returns the part of the span that it has left out because of that.
     pub(super) fn visit_latest(
         &self,
         span: &Span,
+        direction: Direction,
         keys_max: usize,
         visible: Visible<'_>,
         visit: impl FnMut(&[u8], &Hit) -> Outcome<bool>,
-    ) -> Outcome<Option<Vec<u8>>> {
+    ) -> Outcome<Option<Span>> {
         let mut covered = span.clone();
-        let snapshots = self.snapshots_for_scan(&mut covered, keys_max, visible, true)?;
-        let walks = snapshots.iter().map(|snapshot| snapshot.walk(&covered));
+        let snapshots =
+            self.snapshots_for_scan(&mut covered, direction, keys_max, visible, true)?;
+        let walks = snapshots
+            .iter()
+            .map(|snapshot| snapshot.walk(&covered, direction));
         let mut walks = walks.collect::<Outcome<Vec<_>>>()?;
-        let stopped = visit_walks(&mut walks, visible, visit)?;
+        visit_walks(&mut walks, direction, visible, visit)?;
         for (lane, walk) in walks.into_iter().enumerate() {
             let new = walk.finish().into_iter().filter(Stretch::saves_reads);
             let gaps: Vec<_> = new.map(|stretch| stretch.gap).collect();
@@ -368,8 +429,11 @@ impl KeyIndex {
                 self.partitions[lane].add_gaps(gaps, &snapshots[lane].tail_id, seen_by_all);
             }
         }
-        Ok(stopped.or(covered
-            .below
-            .filter(|below| span.below.as_ref() != Some(below))))
+        let end = covered.end(direction);
+        Ok(end.filter(|_| end != span.end(direction)).map(|end| {
+            let mut rest = span.clone();
+            rest.resume_at(end.to_vec(), direction);
+            rest
+        }))
     }
 }

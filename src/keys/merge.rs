@@ -4,19 +4,19 @@ use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 
-use super::Outcome;
+use super::{Direction, Outcome};
 use crate::format::key_index::Locator;
 
 /// A skip reads so many entries of a source before it seeks, because a seek in a run reads a block again.
 const STEPS_BEFORE_SEEK: u64 = 16;
 
-/// Entries in ascending order of their sort keys.
+/// Entries in the order of their sort keys, in one direction.
 pub(super) trait Sorted {
     /// Writes the next sort key, and returns its locator. It is not called again after `None`.
     fn next(&mut self, sort_key: &mut Vec<u8>) -> Outcome<Option<Locator>>;
 
-    /// Continues at `sort_key`, which is above the last one that it has returned.
-    fn seek(&mut self, sort_key: &[u8]);
+    /// Continues at `cut`, which comes after the last entry that it has returned. `direction` is its own.
+    fn seek(&mut self, cut: &[u8], direction: Direction);
 }
 
 impl<K: AsRef<[u8]>> Sorted for std::slice::Iter<'_, (K, Locator)> {
@@ -27,9 +27,10 @@ impl<K: AsRef<[u8]>> Sorted for std::slice::Iter<'_, (K, Locator)> {
         }))
     }
 
-    fn seek(&mut self, sort_key: &[u8]) {
+    fn seek(&mut self, cut: &[u8], direction: Direction) {
         let rest = self.as_slice();
-        *self = rest[rest.partition_point(|(key, _)| key.as_ref() < sort_key)..].iter();
+        let passed = rest.partition_point(|(key, _)| direction.is_before(key.as_ref(), cut));
+        *self = rest[passed..].iter();
     }
 }
 
@@ -40,6 +41,7 @@ pub(super) struct Head<'a, T> {
     /// What the source was added with.
     pub(super) tag: T,
     rest: Box<dyn Sorted + 'a>,
+    direction: Direction,
 }
 
 impl<T> Head<'_, T> {
@@ -50,10 +52,9 @@ impl<T> Head<'_, T> {
     }
 }
 
-/// The lowest sort key is the greatest, so that it is the top of a heap.
 impl<T> Ord for Head<'_, T> {
     fn cmp(&self, other: &Self) -> Ordering {
-        other.sort_key.cmp(&self.sort_key)
+        self.direction.priority(&self.sort_key, &other.sort_key)
     }
 }
 
@@ -71,32 +72,40 @@ impl<T> PartialEq for Head<'_, T> {
 
 impl<T> Eq for Head<'_, T> {}
 
-pub(super) struct Merged<'a, T>(BinaryHeap<Head<'a, T>>);
+pub(super) struct Merged<'a, T> {
+    heads: BinaryHeap<Head<'a, T>>,
+    /// That of every source.
+    pub(super) direction: Direction,
+}
 
 impl<'a, T> Merged<'a, T> {
-    pub(super) fn new() -> Self {
-        Self(BinaryHeap::new())
+    pub(super) fn new(direction: Direction) -> Self {
+        Self {
+            heads: BinaryHeap::new(),
+            direction,
+        }
     }
 
-    pub(super) fn add(&mut self, tag: T, mut source: impl Sorted + 'a) -> Outcome<()> {
+    pub(super) fn add(&mut self, tag: T, mut source: Box<dyn Sorted + 'a>) -> Outcome<()> {
         let mut sort_key = Vec::new();
         if let Some(locator) = source.next(&mut sort_key)? {
-            self.0.push(Head {
+            self.heads.push(Head {
                 sort_key,
                 locator,
                 tag,
-                rest: Box::new(source),
+                rest: source,
+                direction: self.direction,
             });
         }
         Ok(())
     }
 
     pub(super) fn peek(&self) -> Option<&Head<'a, T>> {
-        self.0.peek()
+        self.heads.peek()
     }
 
     pub(super) fn advance(&mut self) -> Outcome<()> {
-        if let Some(mut top) = self.0.peek_mut()
+        if let Some(mut top) = self.heads.peek_mut()
             && !top.advance()?
         {
             PeekMut::pop(top);
@@ -104,15 +113,17 @@ impl<'a, T> Merged<'a, T> {
         Ok(())
     }
 
-    /// Moves past the entries before `sort_key`. Returns their number, unless they were too many to read.
-    pub(super) fn skip_to(&mut self, sort_key: &[u8]) -> Outcome<Option<u64>> {
+    /// Moves past the entries before `cut`. Returns their number, unless they were too many to read.
+    pub(super) fn skip_to(&mut self, cut: &[u8]) -> Outcome<Option<u64>> {
+        let direction = self.direction;
+        let is_before = |head: &Head<'a, T>| direction.is_before(&head.sort_key, cut);
         let mut passed = Some(0);
-        while let Some(mut top) = self.0.peek_mut().filter(|top| *top.sort_key < *sort_key) {
+        while let Some(mut top) = self.heads.peek_mut().filter(|top| is_before(top)) {
             let mut steps = 0;
             let mut has_entry = true;
-            while has_entry && *top.sort_key < *sort_key {
+            while has_entry && is_before(&top) {
                 if steps == STEPS_BEFORE_SEEK {
-                    top.rest.seek(sort_key);
+                    top.rest.seek(cut, direction);
                     passed = None;
                 }
                 has_entry = top.advance()?;

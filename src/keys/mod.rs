@@ -4,6 +4,7 @@
 
 mod build;
 mod content;
+mod direction;
 mod fetch;
 mod follow;
 mod gaps;
@@ -13,6 +14,7 @@ mod partition;
 mod proof;
 mod range;
 mod reader;
+mod reverse;
 mod run;
 mod state;
 mod upkeep;
@@ -30,14 +32,15 @@ use crate::log::Log;
 use crate::log_table::{KeyLookup, KeyState, LatestRecord, SpareCursors};
 use crate::types::Offset;
 
+pub(crate) use direction::Direction;
 pub(crate) use fetch::Found;
 use follow::Lane;
 pub(crate) use follow::lane_of;
-use lookup::Snapshot;
 pub(crate) use lookup::{Hit, Visible};
+use lookup::{Selection, Snapshot};
 use partition::Partition;
 pub use range::KeyRange;
-use range::{Span, after_stem, stem};
+use range::{Span, stem};
 pub use reader::KeyReader;
 pub(crate) use upkeep::{Scope, Upkeep};
 
@@ -236,10 +239,11 @@ impl KeyIndex {
     pub(crate) fn scan<T: Found>(
         &self,
         range: &KeyRange,
+        direction: Direction,
         size: PageSize,
         visible: Visible<'_>,
     ) -> Result<Page<T>> {
-        let mut rest = Span::of(range);
+        let mut rest = Span::of(range, direction);
         let mut page = Filling::new(size);
         let mut is_full = false;
         // It doubles with each round, so that a tail full of tombstones takes few.
@@ -248,23 +252,22 @@ impl KeyIndex {
             let resume = self.retrying(|| {
                 let count = page.records.len();
                 let span = rest.clone();
-                let visited = self.visit_latest(&span, keys_max, visible, |stem, hit| {
-                    is_full = !page.add(self, &key_of(stem), hit)?;
-                    if !is_full {
-                        rest.from = after_stem(stem);
-                    }
-                    Ok(!is_full)
-                });
+                let visited =
+                    self.visit_latest(&span, direction, keys_max, visible, |stem, hit| {
+                        is_full = !page.add(self, &key_of(stem), hit)?;
+                        if !is_full {
+                            rest.resume_at(direction.after_key(stem), direction);
+                        }
+                        Ok(!is_full)
+                    });
                 match visited {
                     // An attempt with progress does not count as failed.
-                    Err(Fault::Changed) if page.records.len() > count => {
-                        Ok(Some(rest.from.clone()))
-                    }
+                    Err(Fault::Changed) if page.records.len() > count => Ok(Some(rest.clone())),
                     visited => visited,
                 }
             })?;
             match resume {
-                Some(from) => rest.from = from,
+                Some(span) => rest = span,
                 None => break,
             }
             keys_max = (2 * keys_max).min(TAIL_KEYS_MAX + 1);
@@ -280,7 +283,8 @@ impl KeyIndex {
         }
         self.retrying(|| {
             let mut count = 0;
-            self.visit_latest(&Span::of(range), usize::MAX, visible, |_, _| {
+            let span = Span::of(range, Direction::Forward);
+            self.visit_latest(&span, Direction::Forward, usize::MAX, visible, |_, _| {
                 count += 1;
                 Ok(true)
             })?;
@@ -288,12 +292,13 @@ impl KeyIndex {
         })
     }
 
-    /// Returns the first records of a key from the offset `lowest` on. For a condition it also returns the offset of its
-    /// latest one at the same moment, which takes another search.
+    /// Returns the first records of a key from the offset `start` on, or in reverse the last ones before it. For a condition it
+    /// also returns the offset of its latest one at the same moment, which takes another search.
     pub(crate) fn read_key<T: Found>(
         &self,
         key: &[u8],
-        lowest: Offset,
+        start: Offset,
+        direction: Direction,
         size: PageSize,
         visible: Visible<'_>,
         is_condition: bool,
@@ -306,11 +311,20 @@ impl KeyIndex {
         }
         let stem = stem(key);
         let limit = size.records.min(size.bytes / RECORD_OVERHEAD_BYTES).max(1) + 1;
+        let selection = Selection {
+            stem: &stem,
+            offsets: match direction {
+                Direction::Forward => start..Offset::MAX,
+                Direction::Reverse => Offset::ZERO..start,
+            },
+            direction,
+            limit,
+        };
         self.retrying(|| {
             let mut snapshots = Vec::new();
             self.search_lanes(
                 key,
-                |lane, state| Snapshot::for_records(lane, state, &stem, lowest, limit, visible),
+                |lane, state| Snapshot::for_records(lane, state, &selection, visible),
                 |snapshot| {
                     snapshots.push(snapshot);
                     Ok(())
@@ -319,7 +333,7 @@ impl KeyIndex {
             let Some(snapshot) = self.only_holder(snapshots, &stem)? else {
                 return Ok((Filling::new(size).finish(true), None));
             };
-            let hits = snapshot.records(&stem, lowest, limit, visible)?;
+            let hits = snapshot.records(&selection, visible)?;
             let mut page = Filling::new(size);
             for hit in hits.iter().take(limit - 1) {
                 if !page.add(self, key, hit)? {

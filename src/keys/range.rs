@@ -1,5 +1,8 @@
 //! Ranges of keys, as callers state them and as the index compares them.
 
+use std::ops::Range;
+
+use super::Direction;
 use crate::format::key_index::{Gap, put_offset, put_prefix, put_stem};
 use crate::types::Offset;
 
@@ -13,7 +16,7 @@ pub struct KeyRange {
     pub start: Option<Vec<u8>>,
     /// The key before which the range ends.
     pub end: Option<Vec<u8>>,
-    /// The key after which it starts. To resume a scan, pass the last key that it has returned.
+    /// The key after which it starts. To resume a scan, pass the last key that it has returned. A reverse scan continues below it.
     pub after: Option<Vec<u8>>,
 }
 
@@ -77,17 +80,18 @@ fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
 }
 
 impl Span {
-    pub(super) fn of(range: &KeyRange) -> Self {
+    pub(super) fn of(range: &KeyRange, direction: Direction) -> Self {
         let prefix = escaped(&range.prefix);
         let ends = [after_prefix(&prefix), range.end.as_deref().map(escaped)];
-        let starts = [
-            range.start.as_deref().map(escaped),
-            range.after.as_deref().map(|key| after_stem(&stem(key))),
-        ];
-        Self {
-            from: starts.into_iter().flatten().fold(prefix, Vec::max),
+        let start = range.start.as_deref().map(escaped);
+        let mut span = Self {
+            from: start.into_iter().fold(prefix, Vec::max),
             below: ends.into_iter().flatten().min(),
+        };
+        if let Some(key) = &range.after {
+            span.resume_at(direction.after_key(&stem(key)), direction);
         }
+        span
     }
 
     /// The entries of one key, from the offset `lowest` on.
@@ -100,6 +104,14 @@ impl Span {
             from: stem.to_vec(),
             below: Some(below),
         }
+    }
+
+    /// The entries of one key with these offsets.
+    pub(super) fn of_records(stem: &[u8], offsets: &Range<Offset>) -> Self {
+        let mut span = Self::of_key(stem, offsets.start);
+        put_offset(&mut span.from, offsets.end);
+        span.from.push(0);
+        span
     }
 
     pub(super) fn of_gap(gap: &Gap) -> Self {
@@ -117,9 +129,25 @@ impl Span {
         self.ends_before(&self.from)
     }
 
-    pub(super) fn end_by(&mut self, below: Vec<u8>) {
-        if !self.ends_before(&below) {
-            self.below = Some(below);
+    /// Removes what a reader reaches before `cut`.
+    pub(super) fn resume_at(&mut self, cut: Vec<u8>, direction: Direction) {
+        match direction {
+            Direction::Forward if cut > self.from => self.from = cut,
+            Direction::Reverse if !self.ends_before(&cut) => self.below = Some(cut),
+            _ => {}
+        }
+    }
+
+    /// Removes what a reader reaches after `cut`.
+    pub(super) fn stop_at(&mut self, cut: Vec<u8>, direction: Direction) {
+        self.resume_at(cut, direction.opposite());
+    }
+
+    /// The cut at which a reader leaves it, if there is one.
+    pub(super) fn end(&self, direction: Direction) -> Option<&[u8]> {
+        match direction {
+            Direction::Forward => self.below.as_deref(),
+            Direction::Reverse => Some(&self.from),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::{Found, KeyIndex, KeyRange, PageSize, TAIL_BYTES, Visible};
+use super::{Direction, Found, KeyIndex, KeyRange, PageSize, TAIL_BYTES, Visible};
 use crate::error::Result;
 use crate::format::batch::BatchHeader;
 use crate::format::record::Record;
@@ -19,6 +19,8 @@ pub struct KeyReader {
     index: KeyIndex,
     /// The timestamps of the records that it does not return.
     expired: Range<i64>,
+    /// That of its scans and of its reads of one key.
+    direction: Direction,
 }
 
 impl Found for TableRecord {
@@ -46,11 +48,16 @@ impl KeyReader {
         Self {
             index: KeyIndex::new(logs, TAIL_BYTES, batch_bytes_max),
             expired: 0..0,
+            direction: Direction::Forward,
         }
     }
 
     pub(crate) fn hiding(self, expired: Range<i64>) -> Self {
         Self { expired, ..self }
+    }
+
+    pub(crate) fn reading(self, direction: Direction) -> Self {
+        Self { direction, ..self }
     }
 
     fn look<T>(&self, look: impl FnOnce(Visible<'_>) -> T) -> T {
@@ -74,7 +81,10 @@ impl KeyReader {
     /// The latest records of the first 1 to `limit` keys in `range`, or none if it has no key.
     pub fn scan(&self, range: &KeyRange, limit: usize) -> Result<Vec<TableRecord>> {
         Ok(self
-            .look(|visible| self.index.scan(range, page_of(limit), visible))?
+            .look(|visible| {
+                self.index
+                    .scan(range, self.direction, page_of(limit), visible)
+            })?
             .records)
     }
 
@@ -87,7 +97,7 @@ impl KeyReader {
     pub fn read_key(&self, key: &[u8], start: Offset, limit: usize) -> Result<Vec<TableRecord>> {
         let (page, _) = self.look(|visible| {
             self.index
-                .read_key(key, start, page_of(limit), visible, false)
+                .read_key(key, start, self.direction, page_of(limit), visible, false)
         })?;
         Ok(page.records)
     }

@@ -13,16 +13,17 @@ use tantivy_sstable::{Dictionary, Reader, SSTable};
 use super::content::{Content, Entries, Locators, Pages};
 use super::merge::Sorted;
 use super::range::{Span, successor};
-use super::{Fault, Outcome};
+use super::reverse::ReverseReader;
+use super::{Direction, Fault, Outcome};
 use crate::error::Error;
 use crate::format::key_index::filter::{self, KeyHash};
-use crate::format::key_index::{Footer, Locator, RunId, TRAILER_BYTES, offset_of};
+use crate::format::key_index::{Footer, Locator, RunId, TRAILER_BYTES};
 use crate::log::Log;
 use crate::types::{Offset, to_usize};
 
 /// After its first block, a reader fetches so many entries, and then four times as many up to the second figure.
-const READ_AHEAD_FIRST: u64 = 16;
-const READ_AHEAD_MAX: u64 = 1024;
+pub(super) const READ_AHEAD_FIRST: u64 = 16;
+pub(super) const READ_AHEAD_MAX: u64 = 1024;
 
 pub(super) struct Run {
     log: Arc<Log>,
@@ -45,7 +46,7 @@ struct Loaded {
 }
 
 /// A run that cannot be read is rebuilt, unless the process only lacks descriptors.
-fn fault(id: RunId, error: io::Error) -> Fault {
+pub(super) fn fault(id: RunId, error: io::Error) -> Fault {
     match error.downcast::<Error>() {
         Ok(e) if matches!(e.os_errno(), Some(libc::EMFILE | libc::ENFILE)) => Fault::Failed(e),
         _ => Fault::Unusable(id),
@@ -133,12 +134,12 @@ impl Run {
     }
 
     /// The first section that may have an entry at or after `sort_key`, or the number of sections.
-    fn section_from(&self, sort_key: &[u8]) -> usize {
+    pub(super) fn section_from(&self, sort_key: &[u8]) -> usize {
         let sections = &self.footer.sections;
         sections.partition_point(|section| *section.last < *sort_key)
     }
 
-    fn table(&self, section: usize) -> io::Result<&Dictionary<Entries>> {
+    pub(super) fn table(&self, section: usize) -> io::Result<&Dictionary<Entries>> {
         self.loaded[section].table.get_or_try_init(|| {
             let content = FileSlice::new(Arc::clone(&self.content) as _);
             let range = self.footer.sections[section].table.clone();
@@ -169,35 +170,12 @@ impl Run {
         }
     }
 
-    /// Passes the entries of one key, from the offset `lowest` on and in ascending order, until `visit` returns false.
-    pub(super) fn visit_ascending(
-        &self,
-        stem: &[u8],
-        lowest: Offset,
-        mut visit: impl FnMut(Offset, Locator) -> bool,
-    ) -> Outcome<()> {
-        let whole = Span::of_key(stem, lowest);
-        let sections = &self.footer.sections;
-        let first = self.section_from(&whole.from);
-        let last = self.section_from(whole.below.as_deref().unwrap_or_default());
-        // A table can only be read forwards, from the latest record to the earliest. A section at a time bounds the waste.
-        for section in (first..sections.len().min(last + 1)).rev() {
-            let mut span = whole.clone();
-            if section > first {
-                span.from = successor(&sections[section - 1].last);
-            }
-            span.end_by(successor(&sections[section].last));
-            let mut reader = self.read(span);
-            let mut sort_key = Vec::new();
-            let mut found = Vec::new();
-            while let Some(locator) = reader.next(&mut sort_key)? {
-                found.push((offset_of(&sort_key), locator));
-            }
-            if !found.into_iter().rev().all(|(at, entry)| visit(at, entry)) {
-                break;
-            }
+    /// Reads the entries in `span`, in either direction.
+    pub(super) fn read_in(&self, span: Span, direction: Direction) -> Box<dyn Sorted + '_> {
+        match direction {
+            Direction::Forward => Box::new(self.read(span)),
+            Direction::Reverse => Box::new(ReverseReader::new(self, span)),
         }
-        Ok(())
     }
 }
 
@@ -281,8 +259,8 @@ impl Sorted for RunReader<'_> {
         Ok(Some(*blocks.value()))
     }
 
-    fn seek(&mut self, sort_key: &[u8]) {
-        sort_key.clone_into(&mut self.span.from);
+    fn seek(&mut self, cut: &[u8], direction: Direction) {
+        self.span.resume_at(cut.to_vec(), direction);
         self.blocks = None;
         self.read_ahead = 0;
     }

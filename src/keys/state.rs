@@ -1,7 +1,6 @@
 //! The index of one log at one moment: its runs, and a tail in memory for the records after them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
 use super::build::end_of;
@@ -9,7 +8,7 @@ use super::follow::{Follower, Lane};
 use super::gaps::Gaps;
 use super::range::Span;
 use super::run::Run;
-use super::{Fault, has_all_records, proof};
+use super::{Direction, Fault, has_all_records, proof};
 use crate::error::Result;
 use crate::format::key_index::{Gap, Locator, RunId, offset_of, stem_of};
 use crate::log::{Log, Version};
@@ -127,17 +126,22 @@ impl State {
     }
 
     /// The entries of the tail in `span`, except for those in gaps.
-    pub(super) fn tail_outside_gaps<'a>(
-        &'a self,
-        span: &'a Span,
-    ) -> impl Iterator<Item = (&'a Vec<u8>, &'a Locator)> {
-        let from = |from: &[u8]| self.tail.range::<[u8], _>((Included(from), Unbounded));
-        let mut entries = from(&span.from);
+    pub(super) fn tail_outside_gaps(
+        &self,
+        mut span: Span,
+        direction: Direction,
+    ) -> impl Iterator<Item = (&Vec<u8>, &Locator)> {
+        let within =
+            |span: &Span| (!span.is_empty()).then(|| self.tail.range::<[u8], _>(span.bounds()));
+        let mut entries = within(&span);
         std::iter::from_fn(move || {
             loop {
-                let entry = entries.next().filter(|entry| !span.ends_before(entry.0))?;
+                let entry = direction.next(entries.as_mut()?)?;
                 match self.gaps.holding(entry.0) {
-                    Some(gap) => entries = from(&gap.below),
+                    Some(gap) => {
+                        span.resume_at(direction.after_gap(gap).to_vec(), direction);
+                        entries = within(&span);
+                    }
                     None => return Some(entry),
                 }
             }
@@ -147,10 +151,9 @@ impl State {
     /// Adds a gap that a scan has found since the tail has started. It excludes the keys that have got a value meanwhile, and
     /// those whose tombstone is not below `seen_by_all`.
     pub(super) fn add_gap(&mut self, gap: Gap, seen_by_all: Offset) {
-        let span = Span::of_gap(&gap);
         let mut previous = &[][..];
         let excluded: Vec<_> = self
-            .tail_outside_gaps(&span)
+            .tail_outside_gaps(Span::of_gap(&gap), Direction::Forward)
             .filter(|(sort_key, locator)| {
                 let is_latest = std::mem::replace(&mut previous, stem_of(sort_key)) != previous;
                 is_latest && (!locator.is_tombstone || offset_of(sort_key) >= seen_by_all)

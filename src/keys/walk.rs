@@ -1,9 +1,9 @@
 //! Reads the latest entry of each key in one partition. It skips the known [gaps](super::gaps), and finds new ones.
 
-use super::Outcome;
 use super::gaps::{GAP_ENTRIES_MIN, Gaps};
-use super::merge::Merged;
-use super::range::set_after_stem;
+use super::merge::{Head, Merged};
+use super::range::{after_stem, set_after_stem};
+use super::{Direction, Outcome};
 use crate::format::key_index::{Gap, Locator, offset_of, stem_of};
 use crate::types::Offset;
 
@@ -12,6 +12,16 @@ pub(super) struct Latest<T> {
     pub(super) offset: Offset,
     pub(super) locator: Locator,
     pub(super) tag: T,
+}
+
+impl<T: Copy> Latest<T> {
+    fn of(head: &Head<'_, T>) -> Self {
+        Self {
+            offset: offset_of(&head.sort_key),
+            locator: head.locator,
+            tag: head.tag,
+        }
+    }
 }
 
 /// A range in which a walk has found only deleted keys.
@@ -34,8 +44,8 @@ pub(super) struct Walk<'a, T> {
     gaps: &'a Gaps,
     /// Entries below this offset count as deleted.
     start: Offset,
-    /// It does not pass this sort key, because a source may lack the later entries.
-    below: Option<&'a [u8]>,
+    /// It does not pass this cut, because a source may lack the later entries.
+    end: Option<&'a [u8]>,
     /// That of the key that it has returned last.
     pub(super) stem: Vec<u8>,
     /// The stretch that ends at the present position.
@@ -48,13 +58,13 @@ impl<'a, T: Copy> Walk<'a, T> {
         entries: Merged<'a, T>,
         gaps: &'a Gaps,
         start: Offset,
-        below: Option<&'a [u8]>,
+        end: Option<&'a [u8]>,
     ) -> Self {
         Self {
             entries,
             gaps,
             start,
-            below,
+            end,
             stem: Vec::new(),
             open: None,
             ended: Vec::new(),
@@ -63,25 +73,28 @@ impl<'a, T: Copy> Walk<'a, T> {
 
     /// Moves to the next key outside the gaps. Its latest entry may be a tombstone.
     pub(super) fn next(&mut self) -> Outcome<Option<Latest<T>>> {
+        let direction = self.entries.direction;
         while let Some(head) = self.entries.peek() {
-            if self.below.is_some_and(|below| *below <= *head.sort_key) {
+            if self
+                .end
+                .is_some_and(|end| !direction.is_before(&head.sort_key, end))
+            {
                 break;
             }
             self.stem.clear();
             self.stem.extend_from_slice(stem_of(&head.sort_key));
             if let Some(gap) = self.gaps.holding(&self.stem) {
-                let passed = self.entries.skip_to(&gap.below)?;
+                let passed = self.entries.skip_to(direction.after_gap(gap))?;
                 let stretch = self.lengthen(passed.unwrap_or(gap.entries));
-                stretch.gap.below.clone_from(&gap.below);
+                match direction {
+                    Direction::Forward => stretch.gap.below.clone_from(&gap.below),
+                    Direction::Reverse => stretch.gap.from.clone_from(&gap.from),
+                }
                 stretch.gaps_skipped += 1;
                 continue;
             }
-            let latest = Latest {
-                offset: offset_of(&head.sort_key),
-                locator: head.locator,
-                tag: head.tag,
-            };
-            let entries = self.pass_key()?;
+            let mut latest = Latest::of(head);
+            let entries = self.pass_key(&mut latest)?;
             let is_retained = latest.offset >= self.start;
             if is_retained && !latest.locator.is_tombstone {
                 self.end_stretch();
@@ -95,12 +108,15 @@ impl<'a, T: Copy> Walk<'a, T> {
         Ok(None)
     }
 
-    /// Moves past the entries of the present key, and counts them.
-    fn pass_key(&mut self) -> Outcome<u64> {
+    /// Moves past the entries of the present key, and counts them. A reverse walk reaches the `latest` one last.
+    fn pass_key(&mut self, latest: &mut Latest<T>) -> Outcome<u64> {
         let mut count = 0;
         while let Some(head) = self.entries.peek()
             && stem_of(&head.sort_key) == self.stem
         {
+            if self.entries.direction == Direction::Reverse {
+                *latest = Latest::of(head);
+            }
             self.entries.advance()?;
             count += 1;
         }
@@ -112,12 +128,16 @@ impl<'a, T: Copy> Walk<'a, T> {
         let stretch = self.open.get_or_insert_with(|| Stretch {
             gap: Gap {
                 from: self.stem.clone(),
-                ..Gap::default()
+                below: after_stem(&self.stem),
+                entries: 0,
             },
             entries_read: 0,
             gaps_skipped: 0,
         });
-        set_after_stem(&mut stretch.gap.below, &self.stem);
+        match self.entries.direction {
+            Direction::Forward => set_after_stem(&mut stretch.gap.below, &self.stem),
+            Direction::Reverse => stretch.gap.from.clone_from(&self.stem),
+        }
         stretch.gap.entries = stretch.gap.entries.saturating_add(entries);
         stretch
     }
@@ -128,7 +148,7 @@ impl<'a, T: Copy> Walk<'a, T> {
             .extend(stretch.filter(|one| one.gap.entries >= GAP_ENTRIES_MIN));
     }
 
-    /// Continues at the key with this `stem`, unless it has passed that. Returns whether it does.
+    /// Continues a forward walk at the key with this `stem`, unless it has passed that. Returns whether it does.
     pub(super) fn skip_to(&mut self, stem: &[u8]) -> Outcome<bool> {
         if *stem <= *self.stem {
             return Ok(false);

@@ -15,7 +15,7 @@ use super::owner::{
 use super::protocol::{Reply, Request};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::RealFs;
-use crate::keys::KeyReader;
+use crate::keys::{Direction, KeyReader};
 use crate::log::{Log, escape};
 use crate::manager::Manager;
 use crate::types::TopicPartition;
@@ -25,9 +25,12 @@ pub fn expired_times(log: &Log) -> Range<i64> {
     MaxAge::of(log).expired()
 }
 
-/// As [`KeyReader::new`], without the records that have expired by now.
-pub fn key_reader(logs: &[Arc<Log>], batch_bytes_max: usize) -> KeyReader {
-    KeyReader::new(logs, batch_bytes_max).hiding(expired_times(&logs[0]))
+/// As [`KeyReader::new`], without the records that have expired by now. With `is_reverse`, its scans and its reads of one key are
+/// like [`Topic::scan_reverse`](super::Topic::scan_reverse) and [`Topic::read_key_reverse`](super::Topic::read_key_reverse).
+pub fn key_reader(logs: &[Arc<Log>], batch_bytes_max: usize, is_reverse: bool) -> KeyReader {
+    KeyReader::new(logs, batch_bytes_max)
+        .hiding(expired_times(&logs[0]))
+        .reading(Direction::reverse_if(is_reverse))
 }
 
 /// The status as the running owner of the store in `dir` sees it. Only that process knows what blocks its workers. Returns `None` if

@@ -4,7 +4,7 @@ use std::ffi::{CStr, c_char};
 use std::ptr::{null, null_mut};
 
 use klog::ffi::constants::*;
-use klog::ffi::store::{jobs::*, lifecycle::*, subscription::*, topic::*, transaction::*};
+use klog::ffi::store::{jobs::*, keys::*, lifecycle::*, subscription::*, topic::*, transaction::*};
 use klog::ffi::types::*;
 
 use crate::calls::*;
@@ -193,6 +193,65 @@ fn a_job_is_revoked_by_an_operator_and_not_by_its_own_answer() {
             )
         });
         assert_eq!([is_revoked(&first), is_revoked(&job)], [1, 0]);
+    });
+}
+
+#[test]
+fn a_flag_of_the_call_reverses_scans_and_reads_of_a_key() {
+    with_worker(|store, _| {
+        let history = c"events".as_ptr();
+        ok(|e| klog_store_declare(store, history, NTS, KLOG_TOPIC_HISTORY, null(), null(), e));
+        for key in [b"k", b"z", b"k", b"k", b"a"] {
+            ok(|e| {
+                klog_store_send(
+                    store,
+                    history,
+                    NTS,
+                    &record(key, b"v"),
+                    1,
+                    null(),
+                    null_mut(),
+                    e,
+                )
+            });
+        }
+        let (call, mut out, mut count) = (within(60_000, KLOG_CALL_REVERSE), [message(); 4], 0);
+        let offsets = |found: &[klog_message]| -> Vec<_> {
+            found.iter().map(|one| one.record.offset).collect()
+        };
+        ok(|e| {
+            klog_store_scan(
+                store,
+                history,
+                NTS,
+                null(),
+                &raw const call,
+                out.as_mut_ptr(),
+                4,
+                &raw mut count,
+                e,
+            )
+        });
+        assert_eq!(offsets(&out[..count]), [1, 3, 4]);
+        for (before, expected) in [(i64::MAX, &[3, 2, 0][..]), (3, &[2, 0]), (0, &[])] {
+            let (key, to) = (KEY.as_ptr().cast(), out.as_mut_ptr());
+            ok(|e| {
+                klog_store_read_key(
+                    store,
+                    history,
+                    NTS,
+                    key,
+                    1,
+                    before,
+                    &raw const call,
+                    to,
+                    4,
+                    &raw mut count,
+                    e,
+                )
+            });
+            assert_eq!(offsets(&out[..count]), expected);
+        }
     });
 }
 

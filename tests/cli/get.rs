@@ -147,6 +147,32 @@ fn it_lists_and_counts_a_range_in_key_order_and_prints_the_history_of_a_key() {
 }
 
 #[test]
+fn it_lists_keys_and_prints_a_history_in_reverse() {
+    let shell = Shell::on("klog-0.1.0");
+    shell.run(r"printf '%s\n' 'uk/c 1' 'uk/b 2' 'fr/a 3' 'uk/c 4' 'uk/b \N' 'uk/a 5' 'uk/c 6' | klog append app t --create --partitions 1 --template '%k %v'");
+    let get = |options: &str| {
+        shell.run(&format!(
+            "klog get app t --template %v --reverse {options} | xargs"
+        ))
+    };
+    assert_eq!(get("--all"), "6 5 3\n");
+    assert_eq!(get("--prefix uk/ --after uk/c"), "5\n");
+    assert_eq!(get("--end uk/c --limit 1"), "5\n");
+    assert_eq!(get("uk/c --history"), "6 4 1\n");
+    assert_eq!(get("uk/c --history --before 6 --limit 1"), "4\n");
+    shell.run("klog get app t uk/c --history --reverse --before 0 # exits with 3");
+    for invalid in [
+        "uk/c --reverse",
+        "--count --reverse",
+        "uk/c --history --reverse --from 1",
+        "uk/c --history --before 1",
+        "--all --reverse --before 1",
+    ] {
+        shell.run(&format!("klog get app t {invalid} # exits with 2"));
+    }
+}
+
+#[test]
 fn it_uses_the_index_of_a_store_and_erase_removes_that() {
     let shell = Shell::on("keys-v1");
     let files = || shell.run("find data -name '*.keys' | sort | xargs -r cksum");

@@ -112,6 +112,18 @@ impl Checked {
         })
     }
 
+    /// As [`Self::scan`], for the keys below `after` in reverse.
+    #[track_caller]
+    fn scan_reverse(&self, after: usize, limit: usize) -> u64 {
+        let expected = self.model.range(..after).rev().take(limit);
+        let expected: Vec<_> = expected.map(|(number, _)| key(*number)).collect();
+        let range = with(|range: &mut KeyRange| range.after = Some(key(after)));
+        self.cost(|| {
+            let found = self.topic.scan_reverse(&range, limit, NOW).unwrap();
+            assert_eq!(crate::keys::keys_of(&found), expected, "below {after}");
+        })
+    }
+
     /// Compares a count with the model, and returns its cost.
     #[track_caller]
     fn count(&self, numbers: Range<usize>) -> u64 {
@@ -177,6 +189,7 @@ fn the_first_scan_after_a_restart_skips_a_range_that_was_deleted_in_any_order() 
             topic.restart(is_killed);
             topic.load();
             assert_cheap(topic.scan(1999, 2));
+            assert_cheap(topic.scan_reverse(12_001, 2));
             assert_cheap(topic.count(1990..12_010));
         }
     }
@@ -209,6 +222,13 @@ fn lookups_match_a_model_and_cost_little_when_they_are_repeated() {
                 topic.scan(start, 1);
                 topic.scan(start, 1);
                 assert_cheap(topic.scan(start, 1));
+            }
+            for _ in 0..random.below(2) {
+                let after = KEYS - random.below(KEYS) * random.below(2);
+                topic.scan_reverse(after, 1 + random.below(300));
+                topic.scan_reverse(after, 1);
+                topic.scan_reverse(after, 1);
+                assert_cheap(topic.scan_reverse(after, 1));
             }
         }
         topic.scan(0, usize::MAX);

@@ -267,6 +267,8 @@ fn a_key_outside_its_partition_is_found() {
     append(home, 7, "older");
     assert_eq!(text(&history.get("k", NOW).unwrap().unwrap()), "latest");
     assert_eq!(texts(&all(&history)), "latest");
+    let reversed = history.scan_reverse(&KeyRange::default(), 9, NOW);
+    assert_eq!(texts(&reversed.unwrap()), "latest");
     let read = history.read_key("k", Offset::ZERO, 9, NOW);
     fails(read, ErrorKind::InvalidArgument, "no common order");
 }

@@ -34,6 +34,7 @@ mod processes;
 mod progress;
 mod protocol;
 mod reserve;
+mod reverse;
 mod roles;
 mod setup;
 mod simulation;

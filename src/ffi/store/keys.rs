@@ -6,8 +6,10 @@ use super::transaction::with_txn;
 use super::{records, waiting, with_store};
 use crate::error::Result;
 use crate::ffi::args;
+use crate::ffi::constants::KLOG_CALL_REVERSE;
 use crate::ffi::guard::guard;
 use crate::ffi::types::*;
+use crate::keys::Direction;
 use crate::store::KeyRange;
 use crate::types::Offset;
 
@@ -27,9 +29,17 @@ fn read_range(range: *const klog_key_range) -> Result<KeyRange> {
     })
 }
 
+fn direction_of(call: *const klog_call) -> Result<Direction> {
+    let call = args::array(call, usize::from(!call.is_null()), "call")?;
+    let is_reverse = call.iter().any(|call| call.flags & KLOG_CALL_REVERSE != 0);
+    Ok(Direction::reverse_if(is_reverse))
+}
+
 /// Returns what klog_store_get would for the first max keys in a range, in the order of their bytes. count receives their
 /// number, which is below max only at the end. To continue, set range->after to the last key. The pointers are valid until
 /// this thread's next klog_store_scan, klog_store_read_key or klog_txn_read_key returns.
+///
+/// With KLOG_CALL_REVERSE in call->flags, it starts at the highest key of the range, and continues below range->after.
 ///
 /// A scan holds up no writer. It returns once each key that exists throughout it, with a record that was its latest
 /// meanwhile.
@@ -53,7 +63,7 @@ pub extern "C" fn klog_store_scan(
         with_store(store, call, |store, patience| {
             records::give_listed(out, max, count, || {
                 let topic = store.named(args::topic(topic, topic_len)?);
-                topic.scan(&read_range(range)?, max, patience)
+                topic.scan_in(&read_range(range)?, direction_of(call)?, max, patience)
             })
         })
     })
@@ -84,7 +94,7 @@ pub extern "C" fn klog_store_scan_packed(
         with_store(store, call, |store, patience| {
             records::pack_page(out, max, buf, cap, more, |size| {
                 let topic = store.named(args::topic(topic, topic_len)?);
-                topic.scan_page(read_range(range)?, size, patience)
+                topic.scan_page(read_range(range)?, direction_of(call)?, size, patience)
             })
         })
     })
@@ -117,6 +127,9 @@ pub extern "C" fn klog_store_count_keys(
 /// Returns the first max records of a key in a history, in order, from the offset start on. Records with a null value are
 /// included. count and the pointers are as for klog_store_scan.
 ///
+/// With KLOG_CALL_REVERSE in call->flags, it returns the last max records below the offset start, the latest first. Pass
+/// INT64_MAX to start at the latest record, and the offset of the last record returned to continue.
+///
 /// Thread class T0 (thread-safe), cost class C4 (may wait). topic, key, out and count are required; call and err are
 /// nullable.
 #[unsafe(no_mangle)]
@@ -139,7 +152,7 @@ pub extern "C" fn klog_store_read_key(
             records::give_listed(out, max, count, || {
                 let topic = store.named(args::topic(topic, topic_len)?);
                 let key = args::bytes(key, key_len, "key")?;
-                topic.read_key(key, Offset(start), max, patience)
+                topic.read_key_in(key, Offset(start), direction_of(call)?, max, patience)
             })
         })
     })
@@ -171,7 +184,7 @@ pub extern "C" fn klog_store_read_key_packed(
             records::pack_page(out, max, buf, cap, more, |size| {
                 let topic = store.named(args::topic(topic, topic_len)?);
                 let key = args::bytes(key, key_len, "key")?;
-                topic.read_key_page(key, Offset(start), size, patience)
+                topic.read_key_page(key, Offset(start), direction_of(call)?, size, patience)
             })
         })
     })
@@ -203,7 +216,14 @@ pub extern "C" fn klog_txn_read_key(
                 let topic = txn.topic(args::topic(topic, topic_len)?);
                 let key = args::bytes(key, key_len, "key")?;
                 waiting(call, |patience| {
-                    txn.read_key(&topic, key, Offset(start), max, patience)
+                    txn.read_key_in(
+                        &topic,
+                        key,
+                        Offset(start),
+                        direction_of(call)?,
+                        max,
+                        patience,
+                    )
                 })
             })
         })
@@ -237,7 +257,14 @@ pub extern "C" fn klog_txn_read_key_packed(
                 let topic = txn.topic(args::topic(topic, topic_len)?);
                 let key = args::bytes(key, key_len, "key")?;
                 waiting(call, |patience| {
-                    txn.read_key_page(&topic, key, Offset(start), size, patience)
+                    txn.read_key_page(
+                        &topic,
+                        key,
+                        Offset(start),
+                        direction_of(call)?,
+                        size,
+                        patience,
+                    )
                 })
             })
         })

@@ -10,7 +10,9 @@ pub mod topic;
 pub mod transaction;
 
 use super::args::{array, check_flags, check_reserved};
-use super::constants::{KLOG_CALL_IN_HANDLER, KLOG_CALL_NOTIFY, KLOG_CALL_READ_AHEAD};
+use super::constants::{
+    KLOG_CALL_IN_HANDLER, KLOG_CALL_NOTIFY, KLOG_CALL_READ_AHEAD, KLOG_CALL_REVERSE,
+};
 use super::handles::{self, Kind, Object};
 use super::types::{klog_call, klog_store};
 use crate::error::{Error, Result};
@@ -24,7 +26,7 @@ fn waiting<T>(call: *const klog_call, work: impl FnOnce(&Patience<'_>) -> Result
     };
     check_flags(
         call.flags,
-        KLOG_CALL_NOTIFY | KLOG_CALL_IN_HANDLER | KLOG_CALL_READ_AHEAD,
+        KLOG_CALL_NOTIFY | KLOG_CALL_IN_HANDLER | KLOG_CALL_READ_AHEAD | KLOG_CALL_REVERSE,
         "call.flags",
     )?;
     check_reserved(&[call.reserved.into()], "call")?;

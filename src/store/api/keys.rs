@@ -2,7 +2,7 @@
 
 use super::Topic;
 use crate::error::{Error, Result};
-use crate::keys::{KeyRange, Page, PageSize};
+use crate::keys::{Direction, KeyRange, Page, PageSize};
 use crate::service::Patience;
 use crate::store::protocol::{KeysRequest, Reply, Request, unexpected_reply};
 use crate::store::{Delivery, Position};
@@ -35,14 +35,22 @@ pub(crate) fn page_size(records: usize, bytes: usize) -> Result<PageSize> {
     Ok(PageSize { records, bytes })
 }
 
-/// The offset at which a read of a key continues after the `last` record so far.
-pub(super) fn resume_at(start: Offset, last: Option<&Delivery>) -> Result<Offset> {
-    if start < Offset::ZERO {
-        return Err(Error::invalid_argument(format!(
+/// The offset at which a read of a key continues after the `last` record so far. A reverse read excludes that offset.
+pub(super) fn resume_at(
+    start: Offset,
+    direction: Direction,
+    last: Option<&Delivery>,
+) -> Result<Offset> {
+    match direction {
+        Direction::Forward if start < Offset::ZERO => Err(Error::invalid_argument(format!(
             "the start offset is {start}; use 0 for the first record"
-        )));
+        ))),
+        Direction::Reverse if start < Offset::ZERO => Err(Error::invalid_argument(format!(
+            "cannot read before the offset {start}; use the largest 64-bit integer to start at the latest record"
+        ))),
+        Direction::Forward => Ok(last.map_or(start, |last| last.offset.next())),
+        Direction::Reverse => Ok(last.map_or(start, |last| last.offset)),
     }
-    Ok(last.map_or(start, |last| last.offset.next()))
 }
 
 impl Topic {
@@ -71,22 +79,44 @@ impl Topic {
         limit: usize,
         patience: &Patience<'_>,
     ) -> Result<Vec<Delivery>> {
+        self.scan_in(range, Direction::Forward, limit, patience)
+    }
+
+    /// As [`Self::scan`], from the highest key in `range` to the lowest. It continues below [`KeyRange::after`]; the other fields
+    /// select the same keys in both directions.
+    pub fn scan_reverse(
+        &self,
+        range: &KeyRange,
+        limit: usize,
+        patience: &Patience<'_>,
+    ) -> Result<Vec<Delivery>> {
+        self.scan_in(range, Direction::Reverse, limit, patience)
+    }
+
+    pub(crate) fn scan_in(
+        &self,
+        range: &KeyRange,
+        direction: Direction,
+        limit: usize,
+        patience: &Patience<'_>,
+    ) -> Result<Vec<Delivery>> {
         collect_pages(limit, |last, size| {
             let mut rest = range.clone();
             if let Some(last) = last {
                 rest.after.clone_from(&last.key);
             }
-            self.scan_page(rest, size, patience)
+            self.scan_page(rest, direction, size, patience)
         })
     }
 
     pub(crate) fn scan_page(
         &self,
         range: KeyRange,
+        direction: Direction,
         size: PageSize,
         patience: &Patience<'_>,
     ) -> Result<Page<Delivery>> {
-        self.page(KeysRequest::Scan { range, size }, patience)
+        self.page(KeysRequest::scan(range, direction, size), patience)
     }
 
     /// Counts the keys that [`Self::scan`] would return, without reading their records.
@@ -110,9 +140,47 @@ impl Topic {
         limit: usize,
         patience: &Patience<'_>,
     ) -> Result<Vec<Delivery>> {
-        let key = key.into();
+        self.read_key_in(&key.into(), start, Direction::Forward, limit, patience)
+    }
+
+    /// As [`Self::read_key`], for the last `limit` records below the offset `before`, the latest first. [`Offset::MAX`] starts at the
+    /// latest record. To continue, pass the offset of the last record that it has returned.
+    ///
+    /// ```
+    /// use klog::{Offset, Patience, Store, TopicKind};
+    ///
+    /// # let temporary = tempfile::tempdir().unwrap();
+    /// let orders = Store::open(temporary.path())?.topic("orders", TopicKind::History)?;
+    /// for event in ["placed", "paid", "shipped"] {
+    ///     orders.send("order-7", event)?;
+    /// }
+    /// let recent = orders.read_key_reverse("order-7", Offset::MAX, 2, &Patience::ENDLESS)?;
+    /// assert_eq!(recent[0].value.as_deref(), Some(&b"shipped"[..]));
+    /// let older = orders.read_key_reverse("order-7", recent[1].offset, 2, &Patience::ENDLESS)?;
+    /// assert_eq!(older.len(), 1);
+    /// # Ok::<(), klog::Error>(())
+    /// ```
+    pub fn read_key_reverse(
+        &self,
+        key: impl Into<Vec<u8>>,
+        before: Offset,
+        limit: usize,
+        patience: &Patience<'_>,
+    ) -> Result<Vec<Delivery>> {
+        self.read_key_in(&key.into(), before, Direction::Reverse, limit, patience)
+    }
+
+    pub(crate) fn read_key_in(
+        &self,
+        key: &[u8],
+        start: Offset,
+        direction: Direction,
+        limit: usize,
+        patience: &Patience<'_>,
+    ) -> Result<Vec<Delivery>> {
         collect_pages(limit, |last, size| {
-            self.read_key_page(&key, resume_at(start, last)?, size, patience)
+            let start = resume_at(start, direction, last)?;
+            self.read_key_page(key, start, direction, size, patience)
         })
     }
 
@@ -120,16 +188,13 @@ impl Topic {
         &self,
         key: &[u8],
         start: Offset,
+        direction: Direction,
         size: PageSize,
         patience: &Patience<'_>,
     ) -> Result<Page<Delivery>> {
-        let start = resume_at(start, None)?;
+        let start = resume_at(start, direction, None)?;
         self.page(
-            KeysRequest::Read {
-                key: key.to_vec(),
-                start,
-                size,
-            },
+            KeysRequest::read(key.to_vec(), start, direction, size),
             patience,
         )
     }

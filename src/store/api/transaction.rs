@@ -8,7 +8,7 @@ use super::keys::{collect_pages, resume_at};
 use super::{Store, Topic};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::timer::whole_ms;
-use crate::keys::{Page, PageSize};
+use crate::keys::{Direction, Page, PageSize};
 use crate::service::Patience;
 use crate::store::calendar::Calendar;
 use crate::store::node::Node;
@@ -188,9 +188,47 @@ impl Transaction {
         limit: usize,
         patience: &Patience<'_>,
     ) -> Result<Vec<Delivery>> {
-        let key = key.into();
+        self.read_key_in(
+            topic,
+            &key.into(),
+            start,
+            Direction::Forward,
+            limit,
+            patience,
+        )
+    }
+
+    /// As [`Topic::read_key_reverse`], with the condition of [`Self::read_key`].
+    pub fn read_key_reverse(
+        &mut self,
+        topic: &Topic,
+        key: impl Into<Vec<u8>>,
+        before: Offset,
+        limit: usize,
+        patience: &Patience<'_>,
+    ) -> Result<Vec<Delivery>> {
+        self.read_key_in(
+            topic,
+            &key.into(),
+            before,
+            Direction::Reverse,
+            limit,
+            patience,
+        )
+    }
+
+    pub(crate) fn read_key_in(
+        &mut self,
+        topic: &Topic,
+        key: &[u8],
+        start: Offset,
+        direction: Direction,
+        limit: usize,
+        patience: &Patience<'_>,
+    ) -> Result<Vec<Delivery>> {
         collect_pages(limit, |last, size| {
-            self.read_key_page(topic, &key, resume_at(start, last)?, size, patience)
+            let start = resume_at(start, direction, last)?;
+            self.read_key_page(topic, key, start, direction, size, patience)
         })
     }
 
@@ -199,15 +237,13 @@ impl Transaction {
         topic: &Topic,
         key: &[u8],
         start: Offset,
+        direction: Direction,
         size: PageSize,
         patience: &Patience<'_>,
     ) -> Result<Page<Delivery>> {
         self.check_own(topic)?;
-        let read = KeysRequest::Read {
-            key: key.to_vec(),
-            start: resume_at(start, None)?,
-            size,
-        };
+        let start = resume_at(start, direction, None)?;
+        let read = KeysRequest::read(key.to_vec(), start, direction, size);
         let request = Request::Keys {
             topic: topic.name.clone(),
             request: read,

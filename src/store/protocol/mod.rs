@@ -20,7 +20,7 @@ use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
 use crate::format::uuid::Uuid;
-use crate::keys::{KeyRange, Page, PageSize};
+use crate::keys::{Direction, KeyRange, Page, PageSize};
 use crate::types::Offset;
 
 pub(super) use call::{Call, Contender, DeferredSends, OwnedCall, Stretch, Ticket, View};
@@ -206,6 +206,43 @@ pub(super) enum KeysRequest {
         start: Offset,
         size: PageSize,
     },
+    ScanReverse {
+        range: KeyRange,
+        size: PageSize,
+    },
+    /// The records of a key below an offset, from the latest on.
+    ReadReverse {
+        key: Vec<u8>,
+        before: Offset,
+        size: PageSize,
+    },
+}
+
+impl KeysRequest {
+    pub(super) fn scan(range: KeyRange, direction: Direction, size: PageSize) -> Self {
+        match direction {
+            Direction::Forward => Self::Scan { range, size },
+            Direction::Reverse => Self::ScanReverse { range, size },
+        }
+    }
+
+    pub(super) fn read(key: Vec<u8>, start: Offset, direction: Direction, size: PageSize) -> Self {
+        match direction {
+            Direction::Forward => Self::Read { key, start, size },
+            Direction::Reverse => Self::ReadReverse {
+                key,
+                before: start,
+                size,
+            },
+        }
+    }
+
+    pub(super) fn direction(&self) -> Direction {
+        Direction::reverse_if(matches!(
+            self,
+            Self::ScanReverse { .. } | Self::ReadReverse { .. }
+        ))
+    }
 }
 
 /// A change by the command to one topic.
@@ -422,6 +459,10 @@ impl Request {
                 request: KeysRequest::Scan { .. } | KeysRequest::Count(_) | KeysRequest::Read { .. },
                 ..
             } => Some((1, "scan or count keys, or read the records of one")),
+            Self::Keys {
+                request: KeysRequest::ScanReverse { .. } | KeysRequest::ReadReverse { .. },
+                ..
+            } => Some((2, "scan keys or read the records of one in reverse")),
             Self::EndOffsets { .. } => Some((1, "return end offsets")),
             Self::Salvage => Some((1, "salvage for another process")),
             Self::Holds { .. } => Some((1, "take back the records whose answers were lost")),
@@ -532,7 +573,12 @@ impl Request {
                 ..
             }
             | Self::Keys {
-                request: KeysRequest::Scan { .. } | KeysRequest::Count(_) | KeysRequest::Read { .. },
+                request:
+                    KeysRequest::Scan { .. }
+                    | KeysRequest::Count(_)
+                    | KeysRequest::Read { .. }
+                    | KeysRequest::ScanReverse { .. }
+                    | KeysRequest::ReadReverse { .. },
                 ..
             }
             | Self::EndOffsets { .. }

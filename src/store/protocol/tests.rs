@@ -607,7 +607,7 @@ fn the_frames_about_keys_keep_their_bytes() {
                 size,
             }),
         ),
-        ("count", keys(KeysRequest::Count(range))),
+        ("count", keys(KeysRequest::Count(range.clone()))),
         (
             "read",
             keys(KeysRequest::Read {
@@ -619,6 +619,22 @@ fn the_frames_about_keys_keep_their_bytes() {
         ("ends", Request::EndOffsets { topic: "t".into() }),
     ];
     check("revision-1/keys/request", requests);
+    let read = KeysRequest::ReadReverse {
+        key: b"k".into(),
+        before: Offset(3),
+        size,
+    };
+    let reverse = vec![
+        (
+            "scan-reverse",
+            keys(KeysRequest::ScanReverse { range, size }),
+        ),
+        ("read-reverse", keys(read)),
+    ];
+    for (_, request) in &reverse {
+        assert!(matches!(request.addition(), Some((2, _))));
+    }
+    check("revision-2/keys/request", reverse);
     let page = || Page {
         records: Vec::new(),
         is_last: true,

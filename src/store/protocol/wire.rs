@@ -458,6 +458,8 @@ enums! {
         0 Scan { range, size },
         1 Count(a),
         2 Read { key, start, size },
+        3 ScanReverse { range, size },
+        4 ReadReverse { key, before, size },
     }
     WrittenBy { 0 Creator, 1 Writer(a), 2 Unknown }
     Intent {

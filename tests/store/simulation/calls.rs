@@ -268,6 +268,8 @@ fn transfer(world: &mut World, at: usize, write: &Write, token: Token) -> klog::
         if world.shape.old.is_none() {
             let read = tx.read_key(&store.named("h"), [key], Offset::ZERO, 999, NOW)?;
             assert!(recs(&read).iter().eq(events.iter().map(|(_, one)| one)));
+            let last = tx.read_key_reverse(&store.named("h"), [key], Offset::MAX, 2, NOW)?;
+            assert!(last.iter().eq(read.iter().rev().take(2)));
         }
         assert_eq!(
             tx.get(&store.named("t"), [key], NOW)?

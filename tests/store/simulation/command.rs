@@ -102,7 +102,7 @@ impl World {
     fn compare_lookups(&self, store: &Store, reader: &Manager, topic: &str, key: u8) {
         let mut logs = reader.logs();
         logs.retain(|log| &*log.partition().topic == topic);
-        let index = key_reader(&logs, usize::MAX);
+        let index = key_reader(&logs, usize::MAX, false);
         let as_rec = |found: &klog::TableRecord| {
             let record = found.record();
             Rec::new(record.timestamp.0, record.key, record.value)
@@ -114,6 +114,8 @@ impl World {
         };
         let printed: Vec<_> = index.scan(&all, 999).unwrap().iter().map(as_rec).collect();
         assert_eq!(printed, recs(&scanned), "{topic}");
+        let reversed = key_reader(&logs, usize::MAX, true).scan(&all, 999).unwrap();
+        assert!(reversed.iter().rev().map(as_rec).eq(printed), "{topic}");
         let found = store.named(topic).get([key], NOW).unwrap();
         assert_eq!(
             index.get(&[key]).unwrap().as_ref().map(as_rec),

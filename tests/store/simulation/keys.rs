@@ -77,18 +77,32 @@ impl World {
                 later[..later.len().min(3)]
             );
             assert_eq!(topic.count_keys(&after, NOW)?, later.len() as u64);
+            let earlier = latest.range(..key).rev().map(|(_, one)| one.clone());
+            assert_eq!(
+                recs(&topic.scan_reverse(&after, 3, NOW)?),
+                earlier.take(3).collect::<Vec<_>>()
+            );
             let found = topic.get([key], NOW)?;
             assert_eq!(found.as_ref().map(Rec::of).as_ref(), latest.get(&key));
         }
         let own = events.get(&key).map_or(&[][..], Vec::as_slice);
         for skipped in [0, own.len() / 2] {
             let start = own.get(skipped).map_or(0, |(offset, _)| *offset);
-            let read = store.named("h").read_key([key], Offset(start), 999, NOW)?;
-            let read: Vec<_> = read
-                .iter()
-                .map(|one| (one.offset.0, Rec::of(one)))
-                .collect();
-            assert_eq!(read, own[skipped..]);
+            let history = store.named("h");
+            let with_offsets = |read: Vec<Delivery>| -> Vec<_> {
+                read.iter()
+                    .map(|one| (one.offset.0, Rec::of(one)))
+                    .collect()
+            };
+            let read = history.read_key([key], Offset(start), 999, NOW)?;
+            assert_eq!(with_offsets(read), own[skipped..]);
+            let kept = own.len() - skipped;
+            let before = own
+                .get(kept)
+                .map_or(Offset::MAX, |(offset, _)| Offset(*offset));
+            let mut read = history.read_key_reverse([key], before, 999, NOW)?;
+            read.reverse();
+            assert_eq!(with_offsets(read), own[..kept]);
         }
         Ok(())
     }

@@ -37,7 +37,8 @@ Examples:
   klog get /var/lib/kafka/data users --all
   klog get /var/lib/kafka/data orders --prefix order- --limit 20
   klog get /var/lib/kafka/data users --count
-  klog get /var/lib/kafka/data orders order-7 --history";
+  klog get /var/lib/kafka/data orders order-7 --history
+  klog get /var/lib/kafka/data orders order-7 --history --reverse --limit 10";
 
 /// Print the latest record of a key or of a range of keys, or all records of one key (read-only).
 #[derive(Debug, clap::Args)]
@@ -60,6 +61,12 @@ pub(crate) struct GetArgs {
     /// With --history, start at this offset [default: 0].
     #[arg(long, value_name = "OFFSET", requires = "history", value_parser = clap::value_parser!(i64).range(0..))]
     from: Option<i64>,
+    /// List from the highest key to the lowest, or with --history from the latest record to the earliest. --after resumes below its key.
+    #[arg(long, conflicts_with_all = ["count", "from"])]
+    reverse: bool,
+    /// With --history and --reverse, start below this offset [default: at the latest record].
+    #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
+    before: Option<i64>,
     /// Print at most this many records: the first keys in key order, or the first records with --history.
     #[arg(long, value_name = "N", conflicts_with = "count")]
     limit: Option<usize>,
@@ -133,8 +140,35 @@ impl GetArgs {
         let is_listing = range != KeyRange::default()
             || listing.prefix.is_some()
             || listing.count
-            || self.all && self.limit.is_some();
+            || self.all && (self.limit.is_some() || self.reverse);
         Ok(is_listing.then_some(range))
+    }
+
+    fn check_order_and_limit(&self, is_listing: bool) -> Result<(), Failure> {
+        for (option, is_given) in [
+            ("--limit", self.limit.is_some()),
+            ("--reverse", self.reverse),
+        ] {
+            if is_given && !is_listing && !self.history {
+                return Err(usage(format!(
+                    "{option} needs --history, or a listing such as --prefix or --all"
+                )));
+            }
+        }
+        if self.before.is_some() && !(self.history && self.reverse) {
+            return Err(usage("--before needs --history and --reverse".into()));
+        }
+        Ok(())
+    }
+
+    /// The offset at which a history continues after the `last` record so far.
+    fn start_after(&self, last: Option<&TableRecord>) -> Offset {
+        match last {
+            Some(last) if self.reverse => last.offset(),
+            Some(last) => last.offset().next(),
+            None if self.reverse => self.before.map_or(Offset::MAX, Offset),
+            None => Offset(self.from.unwrap_or(0)),
+        }
     }
 }
 
@@ -183,18 +217,14 @@ fn get(args: &GetArgs) -> Exit {
     let (typed, name) = (text.display(), &args.log.name);
     let key = args.decode(text)?;
     let range = args.range()?;
-    if args.limit.is_some() && range.is_none() && !args.history {
-        return Err(usage(
-            "--limit needs --history, or a listing such as --prefix or --all".into(),
-        ));
-    }
+    args.check_order_and_limit(range.is_some())?;
     let selection = select::logs(args.log.dir.dirs(), std::slice::from_ref(name))?;
     let config = config_args::resolve(&args.log.dir.config, selection.only.first())?;
     memory::allow_batches(args.max_batch_bytes);
     let (is_topic, partitions) = (name.is_topic(&selection), selection.only.clone());
     let opened = Followed::open(selection, None, &config, false)?;
     let logs = || opened.logs().cloned().collect::<Vec<_>>();
-    let index = key_reader(&logs(), args.max_batch_bytes);
+    let index = key_reader(&logs(), args.max_batch_bytes, args.reverse);
     let expired = expired_times(&logs()[0]);
     let is_live = |found: &TableRecord| !expired.contains(&found.record().timestamp.0);
     let advise = |e: Error| match e.kind() {
@@ -238,10 +268,11 @@ fn get(args: &GetArgs) -> Exit {
         let all = std::iter::from_fn(|| cursor.next_record().transpose());
         return print(&mut all.filter(|found| found.as_ref().map_or(true, is_live)));
     }
-    let start = Offset(args.from.unwrap_or(0));
     let find = |key: &[u8]| {
         if args.history {
-            index.read_key(key, start, 1).map(|mut first| first.pop())
+            index
+                .read_key(key, args.start_after(None), 1)
+                .map(|mut first| first.pop())
         } else if index.has_files() {
             index.get(key)
         } else {
@@ -268,7 +299,6 @@ fn get(args: &GetArgs) -> Exit {
         return print(&mut std::iter::once(Ok(found)));
     }
     print(&mut paged(args.limit, |last, left| {
-        let start = last.map_or(start, |last| last.offset().next());
-        index.read_key(found.key(), start, left)
+        index.read_key(found.key(), args.start_after(last), left)
     }))
 }

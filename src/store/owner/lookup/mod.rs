@@ -125,24 +125,40 @@ impl Lookups {
             bytes: size.bytes.min(PAGE_BYTES_MAX),
             ..*size
         };
+        let direction = request.direction();
         match request {
-            KeysRequest::Scan { range, size } => {
-                let page = visibility.look(|visible| index.scan(range, bounded(size), visible))?;
+            KeysRequest::Scan { range, size } | KeysRequest::ScanReverse { range, size } => {
+                let page = visibility
+                    .look(|visible| index.scan(range, direction, bounded(size), visible))?;
                 visibility.sync_all().map(|()| Reply::Page(page))
             }
             KeysRequest::Count(range) => {
                 let count = visibility.look(|visible| index.count(range, visible))?;
                 visibility.sync_all().map(|()| Reply::Count(count))
             }
-            KeysRequest::Read { key, .. } if self.must_wait(session, call, name, key) => {
+            KeysRequest::Read { key, .. } | KeysRequest::ReadReverse { key, .. }
+                if self.must_wait(session, call, name, key) =>
+            {
                 Ok(Reply::Empty)
             }
-            KeysRequest::Read { key, start, size } => {
+            KeysRequest::Read { key, start, size }
+            | KeysRequest::ReadReverse {
+                key,
+                before: start,
+                size,
+            } => {
                 let read = |visible: Visible<'_>| {
-                    index.read_key(key, *start, bounded(size), visible, call.wants_view)
+                    index.read_key(
+                        key,
+                        *start,
+                        direction,
+                        bounded(size),
+                        visible,
+                        call.wants_view,
+                    )
                 };
                 let (page, latest): (Page<Delivery>, _) = visibility.look(read)?;
-                let last = page.records.last();
+                let last = page.records.iter().max_by_key(|record| record.offset);
                 let holder = |last: &Delivery| {
                     let mut logs = topic.logs().iter();
                     logs.position(|log| log.partition().partition == last.partition)
