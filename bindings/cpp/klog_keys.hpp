@@ -13,6 +13,9 @@ inline namespace v0 {
 /** As the limit of a scan or of a read of one key, selects all records. */
 inline constexpr std::size_t no_limit = std::numeric_limits<std::size_t>::max();
 
+/** As the offset before which a reverse read of one key starts, selects its latest record. */
+inline constexpr std::int64_t max_offset = std::numeric_limits<std::int64_t>::max();
+
 /** Selects the keys that match every field that is set. Keys compare as unsigned bytes. */
 struct KeyRange {
     /** What the keys start with. */
@@ -21,7 +24,7 @@ struct KeyRange {
     std::optional<std::string> start = {};
     /** The key before which the range ends. */
     std::optional<std::string> end = {};
-    /** The key after which the range starts: the last one of the previous scan. */
+    /** The key after which the range starts: the last one of the previous scan. A reverse scan continues below it. */
     std::optional<std::string> after = {};
 
     /** The C form, which points into this. */
@@ -57,6 +60,17 @@ Result<std::vector<Message>> collect_pages(klog_store store, std::size_t limit, 
         for (std::size_t i = 0; i < count; ++i) all.emplace_back(store, page[i]);
         if (count < max || all.size() == limit) return all;
     }
+}
+
+inline CallOptions reversed(CallOptions options) noexcept {
+    options.flags |= KLOG_CALL_REVERSE;
+    return options;
+}
+
+/** The offset at which a read of one key continues after the last record so far, which may be null. */
+inline std::int64_t resume_at(std::int64_t start, const Message *last, const CallOptions &options) noexcept {
+    if (last == nullptr) return start;
+    return (options.flags & KLOG_CALL_REVERSE) != 0 ? last->offset() : last->offset() + 1;
 }
 
 /** Makes a call that writes positions, again until they fit. */

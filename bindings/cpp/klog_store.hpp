@@ -112,6 +112,11 @@ public:
             return klog_store_scan(store_, name_.data(), name_.size(), &raw, rest...);
         });
     }
+    /** As scan, from the highest key in the range to the lowest. It continues below KeyRange::after. */
+    Result<std::vector<Message>> scan_reverse(KeyRange range = {}, std::size_t limit = no_limit,
+                                              const CallOptions &options = {}) const {
+        return scan(std::move(range), limit, detail::reversed(options));
+    }
     /** Counts the keys that scan would return, without reading their records. */
     Result<std::uint64_t> count_keys(const KeyRange &range = {}, const CallOptions &options = {}) const {
         const klog_key_range raw = range.raw();
@@ -127,9 +132,17 @@ public:
     Result<std::vector<Message>> read_key(std::string_view key, std::int64_t start = 0, std::size_t limit = no_limit,
                                           const CallOptions &options = {}) const {
         return detail::collect_pages(store_, limit, options, [&](const Message *last, auto... rest) {
-            const std::int64_t from = last != nullptr ? last->offset() + 1 : start;
+            const std::int64_t from = detail::resume_at(start, last, options);
             return klog_store_read_key(store_, name_.data(), name_.size(), detail::chars(key), key.size(), from, rest...);
         });
+    }
+    /**
+     * As read_key, for the last limit records below the offset before, the latest first. klog::max_offset starts at the latest
+     * record. To continue, pass the offset of the last record returned.
+     */
+    Result<std::vector<Message>> read_key_reverse(std::string_view key, std::int64_t before, std::size_t limit,
+                                                  const CallOptions &options = {}) const {
+        return read_key(key, before, limit, detail::reversed(options));
     }
     /** Returns for each partition the offset after its last record. It covers every send that has returned. */
     Result<std::vector<klog_position>> end_offsets(const CallOptions &options = {}) const {
@@ -285,14 +298,11 @@ public:
     /** As Topic::read_key, without the transaction's own sends. If the key gets another record, the body runs again. */
     Result<std::vector<Message>> read_key(const Topic &topic, std::string_view key, std::int64_t start = 0,
                                           std::size_t limit = no_limit) {
-        if (!accepts(topic.store_)) return state_.error();
-        auto records = detail::collect_pages(store_, limit, options_, [&](const Message *last, auto... rest) {
-            const std::int64_t from = last != nullptr ? last->offset() + 1 : start;
-            return klog_txn_read_key(txn_.raw(), topic.name_.data(), topic.name_.size(), detail::chars(key), key.size(), from,
-                                     rest...);
-        });
-        if (!records) state_ = records.error();
-        return records;
+        return read_records(topic, key, start, limit, options_);
+    }
+    /** As Topic::read_key_reverse, with the condition of read_key. */
+    Result<std::vector<Message>> read_key_reverse(const Topic &topic, std::string_view key, std::int64_t before, std::size_t limit) {
+        return read_records(topic, key, before, limit, detail::reversed(options_));
     }
     void send(const Topic &topic, NullableBytes key, NullableBytes value) {
         const klog_record record = detail::plain_record(key, value, KLOG_TIMESTAMP_NOW);
@@ -336,6 +346,17 @@ private:
 
     Tx(klog_store store, klog_txn txn, const CallOptions &options) noexcept : store_(store), txn_(txn), options_(options) {}
 
+    Result<std::vector<Message>> read_records(const Topic &topic, std::string_view key, std::int64_t start, std::size_t limit,
+                                              const CallOptions &options) {
+        if (!accepts(topic.store_)) return state_.error();
+        auto records = detail::collect_pages(store_, limit, options, [&](const Message *last, auto... rest) {
+            const std::int64_t from = detail::resume_at(start, last, options);
+            return klog_txn_read_key(txn_.raw(), topic.name_.data(), topic.name_.size(), detail::chars(key), key.size(), from,
+                                     rest...);
+        });
+        if (!records) state_ = records.error();
+        return records;
+    }
     bool accepts(klog_store store) {
         if (store.id != store_.id) {
             state_ = detail::invalid_argument("the topic or message belongs to another Store than the transaction");

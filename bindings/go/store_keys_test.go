@@ -99,6 +99,35 @@ func TestScanPagesAndResumes(t *testing.T) {
 	})
 }
 
+func TestReverseReadsPageAndResume(t *testing.T) {
+	asOwnerAndClient(t, func(t *testing.T, store *klog.Store) {
+		records, key := numbered(beyondAPage), []byte("k")
+		table := partitioned(t, store, "t", klog.KindTable, 3, records...)
+		next := beyondAPage - 2
+		for message, err := range table.ScanReverse(within(t), klog.KeyRange{After: records[beyondAPage-1].Key}, klog.NoLimit) {
+			expectError(t, err, nil)
+			expectEqual(t, string(message.Key), string(records[next].Key))
+			next--
+		}
+		expectEqual(t, next, -1)
+
+		for i := range records {
+			records[i].Key = key
+		}
+		history := partitioned(t, store, "h", klog.KindHistory, 1, records...)
+		all := must[[]*klog.Message](t)(history.ReadKeyReverse(within(t), key, klog.MaxOffset, klog.NoLimit))
+		expectEqual(t, len(all), beyondAPage)
+		for i, message := range all {
+			expectEqual(t, message.Offset, int64(beyondAPage-1-i))
+		}
+		expectError(t, store.Update(within(t), func(tx *klog.Tx) error {
+			older := must[[]*klog.Message](t)(tx.ReadKeyReverse(history, key, 7, 2))
+			expectEqual(t, fmt.Sprint(len(older), older[0].Offset, older[1].Offset), "2 6 5")
+			return nil
+		}), nil)
+	})
+}
+
 func TestKeyReadsReportErrors(t *testing.T) {
 	store := storeAt(t, t.TempDir(), nil)
 	history, key := partitioned(t, store, "t", klog.KindHistory, 1, numbered(1)...), []byte("0000")

@@ -517,6 +517,26 @@ void reading_a_key_is_a_condition(const klog::Store &store) {
     CHECK(store.update_with_positions(ignore_the_error).status() == KLOG_ERR_INVALID_ARGUMENT);
 }
 
+void reverse_reads_join_their_pages(const klog::Store &store) {
+    const auto history = must(store.topic("reversed", KLOG_TOPIC_HISTORY));
+    Keys descending{"z"};
+    klog::Batch batch;
+    for (int n = 1599; n >= 1000; --n) {
+        descending.push_back(std::to_string(n));
+        batch.add("z", "v");
+        batch.add(descending.back(), "v");
+    }
+    must(history.send(batch));
+    CHECK(keys_of(must(history.scan_reverse())) == descending);
+    CHECK(keys_of(must(history.scan_reverse({"11", std::nullopt, std::nullopt, "1150"}, 2))) == Keys{"1149", "1148"});
+    const auto all = must(history.read_key_reverse("z", klog::max_offset, klog::no_limit));
+    CHECK(all.size() == 600 && all.front().offset() == 1198 && all.back().offset() == 0);
+    must(store.update([&](klog::Tx &tx) {
+        const auto older = must(tx.read_key_reverse(history, "z", all[0].offset(), 300));
+        CHECK(older.size() == 300 && older.front().offset() == 1196 && older.back().offset() == 598);
+    }));
+}
+
 void a_batch_is_acknowledged_on_all_partitions(const klog::Store &store) {
     const auto topic = must(store.topic("batches", KLOG_TOPIC_QUEUE, {4}));
     for (int n = 0; n < 40; ++n) must(topic.send(std::to_string(n), "v"));
@@ -560,6 +580,7 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     single_jobs_are_retried_and_discarded(store);
     a_scan_joins_its_pages_in_key_order(store);
     reading_a_key_is_a_condition(store);
+    reverse_reads_join_their_pages(store);
     a_batch_is_acknowledged_on_all_partitions(store);
     for (const auto time_limit : {0ms, 3600000ms}) each_outcome_has_the_effect_in_the_table(store, argv[2], time_limit);
     a_handler_may_use_space_that_a_full_queue_leaves(store);

@@ -176,6 +176,8 @@ class Trial:
 
         if self.keys:
             key = max(self.keys)
+            highest = [row.key for row in self.table.scan(limit=1, reverse=True, timeout=PATIENCE)]
+            assert highest == [key] or key in self.uncertain
             self.repeat(delete, key)
             self.keys.remove(key)
 

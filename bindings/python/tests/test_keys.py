@@ -106,6 +106,33 @@ def test_read_key_returns_the_records_of_one_key_in_order(store, history, key):
     assert history.read_key("absent") == []
 
 
+def test_reverse_reads_page_and_resume(store, history):
+    numbers = [b"%05d" % n for n in range(MANY)]
+    history.send_many(klog.Record(number, key=key) for number in numbers for key in ("k", number))
+    descending = numbers[::-1]
+    assert keys(history.scan(reverse=True)) == [b"k", *descending]
+    assert keys(history.scan(prefix="000", after="00050", limit=2, reverse=True)) == [b"00049", b"00048"]
+    events = history.read_key("k", reverse=True)
+    assert values(events) == descending
+    assert values(history.read_key("k", limit=2, reverse=True, before=events[2].offset)) == descending[3:5]
+    assert history.read_key("k", reverse=True, before=0) == []
+    for invalid in {"before": 5}, {"reverse": True, "start": 5}, {"reverse": True, "before": -1}:
+        with pytest.raises(klog.InvalidError, match="before"):
+            history.read_key("k", **invalid)
+
+    async def run(store):
+        topic = await store.topic("history", klog.HISTORY)
+        assert [record.key async for record in topic.scan(after="k", reverse=True)] == descending
+        assert values(await topic.read_key("k", reverse=True, before=events[0].offset)) == descending[1:]
+
+        async def read(tx):
+            return await tx.read_key(topic, "k", limit=2, reverse=True, before=events[0].offset)
+
+        assert values(await store.update(read)) == descending[1:3]
+
+    asyncio.run(run(aio.Store(store)))
+
+
 def test_a_transaction_runs_again_if_a_key_that_it_read_has_changed(store, history):
     seen = []
 

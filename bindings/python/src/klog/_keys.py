@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from . import _arguments, _native
 from ._arguments import Duration
 from ._calls import request_once
-from ._errors import BufferTooSmall
+from ._errors import BufferTooSmall, error
 from ._events import left_ms
 from ._native import ffi, lib
 from ._records import Data, StoredRecord
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 _PAGE_RECORDS = 1024
 _PAGE_BYTES = 256 << 10
+_MAX_OFFSET = 2**63 - 1
 
 _allocate = ffi.new_allocator(should_clear_after_alloc=False)
 
@@ -45,15 +46,23 @@ class _Page(NamedTuple):
 
 
 def _read_page(
-    function: Callable[..., int], args: tuple[object, ...], topic: Topic, most: int, limit_ms: int, waits: bool = False
+    function: Callable[..., int],
+    args: tuple[object, ...],
+    topic: Topic,
+    most: int,
+    limit_ms: int,
+    *,
+    reverse: bool,
+    waits: bool = False,
 ) -> _Page:
+    flags = lib.KLOG_CALL_REVERSE if reverse else 0
     deliveries = _allocate("klog_delivery[]", min(most, _PAGE_RECORDS))
     more = ffi.new("uint32_t *")
     size = _PAGE_BYTES
     while True:
         packed = _allocate("char[]", size)
         try:
-            if request_once(function, args, limit_ms, (deliveries, len(deliveries), packed, size, more), waits=waits):
+            if request_once(function, args, limit_ms, (deliveries, len(deliveries), packed, size, more), flags, waits):
                 records = _native.unpack(_address(packed), size, _address(deliveries), StoredRecord, topic)
                 return _Page(records, bool(more[0]))
         except BufferTooSmall as failure:
@@ -71,16 +80,20 @@ def _most(limit: int | None) -> int:
 class Scan:
     """The progress of a scan. It holds nothing in the store between its pages."""
 
-    def __init__(self, topic: Topic, selected: KeyRange, limit: int | None, timeout: Duration | None) -> None:
+    def __init__(
+        self, topic: Topic, selected: KeyRange, reverse: bool, limit: int | None, timeout: Duration | None
+    ) -> None:
         self.is_finished = False
         self._topic = topic
         self._range = selected
+        self._reverse = reverse
         self._left = _most(limit)
         self._timeout_ms = _arguments.timeout_ms(timeout)
 
     def next_page(self) -> list[StoredRecord]:
         args = self._topic.store._handle().store, *self._topic._name(), self._range.struct
-        page = _read_page(lib.klog_store_scan_packed, args, self._topic, self._left, self._timeout_ms)
+        function = lib.klog_store_scan_packed
+        page = _read_page(function, args, self._topic, self._left, self._timeout_ms, reverse=self._reverse)
         self._left -= len(page.records)
         self.is_finished = not page.has_more or self._left == 0
         if not self.is_finished:
@@ -92,12 +105,30 @@ class Scan:
             yield from self.next_page()
 
 
+class Origin(NamedTuple):
+    """Where a read of one key starts. A reverse read excludes the offset."""
+
+    offset: int
+    reverse: bool
+
+    @classmethod
+    def of(cls, start: int, reverse: bool, before: int | None) -> Origin:
+        if not reverse:
+            if before is not None:
+                raise error(lib.KLOG_ERR_INVALID_ARGUMENT, "`before` needs reverse=True")
+            return cls(start, False)
+        # The default of `start` is 0, so it cannot also stand for the latest record.
+        if start != 0:
+            raise error(lib.KLOG_ERR_INVALID_ARGUMENT, "a reverse read has no `start`; pass `before` to resume it")
+        return cls(_MAX_OFFSET if before is None else before, True)
+
+
 def read_key(
     function: Callable[..., int],
     handle: object,
     topic: Topic,
     key: Data,
-    start: int,
+    origin: Origin,
     limit: int | None,
     timeout_ms: int,
     waits: bool = False,
@@ -109,9 +140,11 @@ def read_key(
     most = _most(limit)
     started = time.monotonic()
     records: list[StoredRecord] = []
+    start, reverse = origin
     while True:
-        page = _read_page(function, (*args, start), topic, most - len(records), left_ms(timeout_ms, started), waits)
+        left, limit_ms = most - len(records), left_ms(timeout_ms, started)
+        page = _read_page(function, (*args, start), topic, left, limit_ms, reverse=reverse, waits=waits)
         records += page.records
         if not page.has_more or len(records) == most:
             return records
-        start = records[-1].offset + 1
+        start = records[-1].offset + (0 if reverse else 1)

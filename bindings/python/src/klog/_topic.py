@@ -122,6 +122,7 @@ class Topic:
         end: Data | None = None,
         after: Data | None = None,
         limit: int | None = None,
+        reverse: bool = False,
         timeout: Duration | None = None,
     ) -> Iterator[StoredRecord]:
         """Iterates over what `get_record` would return for each key that matches all arguments, in byte order.
@@ -131,9 +132,10 @@ class Topic:
 
         start, end: the lowest key, and the key before which the scan ends.
         after: the last key of an earlier scan, to resume it.
+        reverse: from the highest key to the lowest. It resumes below `after`.
         timeout: for each page.
         """
-        return iter(Scan(self, KeyRange(prefix, start, end, after), limit, timeout))
+        return iter(Scan(self, KeyRange(prefix, start, end, after), reverse, limit, timeout))
 
     def count_keys(
         self,
@@ -152,11 +154,22 @@ class Topic:
         return int(count[0])
 
     def read_key(
-        self, key: Data, start: int = 0, limit: int | None = None, *, timeout: Duration | None = None
+        self,
+        key: Data,
+        start: int = 0,
+        limit: int | None = None,
+        *,
+        reverse: bool = False,
+        before: int | None = None,
+        timeout: Duration | None = None,
     ) -> list[StoredRecord]:
-        """Returns the records of a key in a history, in order, from the offset `start`. Their values may be None."""
-        store = self.store._handle().store
-        return _keys.read_key(lib.klog_store_read_key_packed, store, self, key, start, limit, timeout_ms(timeout))
+        """Returns the records of a key in a history, in order, from the offset `start`. Their values may be None.
+
+        reverse: from the latest record to the earliest, without a `start`.
+        before: the offset of the last record of an earlier reverse read, to resume it.
+        """
+        store, origin = self.store._handle().store, _keys.Origin.of(start, reverse, before)
+        return _keys.read_key(lib.klog_store_read_key_packed, store, self, key, origin, limit, timeout_ms(timeout))
 
     def end_offsets(self, *, timeout: Duration | None = None) -> list[Position]:
         """Returns for each partition the offset after its last record. It covers every send that has returned."""

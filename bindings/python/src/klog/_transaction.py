@@ -44,11 +44,20 @@ class Transaction:
         found = _native.get(0, self._txn.id, name, key, StoredRecord, topic, self._left_ms(), self._takes_turns)
         return found[0] if found else None
 
-    def read_key(self, topic: Topic, key: Data, start: int = 0, limit: int | None = None) -> list[StoredRecord]:
+    def read_key(
+        self,
+        topic: Topic,
+        key: Data,
+        start: int = 0,
+        limit: int | None = None,
+        *,
+        reverse: bool = False,
+        before: int | None = None,
+    ) -> list[StoredRecord]:
         """Like `Topic.read_key`, without this transaction's sends. If the key changes, the function runs again."""
         self._name(topic)
-        function = lib.klog_txn_read_key_packed
-        return _keys.read_key(function, self._txn[0], topic, key, start, limit, self._left_ms(), self._takes_turns)
+        function, origin = lib.klog_txn_read_key_packed, _keys.Origin.of(start, reverse, before)
+        return _keys.read_key(function, self._txn[0], topic, key, origin, limit, self._left_ms(), self._takes_turns)
 
     def send(
         self,

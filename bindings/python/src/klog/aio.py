@@ -227,10 +227,11 @@ class Topic:
         end: Data | None = None,
         after: Data | None = None,
         limit: int | None = None,
+        reverse: bool = False,
         timeout: Duration | None = None,
     ) -> AsyncIterator[StoredRecord]:
         """Use it with `async for`."""
-        scan = Scan(self._topic, KeyRange(prefix, start, end, after), limit, timeout)
+        scan = Scan(self._topic, KeyRange(prefix, start, end, after), reverse, limit, timeout)
 
         async def records() -> AsyncIterator[StoredRecord]:
             while not scan.is_finished:
@@ -252,9 +253,17 @@ class Topic:
         return await _tasks.call(count, timeout=timeout)
 
     async def read_key(
-        self, key: Data, start: int = 0, limit: int | None = None, *, timeout: Duration | None = None
+        self,
+        key: Data,
+        start: int = 0,
+        limit: int | None = None,
+        *,
+        reverse: bool = False,
+        before: int | None = None,
+        timeout: Duration | None = None,
     ) -> list[StoredRecord]:
-        return await _tasks.call(self._topic.read_key, key, start, limit, timeout=timeout)
+        read = partial(self._topic.read_key, reverse=reverse, before=before)
+        return await _tasks.call(read, key, start, limit, timeout=timeout)
 
     async def end_offsets(self, *, timeout: Duration | None = None) -> list[Position]:
         return await _tasks.call(self._topic.end_offsets, timeout=timeout)
@@ -462,9 +471,19 @@ class Transaction:
         async with self._getting:
             return await _tasks.call(self._tx.get_record, _unwrap(topic), key)
 
-    async def read_key(self, topic: Topic, key: Data, start: int = 0, limit: int | None = None) -> list[StoredRecord]:
+    async def read_key(
+        self,
+        topic: Topic,
+        key: Data,
+        start: int = 0,
+        limit: int | None = None,
+        *,
+        reverse: bool = False,
+        before: int | None = None,
+    ) -> list[StoredRecord]:
+        read = partial(self._tx.read_key, reverse=reverse, before=before)
         async with self._getting:
-            return await _tasks.call(self._tx.read_key, _unwrap(topic), key, start, limit)
+            return await _tasks.call(read, _unwrap(topic), key, start, limit)
 
     def send(
         self,

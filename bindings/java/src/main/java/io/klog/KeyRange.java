@@ -75,7 +75,8 @@ public final class KeyRange {
     }
 
     /**
-     * Sets the key after which the range starts. To resume a scan, pass the last key that it returned.
+     * Sets the key after which the range starts. To resume a scan, pass the last key that it returned. A reverse scan continues
+     * below it.
      *
      * @param key null for no bound
      * @return this

@@ -31,8 +31,12 @@ interface StoreCall {
 
     /** For a call that waits only for the owner, to which a timeout of 0 would give 30 seconds. */
     static long in(Frame frame, Deadline deadline) {
+        return in(frame, deadline, 0);
+    }
+
+    static long in(Frame frame, Deadline deadline, int flags) {
         long leftMs = deadline.leftMs(CallLimit.OWNER_ONLY);
-        return in(frame, leftMs == 0 ? 1 : leftMs, 0, 0);
+        return in(frame, leftMs == 0 ? 1 : leftMs, 0, flags);
     }
 
     /** Makes a long call on a thread of its own, so that an interrupt can cancel it. Returns the frame's number. */

@@ -222,8 +222,7 @@ public final class Topic {
      * @return the records; fewer than limit only at the end
      */
     public List<Message> scan(KeyRange range, int limit, Duration timeout) {
-        Deadline deadline = Deadline.in(timeout);
-        return store.lookups.run(deadline, () -> Pages.ofRange(this, range).take(limit, deadline));
+        return scan(range, Pages.Direction.FORWARD, limit, timeout);
     }
 
     /**
@@ -245,7 +244,58 @@ public final class Topic {
      */
     public Iterable<Message> scan(KeyRange range, Duration timeout) {
         KeyRange fixed = KeyRange.copyOf(range);
-        return () -> Pages.ofRange(this, fixed).iterator(timeout);
+        return () -> Pages.ofRange(this, fixed, Pages.Direction.FORWARD).iterator(timeout);
+    }
+
+    private List<Message> scan(KeyRange range, Pages.Direction direction, int limit, Duration timeout) {
+        Deadline deadline = Deadline.in(timeout);
+        return store.lookups.run(deadline, () -> Pages.ofRange(this, range, direction).take(limit, deadline));
+    }
+
+    /**
+     * As {@link #scan(KeyRange, int)}, from the highest key in the range to the lowest. It continues below {@link
+     * KeyRange#after(byte[])}; the other bounds select the same keys in both directions.
+     *
+     * @param range null for all keys
+     * @param limit the most records; at least 1
+     * @return the records; fewer than limit only at the end
+     */
+    public List<Message> scanReverse(KeyRange range, int limit) {
+        return scanReverse(range, limit, null);
+    }
+
+    /**
+     * As {@link #scanReverse(KeyRange, int)}, with a timeout.
+     *
+     * @param range null for all keys
+     * @param limit the most records; at least 1
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @return the records; fewer than limit only at the end
+     */
+    public List<Message> scanReverse(KeyRange range, int limit, Duration timeout) {
+        return scan(range, Pages.Direction.REVERSE, limit, timeout);
+    }
+
+    /**
+     * As {@link #scanReverse(KeyRange, int)}, for the whole range. It reads a page at a time while the caller iterates.
+     *
+     * @param range null for all keys
+     * @return the records; each of its iterators starts a new scan
+     */
+    public Iterable<Message> scanReverse(KeyRange range) {
+        return scanReverse(range, null);
+    }
+
+    /**
+     * As {@link #scanReverse(KeyRange)}, with a timeout for each page.
+     *
+     * @param range null for all keys
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @return the records; each of its iterators starts a new scan
+     */
+    public Iterable<Message> scanReverse(KeyRange range, Duration timeout) {
+        KeyRange fixed = KeyRange.copyOf(range);
+        return () -> Pages.ofRange(this, fixed, Pages.Direction.REVERSE).iterator(timeout);
     }
 
     /**
@@ -324,8 +374,49 @@ public final class Topic {
      * @return the records; fewer than limit only at the end
      */
     public List<Message> readKey(byte[] key, long start, int limit, Duration timeout) {
+        return readKey(key, start, Pages.Direction.FORWARD, limit, timeout);
+    }
+
+    private List<Message> readKey(byte[] key, long start, Pages.Direction direction, int limit, Duration timeout) {
         Deadline deadline = Deadline.in(timeout);
-        return store.lookups.run(deadline, () -> Pages.ofKey(Library.calls(), this, 0, key, start).take(limit, deadline));
+        return store.lookups.run(deadline, () -> Pages.ofKey(Library.calls(), this, 0, key, start, direction).take(limit, deadline));
+    }
+
+    /**
+     * As {@link #readKey(byte[])}, for the last records below an offset, the latest first.
+     *
+     * @param key the key
+     * @param before {@link Long#MAX_VALUE} to start at the latest record; to continue, the offset of the last record returned
+     * @param limit the most records; at least 1
+     * @return the records; fewer than limit only at the end
+     */
+    public List<Message> readKeyReverse(byte[] key, long before, int limit) {
+        return readKeyReverse(key, before, limit, null);
+    }
+
+    /**
+     * As {@link #readKeyReverse(byte[], long, int)}, for a key in UTF-8.
+     *
+     * @param key the key
+     * @param before {@link Long#MAX_VALUE} to start at the latest record; to continue, the offset of the last record returned
+     * @param limit the most records; at least 1
+     * @return the records; fewer than limit only at the end
+     */
+    public List<Message> readKeyReverse(String key, long before, int limit) {
+        return readKeyReverse(StoreCall.utf8(key), before, limit);
+    }
+
+    /**
+     * As {@link #readKeyReverse(byte[], long, int)}, with a timeout.
+     *
+     * @param key the key
+     * @param before {@link Long#MAX_VALUE} to start at the latest record; to continue, the offset of the last record returned
+     * @param limit the most records; at least 1
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @return the records; fewer than limit only at the end
+     */
+    public List<Message> readKeyReverse(byte[] key, long before, int limit, Duration timeout) {
+        return readKey(key, before, Pages.Direction.REVERSE, limit, timeout);
     }
 
     /**

@@ -149,8 +149,7 @@ public final class Tx {
      * @return the records; fewer than limit only at the end
      */
     public List<Message> readKey(Topic topic, byte[] key, long start, int limit) {
-        checkSame(topic.store);
-        return read(topic, key, calls -> Pages.ofKey(calls, topic, id, key, start).take(limit, deadline));
+        return readKey(topic, key, start, Pages.Direction.FORWARD, limit);
     }
 
     /**
@@ -164,6 +163,37 @@ public final class Tx {
      */
     public List<Message> readKey(Topic topic, String key, long start, int limit) {
         return readKey(topic, StoreCall.utf8(key), start, limit);
+    }
+
+    private List<Message> readKey(Topic topic, byte[] key, long start, Pages.Direction direction, int limit) {
+        checkSame(topic.store);
+        return read(topic, key, calls -> Pages.ofKey(calls, topic, id, key, start, direction).take(limit, deadline));
+    }
+
+    /**
+     * As {@link Topic#readKeyReverse(byte[], long, int)}, with the condition of {@link #readKey(Topic, byte[])}.
+     *
+     * @param topic a history
+     * @param key the key
+     * @param before {@link Long#MAX_VALUE} to start at the latest record; to continue, the offset of the last record returned
+     * @param limit the most records; at least 1
+     * @return the records; fewer than limit only at the end
+     */
+    public List<Message> readKeyReverse(Topic topic, byte[] key, long before, int limit) {
+        return readKey(topic, key, before, Pages.Direction.REVERSE, limit);
+    }
+
+    /**
+     * As {@link #readKeyReverse(Topic, byte[], long, int)}, for a key in UTF-8.
+     *
+     * @param topic a history
+     * @param key the key
+     * @param before {@link Long#MAX_VALUE} to start at the latest record; to continue, the offset of the last record returned
+     * @param limit the most records; at least 1
+     * @return the records; fewer than limit only at the end
+     */
+    public List<Message> readKeyReverse(Topic topic, String key, long before, int limit) {
+        return readKeyReverse(topic, StoreCall.utf8(key), before, limit);
     }
 
     /**

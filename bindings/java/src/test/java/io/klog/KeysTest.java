@@ -11,6 +11,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.NoSuchElementException;
+import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
@@ -68,6 +69,25 @@ class KeysTest extends OwnerAndClient {
             }
             assertEquals(BEYOND_A_PAGE, n);
         }
+    }
+
+    @ParameterizedTest
+    @EnumSource
+    void reverseReadsPageAndResume(Role role) throws Exception {
+        Topic history = store(role).topic("t", TopicKind.HISTORY);
+        RecordBatchBuilder records = new RecordBatchBuilder();
+        for (int n = 0; n < BEYOND_A_PAGE; n++) {
+            records.add(bytes("k"), bytes(number(n))).add(bytes(number(n)), bytes("v"));
+        }
+        history.sendAll(records, null);
+        List<String> descending = history.readKeyReverse("k", Long.MAX_VALUE, Integer.MAX_VALUE).stream().map(Message::valueText).toList();
+        assertEquals(IntStream.range(0, BEYOND_A_PAGE).mapToObj(n -> number(BEYOND_A_PAGE - 1 - n)).toList(), descending);
+        List<String> keys = new ArrayList<>();
+        history.scanReverse(new KeyRange().after("k")).forEach(message -> keys.add(message.keyText()));
+        assertEquals(descending, keys);
+        assertEquals(List.of("k", keys.get(0)), history.scanReverse(null, 2).stream().map(Message::keyText).toList());
+        store(role).update(
+                tx -> assertEquals(List.of(4L, 2L), tx.readKeyReverse(history, "k", 6, 2).stream().map(Message::offset).toList()));
     }
 
     @Test
