@@ -95,7 +95,7 @@ with klog.open(sys.argv[1]) as store:
         try:
             sys.exit(f"an earlier release has returned {read()}")
         except klog.Error as refusal:
-            assert refusal.status == "UNSUPPORTED" and "in reverse; upgrade" in str(refusal), refusal
+            assert refusal.status == "KLOG_ERR_UNSUPPORTED" and "in reverse; upgrade" in str(refusal), refusal
     assert events.get("k") == b"v"
 """
 

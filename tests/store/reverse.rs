@@ -164,7 +164,7 @@ fn run_seeded(random: &mut Random, kind: TopicKind, partitions: u32) {
         has_had_runs |= !index_files(&sim).is_empty();
         let read_only = random.once_in(4);
         let other = sim.start_with(with(|options: &mut StoreOptions| {
-            options.read_only = read_only
+            options.read_only = read_only;
         }));
         let topic = random.pick(&[&owner, &other]).store().named("t");
         compare_scan(random, &topic);
@@ -244,13 +244,10 @@ fn compare_costs(
     println!("{kind}: {forward} bytes forward, {reverse} in reverse");
     // The entries of 100,000 records take 4 MB.
     assert!(
-        forward.max(reverse) < 200_000,
+        forward.max(reverse) < 60_000,
         "{forward} and {reverse} bytes"
     );
-    assert!(
-        reverse < 3 * forward + 20_000,
-        "{forward} and {reverse} bytes"
-    );
+    assert!(reverse < 4 * forward, "{forward} and {reverse} bytes");
     [first, last]
 }
 
