@@ -32,3 +32,9 @@ def test_a_readmes_program_runs_each_job_once(tmp_path, folder):
 
 def test_a_reminder_is_tested_without_waiting(path):
     assert run("reminder", path) == "paid in time: True\nb'please pay order-1'\npaid in time: False\n"
+
+
+def test_a_repeated_row_of_an_outbox_table_is_relayed_once(path):
+    # The second database reuses the row numbers of the first.
+    for _ in range(2):
+        assert run("relay", path) == "alice ordered tea\nalice ordered a cup\n"
