@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::iter::successors;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use klog::TopicKind::Queue;
+use klog::config::ConfigSet;
 use klog::io::sim::{Fault, OpKind};
+use klog::log::WriteDurability;
+use klog::manager::{Manager, ManagerOptions};
 use klog::store::{Message, Nack, SimProcess, StoreOptions};
-use klog::{CancelToken, ErrorKind, Patience, Store};
+use klog::{CancelToken, ErrorKind, Offset, Patience, Store, TopicPartition};
 
 use crate::setup::*;
 use crate::support::random::Random;
@@ -208,6 +211,33 @@ fn an_acknowledgement_after_a_failed_exchange_is_stored() {
     let process = sim.start();
     let left = drain(&worker(&process.store().named("q"), &retries(5, 0)));
     assert_eq!((&*texts(&left), left[0].attempt), ("b", 1));
+}
+
+#[test]
+fn a_consumer_that_claims_the_group_keeps_its_commit_and_costs_no_attempt() {
+    for (position, expected) in [(1, "b c d e f"), (4, "e f")] {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(dir.path()).unwrap();
+        let topic = store.topic("q", Queue).unwrap();
+        send(&topic, "a b c d e f");
+        let jobs = worker(&topic, &retries(5, 0));
+        let first = jobs.receive(NOW).unwrap();
+        let second = jobs.ack_and_receive(&[first.token]).unwrap().remove(0);
+        let config = Arc::new(ConfigSet::broker().resolve().unwrap());
+        let options = ManagerOptions::new(vec![dir.path().into()], config);
+        let consumer = Manager::open_consumer(options).unwrap();
+        let log = consumer.log(&TopicPartition::new("q", 0)).unwrap();
+        let commit =
+            |offset| consumer.commit_offset(&log, "w", Offset(offset), WriteDurability::Synced);
+        commit(1).unwrap();
+        let refusal = jobs.ack_and_receive(&[second.token]).unwrap_err();
+        assert_eq!(refusal.kind(), ErrorKind::Busy);
+        drop(jobs);
+        commit(position).unwrap();
+        consumer.close().unwrap();
+        let left = drain(&worker(&topic, &retries(5, 0)));
+        assert_eq!((&*texts(&left), left[0].attempt), (expected, 1));
+    }
 }
 
 #[test]

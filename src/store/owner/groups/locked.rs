@@ -77,6 +77,15 @@ impl<'a> LockedGroup<'a> {
         }
     }
 
+    /// Returns the `error`. If it says that a consumer of the log API has claimed the group, the changes in memory are dropped. Storing
+    /// them later would undo that consumer's commits.
+    pub(crate) fn after_failed_commit(&mut self, error: Error) -> Error {
+        if error.kind() == ErrorKind::Busy {
+            self.unload();
+        }
+        error
+    }
+
     /// As [`Self::unload`], for a group that no longer exists.
     pub(crate) fn forget(&mut self) {
         *self.group = None;

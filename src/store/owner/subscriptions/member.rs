@@ -142,7 +142,9 @@ impl Subscriptions {
         let records = if let Some(Ok(records)) = taken {
             records
         } else {
-            queue.acknowledge_all(stored, &finishing)?;
+            if let Err(error) = queue.acknowledge_all(stored, &finishing) {
+                return Err(locked.after_failed_commit(error));
+            }
             Vec::new()
         };
         queue.report_failures(stored, session);
@@ -261,7 +263,9 @@ impl Subscriptions {
         let mut is_needed = group.has_members();
         if let Some(queue) = group.queue() {
             queue.report_failures(handle.stored(), session);
-            queue.store(handle.stored())?;
+            if let Err(error) = queue.store(handle.stored()) {
+                return Err(locked.after_failed_commit(error));
+            }
             // Dead jobs that await their move stay in memory, because the stored state may have no space for their errors.
             is_needed |= queue.dead().awaits_move();
         }
