@@ -55,7 +55,7 @@ pub(crate) fn declare(
     kind: Option<TopicKind>,
     options: &TopicOptions,
 ) -> Result<()> {
-    let _no_change = catalog.block_changes();
+    let no_change = catalog.block_changes();
     catalog.refresh()?;
     let is_lookup =
         catalog.context.is_read_only() || kind.is_none() && *options == TopicOptions::default();
@@ -109,6 +109,7 @@ pub(crate) fn declare(
             .groups()
             .ensure(session, &topic, group, Start::Earliest)
     })?;
+    drop(no_change);
     if session.defers_sync() {
         start_writers(&catalog.context, &topic);
     }
