@@ -1859,6 +1859,32 @@ klog_status klog_store_read_key(klog_store store,
                                 size_t *count,
                                 klog_error *err);
 
+/**
+ * Returns what klog_store_get would, as soon as the key has a record beyond the offset after. Pass -1 for any record.
+ * A deletion does not end the wait, and neither does a takeover. Records of other keys do not wake it. The pointers are as
+ * for klog_store_get, and both calls end the validity of earlier ones.
+ *
+ * Returns KLOG_ERR_TIMED_OUT at the timeout, KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the topic is deleted, and
+ * KLOG_ERR_READ_ONLY in a read-only store. A restore can change offsets, so do not store after.
+ *
+ * wait_id is 0, unless an event loop uses KLOG_CALL_NOTIFY. It is then a number that no other open wait of this store
+ * has. After KLOG_ERR_WOULD_BLOCK the wait stays open: repeat the call with the same wait_id after its "key" event. Finish
+ * each such wait with klog_store_end_wait, which is optional after a record or a timeout.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic, key and out are required; call and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_wait_for_key(klog_store store,
+                                    const char *topic,
+                                    size_t topic_len,
+                                    const void *key,
+                                    size_t key_len,
+                                    int64_t after,
+                                    uint64_t wait_id,
+                                    const klog_call *call,
+                                    klog_message *out,
+                                    klog_error *err);
+
 /* ==============================================================================================================
  * 5. Store: transactions
  * ============================================================================================================== */
@@ -2376,6 +2402,7 @@ klog_status klog_store_fd(klog_store store,
  *
  * - "warning", text: something to log.
  * - "records", topic: repeat the receives from that topic that returned KLOG_ERR_WOULD_BLOCK.
+ * - "key", wait_id: repeat that call of klog_store_wait_for_key. The wait may have ended meanwhile.
  * - "space": repeat the sends and commits that returned KLOG_ERR_WOULD_BLOCK.
  *
  * The event may come before such a call has returned. Returns KLOG_ERR_TIMED_OUT without events, and KLOG_ERR_CLOSED
@@ -2391,6 +2418,17 @@ klog_status klog_store_events(klog_store store,
                               size_t cap,
                               size_t *needed,
                               klog_error *err);
+
+/**
+ * Ends a wait for which klog_store_wait_for_key has returned KLOG_ERR_WOULD_BLOCK, and frees it in the store's owner. It
+ * does nothing if no such wait is open, and does not wait for the owner. No call with this wait_id may be running.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_end_wait(klog_store store,
+                                uint64_t wait_id,
+                                klog_error *err);
 
 /* ==============================================================================================================
  * 9. Store: status, backup and topics
@@ -2589,6 +2627,26 @@ klog_status klog_store_read_key_packed(klog_store store,
                                        size_t cap,
                                        uint32_t *more,
                                        klog_error *err);
+
+/**
+ * As klog_store_wait_for_key, with the result of klog_store_get_packed.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic, key, out and buf are required; call and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_wait_for_key_packed(klog_store store,
+                                           const char *topic,
+                                           size_t topic_len,
+                                           const void *key,
+                                           size_t key_len,
+                                           int64_t after,
+                                           uint64_t wait_id,
+                                           const klog_call *call,
+                                           klog_delivery *out,
+                                           void *buf,
+                                           size_t cap,
+                                           klog_error *err);
 
 /**
  * As klog_subscription_ack_and_receive, but writes a packed buffer unless received is 0. Jobs that do not fit stay for the next

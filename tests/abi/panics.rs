@@ -427,6 +427,31 @@ fn call_jobs_by_name(name: &str, e: *mut klog_error) -> klog_status {
         "klog_txn_cancel_send" => {
             klog_txn_cancel_send(txn, null(), 0, null(), 0, null(), null_mut(), e)
         }
+        other => call_waits_by_name(other, e),
+    }
+}
+
+fn call_waits_by_name(name: &str, e: *mut klog_error) -> klog_status {
+    let store = klog_store { id: 0 };
+    match name {
+        "klog_store_wait_for_key" => {
+            klog_store_wait_for_key(store, null(), 0, null(), 0, -1, 0, null(), null_mut(), e)
+        }
+        "klog_store_wait_for_key_packed" => klog_store_wait_for_key_packed(
+            store,
+            null(),
+            0,
+            null(),
+            0,
+            -1,
+            0,
+            null(),
+            null_mut(),
+            null_mut(),
+            0,
+            e,
+        ),
+        "klog_store_end_wait" => klog_store_end_wait(store, 1, e),
         other => call_keys_by_name(other, e),
     }
 }

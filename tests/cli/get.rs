@@ -173,6 +173,36 @@ fn it_lists_keys_and_prints_a_history_in_reverse() {
 }
 
 #[test]
+fn it_waits_for_a_record_of_a_key() {
+    let shell = Shell::on("klog-0.1.0");
+    let append = |lines: &str| {
+        format!(
+            r"printf '%s\n' {lines} | klog append app t --create --partitions 1 --template '%k %v' >&2"
+        )
+    };
+    shell.run(&append("'k 1'"));
+    assert_eq!(shell.run("klog get app t k --wait --template %v"), "1\n");
+    for wait in ["k --after-offset 0", "absent"] {
+        let line = format!("klog get app t {wait} --wait --timeout 10ms # exits with 3");
+        assert_prints(&shell, &line, "had no new record in t in time");
+    }
+    let (other, own) = (append(r"'other 2' 'k \N'"), append("'k 3'"));
+    let wait = "klog get app t k --wait --after-offset 0 --timeout 60s --template %v";
+    assert_eq!(
+        shell.run(&format!("{wait} & {other}; {own}; wait $!")),
+        "3\n"
+    );
+    for invalid in [
+        "--all --wait",
+        "k --history --wait",
+        "k --timeout 1s",
+        "k --after-offset 1",
+    ] {
+        shell.run(&format!("klog get app t {invalid} # exits with 2"));
+    }
+}
+
+#[test]
 fn it_uses_the_index_of_a_store_and_erase_removes_that() {
     let shell = Shell::on("keys-v1");
     let files = || shell.run("find data -name '*.keys' | sort | xargs -r cksum");

@@ -108,7 +108,7 @@ const OWNERS: [Owner; 3] = [
             ("context", "Context", ""),
             ("clock", "", ""),
             ("sessions", "Sessions Session Isolations", "context"),
-            ("upkeep", "Upkeep Signal", "context sessions"),
+            ("upkeep", "Upkeep Signal KeyWaiters", "context sessions"),
             ("gate", "Gate", "context upkeep"),
             ("read", "Cursors", "sessions"),
             ("continuation", "", ""),
@@ -139,7 +139,7 @@ const OWNERS: [Owner; 3] = [
             ),
             (
                 "lookup",
-                "Lookups Contention Indexer",
+                "Lookups Contention Indexer KeyWaits",
                 "context sessions gate read topics views",
             ),
             (

@@ -26,6 +26,7 @@ mod handlers;
 mod healing;
 mod job_changes;
 mod key_index;
+mod key_waits;
 mod keys;
 mod last_errors;
 mod later;

@@ -196,6 +196,14 @@ pub(crate) fn topic_status(store: &Store, name: &str) -> TopicStatus {
         .unwrap()
 }
 
+/// How many waits for keys the owner has.
+pub(crate) fn key_waits(store: &Store) -> usize {
+    let metrics = store.metrics(NOW).unwrap();
+    let mut lines = metrics.lines();
+    let count = lines.find_map(|line| line.strip_prefix("klog_store_key_waits "));
+    count.unwrap().parse().unwrap()
+}
+
 /// The first group of the topic `q`.
 pub(crate) fn group_status(store: &Store) -> GroupStatus {
     topic_status(store, "q").groups.remove(0)

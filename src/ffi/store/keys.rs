@@ -1,16 +1,17 @@
-//! Scans, counts and reads of one key.
+//! Scans, counts, and reads of one key and waits for it.
 
 use std::ffi::{c_char, c_void};
 
 use super::transaction::with_txn;
 use super::{records, waiting, with_store};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::ffi::args;
 use crate::ffi::constants::KLOG_CALL_REVERSE;
 use crate::ffi::guard::guard;
 use crate::ffi::types::*;
 use crate::keys::Direction;
-use crate::store::KeyRange;
+use crate::service::Patience;
+use crate::store::{Delivery, KeyRange, Topic};
 use crate::types::Offset;
 
 fn read_range(range: *const klog_key_range) -> Result<KeyRange> {
@@ -187,6 +188,108 @@ pub extern "C" fn klog_store_read_key_packed(
                 topic.read_key_page(key, Offset(start), direction_of(call)?, size, patience)
             })
         })
+    })
+}
+
+fn wait_for_key(
+    topic: &Topic,
+    key: &[u8],
+    after: i64,
+    wait_id: u64,
+    patience: &Patience<'_>,
+) -> Result<Option<Delivery>> {
+    if wait_id == 0 && patience.notifies() {
+        return Err(Error::invalid_argument(
+            "wait_id is 0; with KLOG_CALL_NOTIFY, give each open wait another number",
+        ));
+    }
+    let id = (wait_id != 0).then_some(wait_id);
+    topic
+        .wait_for_key_as(id, key, Offset(after), patience)
+        .map(Some)
+}
+
+/// Returns what klog_store_get would, as soon as the key has a record beyond the offset after. Pass -1 for any record.
+/// A deletion does not end the wait, and neither does a takeover. Records of other keys do not wake it. The pointers are as
+/// for klog_store_get, and both calls end the validity of earlier ones.
+///
+/// Returns KLOG_ERR_TIMED_OUT at the timeout, KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the topic is deleted, and
+/// KLOG_ERR_READ_ONLY in a read-only store. A restore can change offsets, so do not store after.
+///
+/// wait_id is 0, unless an event loop uses KLOG_CALL_NOTIFY. It is then a number that no other open wait of this store
+/// has. After KLOG_ERR_WOULD_BLOCK the wait stays open: repeat the call with the same wait_id after its "key" event. Finish
+/// each such wait with klog_store_end_wait, which is optional after a record or a timeout.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). topic, key and out are required; call and err are nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_store_wait_for_key(
+    store: klog_store,
+    topic: *const c_char,
+    topic_len: usize,
+    key: *const c_void,
+    key_len: usize,
+    after: i64,
+    wait_id: u64,
+    call: *const klog_call,
+    out: *mut klog_message,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_store_wait_for_key", err, |_| {
+        with_store(store, call, |store, patience| {
+            records::give_found(out, || {
+                let topic = store.named(args::topic(topic, topic_len)?);
+                let key = args::bytes(key, key_len, "key")?;
+                wait_for_key(&topic, key, after, wait_id, patience)
+            })
+        })
+    })
+}
+
+/// As klog_store_wait_for_key, with the result of klog_store_get_packed.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). topic, key, out and buf are required; call and err are
+/// nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_store_wait_for_key_packed(
+    store: klog_store,
+    topic: *const c_char,
+    topic_len: usize,
+    key: *const c_void,
+    key_len: usize,
+    after: i64,
+    wait_id: u64,
+    call: *const klog_call,
+    out: *mut klog_delivery,
+    buf: *mut c_void,
+    cap: usize,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_store_wait_for_key_packed", err, |_| {
+        with_store(store, call, |store, patience| {
+            records::pack_found(out, buf, cap, || {
+                let topic = store.named(args::topic(topic, topic_len)?);
+                let key = args::bytes(key, key_len, "key")?;
+                wait_for_key(&topic, key, after, wait_id, patience)
+            })
+        })
+    })
+}
+
+/// Ends a wait for which klog_store_wait_for_key has returned KLOG_ERR_WOULD_BLOCK, and frees it in the store's owner. It
+/// does nothing if no such wait is open, and does not wait for the owner. No call with this wait_id may be running.
+///
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). err is nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_store_end_wait(
+    store: klog_store,
+    wait_id: u64,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_store_end_wait", err, |_| {
+        with_store(store, std::ptr::null(), |store, _| store.end_wait(wait_id))
     })
 }
 

@@ -79,6 +79,7 @@ pub extern "C" fn klog_store_close(store: klog_store, err: *mut klog_error) -> k
 ///
 /// - "warning", text: something to log.
 /// - "records", topic: repeat the receives from that topic that returned KLOG_ERR_WOULD_BLOCK.
+/// - "key", wait_id: repeat that call of klog_store_wait_for_key. The wait may have ended meanwhile.
 /// - "space": repeat the sends and commits that returned KLOG_ERR_WOULD_BLOCK.
 ///
 /// The event may come before such a call has returned. Returns KLOG_ERR_TIMED_OUT without events, and KLOG_ERR_CLOSED

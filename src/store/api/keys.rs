@@ -1,6 +1,6 @@
-//! Listing the keys of a topic, and reading the records of one.
+//! Listing the keys of a topic, and reading or awaiting the records of one.
 
-use super::Topic;
+use super::{Store, Topic};
 use crate::error::{Error, Result};
 use crate::keys::{Direction, KeyRange, Page, PageSize};
 use crate::service::Patience;
@@ -50,6 +50,13 @@ pub(super) fn resume_at(
         ))),
         Direction::Forward => Ok(last.map_or(start, |last| last.offset.next())),
         Direction::Reverse => Ok(last.map_or(start, |last| last.offset)),
+    }
+}
+
+impl Store {
+    /// Ends a wait of [`Topic::wait_for_key_as`] that has returned WOULD_BLOCK.
+    pub(crate) fn end_wait(&self, id: u64) -> Result<()> {
+        self.node().end_wait_with_id(id)
     }
 }
 
@@ -197,6 +204,51 @@ impl Topic {
             KeysRequest::read(key.to_vec(), start, direction, size),
             patience,
         )
+    }
+
+    /// Returns what [`Self::get`] would, as soon as the key has a record. With `after`, the record must be beyond that offset. A
+    /// deletion does not end the wait, and neither does a takeover. Records of other keys do not wake it.
+    ///
+    /// Fails with TIMED_OUT at the timeout, with UNKNOWN_TOPIC_OR_PARTITION if the topic is deleted, and with READ_ONLY in a
+    /// read-only store. A restore can change offsets, so do not store `after`.
+    ///
+    /// ```
+    /// use klog::{Patience, Store, TopicKind};
+    ///
+    /// # let temporary = tempfile::tempdir().unwrap();
+    /// let results = Store::open(temporary.path())?.topic("results", TopicKind::Table)?;
+    /// std::thread::scope(|scope| {
+    ///     scope.spawn(|| results.send("job-7", "done"));
+    ///     let result = results.wait_for_key("job-7", None, &Patience::ENDLESS)?;
+    ///     assert_eq!(result.value.as_deref(), Some(&b"done"[..]));
+    ///     Ok::<(), klog::Error>(())
+    /// })?;
+    /// # Ok::<(), klog::Error>(())
+    /// ```
+    pub fn wait_for_key(
+        &self,
+        key: impl Into<Vec<u8>>,
+        after: Option<Offset>,
+        patience: &Patience<'_>,
+    ) -> Result<Delivery> {
+        self.wait_for_key_as(None, &key.into(), after.unwrap_or(Offset::NONE), patience)
+    }
+
+    /// With an `id`, the wait can return WOULD_BLOCK and stay open. Its events carry that id.
+    pub(crate) fn wait_for_key_as(
+        &self,
+        id: Option<u64>,
+        key: &[u8],
+        after: Offset,
+        patience: &Patience<'_>,
+    ) -> Result<Delivery> {
+        if after < Offset::NONE {
+            return Err(Error::invalid_argument(format!(
+                "cannot wait for a record after the offset {after}; use -1 for any record"
+            )));
+        }
+        let node = self.store.node();
+        node.wait_for_key(id, (&self.name, key), after, patience)
     }
 
     fn page(&self, request: KeysRequest, patience: &Patience<'_>) -> Result<Page<Delivery>> {

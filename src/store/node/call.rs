@@ -51,7 +51,7 @@ impl Node {
     ) -> Result<Reply> {
         let keeps_waiting = |why: &Error| self.keeps_waiting(call.request, member, why);
         let mut limit = Limit::new(patience);
-        if call.request.is_for_subscription() && self.heals() {
+        if call.request.waiter().is_some() && self.heals() {
             limit = limit.renewed_by(&keeps_waiting);
         }
         let mut attempts = Attempts {
@@ -74,7 +74,7 @@ impl Node {
         }
     }
 
-    /// Whether a subscription without a timeout should wait on, which is reported.
+    /// Whether a call without a timeout should wait on, which is reported.
     fn keeps_waiting(&self, request: &Request, member: Option<&Member>, why: &Error) -> bool {
         let is_stopping = match request {
             Request::Write(write) => write.acks.iter().any(|(reader, _)| {
@@ -84,8 +84,8 @@ impl Node {
             _ => member.is_some_and(Member::is_stopping),
         };
         let is_wanted = self.check_open().is_ok() && !is_stopping;
-        if is_wanted {
-            self.inbox.note_wait(why);
+        if let Some(waiter) = request.waiter().filter(|_| is_wanted) {
+            self.inbox.note_wait(waiter, why);
         }
         is_wanted
     }
@@ -244,7 +244,7 @@ impl Attempts<'_> {
     }
 }
 
-/// Whether an open subscription lacks disk space or descriptors, which may pass.
+/// Whether an open subscription or a wait for a key lacks disk space or descriptors, which may pass.
 fn is_shortage(request: &Request, error: &Error) -> bool {
     let is_lack = error.is_io() && matches!(error.kind(), ErrorKind::NoSpace | ErrorKind::NoFiles);
     is_lack
@@ -255,5 +255,6 @@ fn is_shortage(request: &Request, error: &Error) -> bool {
                 | Request::Answer { .. }
                 | Request::Exchange { .. }
                 | Request::Holds { .. }
+                | Request::WaitForKey(_)
         )
 }

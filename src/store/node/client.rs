@@ -74,8 +74,11 @@ struct Pending {
 }
 
 impl Calls {
-    fn expects_frames(&self) -> bool {
-        !self.awaited.is_empty() || !self.listens_until.has_passed() || !Interest::REPORTS_HANG_UP
+    fn expects_frames(&self, inbox: &Inbox) -> bool {
+        !self.awaited.is_empty()
+            || !self.listens_until.has_passed()
+            || !Interest::REPORTS_HANG_UP
+            || !inbox.key_waits.is_empty()
     }
 
     /// Records which frames the end of a call leaves to come.
@@ -190,7 +193,7 @@ impl Client {
             if calls.is_drained {
                 return;
             }
-            let reads = calls.expects_frames() && calls.receiver.is_some();
+            let reads = calls.expects_frames(&self.inbox) && calls.receiver.is_some();
             calls.is_listener_reading = reads;
             drop(calls);
             let socket = if reads {
@@ -225,7 +228,8 @@ impl Client {
         }
         if let Some(next) = calls.waiting.values().find(|call| call.is_sent) {
             next.pending.bell.ring();
-        } else if calls.expects_frames() && !std::mem::replace(&mut calls.is_listener_reading, true)
+        } else if calls.expects_frames(&self.inbox)
+            && !std::mem::replace(&mut calls.is_listener_reading, true)
         {
             self.listener_event.set();
         }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::key_waits::OpenWaits;
 use super::throttle::Throttle;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Bell, Deadline, EventFd, Heard};
@@ -16,7 +17,7 @@ use crate::log::escape;
 use crate::service::{Ending, Look, Patience, Sleepers, WaitLine, wait_for};
 use crate::store::StoreOptions;
 use crate::store::owner::Peer;
-use crate::store::protocol::{REPLACED, SKIPPED, SPACE, TURN, WARNING, turn_channel};
+use crate::store::protocol::{REPLACED, SKIPPED, SPACE, TURN, WARNING, key_wait_of, turn_channel};
 
 /// Further warnings are dropped while this many events wait.
 const EVENTS_MAX: usize = 1000;
@@ -41,6 +42,7 @@ pub(in crate::store) struct Inbox {
     /// Counts all wake-ups, so that a call notices one that came during its attempt.
     wakes: Bell,
     channels: Mutex<BTreeMap<String, Arc<Channel>>>,
+    pub(super) key_waits: OpenWaits,
     events: Option<Events>,
     stalled_at: Mutex<Option<Deadline>>,
     /// Until when no other wait of a subscription is reported.
@@ -74,10 +76,14 @@ impl Events {
         } else {
             !lines.contains(&line)
         } {
-            lines.push_back(line);
-            self.fd.set();
-            self.readers.wake_all();
+            self.add(&mut lines, line);
         }
+    }
+
+    fn add(&self, lines: &mut VecDeque<String>, line: String) {
+        lines.push_back(line);
+        self.fd.set();
+        self.readers.wake_all();
     }
 }
 
@@ -89,6 +95,9 @@ impl Peer for Inbox {
         if name == SKIPPED {
             self.skips.fetch_add(1, SeqCst);
             return;
+        }
+        if let Some(number) = key_wait_of(name) {
+            return self.announce_key_waits(self.key_waits.wake(number));
         }
         if let Some((kind, text)) = name
             .strip_prefix(WARNING)
@@ -135,6 +144,7 @@ impl Inbox {
             on_warning: options.on_warning,
             wakes: Bell::default(),
             channels: Mutex::default(),
+            key_waits: OpenWaits::default(),
             events,
             stalled_at: Mutex::default(),
             quiet_until: Mutex::new(Deadline::AT_ONCE),
@@ -142,6 +152,15 @@ impl Inbox {
             is_replaced: AtomicBool::new(false),
             skips: AtomicU64::new(0),
         }))
+    }
+
+    /// A wait has at most one event for each attempt, so these need no search for duplicates, which would be slow with thousands.
+    fn announce_key_waits(&self, ids: impl IntoIterator<Item = u64>) {
+        if let Some(events) = &self.events {
+            for id in ids {
+                events.add(&mut events.lines.lock(), format!("key\t{id}\n"));
+            }
+        }
     }
 
     pub(super) fn warn(&self, text: &str) {
@@ -183,14 +202,12 @@ impl Inbox {
         });
     }
 
-    /// Warns, at a bounded rate, that a subscription without a timeout waits in spite of an error.
-    pub(super) fn note_wait(&self, why: &Error) {
+    /// Warns, at a bounded rate, that a `waiter` without a timeout waits in spite of an error.
+    pub(super) fn note_wait(&self, waiter: &str, why: &Error) {
         let mut quiet_until = self.quiet_until.lock();
         if quiet_until.has_passed() {
             *quiet_until = Deadline::within(WAIT_WARNINGS);
-            self.warn(&format!(
-                "a subscription without a timeout keeps waiting: {why}"
-            ));
+            self.warn(&format!("{waiter} without a timeout keeps waiting: {why}"));
         }
     }
 
@@ -210,6 +227,7 @@ impl Inbox {
         for name in names {
             self.wake(&name);
         }
+        self.announce_key_waits(self.key_waits.wake_all());
         self.bell.ring();
     }
 

@@ -6,6 +6,7 @@ mod connection;
 mod election;
 mod inbox;
 mod inquiry;
+mod key_waits;
 mod link;
 mod owner;
 mod presence;
@@ -298,6 +299,7 @@ impl Node {
             .filter(|link| link.is_up())?
             .maintain(self, is_forced);
         self.confirm_sends_if_due();
+        self.report_ended_waits();
         self.inbox.report_omitted(is_forced);
         Some(next)
     }

@@ -96,6 +96,8 @@ impl Engine {
 
     /// A session's connection has ended, and none of its requests is running. Its process may be dead.
     pub(super) fn detach(&self, session: &Arc<Session>) {
+        // This comes first, because the session's next connection may enlist the same waits.
+        self.requests.key_waits.end_all(session);
         // If it had subscriptions in groups, the other members are woken. They take over its records if its process is dead.
         if self.sessions.detach(session) {
             self.catalog.wake_all();

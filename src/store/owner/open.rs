@@ -12,7 +12,7 @@ use super::context::{Context, Host, Warnings};
 use super::gate::Gate;
 use super::groups::Groups;
 use super::jobs::JobRequests;
-use super::lookup::{Contention, Indexer, Lookups};
+use super::lookup::{Contention, Indexer, KeyWaits, Lookups};
 use super::read::Cursors;
 use super::recovery::Recovery;
 use super::repeats::Repeats;
@@ -133,6 +133,7 @@ impl Engine {
             recovery: Arc::clone(&recovery),
             timers: Arc::clone(&timers),
             lookups: Lookups::new(&context, &catalog, &contention),
+            key_waits: KeyWaits::new(&catalog),
             writes: Writes::new(
                 &context,
                 &upkeep,

@@ -79,6 +79,14 @@ impl Reports {
         {
             let _ = writeln!(text, "klog_store_full_ratio {ratio:.3}");
         }
+        text += "# TYPE klog_store_key_waits gauge\n# HELP klog_store_key_waits The calls of all processes that wait for a key.\n";
+        if !self.context.is_read_only() {
+            let topics = self.catalog.loaded();
+            let waits = topics
+                .iter()
+                .map(|topic| topic.signal().key_waiters().count());
+            let _ = writeln!(text, "klog_store_key_waits {}", waits.sum::<usize>());
+        }
         self.timers.write_metrics(&mut text);
         Ok(text + &crate::service::metrics::text(self.context.manager())?)
     }

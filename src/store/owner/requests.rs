@@ -12,7 +12,7 @@ use crate::store::owner::admin::{Administration, store_limit};
 use crate::store::owner::context::Context;
 use crate::store::owner::gate::Gate;
 use crate::store::owner::jobs::JobRequests;
-use crate::store::owner::lookup::Lookups;
+use crate::store::owner::lookup::{KeyWaits, Lookups};
 use crate::store::owner::receipts::{Receipt, ReceiptPlace, ReceiptWriter};
 use crate::store::owner::recovery::Recovery;
 use crate::store::owner::repeats::Repeats;
@@ -35,6 +35,7 @@ pub(super) struct Requests {
     pub(super) recovery: Arc<Recovery>,
     pub(super) timers: Arc<Timers>,
     pub(super) lookups: Lookups,
+    pub(super) key_waits: KeyWaits,
     pub(super) writes: Writes,
     pub(super) subscriptions: Subscriptions,
     pub(super) jobs: JobRequests,
@@ -107,7 +108,7 @@ impl Requests {
         }
         let subscriptions = &self.subscriptions;
         let done = |()| Reply::Done;
-        match call.request {
+        let reply = match call.request {
             Request::Declare {
                 topic,
                 kind,
@@ -117,6 +118,11 @@ impl Requests {
             Request::Get { topic, key } => self.lookups.get(session, call, topic, key),
             Request::Keys { topic, request } => self.lookups.execute(session, call, topic, request),
             Request::EndOffsets { topic } => self.lookups.end_offsets(session, topic),
+            Request::WaitForKey(wait) => self.key_waits.attempt(session, wait),
+            Request::EndKeyWaits(numbers) => {
+                self.key_waits.end(session, numbers);
+                Ok(Reply::Done)
+            }
             Request::Join(reader) => subscriptions.join(session, reader),
             Request::Fetch { reader, progress } => {
                 subscriptions.fetch(session, reader, progress.clone(), call)
@@ -166,7 +172,14 @@ impl Requests {
             }
             Request::Salvage => self.recovery.salvage().map(done),
             Request::SetLimit { max_bytes } => self.set_limit(*max_bytes).map(done),
+        };
+        if let Request::Declare { topic, .. }
+        | Request::DeleteTopic { topic }
+        | Request::Admin { topic, .. } = call.request
+        {
+            self.key_waits.note_change(topic);
         }
+        reply
     }
 
     fn dispatch_jobs(

@@ -1,7 +1,8 @@
 //! The operations of a store as plain values. The owner's own calls pass them directly, and other processes through [`wire`].
 //!
 //! No operation waits for records or space. It replies [`Reply::Empty`] or [`Reply::Full`], and the owner later wakes the session,
-//! which then repeats it. A timeout or a cancellation therefore never leaves an operation behind.
+//! which then repeats it. A timeout or a cancellation therefore never leaves an operation behind. Only a wait for a key is
+//! remembered singly, until [`Request::EndKeyWaits`].
 
 mod call;
 pub(super) mod receipt;
@@ -40,12 +41,24 @@ pub(super) const REPLACED: &str = "!replaced";
 pub(super) const WARNING: &str = "!warning ";
 /// What a session is woken with after records were skipped, which its subscriptions in order may have read ahead.
 pub(super) const SKIPPED: &str = "!skipped";
+/// What precedes the number of a wait for a key in its wake-up.
+const KEY: &str = "!key";
 /// How long a transaction keeps the others from a contended key.
 pub(super) const TURN: Duration = Duration::from_millis(50);
 
 /// What a session is woken with when a [`Contender`] gets its turn.
 pub(super) fn turn_channel(number: u64) -> String {
     format!("!turn {number}")
+}
+
+/// What a session is woken with when the [`KeyWait`] of this number may have its record.
+pub(super) fn key_channel(number: u64) -> String {
+    format!("{KEY} {number}")
+}
+
+/// The inverse of [`key_channel`].
+pub(super) fn key_wait_of(channel: &str) -> Option<u64> {
+    channel.strip_prefix(KEY)?.trim_start().parse().ok()
 }
 
 /// The owner's first frame. `version` stays its first field.
@@ -245,6 +258,19 @@ impl KeysRequest {
     }
 }
 
+/// One attempt of a wait for a key's record.
+#[derive(Debug)]
+pub(super) struct KeyWait {
+    pub(super) topic: String,
+    pub(super) key: Vec<u8>,
+    /// Only a record beyond this offset ends the wait. It is -1 for any record.
+    pub(super) after: Offset,
+    /// What the first attempt was told. It tells the topic from a later one of its name.
+    pub(super) instance: Option<u64>,
+    /// Identifies the wait within its session. Without it, the session is not woken.
+    pub(super) number: Option<u64>,
+}
+
 /// A change by the command to one topic.
 #[derive(Debug)]
 pub(super) enum Admin {
@@ -367,6 +393,10 @@ pub(super) enum Request {
         acks: Vec<Token>,
         take: Take,
     },
+    /// The reply is `Found` with a record, or `NoRecordIn`.
+    WaitForKey(KeyWait),
+    /// The waits with these numbers have ended without their records.
+    EndKeyWaits(Vec<u64>),
 }
 
 #[derive(Debug)]
@@ -422,6 +452,10 @@ pub(super) enum Reply {
         view: View,
     },
     Positions(Vec<Position>),
+    /// A wait for a key has found no record yet, in this instance of its topic.
+    NoRecordIn {
+        instance: u64,
+    },
 }
 
 impl Request {
@@ -463,6 +497,7 @@ impl Request {
                 request: KeysRequest::ScanReverse { .. } | KeysRequest::ReadReverse { .. },
                 ..
             } => Some((2, "scan keys or read the records of one in reverse")),
+            Self::WaitForKey(_) | Self::EndKeyWaits(_) => Some((2, "wait for a key")),
             Self::EndOffsets { .. } => Some((1, "return end offsets")),
             Self::Salvage => Some((1, "salvage for another process")),
             Self::Holds { .. } => Some((1, "take back the records whose answers were lost")),
@@ -493,17 +528,18 @@ impl Request {
         }
     }
 
-    /// Whether a subscription needs it to continue. Without a timeout, it waits for the owner without a limit.
-    pub(super) fn is_for_subscription(&self) -> bool {
+    /// What needs it to continue, if that waits for records. Without a timeout, it then waits for the owner without a limit.
+    pub(super) fn waiter(&self) -> Option<&'static str> {
         match self {
             Self::Join(_)
             | Self::Fetch { .. }
             | Self::Take { .. }
             | Self::Answer { .. }
             | Self::Exchange { .. }
-            | Self::Holds { .. } => true,
-            Self::Write(write) => !write.acks.is_empty(),
-            _ => false,
+            | Self::Holds { .. } => Some("a subscription"),
+            Self::Write(write) if !write.acks.is_empty() => Some("a subscription"),
+            Self::WaitForKey(_) => Some("a wait for a key"),
+            _ => None,
         }
     }
 
@@ -584,6 +620,8 @@ impl Request {
             | Self::EndOffsets { .. }
             | Self::IsHeld { .. }
             | Self::Exchange { .. }
+            | Self::WaitForKey(_)
+            | Self::EndKeyWaits(_)
             | Self::SpareAttempt { .. } => true,
         }
     }
@@ -593,6 +631,7 @@ impl Request {
         matches!(
             self,
             Self::Get { .. }
+                | Self::WaitForKey(_)
                 | Self::Fetch { .. }
                 | Self::Take { .. }
                 | Self::Answer { .. }
@@ -610,8 +649,11 @@ impl Request {
                     }
             }
             Self::Join(reader) | Self::Fetch { reader, .. } => reader.group.is_none(),
+            // An abandoned attempt could be enlisted after the end of its wait, and would stay.
+            Self::WaitForKey(wait) => wait.number.is_none(),
             Self::Get { .. }
             | Self::Keys { .. }
+            | Self::EndKeyWaits(_)
             | Self::EndOffsets { .. }
             | Self::IsHeld { .. }
             | Self::Status

@@ -659,6 +659,29 @@ fn the_frames_about_keys_keep_their_bytes() {
 }
 
 #[test]
+fn the_frames_of_a_wait_for_a_key_keep_their_bytes() {
+    let wait = KeyWait {
+        topic: "t".into(),
+        key: b"k".into(),
+        after: Offset(3),
+        instance: Some(4),
+        number: Some(5),
+    };
+    let requests = vec![
+        ("wait", Request::WaitForKey(wait)),
+        ("end", Request::EndKeyWaits(vec![5, 6])),
+    ];
+    for (_, request) in &requests {
+        assert!(matches!(request.addition(), Some((2, _))));
+    }
+    check("revision-2/key-wait/request", requests);
+    let no_record = Reply::NoRecordIn { instance: 4 };
+    check("revision-2/key-wait/reply", vec![("no-record", no_record)]);
+    let wake = Response::Wake(key_channel(5));
+    check("revision-2/key-wait/response", vec![("wake", wake)]);
+}
+
+#[test]
 fn a_receipt_of_version_1_is_read_and_written() {
     let appended = Appended {
         partition: 1,

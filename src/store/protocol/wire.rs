@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use super::receipt::{Appended, Intent, Sent};
 use super::{
-    Admin, Call, Condition, Contender, DeferredSends, Greeting, Hello, JobsRequest, KeysRequest,
-    OwnedCall, Place, Progress, Reader, Reply, Request, Response, Stretch, Take, Ticket,
-    TimerAction, TimerChange, View, Write,
+    Admin, Call, Condition, Contender, DeferredSends, Greeting, Hello, JobsRequest, KeyWait,
+    KeysRequest, OwnedCall, Place, Progress, Reader, Reply, Request, Response, Stretch, Take,
+    Ticket, TimerAction, TimerChange, View, Write,
 };
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
@@ -374,6 +374,7 @@ structs! {
     Position { partition, offset }
     TopicOptions { partitions, max_bytes, max_age_ms, groups, config }
     SubscribeOptions { start, work, stop_at_end, skip_corrupt }
+    KeyWait { topic, key, after, instance, number }
     Retries { attempts, delays, time_limit }
     Status { bytes, max_bytes, owner, topics }
     TopicStatus { name, kind, partitions, bytes, records, max_bytes, max_age_ms, error, groups }
@@ -421,6 +422,8 @@ enums! {
         22 IsHeld { reader, token },
         23 SpareAttempt { reader, token },
         24 Exchange { reader, acks, take },
+        25 WaitForKey(a),
+        26 EndKeyWaits(a),
     }
     Reply {
         0 Done,
@@ -442,6 +445,7 @@ enums! {
         16 Page(a),
         17 PageIn { page, latest, view },
         18 Positions(a),
+        19 NoRecordIn { instance },
     }
     When { 0 At(a), 1 After(a), 2 Every(a), 3 Cron(a, b) }
     TimerAction { 0 Keep, 1 Cancel, 2 Set(a, b), 3 Restart(a, b) }

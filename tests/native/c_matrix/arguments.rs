@@ -42,6 +42,8 @@ fn store_argument(parameter: &Parameter) -> &'static str {
         ("dir" | "target", _) => "second_path",
         ("topic" | "reason" | "id", _) => "\"t\"",
         ("name", _) => "\"u\"",
+        ("after", "int64_t") => "-1",
+        ("key", _) => "\"key\"",
         ("after", _) => "\"\"",
         ("record", _) => "&later_record",
         ("key_len" | "reason_len" | "id_len" | "name_len" | "count" | "max", "size_t")

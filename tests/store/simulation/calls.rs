@@ -5,6 +5,7 @@ use std::time::Duration;
 use klog::store::{Delivery, Message, Nack, Token};
 use klog::{ErrorKind, Offset, Patience};
 
+use super::key_waits::KeyWait;
 use super::keys::recs;
 use super::model::{Ack, DELAY_MS, Finished, Model, Name, Rec, Write};
 use super::world::{TOPICS, World};
@@ -21,6 +22,8 @@ pub(super) enum Call {
     Answer(Ack, Token, Option<Nack>),
     /// Acknowledges jobs and takes others in one request, as for several threads.
     Exchange(Vec<(Ack, Token)>),
+    /// Starts a wait for a key.
+    Wait(KeyWait),
     Tick,
 }
 
@@ -119,6 +122,7 @@ impl Call {
             Self::Answer(_, _, None) => "ack",
             Self::Answer(..) => "nack",
             Self::Exchange(_) => "exchange",
+            Self::Wait(_) => "wait",
             Self::Tick => "tick",
         }
     }
@@ -154,7 +158,7 @@ impl Call {
                 model.blur();
             }
             Self::Answer(..) | Self::Take(_) => model.blur(),
-            Self::Receive(..) | Self::Tick => {}
+            Self::Receive(..) | Self::Wait(_) | Self::Tick => {}
         }
         model
     }
@@ -233,6 +237,7 @@ impl Call {
                 }
                 return Ok(next);
             }
+            Self::Wait(wait) => world.start_wait(at, wait)?,
             Self::Tick => world
                 .processes
                 .iter()

@@ -1,6 +1,7 @@
 //! Three processes use a queue, a ring, a history and a table at random, through kills, changes of the owner, delayed requests,
 //! timeouts, I/O errors, full disks, power cuts, truncations, resets, restores, changes of the limit, steps of the clock, and the [`situations`]. No
-//! worker may be idle beside a due job. Lookups of [`keys`] must agree with sorted maps. Two thirds of the runs also have [`timers`]. After the faults, the same processes must finish all work.
+//! worker may be idle beside a due job. Lookups of [`keys`] must agree with sorted maps, and no wake-up of [`key_waits`] may be lost.
+//! Two thirds of the runs also have [`timers`]. After the faults, the same processes must finish all work.
 //!
 //! `KLOG_SEED` is the first seed, and `KLOG_SEEDS` their number. `KLOG_SECONDS` runs seeds for that long instead. The test stops
 //! at the fifth failing seed, unless `KLOG_KEEP_GOING` is set. The tests in [`space`], [`clocks`] and [`suspects`] obey the same variables.
@@ -10,6 +11,7 @@ mod calls;
 mod clocks;
 mod command;
 mod faults;
+mod key_waits;
 mod keys;
 mod model;
 mod operator;
@@ -54,6 +56,10 @@ struct Run {
     random: Random,
     /// For the faults of the key index and of the clock.
     aside: Random,
+    /// For the waits for keys.
+    waits: Random,
+    /// Whether a third of its calls are such waits, so that the faults fall inside those. Any run has some between its steps.
+    calls_wait: bool,
     next_id: i64,
     backups: Vec<(String, Model)>,
     trace: Vec<String>,
@@ -79,6 +85,8 @@ impl Run {
             world: World::new(&shape),
             random,
             aside,
+            waits: Random::new(seed.rotate_left(32)),
+            calls_wait: false,
             next_id: 0,
             backups: Vec::new(),
             trace: Vec::new(),
@@ -91,7 +99,13 @@ impl Run {
     }
 
     fn draw(&mut self, at: usize) -> Call {
-        let call = Call::draw(&mut self.world, at, &mut self.random, &mut self.next_id);
+        let call = if self.calls_wait && self.waits.once_in(3) {
+            // As for the other calls, the process starts before any fault does.
+            self.world.process(at);
+            Call::Wait(self.draw_wait())
+        } else {
+            Call::draw(&mut self.world, at, &mut self.random, &mut self.next_id)
+        };
         self.trace
             .push(format!("{at}: {:.200}", format!("{call:?}")));
         call
@@ -364,6 +378,8 @@ impl Run {
                 self.complete(&call, at);
             }
         }
+        self.world.check_waits();
+        self.add_wait();
     }
 }
 
@@ -419,6 +435,7 @@ fn every_rule_of_the_store_holds() {
         let mut run = Run::new(seed, |_| ());
         (0..STEPS).for_each(|_| run.step());
         run.world.audit(false);
+        run.world.end_waits();
         run.world.finish();
         run.world.empty_and_send_again();
     });
@@ -469,6 +486,9 @@ fn every_rule_of_the_store_holds() {
         "pause",
         "rename and back",
         "damaged key index",
+        "wait that a record has ended",
+        "wait through a takeover",
+        "cancelled wait",
         "wrong clock",
         "restart with a wrong clock",
         "comparison of the command with the owner",

@@ -9,6 +9,7 @@ use klog::store::{
 };
 use klog::{Access, CursorOptions, Offset, Store, TopicPartition};
 
+use super::key_waits::KeyWait;
 use super::model::{
     ATTEMPTS, Ack, DEAD, DELAY_MS, Finished, LONG_DELAY_MS, Model, Name, Partition, Rec, Write,
 };
@@ -69,6 +70,8 @@ pub(super) struct Process {
     pub(super) members: BTreeMap<Name, Member>,
     pub(super) worker: Option<Subscription>,
     pub(super) unanswered: Vec<(Ack, Delivery)>,
+    /// Its open waits for keys, each with the owner at its first attempt.
+    pub(super) waits: Vec<(KeyWait, Option<usize>)>,
     /// Whether it defers its syncs and has been through a disk failure.
     pub(super) may_have_lost_sends: bool,
     pub(super) sim: SimProcess,
@@ -163,6 +166,7 @@ impl World {
             members: BTreeMap::new(),
             worker: None,
             unanswered: Vec::new(),
+            waits: Vec::new(),
             may_have_lost_sends: false,
         })
     }

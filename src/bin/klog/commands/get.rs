@@ -4,12 +4,14 @@ use std::ffi::{OsStr, OsString};
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use klog::io::Deadline;
 use klog::store::KeyRange;
 use klog::unstable::{expired_times, key_reader};
-use klog::{Error, ErrorKind, Offset, Table, TableRecord, TopicPartition};
+use klog::{Error, ErrorKind, KeyReader, Offset, Table, TableRecord, TopicPartition};
 
 use crate::options::args::{FormatArgs, TopicArgs};
 use crate::options::{config_args, values};
@@ -29,7 +31,8 @@ Exit status:
   0  The result was printed. A listing may be empty.
   1  An error occurred or corruption was found.
   2  Invalid usage.
-  3  The key is absent: it has no record, or its latest one is a tombstone. With --history: no record was found.
+  3  The key is absent: it has no record, or its latest one is a tombstone. With --history: no record was found. \
+With --wait: the timeout has passed.
 
 Examples:
   klog get /var/lib/kafka/data orders order-7
@@ -38,7 +41,8 @@ Examples:
   klog get /var/lib/kafka/data orders --prefix order- --limit 20
   klog get /var/lib/kafka/data users --count
   klog get /var/lib/kafka/data orders order-7 --history
-  klog get /var/lib/kafka/data orders order-7 --history --reverse --limit 10";
+  klog get /var/lib/kafka/data orders order-7 --history --reverse --limit 10
+  klog get /var/lib/kafka/data orders order-7 --wait --timeout 30s";
 
 /// Print the latest record of a key or of a range of keys, or all records of one key (read-only).
 #[derive(Debug, clap::Args)]
@@ -70,6 +74,8 @@ pub(crate) struct GetArgs {
     /// Print at most this many records: the first keys in key order, or the first records with --history.
     #[arg(long, value_name = "N", conflicts_with = "count")]
     limit: Option<usize>,
+    #[command(flatten)]
+    waiting: Waiting,
     /// Decode KEY and the keys of a range from base64, in which `cat --format json` prints binary keys.
     #[arg(long)]
     base64: bool,
@@ -102,6 +108,53 @@ struct Listing {
     /// Print only the number of keys.
     #[arg(long)]
     count: bool,
+}
+
+#[derive(Debug, clap::Args)]
+struct Waiting {
+    /// Wait until KEY has a record. A deletion does not end the wait.
+    #[arg(long, requires = "key", conflicts_with_all = ["history", "all", "listing"])]
+    wait: bool,
+    /// With --wait, wait for a record beyond this offset [default: any record].
+    #[arg(long, value_name = "OFFSET", requires = "wait", value_parser = clap::value_parser!(i64).range(0..))]
+    after_offset: Option<i64>,
+    /// With --wait, give up after this time, e.g. 30s [default: never].
+    #[arg(long, value_name = "D", requires = "wait", value_parser = values::duration)]
+    timeout: Option<Duration>,
+}
+
+impl Waiting {
+    /// Looks up a key, in each of its `spellings`, after each change of the logs until it has a record.
+    /// Returns `None` at the timeout.
+    fn until_found(
+        &self,
+        opened: &mut Followed<'_>,
+        spellings: &[Vec<u8>],
+        batch_bytes_max: usize,
+    ) -> klog::Result<Option<TableRecord>> {
+        let deadline = self.timeout.map_or(Deadline::NEVER, Deadline::within);
+        let after = self.after_offset.map_or(Offset::NONE, Offset);
+        let logs: Vec<_> = opened.logs().cloned().collect();
+        // One index serves all lookups, so that each reads only the new records.
+        let index = KeyReader::new(&logs, batch_bytes_max);
+        opened.logs().for_each(|log| memory::allow_keys(log));
+        loop {
+            let expired = expired_times(&logs[0]);
+            for key in spellings {
+                let found = index.get(key)?.filter(|found| {
+                    found.offset() > after && !expired.contains(&found.record().timestamp.0)
+                });
+                if found.is_some() {
+                    return Ok(found);
+                }
+            }
+            if deadline.has_passed() {
+                return Ok(None);
+            }
+            opened.pause();
+            opened.refresh()?;
+        }
+    }
 }
 
 fn usage(text: String) -> Failure {
@@ -206,6 +259,31 @@ impl Verb for GetArgs {
 
 const ABSENT: u8 = 3;
 
+fn print_records(
+    records: impl Iterator<Item = klog::Result<TableRecord>>,
+    format: &Format,
+    topic: &str,
+    is_named: bool,
+) -> Exit {
+    let mut out = std::io::BufWriter::new(terminal::stdout());
+    for found in records {
+        let found = found?;
+        let partition = TopicPartition::new(topic, found.partition());
+        out.write_all(format.prefix(&partition, is_named).as_bytes())
+            .and_then(|()| format.write(&mut out, &partition, &found.record(), found.batch()))
+            .map_err(|e| output_error(&e))?;
+    }
+    out.flush().map_err(|e| output_error(&e))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn describe(partitions: &[TopicPartition], name: &str) -> String {
+    match partitions {
+        [only] => only.to_string(),
+        all => format!("the {} local partitions of {name}", all.len()),
+    }
+}
+
 fn get(args: &GetArgs) -> Exit {
     let format = args.format.resolve().map_err(Failure::Usage)?;
     if matches!(format, Format::Raw) {
@@ -216,14 +294,16 @@ fn get(args: &GetArgs) -> Exit {
     let text = args.key.as_deref().unwrap_or_default();
     let (typed, name) = (text.display(), &args.log.name);
     let key = args.decode(text)?;
+    let unescaped = unescaped_key(&key).filter(|_| !args.base64);
     let range = args.range()?;
     args.check_order_and_limit(range.is_some())?;
     let selection = select::logs(args.log.dir.dirs(), std::slice::from_ref(name))?;
     let config = config_args::resolve(&args.log.dir.config, selection.only.first())?;
     memory::allow_batches(args.max_batch_bytes);
     let (is_topic, partitions) = (name.is_topic(&selection), selection.only.clone());
-    let opened = Followed::open(selection, None, &config, false)?;
-    let logs = || opened.logs().cloned().collect::<Vec<_>>();
+    let mut opened = Followed::open(selection, None, &config, false)?;
+    let all_logs: Vec<_> = opened.logs().cloned().collect();
+    let logs = || all_logs.clone();
     let index = key_reader(&logs(), args.max_batch_bytes, args.reverse);
     let expired = expired_times(&logs()[0]);
     let is_live = |found: &TableRecord| !expired.contains(&found.record().timestamp.0);
@@ -236,17 +316,23 @@ fn get(args: &GetArgs) -> Exit {
     };
     let is_named = args.print_partition || (is_topic && matches!(format, Format::Json));
     let print = |records: &mut dyn Iterator<Item = klog::Result<TableRecord>>| {
-        let mut out = std::io::BufWriter::new(terminal::stdout());
-        for found in records {
-            let found = found.map_err(advise)?;
-            let partition = TopicPartition::new(&*partitions[0].topic, found.partition());
-            out.write_all(format.prefix(&partition, is_named).as_bytes())
-                .and_then(|()| format.write(&mut out, &partition, &found.record(), found.batch()))
-                .map_err(|e| output_error(&e))?;
-        }
-        out.flush().map_err(|e| output_error(&e))?;
-        Ok(ExitCode::SUCCESS)
+        let records = records.map(|found| found.map_err(advise));
+        print_records(records, &format, &partitions[0].topic, is_named)
     };
+    if args.waiting.wait {
+        let keys: Vec<_> = std::iter::once(key).chain(unescaped).collect();
+        let found = args
+            .waiting
+            .until_found(&mut opened, &keys, args.max_batch_bytes);
+        let Some(found) = found.map_err(advise)? else {
+            eprintln!(
+                "klog: the key {typed} had no new record in {} in time",
+                name.text
+            );
+            return Ok(ExitCode::from(ABSENT));
+        };
+        return print(&mut std::iter::once(Ok(found)));
+    }
     if args.all || args.history || range.is_some() || index.has_files() {
         opened.logs().for_each(|log| memory::allow_keys(log));
     }
@@ -280,19 +366,13 @@ fn get(args: &GetArgs) -> Exit {
         }
         .map_err(advise)
     };
-    let found = match (find(&key)?, unescaped_key(&key)) {
-        (None, Some(key)) if !args.base64 => find(&key)?,
+    let found = match (find(&key)?, unescaped) {
+        (None, Some(key)) => find(&key)?,
         (found, _) => found,
     };
     let Some(found) = found else {
-        match &partitions[..] {
-            [only] => eprintln!("klog: the key {typed} is absent from {only}"),
-            all => eprintln!(
-                "klog: the key {typed} is absent from the {} local partitions of {}",
-                all.len(),
-                name.text
-            ),
-        }
+        let searched = describe(&partitions, &name.text);
+        eprintln!("klog: the key {typed} is absent from {searched}");
         return Ok(ExitCode::from(ABSENT));
     };
     if !args.history {

@@ -19,7 +19,8 @@ use crate::store::protocol::wire::decode;
 use crate::store::protocol::{
     Call, Greeting, Hello, OwnedCall, REQUEST_BYTES_MAX, Request, Response, Ticket, Write, receipt,
 };
-use crate::store::{Message, Store, StoreOptions};
+use crate::store::{Delivery, Message, Store, StoreOptions};
+use crate::types::Offset;
 
 pub use wires::SimMishap;
 use wires::{Network, Wires};
@@ -190,6 +191,40 @@ impl SimProcess {
     /// Runs `others` when its connection next ends during a call, as if it were paused then.
     pub fn pause_when_disconnected(&self, others: impl FnOnce() + Send + 'static) {
         *self.life.pause.0.lock() = Some(Box::new(others));
+    }
+
+    /// Makes one attempt of the wait for a key that has this id, as an event loop does. It stays open unless it returns a record or fails.
+    pub fn try_wait_for_key(
+        &self,
+        id: u64,
+        topic: &str,
+        key: &[u8],
+        after: Option<Offset>,
+    ) -> Result<Option<Delivery>> {
+        let node = self.store.node();
+        let wait = node.open_wait(Some(id), topic, key)?;
+        let after = after.unwrap_or(Offset::NONE);
+        let outcome = node.attempt_wait(&wait, after, true, &Patience::NONE);
+        if !matches!(outcome, Ok(None)) {
+            self.end_wait(id);
+        }
+        outcome
+    }
+
+    /// Whether an open wait for a key was woken since its last attempt.
+    pub fn is_woken(&self, id: u64) -> bool {
+        self.store.node().inbox.key_waits.is_woken(id)
+    }
+
+    /// Cancels a wait for a key. The owner learns that at this process's next [`Self::tick`].
+    pub fn end_wait(&self, id: u64) {
+        // A process that has died has no waits.
+        let _ = self.store.node().end_wait_with_id(id);
+    }
+
+    /// Whether it has a working link to an owner. If not, it would look for the next at once, and wake all its waiting calls.
+    pub fn is_linked(&self) -> bool {
+        self.store.node().is_linked()
     }
 
     /// Whether it is the owner.

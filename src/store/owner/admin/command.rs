@@ -6,6 +6,8 @@ use std::sync::Arc;
 use super::Administration;
 use crate::config::{ConfigSet, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::batch::Batch;
+use crate::format::decoder::RecordDecoder;
 use crate::io::Request;
 use crate::log::{AppendOptions, Blocking, Log, Losses, WriteDurability};
 use crate::manager::CreateOptions;
@@ -65,7 +67,10 @@ impl Administration {
                     // The log would give any tombstones the reserve, and they would keep out those that free space.
                     log.free_dir_space(Request::of(bytes), &Losses::default())?;
                 }
-                let offset = append(&topic, &log, batch, receipt)?;
+                let offset = append(&topic, &log, batch, receipt);
+                // A failed append may have stored the records too.
+                wake_key_waits(&topic, batch);
+                let offset = offset?;
                 positions.push(Position { partition, offset });
             }
             Admin::Configure { keys } => self.configure(name, keys)?,
@@ -137,6 +142,27 @@ impl Administration {
         let _ = manager.remove_segments_below(log, whole.unwrap_or_default());
         Ok(start)
     }
+}
+
+/// Wakes the waits for the keys of an encoded batch, or all waits of the topic if the keys are unknown.
+fn wake_key_waits(topic: &Topic, batch: &[u8]) {
+    let waiters = topic.signal().key_waiters();
+    if waiters.count() > 0 {
+        match keys_with_values(batch) {
+            Ok(keys) => waiters.wake_keys(keys.iter().map(Vec::as_slice)),
+            Err(_) => waiters.wake_all(),
+        }
+    }
+}
+
+fn keys_with_values(batch: &[u8]) -> Result<Vec<Vec<u8>>> {
+    let (batch, mut decoder) = (Batch::new(batch)?, RecordDecoder::new());
+    let mut keys = Vec::new();
+    decoder.begin(&batch)?;
+    while let Some(record) = decoder.next(&batch)? {
+        keys.extend(record.value.and(record.key).map(<[u8]>::to_vec));
+    }
+    Ok(keys)
 }
 
 /// Durably appends an encoded batch, and returns its first offset.

@@ -12,6 +12,7 @@
 
 mod contention;
 mod indexer;
+mod key_waits;
 mod visibility;
 
 use std::sync::Arc;
@@ -32,6 +33,7 @@ use crate::types::Offset;
 
 pub(crate) use contention::Contention;
 pub(crate) use indexer::Indexer;
+pub(crate) use key_waits::KeyWaits;
 use visibility::{Caller, Visibility};
 
 /// The size limit of a page of records. Its last record may exceed it.
@@ -62,6 +64,23 @@ fn caller_of(call: Call<'_>) -> Caller {
     } else {
         Caller::Plain
     }
+}
+
+/// The result of a get: the latest record of `key` that the caller may see, if it has a value.
+fn latest(
+    topic: &Topic,
+    session: &Session,
+    key: &[u8],
+    caller: Caller,
+) -> Result<Option<Delivery>> {
+    let index = topic.keys()?;
+    let visibility = Visibility::new(topic, session, caller)?;
+    let (found, latest) = visibility.look(|visible| index.get(key, visible))?;
+    // `latest` may be a tombstone, which must be as durable as a value. Its `lane()` is its index in `topic.logs()`.
+    if let Some(latest) = latest {
+        visibility.sync_below(latest.lane(), latest.offset.next())?;
+    }
+    Ok(found)
 }
 
 impl Lookups {
@@ -96,13 +115,7 @@ impl Lookups {
             return Ok(Reply::Empty);
         }
         let topic = self.catalog.topic(name)?;
-        let index = topic.keys()?;
-        let visibility = Visibility::new(&topic, session, caller_of(call))?;
-        let (found, latest) = visibility.look(|visible| index.get(key, visible))?;
-        // `latest` may be a tombstone, which must be as durable as a value. Its `lane()` is its index in `topic.logs()`.
-        if let Some(latest) = latest {
-            visibility.sync_below(latest.lane(), latest.offset.next())?;
-        }
+        let found = latest(&topic, session, key, caller_of(call))?;
         if !call.wants_view {
             return Ok(Reply::Found(found));
         }

@@ -38,6 +38,12 @@ pub(crate) struct Target<'w> {
 }
 
 impl Chunk<'_> {
+    /// The keys to which it gives a value.
+    pub(super) fn keys_with_values(&self) -> impl Iterator<Item = &[u8]> {
+        let with_values = self.records.iter().filter(|(_, one)| one.value.is_some());
+        with_values.filter_map(|(_, one)| one.key.as_deref())
+    }
+
     pub(crate) fn fill(&self, builder: &mut BatchBuilder, now: TimestampMs) -> Result<()> {
         self.records.iter().try_for_each(|(_, one)| {
             builder.push(

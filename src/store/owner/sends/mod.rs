@@ -79,6 +79,13 @@ impl Sends {
             topic.note_deferred(chunk.log_index, end);
             self.upkeep.sync_soon(log, Some(topic.signal()));
         }
+        // The caller reports only a successful write to `note_stored`.
+        if matches!(synced, Some(Err(_))) {
+            topic
+                .signal()
+                .key_waiters()
+                .wake_keys(chunk.keys_with_values());
+        }
         synced
             .transpose()
             .map(|_| done.first_offset)
@@ -130,7 +137,10 @@ impl Sends {
     /// Wakes the readers of a stored write, and whoever waits for the space that it frees.
     pub(crate) fn note_stored(&self, targets: &[Target<'_>]) {
         for target in targets {
-            target.topic.signal().wake();
+            let signal = target.topic.signal();
+            signal.wake();
+            let keys = target.chunks.iter().flat_map(Chunk::keys_with_values);
+            signal.key_waiters().wake_keys(keys);
         }
         if targets.iter().any(|target| target.only_deletes) {
             self.upkeep.space_changed();

@@ -5,6 +5,7 @@
 //!
 //! Requests only note what is due. One thread does it, and never waits for a group or a compaction, so that the syncs are on time.
 
+mod key_waiters;
 mod signal;
 
 use std::collections::BTreeMap;

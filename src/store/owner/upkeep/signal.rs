@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
+use super::key_waiters::KeyWaiters;
 use crate::store::owner::sessions::Session;
 
 pub(crate) struct Signal {
@@ -17,6 +18,7 @@ pub(crate) struct Signal {
     /// Lets a change skip the lock while nobody waits.
     has_waiters: AtomicBool,
     waiting: Mutex<Vec<Weak<Session>>>,
+    key_waiters: KeyWaiters,
 }
 
 impl Signal {
@@ -26,7 +28,13 @@ impl Signal {
             version: AtomicU64::new(0),
             has_waiters: AtomicBool::new(false),
             waiting: Mutex::default(),
+            key_waiters: KeyWaiters::default(),
         })
+    }
+
+    /// The calls that wait for single keys of the topic. [`Self::wake`] does not wake those.
+    pub(crate) fn key_waiters(&self) -> &KeyWaiters {
+        &self.key_waiters
     }
 
     /// Must be read before the attempt that finds nothing, and be passed to [`Self::enlist`].
