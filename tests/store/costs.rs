@@ -8,11 +8,12 @@ use std::time::Duration;
 use klog::TopicKind::{History, Queue, Table};
 use klog::format::writer_history::WrittenBy;
 use klog::io::sim::{Counts, Fault, OpKind};
-use klog::store::{Message, SimProcess, StoreOptions, Topic};
+use klog::store::{Message, SimProcess, StoreOptions, Topic, TopicOptions};
 use klog::{Offset, SimFs, Store};
 
 use crate::setup::*;
 use crate::support::asleep::{in_proc, sleeps, thread_id};
+use crate::support::random::Random;
 
 const MB: u64 = 1_000_000;
 
@@ -377,57 +378,56 @@ fn declare_partitions(process: &SimProcess, name: &str, partitions: u32) -> Topi
 }
 
 /// A simulated process has no threads, so each sync that is counted is one that the send has waited for.
+/// Each run follows a clean shutdown or a kill, and sends to none, some or all of the partitions.
 #[test]
 fn the_first_deferred_send_waits_for_no_sync() {
-    for partitions in [1, 3] {
-        let mut sim = Sim::new();
-        // The topic is new, and then follows clean shutdowns and kills.
-        for (run, is_killed) in [false, true, true, false, false].into_iter().enumerate() {
+    for seed in 0..6 {
+        let mut random = Random::new(seed);
+        let partitions = *random.pick(&[1, 3, 8]);
+        let (mut sim, mut sent) = (Sim::new(), 0);
+        for run in 0..8 {
             let process = sim.start_with(deferring());
-            let topic = declare_partitions(&process, "t", partitions);
-            for record in numbered(0..10, b'a') {
+            let topic = if run == 0 || random.once_in(2) {
+                declare_partitions(&process, "t", partitions)
+            } else {
+                let options = TopicOptions::default();
+                process.store().declare("t", None, &options, NOW).unwrap()
+            };
+            let count = *random.pick(&[0, 1, 20]);
+            for record in numbered(sent..sent + count, b'a') {
                 let send = || drop(topic.send_all(vec![record], NOW).unwrap());
-                assert_eq!(cost_of(&sim.fs, send).syncs, 0, "in run {run}");
+                assert_eq!(cost_of(&sim.fs, send).syncs, 0, "seed {seed}, run {run}");
             }
-            if !is_killed {
+            sent += count;
+            if random.once_in(2) {
                 process.store().close().unwrap();
             }
             sim = sim.with_disk(sim.fs.after_kill());
         }
         let process = sim.start();
-        assert_eq!(read(&process.store().named("t")).len(), 50);
+        assert_eq!(read(&process.store().named("t")).len(), sent);
         process.store().verify(&soon()).unwrap();
     }
 }
 
 #[test]
-fn partitions_that_are_only_declared_get_no_new_writer() {
-    let costs = [1, 20].map(|partitions| {
-        let sim = Sim::new();
-        let run = |sends: usize, is_killed: bool| {
-            let cost = cost_of(&sim.fs, || {
-                let process = sim.start_with(deferring());
-                declare_partitions(&process, "unused", partitions);
-                let topic = declare_partitions(&process, "used", partitions);
-                if sends > 0 {
-                    topic.send_all(numbered(0..sends, b'a'), NOW).unwrap();
-                }
-                if is_killed {
-                    process.kill();
-                } else {
-                    process.store().close().unwrap();
-                }
-            });
-            cost.syncs
-        };
-        run(100, false);
-        // This run expects sends, and starts the writers.
-        run(0, false);
-        // After a kill, a declaration syncs the directory of each partition once, and nothing else.
-        let directories = 2 * u64::from(partitions);
-        [run(0, false), run(0, true), run(0, true) - directories]
-    });
-    assert_eq!(costs[0], costs[1]);
+fn only_the_first_declaration_of_a_deferring_handle_starts_writers() {
+    const PARTITIONS: u32 = 20;
+    let sim = Sim::new();
+    let declarations = |options: StoreOptions| {
+        let process = sim.start_with(options);
+        let declare = || drop(declare_partitions(&process, "t", PARTITIONS));
+        let syncs = [(); 2].map(|()| cost_of(&sim.fs, declare).syncs);
+        process.store().close().unwrap();
+        syncs
+    };
+    declarations(StoreOptions::default());
+    let [first, second] = declarations(StoreOptions::default());
+    assert!(first < PARTITIONS.into(), "{first}");
+    assert_eq!(
+        declarations(deferring()),
+        [first + 2 * u64::from(PARTITIONS), second]
+    );
 }
 
 #[test]

@@ -1,13 +1,10 @@
 //! Appends: validation without a lock, then attempts under the append lock, then the flush. Implements log.md 3.
 
-use std::sync::Arc;
-
 use crate::config::{LogConfig, TimestampType};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{Batch, BatchHeader};
 use crate::format::builder::{BatchBuilder, BatchOptions};
 use crate::format::codec::Codec;
-use crate::format::commit_identity::LogIdentity;
 use crate::format::control;
 use crate::io::{Borrower, Rank, Request};
 use crate::log::validation::{self, Origin};
@@ -349,14 +346,9 @@ impl Log {
         self.writer.lock().store_first_epoch()
     }
 
-    /// Whether the next append must start a writer, and the last writer has appended something.
-    pub(crate) fn awaits_next_writer(&self) -> Result<bool> {
-        if !self.writer.lock().lacks_writer() {
-            return Ok(false);
-        }
-        let last_start = |identity: Arc<LogIdentity>| identity.history.start_of_writer(Offset::MAX);
-        let start = self.identity()?.map(last_start);
-        Ok(start.is_some_and(|start| start < self.end_offset()))
+    /// Whether the next append must start a writer.
+    pub(crate) fn lacks_writer(&self) -> bool {
+        self.writer.lock().lacks_writer()
     }
 
     /// Runs now the syncs that must precede the first append after a load.

@@ -55,7 +55,24 @@ pub(crate) fn declare(
     kind: Option<TopicKind>,
     options: &TopicOptions,
 ) -> Result<()> {
-    let no_change = catalog.block_changes();
+    if let Some(topic) = create_or_check(catalog, upkeep, session, name, kind, options)?
+        && session.defers_sync()
+    {
+        start_writers(&catalog.context, &topic);
+    }
+    Ok(())
+}
+
+/// Returns the topic, if it can take sends.
+fn create_or_check(
+    catalog: &Catalog,
+    upkeep: &Upkeep,
+    session: &Session,
+    name: &str,
+    kind: Option<TopicKind>,
+    options: &TopicOptions,
+) -> Result<Option<Arc<Topic>>> {
+    let _no_change = catalog.block_changes();
     catalog.refresh()?;
     let is_lookup =
         catalog.context.is_read_only() || kind.is_none() && *options == TopicOptions::default();
@@ -86,7 +103,7 @@ pub(crate) fn declare(
         return Err(invalid(name, what));
     }
     if is_lookup {
-        return Ok(());
+        return Ok(known.filter(|_| stored_kind.is_some() && !catalog.context.is_read_only()));
     }
     let Some(kind) = kind.or(stored_kind) else {
         return Err(invalid(name, "its options need a kind"));
@@ -109,22 +126,17 @@ pub(crate) fn declare(
             .groups()
             .ensure(session, &topic, group, Start::Earliest)
     })?;
-    drop(no_change);
-    if session.defers_sync() {
-        start_writers(&catalog.context, &topic);
-    }
-    Ok(())
+    Ok(Some(topic))
 }
 
 /// Runs the syncs that must precede this owner's first record in a partition, so that a deferred send does not wait for them.
 ///
-/// It takes only the partitions whose last writer has appended something. So a partition that is no longer written costs these syncs
-/// once, not at each start. A full store or a failure leaves them to the send, because a consumer must still be able to declare its topic.
+/// A full store or a failure leaves them to the send, because a consumer must still be able to declare its topic.
 fn start_writers(context: &Context, topic: &Topic) {
     let space = context.manager().space();
     Log::flush_together(topic.logs(), |_, log| {
         let has_space = || space.refusing(&space.new_log(), 0).is_none();
-        if log.awaits_next_writer().unwrap_or(false) && has_space() {
+        if log.lacks_writer() && has_space() {
             let _ = log.start_writer();
         }
     });
