@@ -49,6 +49,7 @@ mod header {
         "store/subscription.rs",
         "store/transaction.rs",
         "store/jobs.rs",
+        "store/unique.rs",
         "config.rs",
         "manager.rs",
         "log.rs",

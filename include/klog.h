@@ -26,26 +26,27 @@
  *  3. Cancellation
  *  4. Store: keys and tables
  *  5. Store: transactions
- *  6. Store: scheduled sends
- *  7. Store: jobs and groups
- *  8. Store: event loops and warnings
- *  9. Store: status, backup and topics
- * 10. Store: packed records, for bindings
- * 11. Log: configuration
- * 12. Log: more ways to append
- * 13. Log: atomic writes
- * 14. Log: cursors and views
- * 15. Log: consumer groups
- * 16. Log: tables
- * 17. Log: waiting
- * 18. Log: offsets, epochs and truncation
- * 19. Log: retention and compaction
- * 20. Log: directories and moves
- * 21. Log: verification and backup
- * 22. Log: metrics and events
- * 23. Encoding and decoding batches
- * 24. Versions
- * 25. Statuses and error flags
+ *  6. Store: unique jobs
+ *  7. Store: scheduled sends
+ *  8. Store: jobs and groups
+ *  9. Store: event loops and warnings
+ * 10. Store: status, backup and topics
+ * 11. Store: packed records, for bindings
+ * 12. Log: configuration
+ * 13. Log: more ways to append
+ * 14. Log: atomic writes
+ * 15. Log: cursors and views
+ * 16. Log: consumer groups
+ * 17. Log: tables
+ * 18. Log: waiting
+ * 19. Log: offsets, epochs and truncation
+ * 20. Log: retention and compaction
+ * 21. Log: directories and moves
+ * 22. Log: verification and backup
+ * 23. Log: metrics and events
+ * 24. Encoding and decoding batches
+ * 25. Versions
+ * 26. Statuses and error flags
  *
  * CONVENTIONS
  *
@@ -2010,7 +2011,44 @@ klog_status klog_txn_positions(klog_txn txn,
 klog_status klog_txn_close(klog_txn txn);
 
 /* ==============================================================================================================
- * 6. Store: scheduled sends
+ * 6. Store: unique jobs
+ * ============================================================================================================== */
+
+/**
+ * Stores a job in a queue, unless one of its key is still to start: waiting or delayed in every group. Either way, a job
+ * of that key will start after the call. stored receives 1, or 0 if the record was dropped. A running or dead job does
+ * not count, and in doubt the record is stored.
+ *
+ * The record needs a key. The call waits and fails as klog_store_send does. Under an owner of klog 0.5.0 it returns
+ * KLOG_ERR_UNSUPPORTED.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic and record are required; call, stored and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_send_unique(klog_store store,
+                                   const char *topic,
+                                   size_t topic_len,
+                                   const klog_record *record,
+                                   const klog_call *call,
+                                   uint32_t *stored,
+                                   klog_error *err);
+
+/**
+ * Copies a record into the transaction, as for klog_store_send_unique. The commit decides whether it is stored, and
+ * klog_txn_positions then gives a dropped record the offset -1. The job that starts sees all that the transaction stores.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and record are required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_txn_send_unique(klog_txn txn,
+                                 const char *topic,
+                                 size_t topic_len,
+                                 const klog_record *record,
+                                 klog_error *err);
+
+/* ==============================================================================================================
+ * 7. Store: scheduled sends
  * ============================================================================================================== */
 
 /**
@@ -2022,7 +2060,7 @@ typedef struct {
      */
     uint32_t struct_size;
     /**
-     * A KLOG_WHEN_ constant.
+     * A KLOG_WHEN_ constant, optionally with `| KLOG_WHEN_UNIQUE`.
      */
     uint32_t kind;
     /**
@@ -2089,6 +2127,11 @@ klog_status klog_store_send_later(klog_store store,
 #define KLOG_WHEN_CRON 3
 
 /**
+ * klog_when: added to one of the other kinds, it makes each firing a unique send, as by klog_store_send_unique.
+ */
+#define KLOG_WHEN_UNIQUE 256
+
+/**
  * Durably cancels a send for later, or a schedule. cancelled receives 1, or 0 if none of this id is pending: it is too
  * late.
  *
@@ -2140,7 +2183,7 @@ klog_status klog_txn_cancel_send(klog_txn txn,
                                  klog_error *err);
 
 /* ==============================================================================================================
- * 7. Store: jobs and groups
+ * 8. Store: jobs and groups
  * ============================================================================================================== */
 
 /**
@@ -2358,7 +2401,7 @@ klog_status klog_store_delete_group(klog_store store,
                                     klog_error *err);
 
 /* ==============================================================================================================
- * 8. Store: event loops and warnings
+ * 9. Store: event loops and warnings
  * ============================================================================================================== */
 
 /**
@@ -2431,7 +2474,7 @@ klog_status klog_store_end_wait(klog_store store,
                                 klog_error *err);
 
 /* ==============================================================================================================
- * 9. Store: status, backup and topics
+ * 10. Store: status, backup and topics
  * ============================================================================================================== */
 
 /**
@@ -2533,7 +2576,7 @@ klog_status klog_store_delete_topic(klog_store store,
                                     klog_error *err);
 
 /* ==============================================================================================================
- * 10. Store: packed records, for bindings
+ * 11. Store: packed records, for bindings
  * ============================================================================================================== */
 
 /**
@@ -2750,8 +2793,37 @@ klog_status klog_txn_send_later_packed(klog_txn txn,
                                        uint32_t *replaced,
                                        klog_error *err);
 
+/**
+ * As klog_store_send_unique, for a packed buffer with one record.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic and buf are required; call, stored and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_send_unique_packed(klog_store store,
+                                          const char *topic,
+                                          size_t topic_len,
+                                          const void *buf,
+                                          size_t len,
+                                          const klog_call *call,
+                                          uint32_t *stored,
+                                          klog_error *err);
+
+/**
+ * As klog_txn_send_unique, for a packed buffer with one record.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and buf are required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_txn_send_unique_packed(klog_txn txn,
+                                        const char *topic,
+                                        size_t topic_len,
+                                        const void *buf,
+                                        size_t len,
+                                        klog_error *err);
+
 /* ==============================================================================================================
- * 11. Log: configuration
+ * 12. Log: configuration
  * ============================================================================================================== */
 
 /**
@@ -2919,7 +2991,7 @@ klog_status klog_log_describe_config(klog_log log,
                                      klog_error *err);
 
 /* ==============================================================================================================
- * 12. Log: more ways to append
+ * 13. Log: more ways to append
  * ============================================================================================================== */
 
 /**
@@ -3283,7 +3355,7 @@ klog_status klog_appender_close(klog_appender appender,
 #define KLOG_CLOSE_KEEP_RESULTS 4
 
 /* ==============================================================================================================
- * 13. Log: atomic writes
+ * 14. Log: atomic writes
  * ============================================================================================================== */
 
 /**
@@ -3429,7 +3501,7 @@ klog_status klog_write(klog_write_batch batch,
                        klog_error *err);
 
 /* ==============================================================================================================
- * 14. Log: cursors and views
+ * 15. Log: cursors and views
  * ============================================================================================================== */
 
 /**
@@ -3715,7 +3787,7 @@ klog_status klog_view_open(klog_log log,
 klog_status klog_view_close(klog_view view);
 
 /* ==============================================================================================================
- * 15. Log: consumer groups
+ * 16. Log: consumer groups
  * ============================================================================================================== */
 
 /**
@@ -3784,7 +3856,7 @@ klog_status klog_group_list(klog_manager manager,
 #define KLOG_ALL_PARTITIONS -1
 
 /* ==============================================================================================================
- * 16. Log: tables
+ * 17. Log: tables
  * ============================================================================================================== */
 
 /**
@@ -3987,7 +4059,7 @@ klog_status klog_table_cursor_next(klog_table_cursor cursor,
 klog_status klog_table_cursor_close(klog_table_cursor cursor);
 
 /* ==============================================================================================================
- * 17. Log: waiting
+ * 18. Log: waiting
  * ============================================================================================================== */
 
 /**
@@ -4185,7 +4257,7 @@ klog_status klog_waiter_poll(klog_waiter waiter,
 klog_status klog_waiter_close(klog_waiter waiter);
 
 /* ==============================================================================================================
- * 18. Log: offsets, epochs and truncation
+ * 19. Log: offsets, epochs and truncation
  * ============================================================================================================== */
 
 /**
@@ -4472,7 +4544,7 @@ klog_status klog_truncate_fully(klog_log log,
                                 klog_error *err);
 
 /* ==============================================================================================================
- * 19. Log: retention and compaction
+ * 20. Log: retention and compaction
  * ============================================================================================================== */
 
 /**
@@ -4700,7 +4772,7 @@ klog_status klog_log_delete(klog_log log,
                             klog_error *err);
 
 /* ==============================================================================================================
- * 20. Log: directories and moves
+ * 21. Log: directories and moves
  * ============================================================================================================== */
 
 /**
@@ -4995,7 +5067,7 @@ klog_status klog_manager_resolve(klog_manager manager,
                                  klog_error *err);
 
 /* ==============================================================================================================
- * 21. Log: verification and backup
+ * 22. Log: verification and backup
  * ============================================================================================================== */
 
 /**
@@ -5114,7 +5186,7 @@ klog_status klog_job_report(klog_job job,
 klog_status klog_job_close(klog_job job);
 
 /* ==============================================================================================================
- * 22. Log: metrics and events
+ * 23. Log: metrics and events
  * ============================================================================================================== */
 
 /**
@@ -5364,7 +5436,7 @@ klog_status klog_events_close(klog_events events);
 #define KLOG_EVENT_TASK_FAILED 16384
 
 /* ==============================================================================================================
- * 23. Encoding and decoding batches
+ * 24. Encoding and decoding batches
  * ============================================================================================================== */
 
 /**
@@ -5447,7 +5519,7 @@ klog_status klog_encode_packed(const void *packed,
                                klog_error *err);
 
 /* ==============================================================================================================
- * 24. Versions
+ * 25. Versions
  * ============================================================================================================== */
 
 /**
@@ -5516,10 +5588,10 @@ klog_status klog_abi_check(uint32_t abi,
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 7658515021125231159
+#define KLOG_LAYOUT_HASH 4389158747758929361
 
 /* ==============================================================================================================
- * 25. Statuses and error flags
+ * 26. Statuses and error flags
  * ============================================================================================================== */
 
 /**

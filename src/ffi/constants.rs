@@ -250,6 +250,8 @@ pub const KLOG_WHEN_AT: u32 = 1;
 pub const KLOG_WHEN_EVERY: u32 = 2;
 /// klog_when: a schedule with a cron expression, in which Sunday is 0 or 7.
 pub const KLOG_WHEN_CRON: u32 = 3;
+/// klog_when: added to one of the other kinds, it makes each firing a unique send, as by klog_store_send_unique.
+pub const KLOG_WHEN_UNIQUE: u32 = 256;
 /// Job state: any.
 pub const KLOG_JOBS_ANY: u32 = 0;
 /// Job state: a send for later, or a schedule. It belongs to no group.

@@ -10,6 +10,10 @@ pub(crate) const TOPIC: &str = "__klog_timers";
 const VERSION: u8 = 1;
 /// Only a timer with a [`Provisional`] time has this version, which klog 0.5.0 cannot read.
 const PROVISIONAL_VERSION: u8 = 2;
+/// The header that marks a unique send. klog 0.5.0 refuses any addition to the value, but keeps a header when it stores a schedule again.
+const UNIQUE_HEADER: &[u8] = b"klog.unique";
+
+type Headers = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
 /// When a store makes a send. Times follow the wall clock, in whole milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,6 +61,23 @@ pub(crate) fn write_key(topic: &str, id: &str) -> Vec<u8> {
 /// Returns the topic that gets the send, and the timer's id.
 pub(crate) fn parse_key(key: &[u8]) -> Option<(&str, &str)> {
     str::from_utf8(key).ok()?.split_once('/')
+}
+
+/// Whether the headers of a timer's record mark a unique send.
+pub(crate) fn is_unique(headers: &Headers) -> bool {
+    headers.iter().any(|(name, _)| name == UNIQUE_HEADER)
+}
+
+/// Removes the mark, which is no header of the send. Returns whether there was one.
+pub(crate) fn take_unique(headers: &mut Headers) -> bool {
+    let marks = headers.extract_if(.., |(name, _)| name == UNIQUE_HEADER);
+    marks.count() > 0
+}
+
+/// Adds or removes the mark.
+pub(crate) fn set_unique(headers: &mut Headers, is_unique: bool) {
+    take_unique(headers);
+    headers.extend(is_unique.then(|| (UNIQUE_HEADER.to_vec(), None)));
 }
 
 /// Rounds up, so that a timer is never early.

@@ -18,6 +18,21 @@ pub(crate) trait Found: Sized {
     fn bytes(&self) -> usize;
 }
 
+/// Only the fact that a record exists.
+struct Exists;
+
+impl Found for Exists {
+    const NEEDS_BATCH: bool = false;
+
+    fn copy_of(_: i32, _: &Record<'_>, _: Option<&BatchHeader>) -> Option<Self> {
+        Some(Self)
+    }
+
+    fn bytes(&self) -> usize {
+        0
+    }
+}
+
 /// Reads only the bytes of the record, and verifies them with the checksum in its entry. Returns `None` if it is compressed, has
 /// moved, or fails in any way.
 fn read_alone<T: Found>(log: &Log, key: &[u8], hit: &Hit) -> Option<T> {
@@ -47,6 +62,11 @@ impl KeyIndex {
             let partition = log.partition().partition;
             Ok(found.and_then(|found| T::copy_of(partition, &found, records.batch_of(0))))
         })
+    }
+
+    /// Whether the record of an entry can still be read. A stale run has the entries of records that compaction has removed.
+    pub(crate) fn has_record(&self, key: &[u8], hit: &Hit) -> bool {
+        self.fetch::<Exists>(key, hit).is_ok()
     }
 
     pub(super) fn fetch<T: Found>(&self, key: &[u8], hit: &Hit) -> Outcome<T> {

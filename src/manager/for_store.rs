@@ -88,6 +88,12 @@ impl Manager {
         self.groups.noted(log, group)
     }
 
+    /// Whether a consumer of the log API has the group in this log, or was the last to have it.
+    pub(crate) fn has_group_file(&self, log: &Log, group: &str) -> Result<bool> {
+        let path = crate::log::group_files::path(&log.dir(), group);
+        path.map_or(Ok(false), |path| crate::io::exists(&**self.disk(), &path))
+    }
+
     /// Appends a commit and notes as one batch, and keeps the group's other notes. Returns the log that the caller must sync.
     pub(crate) fn commit_noted(
         &self,

@@ -191,6 +191,14 @@ pub struct Position {
     pub offset: Offset,
 }
 
+impl Position {
+    /// That of a record which a write has dropped.
+    pub(crate) const NONE: Self = Self {
+        partition: 0,
+        offset: Offset::NONE,
+    };
+}
+
 /// How a worker ends an attempt without acknowledging the record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -21,7 +21,9 @@ use klog::ffi::metrics::*;
 use klog::ffi::moving::*;
 use klog::ffi::offsets::*;
 use klog::ffi::read::*;
-use klog::ffi::store::{jobs::*, keys::*, lifecycle::*, subscription::*, topic::*, transaction::*};
+use klog::ffi::store::{
+    jobs::*, keys::*, lifecycle::*, subscription::*, topic::*, transaction::*, unique::*,
+};
 use klog::ffi::table::*;
 use klog::ffi::topic_config::*;
 use klog::ffi::truncate::*;
@@ -384,6 +386,12 @@ fn call_jobs_by_name(name: &str, e: *mut klog_error) -> klog_status {
     let store = klog_store { id: 0 };
     let txn = klog_txn { id: 0 };
     match name {
+        "klog_store_send_unique" => {
+            klog_store_send_unique(store, null(), 0, null(), null(), null_mut(), e)
+        }
+        "klog_store_send_unique_packed" => {
+            klog_store_send_unique_packed(store, null(), 0, null(), 0, null(), null_mut(), e)
+        }
         "klog_store_send_later" => {
             klog_store_send_later(store, null(), 0, null(), null(), null(), null_mut(), e)
         }
@@ -418,6 +426,8 @@ fn call_jobs_by_name(name: &str, e: *mut klog_error) -> klog_status {
         "klog_store_rename_group" => {
             klog_store_rename_group(store, null(), 0, null(), 0, null(), 0, null(), e)
         }
+        "klog_txn_send_unique" => klog_txn_send_unique(txn, null(), 0, null(), e),
+        "klog_txn_send_unique_packed" => klog_txn_send_unique_packed(txn, null(), 0, null(), 0, e),
         "klog_txn_send_later" => {
             klog_txn_send_later(txn, null(), 0, null(), null(), null(), null_mut(), e)
         }

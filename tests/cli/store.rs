@@ -194,6 +194,31 @@ fn config_changes_what_the_kind_allows() {
 }
 
 #[test]
+fn append_drops_unique_records_whose_keys_have_a_waiting_job() {
+    open_and_stopped(|site| {
+        site.run("config d q --kind queue", "");
+        let append = "append d q --unique --template=%k:%v";
+        let counts = "records=2 batches=2 first=0 last=1 dropped=1";
+        site.feed(append, "a:1\nb:2\na:3\n", 0, counts);
+        site.feed(append, "b:4\n", 0, "first=- last=- dropped=1");
+        assert_eq!(site.run("cat d q --template=%v", ""), "1\n2\n");
+        site.feed("append d q --unique --template=%v", "5\n", 1, "no key");
+        site.feed(
+            "append d users --unique --template=%k:%v",
+            "a:1\n",
+            1,
+            "only a queue",
+        );
+        site.feed(
+            "append d q-0 --unique --format raw",
+            "",
+            2,
+            "--unique needs",
+        );
+    });
+}
+
+#[test]
 fn config_declares_topics() {
     open_and_stopped(|site| {
         for _ in 0..2 {

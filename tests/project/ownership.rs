@@ -147,15 +147,17 @@ const OWNERS: [Owner; 3] = [
                 "Sends",
                 "context sessions upkeep space topics receipts",
             ),
+            ("claims", "Claims", ""),
+            ("unique", "Uniques", "read topics groups claims"),
             (
                 "timers",
                 "Timers TimerThread",
-                "context clock upkeep gate continuation space topics receipts recovery sends",
+                "context clock upkeep gate continuation space topics receipts recovery sends claims unique",
             ),
             (
                 "write",
                 "Writes",
-                "context sessions upkeep read space topics views receipts commits queue groups lookup sends timers",
+                "context sessions upkeep read space topics views receipts commits queue groups lookup sends unique timers",
             ),
             (
                 "subscriptions",

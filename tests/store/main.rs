@@ -45,4 +45,5 @@ mod subscriptions;
 mod takeover;
 mod topics;
 mod transactions;
+mod unique;
 mod work;

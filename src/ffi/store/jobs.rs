@@ -11,7 +11,7 @@ use crate::ffi::constants::*;
 use crate::ffi::guard::guard;
 use crate::ffi::types::*;
 use crate::service::Patience;
-use crate::store::{JobFilter, JobState, Message, Topic, When};
+use crate::store::{JobFilter, JobState, Message, Topic, Transaction, When};
 use crate::types::TimestampMs;
 
 fn optional_text(text: *const c_char, name: &str) -> Result<Option<String>> {
@@ -19,8 +19,25 @@ fn optional_text(text: *const c_char, name: &str) -> Result<Option<String>> {
     (!text.is_null()).then(read).transpose()
 }
 
-/// Returns the rule and the id.
-fn read_when(when: *const klog_when) -> Result<(When, Option<String>)> {
+/// What a `klog_when` states.
+struct Later {
+    when: When,
+    id: Option<String>,
+    is_unique: bool,
+}
+
+impl Later {
+    fn send(self, topic: &Topic, record: Message, patience: &Patience<'_>) -> Result<bool> {
+        let send = if self.is_unique {
+            Topic::send_later_unique
+        } else {
+            Topic::send_later
+        };
+        send(topic, record, self.when, self.id.as_deref(), patience)
+    }
+}
+
+fn read_when(when: *const klog_when) -> Result<Later> {
     args::check_required(when, "when")?;
     let given = args::read_input(when)?;
     args::check_reserved(&given.reserved, "when")?;
@@ -39,7 +56,7 @@ fn read_when(when: *const klog_when) -> Result<(When, Option<String>)> {
     };
     let cron = optional_text(given.expression, "when.expression")?;
     let zone = optional_text(given.zone, "when.zone")?;
-    let rule = match (given.kind, cron, zone) {
+    let rule = match (given.kind & !KLOG_WHEN_UNIQUE, cron, zone) {
         (KLOG_WHEN_AFTER, None, None) => When::After(length()?),
         (KLOG_WHEN_AT, None, None) => When::At(TimestampMs(given.ms)),
         (KLOG_WHEN_EVERY, None, None) => When::Every(length()?),
@@ -52,7 +69,11 @@ fn read_when(when: *const klog_when) -> Result<(When, Option<String>)> {
             ));
         }
     };
-    Ok((rule, optional_text(given.id, "when.id")?))
+    Ok(Later {
+        when: rule,
+        id: optional_text(given.id, "when.id")?,
+        is_unique: given.kind & KLOG_WHEN_UNIQUE != 0,
+    })
 }
 
 fn read_filter(filter: *const klog_job_filter) -> Result<JobFilter> {
@@ -80,12 +101,10 @@ fn read_filter(filter: *const klog_job_filter) -> Result<JobFilter> {
     })
 }
 
-fn only(mut records: Vec<Message>) -> Result<Message> {
+pub(super) fn only(mut records: Vec<Message>) -> Result<Message> {
     let count = records.len();
     let record = records.pop().filter(|_| count == 1);
-    record.ok_or_else(|| {
-        Error::invalid_argument(format!("a send for later takes 1 record, not {count}"))
-    })
+    record.ok_or_else(|| Error::invalid_argument(format!("this send takes 1 record, not {count}")))
 }
 
 /// Runs `work`, and writes its result to a nullable pointer.
@@ -135,10 +154,8 @@ pub extern "C" fn klog_store_send_later(
         with_topic(store, topic, topic_len, call, |topic, patience| {
             args::check_required(record, "record")?;
             let record = only(records::from_array(record, 1)?)?;
-            let (when, id) = read_when(when)?;
-            give(replaced, "replaced", || {
-                topic.send_later(record, when, id.as_deref(), patience)
-            })
+            let later = read_when(when)?;
+            give(replaced, "replaced", || later.send(topic, record, patience))
         })
     })
 }
@@ -162,11 +179,9 @@ pub extern "C" fn klog_store_send_later_packed(
 ) -> klog_status {
     guard("klog_store_send_later_packed", err, |_| {
         with_topic(store, topic, topic_len, call, |topic, patience| {
-            let (when, id) = read_when(when)?;
+            let later = read_when(when)?;
             let record = only(records::from_packed(buf, len)?)?;
-            give(replaced, "replaced", || {
-                topic.send_later(record, when, id.as_deref(), patience)
-            })
+            give(replaced, "replaced", || later.send(topic, record, patience))
         })
     })
 }
@@ -205,10 +220,22 @@ fn add_later(
 ) -> Result<bool> {
     with_txn(txn, |txn| {
         let topic = txn.topic(topic?);
-        let (when, id) = read_when(when)?;
+        let later = read_when(when)?;
         let record = only(records?)?;
+        let send = if later.is_unique {
+            Transaction::send_later_unique
+        } else {
+            Transaction::send_later
+        };
         waiting(call, |patience| {
-            txn.send_later(&topic, record, when, id.as_deref(), patience)
+            send(
+                txn,
+                &topic,
+                record,
+                later.when,
+                later.id.as_deref(),
+                patience,
+            )
         })
     })
 }

@@ -8,6 +8,7 @@ mod records;
 pub mod subscription;
 pub mod topic;
 pub mod transaction;
+pub mod unique;
 
 use super::args::{array, check_flags, check_reserved};
 use super::constants::{

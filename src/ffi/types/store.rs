@@ -148,7 +148,7 @@ pub struct klog_message {
 pub struct klog_when {
     /// sizeof(klog_when).
     pub struct_size: u32,
-    /// A KLOG_WHEN_ constant.
+    /// A KLOG_WHEN_ constant, optionally with `| KLOG_WHEN_UNIQUE`.
     pub kind: u32,
     /// The delay, the time since 1970 or the interval, in milliseconds. 0 with KLOG_WHEN_CRON.
     pub ms: i64,

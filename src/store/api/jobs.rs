@@ -1,6 +1,7 @@
 //! The calls of a topic that send later, look at single jobs, and change them or their group.
 
 use super::crew::sparing_own_job;
+use super::transaction::marked;
 use super::{Topic, Transaction};
 use crate::error::{ErrorKind, Result};
 use crate::service::Patience;
@@ -20,13 +21,34 @@ impl Topic {
         id: Option<&str>,
         patience: &Patience<'_>,
     ) -> Result<bool> {
+        self.set_timer(marked(record, false), when, id, patience)
+    }
+
+    /// As [`Self::send_later`], but each firing is a [unique send](Self::send_unique). So a schedule whose job is slow does not pile up.
+    pub fn send_later_unique(
+        &self,
+        record: Message,
+        when: When,
+        id: Option<&str>,
+        patience: &Patience<'_>,
+    ) -> Result<bool> {
+        self.set_timer(marked(record, true), when, id, patience)
+    }
+
+    fn set_timer(
+        &self,
+        record: Message,
+        when: When,
+        id: Option<&str>,
+        patience: &Patience<'_>,
+    ) -> Result<bool> {
         let mut transaction = self.store.begin();
         if id.is_none() {
-            transaction.send_later(self, record, when, None, patience)?;
+            transaction.set_timer(self, record, when, None, patience)?;
             return transaction.commit(patience).map(|()| false);
         }
         commit_alone(transaction, patience, |transaction| {
-            transaction.send_later(self, record.clone(), when.clone(), id, patience)
+            transaction.set_timer(self, record.clone(), when.clone(), id, patience)
         })
     }
 

@@ -118,6 +118,11 @@ impl Store {
                     node.note_deferred(topic, stretch, last.offset, link);
                     positions
                 }
+                (Reply::Absorbed { offset, stretch }, Request::Write(write)) => {
+                    let (topic, _) = write.sends.first().ok_or_else(unexpected_reply)?;
+                    node.note_deferred(topic, stretch, offset, link);
+                    vec![Position::NONE]
+                }
                 (Reply::Full(refusal), _) => {
                     node.inbox.note_write(Some(&refusal));
                     return Ok(Attempt::Wait(Some(refusal)));

@@ -4,7 +4,7 @@ use super::{Store, Subscription};
 use crate::error::Result;
 use crate::service::Patience;
 use crate::store::owner::dead_letters_of;
-use crate::store::protocol::{Call, Reply, Request, Write, unexpected_reply};
+use crate::store::protocol::{Call, RecordIndex, Reply, Request, Write, unexpected_reply};
 use crate::store::{Delivery, Message, Position, SubscribeOptions};
 
 /// A topic of a store, by name. It is thread-safe.
@@ -54,6 +54,20 @@ impl Topic {
         self.store
             .write(Call::of(&request), patience)
             .inspect(|positions| self.store.own_sends().add(&self.name, positions))
+    }
+
+    /// Stores a job in a queue, unless one of its key is still to start: waiting or delayed in every group. Returns whether it has
+    /// stored it. Either way, a job of that key will start after the call.
+    ///
+    /// A running or dead job does not count, and in doubt the record is stored. The call waits and fails as [`Self::send_all`] does.
+    pub fn send_unique(&self, record: Message, patience: &Patience<'_>) -> Result<bool> {
+        let request = Request::Write(Write {
+            sends: vec![(self.name.clone(), vec![record])],
+            uniques: vec![RecordIndex { send: 0, record: 0 }],
+            ..Write::default()
+        });
+        let positions = self.store.write(Call::of(&request), patience)?;
+        Ok(positions != [Position::NONE])
     }
 
     /// Returns the latest record of a key in a table or a history.

@@ -7,14 +7,14 @@ use std::time::Duration;
 use super::keys::{collect_pages, resume_at};
 use super::{Store, Topic};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::timer::whole_ms;
+use crate::format::timer::{self, whole_ms};
 use crate::keys::{Direction, Page, PageSize};
 use crate::service::Patience;
 use crate::store::calendar::Calendar;
 use crate::store::node::Node;
 use crate::store::protocol::{
-    Call, Condition, Contender, JobsRequest, KeysRequest, Reply, Request, TimerAction, TimerChange,
-    View, Write, unexpected_reply,
+    Call, Condition, Contender, JobsRequest, KeysRequest, RecordIndex, Reply, Request, TimerAction,
+    TimerChange, View, Write, unexpected_reply,
 };
 use crate::store::{Delivery, Message, Position, Token, When, cron};
 use crate::types::Offset;
@@ -294,9 +294,45 @@ impl Transaction {
         Ok(())
     }
 
+    /// Adds a record as for [`Topic::send_unique`]. The commit decides whether it is stored, and the position of a dropped one has
+    /// the offset -1. The job that starts sees all that the transaction stores.
+    pub fn send_unique(&mut self, topic: &Topic, record: Message) -> Result<()> {
+        self.send_all(topic, vec![record])?;
+        let added = self.send_order.last().map(|&(send, _)| RecordIndex {
+            send,
+            record: self.write.sends[send].1.len() - 1,
+        });
+        self.write.uniques.extend(added);
+        Ok(())
+    }
+
     /// Adds a send for later, as for [`Topic::send_later`]. The commit checks it. If the result no longer holds by then, the
     /// transaction runs again.
     pub fn send_later(
+        &mut self,
+        topic: &Topic,
+        record: Message,
+        when: When,
+        id: Option<&str>,
+        patience: &Patience<'_>,
+    ) -> Result<bool> {
+        self.set_timer(topic, marked(record, false), when, id, patience)
+    }
+
+    /// As [`Self::send_later`], for [`Topic::send_later_unique`].
+    pub fn send_later_unique(
+        &mut self,
+        topic: &Topic,
+        record: Message,
+        when: When,
+        id: Option<&str>,
+        patience: &Patience<'_>,
+    ) -> Result<bool> {
+        self.set_timer(topic, marked(record, true), when, id, patience)
+    }
+
+    /// The `record` is [`marked`].
+    pub(super) fn set_timer(
         &mut self,
         topic: &Topic,
         record: Message,
@@ -486,6 +522,7 @@ impl Transaction {
     /// Checks only what it has read.
     pub(crate) fn discard(&mut self, patience: &Patience<'_>) -> Result<()> {
         self.write.sends.clear();
+        self.write.uniques.clear();
         self.send_order.clear();
         self.write.acks.clear();
         self.write.timers.retain_mut(|timer| {
@@ -495,6 +532,12 @@ impl Transaction {
         self.ack_views.clear();
         self.commit(patience)
     }
+}
+
+/// The record of a send for later, which says whether that is unique.
+pub(super) fn marked(mut record: Message, is_unique: bool) -> Message {
+    timer::set_unique(&mut record.headers, is_unique);
+    record
 }
 
 /// Prepares a write for an owner that runs klog 0.5.0, under which a schedule keeps its next time. Returns whether that has changed it.

@@ -10,6 +10,7 @@
 //! index, the manager's locks.
 
 mod admin;
+mod claims;
 mod clock;
 mod close;
 mod commits;
@@ -35,6 +36,7 @@ mod subscriptions;
 mod timers;
 mod topics;
 mod transfer;
+mod unique;
 mod upkeep;
 mod views;
 mod write;

@@ -24,6 +24,7 @@ use super::subscriptions::Subscriptions;
 use super::timers::{TimerThread, Timers};
 use super::topics::Catalog;
 use super::transfer::check_finished;
+use super::unique::Uniques;
 use super::upkeep::Upkeep;
 use super::write::Writes;
 use crate::config::{ConfigSet, Resolved};
@@ -124,7 +125,8 @@ impl Engine {
         ));
         let contention = Arc::new(Contention::default());
         let sends = Arc::new(Sends::new(&context, &upkeep));
-        let timers = Arc::new(Timers::new(&context, &upkeep, &catalog, &sends)?);
+        let uniques = Arc::new(Uniques::new(&catalog, &groups));
+        let timers = Arc::new(Timers::new(&context, &upkeep, &catalog, &sends, &uniques)?);
         let requests = Requests {
             context: Arc::clone(&context),
             upkeep: Arc::clone(&upkeep),
@@ -141,6 +143,7 @@ impl Engine {
                 &groups,
                 &contention,
                 &sends,
+                &uniques,
                 &timers,
             ),
             subscriptions: Subscriptions::new(

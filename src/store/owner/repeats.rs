@@ -61,20 +61,10 @@ impl Repeats {
         // `Intent::Change` has no details. It only shows that the earlier attempt has reached its change.
         Ok(match (request, intent) {
             (Request::Write(write), Intent::Write(sends)) => {
-                let has_records = sends.iter().any(|sent| !sent.appended.is_empty());
-                let is_stored = if has_records {
-                    let topics = write.sends.iter().map(|(topic, _)| topic.as_str());
-                    self.are_stored(topics.chain([timer::TOPIC]).zip(sends))?
-                } else {
-                    // A write without records or acknowledgements has changed nothing.
-                    !write.acks.is_empty() && self.are_finished(session, write)?
-                };
-                let positions = || {
-                    let all = write.sends.iter().zip(sends);
-                    let lists = all.map(|((_, records), sent)| positions_of(records, sent));
-                    Ok(Reply::Stored(lists.collect::<Result<Vec<_>>>()?.concat()))
-                };
-                is_stored.then(positions).transpose()?
+                self.reply_to_write(session, write, sends, &[])?
+            }
+            (Request::Write(write), Intent::WriteExcept { sends, absorbed }) => {
+                self.reply_to_write(session, write, sends, absorbed)?
             }
             (
                 Request::Admin {
@@ -151,6 +141,32 @@ impl Repeats {
         })
     }
 
+    /// `absorbed` has the sorted indexes of the records that the earlier attempt has dropped.
+    fn reply_to_write(
+        &self,
+        session: &Arc<Session>,
+        write: &Write,
+        sends: &[Sent],
+        absorbed: &[usize],
+    ) -> Result<Option<Reply>> {
+        let has_records = sends.iter().any(|sent| !sent.appended.is_empty());
+        let is_stored = if has_records {
+            let topics = write.sends.iter().map(|(topic, _)| topic.as_str());
+            self.are_stored(topics.chain([timer::TOPIC]).zip(sends))?
+        } else {
+            // A write without records or acknowledgements has changed nothing.
+            !write.acks.is_empty() && self.are_finished(session, write)?
+        };
+        if !is_stored {
+            return Ok(None);
+        }
+        let mut positions = Vec::new();
+        for ((_, records), sent) in write.sends.iter().zip(sends) {
+            add_positions(&mut positions, records, sent, absorbed)?;
+        }
+        Ok(Some(Reply::Stored(positions)))
+    }
+
     /// A write is atomic, so one topic that still exists decides for all.
     fn are_stored<'a>(&self, sends: impl Iterator<Item = (&'a str, &'a Sent)>) -> Result<bool> {
         let mut verdict = None;
@@ -198,12 +214,20 @@ impl Repeats {
     }
 }
 
-/// The positions that the earlier attempt would have returned.
-fn positions_of(records: &[Message], sent: &Sent) -> Result<Vec<Position>> {
+/// Adds the positions that the earlier attempt would have returned for one send.
+fn add_positions(
+    positions: &mut Vec<Position>,
+    records: &[Message],
+    sent: &Sent,
+    absorbed: &[usize],
+) -> Result<()> {
     let firsts = sent.appended.iter();
     let mut next: BTreeMap<i32, Offset> = firsts.map(|all| (all.partition, all.first)).collect();
-    let mut positions = Vec::with_capacity(records.len());
     for record in records {
+        if absorbed.binary_search(&positions.len()).is_ok() {
+            positions.push(Position::NONE);
+            continue;
+        }
         let partition = match &record.key {
             Some(key) => partition_for_key(key, sent.partitions.cast_signed())?,
             None => sent.unkeyed,
@@ -217,5 +241,5 @@ fn positions_of(records: &[Message], sent: &Sent) -> Result<Vec<Position>> {
         });
         *offset = offset.saturating_next();
     }
-    Ok(positions)
+    Ok(())
 }

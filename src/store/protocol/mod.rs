@@ -20,6 +20,7 @@ use super::{
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
+use crate::format::timer;
 use crate::format::uuid::Uuid;
 use crate::keys::{Direction, KeyRange, Page, PageSize};
 use crate::types::Offset;
@@ -146,6 +147,15 @@ pub(super) struct Write {
     pub(super) acks: Vec<(Arc<Reader>, Token)>,
     /// No two have the same topic and id.
     pub(super) timers: Vec<TimerChange>,
+    /// The records that are dropped if a job of their key is still to start. The reply gives those the offset -1.
+    pub(super) uniques: Vec<RecordIndex>,
+}
+
+/// Names one record in the sends of a [`Write`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct RecordIndex {
+    pub(super) send: usize,
+    pub(super) record: usize,
 }
 
 /// What a write does to one send for later.
@@ -452,6 +462,11 @@ pub(super) enum Reply {
         view: View,
     },
     Positions(Vec<Position>),
+    /// As `Deferred`, for a unique send that is dropped in favour of the record at `offset`, which is not synced yet.
+    Absorbed {
+        offset: Offset,
+        stretch: Stretch,
+    },
     /// A wait for a key has found no record yet, in this instance of its topic.
     NoRecordIn {
         instance: u64,
@@ -471,6 +486,7 @@ impl Request {
             Self::IsHeld { .. } => Some((2, "tell whether a job is still held")),
             Self::SpareAttempt { .. } => Some((2, "spare the last attempt of a job")),
             Self::Exchange { .. } => Some((2, "acknowledge and take jobs at once")),
+            Self::Write(write) if write.has_unique_sends() => Some((2, "make a unique send")),
             Self::Write(write) if write.restarts_schedule() => Some((2, "restart a schedule")),
             Self::Write(write) => (!write.timers.is_empty()).then_some((1, "send later")),
             Self::Jobs {
@@ -669,6 +685,11 @@ impl Request {
 }
 
 impl Write {
+    fn has_unique_sends(&self) -> bool {
+        let mut later = self.timers.iter().filter_map(|timer| timer.action.send());
+        !self.uniques.is_empty() || later.any(|(_, record)| timer::is_unique(&record.headers))
+    }
+
     pub(super) fn restarts_schedule(&self) -> bool {
         let mut actions = self.timers.iter().map(|timer| &timer.action);
         actions.any(|action| matches!(action, TimerAction::Restart(..)))
@@ -688,6 +709,7 @@ impl Write {
             .map(|one| one.bytes() + size_of::<Message>() * (1 + one.headers.len()));
         let keys = self.conditions.iter().map(|condition| condition.key.len());
         let bytes = records.chain(keys).sum::<usize>()
+            + size_of_val(&self.uniques[..])
             + 512
                 * (self.sends.len()
                     + self.conditions.len()

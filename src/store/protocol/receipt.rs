@@ -13,6 +13,8 @@ const VERSION: u32 = 1;
 const CHECKSUM_BYTES: usize = 4;
 /// At least what a receipt takes without its sends, what a [`Sent`] takes without its partitions, and what an [`Appended`] takes.
 const PART_BYTES_MAX: usize = 48;
+/// So many indexes of records, and their number, take less than a part.
+const INDEXES_PER_PART: usize = 8;
 /// A topic has no more partitions.
 const PARTITIONS_MAX: usize = 1024;
 /// Overwrites the start of a receipt, and so makes it invalid.
@@ -29,6 +31,11 @@ pub(in crate::store) enum Intent {
     Requeue { below: Offset, count: u64 },
     /// Any other change.
     Change,
+    /// As `Write`, without the unique sends that were dropped. Those are given by their indexes among all its records.
+    WriteExcept {
+        sends: Vec<Sent>,
+        absorbed: Vec<usize>,
+    },
 }
 
 /// Where the records of one send go.
@@ -58,7 +65,9 @@ pub(in crate::store) fn bytes_for(request: &Request) -> u64 {
         Request::Write(write) => {
             let sends = write.sends.iter();
             let sends = sends.map(|(_, records)| 1 + records.len().min(PARTITIONS_MAX));
-            sends.sum::<usize>() + 2 * usize::from(!write.timers.is_empty())
+            sends.sum::<usize>()
+                + 2 * usize::from(!write.timers.is_empty())
+                + write.uniques.len().div_ceil(INDEXES_PER_PART)
         }
         Request::Admin {
             change: Admin::Append { .. },

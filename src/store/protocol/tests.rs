@@ -148,7 +148,7 @@ fn write() -> Write {
         sends: vec![("jobs".into(), vec![message(), Message::default()])],
         conditions: vec![condition],
         acks: vec![(reader(Start::Earliest), TOKEN)],
-        timers: Vec::new(),
+        ..Write::default()
     }
 }
 
@@ -679,6 +679,30 @@ fn the_frames_of_a_wait_for_a_key_keep_their_bytes() {
     check("revision-2/key-wait/reply", vec![("no-record", no_record)]);
     let wake = Response::Wake(key_channel(5));
     check("revision-2/key-wait/response", vec![("wake", wake)]);
+}
+
+#[test]
+fn the_frames_of_a_unique_send_keep_their_bytes() {
+    let request = Request::Write(Write {
+        sends: vec![("q".into(), vec![Message::new("k", "v")])],
+        uniques: vec![RecordIndex { send: 0, record: 0 }],
+        ..Write::default()
+    });
+    assert!(matches!(request.addition(), Some((2, _))));
+    check("revision-2/unique/request", vec![("write", request)]);
+    let stretch = Stretch {
+        instance: 1,
+        log_index: 2,
+        writer: WrittenBy::Creator,
+    };
+    let offset = Offset(3);
+    let absorbed = Reply::Absorbed { offset, stretch };
+    check("revision-2/unique/reply", vec![("absorbed", absorbed)]);
+    let intent = Intent::WriteExcept {
+        sends: Vec::new(),
+        absorbed: vec![4],
+    };
+    check("revision-2/unique/intent", vec![("write-except", intent)]);
 }
 
 #[test]

@@ -9,8 +9,8 @@ use std::time::Duration;
 use super::receipt::{Appended, Intent, Sent};
 use super::{
     Admin, Call, Condition, Contender, DeferredSends, Greeting, Hello, JobsRequest, KeyWait,
-    KeysRequest, OwnedCall, Place, Progress, Reader, Reply, Request, Response, Stretch, Take,
-    Ticket, TimerAction, TimerChange, View, Write,
+    KeysRequest, OwnedCall, Place, Progress, Reader, RecordIndex, Reply, Request, Response,
+    Stretch, Take, Ticket, TimerAction, TimerChange, View, Write,
 };
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
@@ -30,6 +30,8 @@ pub(crate) const HEADER_BYTES: usize = 4;
 const CALL_TAG: i64 = -1;
 /// Stands in place of the number of a write's sends, before its timers and then its other fields.
 const TIMERS_TAG: i64 = -1;
+/// As [`TIMERS_TAG`], which it precedes, for the unique sends.
+const UNIQUES_TAG: i64 = -2;
 
 pub(crate) struct Input<'a> {
     bytes: &'a [u8],
@@ -47,6 +49,16 @@ impl Input<'_> {
         let count = usize::get(self).filter(|count| *count <= self.bytes.len())?;
         self.charge(count.checked_mul(element_bytes)?)
             .map(|()| count)
+    }
+
+    /// Reads a list that follows its `tag`, and that is left out if it is empty.
+    fn list_after<T: Wire>(&mut self, tag: i64) -> Option<Vec<T>> {
+        let whole = self.bytes;
+        if i64::get(self)? == tag {
+            return Wire::get(self);
+        }
+        self.bytes = whole;
+        Some(Vec::new())
     }
 }
 
@@ -233,6 +245,10 @@ impl Wire for OwnedCall {
 
 impl Wire for Write {
     fn put(&self, out: &mut Vec<u8>) {
+        if !self.uniques.is_empty() {
+            UNIQUES_TAG.put(out);
+            self.uniques.put(out);
+        }
         if !self.timers.is_empty() {
             TIMERS_TAG.put(out);
             self.timers.put(out);
@@ -243,18 +259,12 @@ impl Wire for Write {
     }
 
     fn get(input: &mut Input<'_>) -> Option<Self> {
-        let whole = input.bytes;
-        let timers = if i64::get(input)? == TIMERS_TAG {
-            Wire::get(input)?
-        } else {
-            input.bytes = whole;
-            Vec::new()
-        };
         Some(Self {
+            uniques: input.list_after(UNIQUES_TAG)?,
+            timers: input.list_after(TIMERS_TAG)?,
             sends: Wire::get(input)?,
             conditions: Wire::get(input)?,
             acks: Wire::get(input)?,
-            timers,
         })
     }
 }
@@ -354,6 +364,7 @@ structs! {
     Progress { epoch, places }
     Take { serial, confirmed, max }
     Condition { topic, key, offset }
+    RecordIndex { send, record }
     TimerChange { topic, id, was_pending, action }
     JobFilter { group, state, key, id }
     JobInfo { id, state, key, value, attempts, due_ms, holder, error, schedule }
@@ -446,6 +457,7 @@ enums! {
         17 PageIn { page, latest, view },
         18 Positions(a),
         19 NoRecordIn { instance },
+        20 Absorbed { offset, stretch },
     }
     When { 0 At(a), 1 After(a), 2 Every(a), 3 Cron(a, b) }
     TimerAction { 0 Keep, 1 Cancel, 2 Set(a, b), 3 Restart(a, b) }
@@ -471,6 +483,7 @@ enums! {
         1 DeleteTopic { log_id, below },
         2 Requeue { below, count },
         3 Change,
+        4 WriteExcept { sends, absorbed },
     }
     Response { 0 Reply(a, b), 1 Wake(a), 2 Goodbye }
 }

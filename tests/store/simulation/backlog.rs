@@ -33,8 +33,13 @@ impl Run {
                 ("q", record)
             };
             let records = (0..count).map(|_| record()).collect();
-            let (_, moments, model) =
-                self.record_call(Call::Send(Write { records, ack: None }), at);
+            let (_, moments, model) = self.record_call(
+                Call::Send(Write {
+                    records,
+                    ..Write::default()
+                }),
+                at,
+            );
             if moments.len() > PLAIN_SEND_OPERATIONS && self.random.once_in(2) {
                 self.note("power cut in a long wait", at);
                 let moment = self.random.pick(&moments);

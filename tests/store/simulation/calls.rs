@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use klog::store::{Delivery, Message, Nack, Token};
+use klog::store::{Delivery, Message, Nack, Position, Token};
 use klog::{ErrorKind, Offset, Patience};
 
 use super::key_waits::KeyWait;
@@ -25,6 +25,13 @@ pub(super) enum Call {
     /// Starts a wait for a key.
     Wait(KeyWait),
     Tick,
+}
+
+/// What a send returns.
+#[derive(Debug)]
+enum Sent {
+    At(Vec<Position>),
+    Unique(bool),
 }
 
 pub(super) fn message(record: &Rec) -> Message {
@@ -59,7 +66,11 @@ impl Call {
             )
         };
         // A transaction returns no offsets, and the model cannot know which deferred sends a failure has lost.
-        let sends_job = random.once_in(3) && !(shape.has_deferring && world.has_io_fault);
+        let knows_offsets = !(shape.has_deferring && world.has_io_fault);
+        let sends_job = random.once_in(3) && knows_offsets;
+        let may_be_unique = |job: &Rec| {
+            knows_offsets && shape.old.is_none() && job.key.is_some() && job.id % 2 == 0
+        };
         let unanswered = &mut world.process(at).unanswered;
         match random.below(if unanswered.is_empty() { 10 } else { 22 }) {
             0..4 => {
@@ -70,10 +81,12 @@ impl Call {
                 };
                 let count =
                     *random.pick(&[1, 1, 3, if shape.record_bytes < 10_000 { 40 } else { 5 }]);
+                let records: Vec<_> = (0..count)
+                    .map(|_| record(topic, random, false, shape.record_bytes))
+                    .collect();
                 Self::Send(Write {
-                    records: (0..count)
-                        .map(|_| record(topic, random, false, shape.record_bytes))
-                        .collect(),
+                    is_unique: matches!(&records[..], [("q", job)] if may_be_unique(job)),
+                    records,
                     ack: None,
                 })
             }
@@ -86,8 +99,10 @@ impl Call {
                     10..14 => {
                         let topics = &["t", "h", "q"][..if sends_job { 3 } else { 2 }];
                         let records = topics.iter().map(|topic| record(topic, random, true, 100));
+                        let records: Vec<_> = records.collect();
                         let write = Write {
-                            records: records.collect(),
+                            is_unique: matches!(&records[..], [.., ("q", job)] if may_be_unique(job)),
+                            records,
                             ack: Some(ack),
                         };
                         return Self::Transfer(write, delivery.token);
@@ -174,8 +189,13 @@ impl Call {
                 let is_in_handler = held.any(|(ack, _)| matches!(ack, Ack::Job(_)));
                 let patience = Patience::NONE.in_handler(is_in_handler);
                 let send = || {
+                    let topic = store.named(topic);
+                    if write.is_unique {
+                        let job = message(&write.records[0].1);
+                        return topic.send_unique(job, &patience).map(Sent::Unique);
+                    }
                     let messages = write.records.iter().map(|(_, record)| message(record));
-                    store.named(topic).send_all(messages.collect(), &patience)
+                    topic.send_all(messages.collect(), &patience).map(Sent::At)
                 };
                 let mut sent = send();
                 // A send waits for consumers that have just freed space, instead of compacting. This clock moves only when told to.
@@ -193,8 +213,16 @@ impl Call {
                     {
                         refused(world, at, write, &e);
                     }
-                    sent => {
-                        for (place, (_, record)) in sent?.into_iter().zip(&write.records) {
+                    Err(e) => return Err(e),
+                    Ok(Sent::Unique(true)) => {
+                        super::count("stored unique send");
+                        world.append_at_end(topic, &write.records[0].1, !world.defers(at));
+                    }
+                    Ok(Sent::Unique(false)) => {
+                        world.check_absorbed(&write.records[0].1, !world.defers(at));
+                    }
+                    Ok(Sent::At(places)) => {
+                        for (place, (_, record)) in places.into_iter().zip(&write.records) {
                             if world.has_io_fault {
                                 world
                                     .model
@@ -269,7 +297,7 @@ fn transfer(world: &mut World, at: usize, write: &Write, token: Token) -> klog::
     let is_finished = matches!(ack, Ack::Ordered(topic, number, offset) if offset < world.model.partition(topic, number).commit[1]);
     world.check_keys(&store, key)?;
     let events = world.model.events().remove(&key).unwrap_or_default();
-    let outcome = store.update(NOW, |tx| {
+    let outcome = store.update_with_positions(NOW, |tx| {
         if world.shape.old.is_none() {
             let read = tx.read_key(&store.named("h"), [key], Offset::ZERO, 999, NOW)?;
             assert!(recs(&read).iter().eq(events.iter().map(|(_, one)| one)));
@@ -284,18 +312,23 @@ fn transfer(world: &mut World, at: usize, write: &Write, token: Token) -> klog::
             world.model.table.get(&key)
         );
         write.records.iter().try_for_each(|(topic, record)| {
+            if write.is_unique && *topic == "q" {
+                return tx.send_unique(&store.named(topic), message(record));
+            }
             tx.send_all(&store.named(topic), vec![message(record)])
         })?;
         tx.ack(token)
     });
     match outcome {
-        Ok(()) => {
+        Ok(places) => {
             assert!(!is_finished, "{ack:?} counts twice");
-            for (topic, record) in &write.records {
-                let number =
-                    klog::partition_for_key(&[record.key.unwrap()], world.shape.partitions as i32)?;
-                let offset = world.model.partition(topic, number).records.len() as i64;
-                world.model.append(topic, (number, offset), record, true);
+            for ((topic, record), place) in write.records.iter().zip(places) {
+                if write.is_unique && *topic == "q" && place.offset == Offset::NONE {
+                    super::count("absorbed send of a transaction");
+                    world.check_absorbed(record, true);
+                    continue;
+                }
+                world.append_at_end(topic, record, true);
                 if *topic == "q" {
                     super::count("job that sends a job");
                 }

@@ -154,7 +154,7 @@ impl Run {
         };
         let write = Write {
             records: vec![("q", record)],
-            ack: None,
+            ..Write::default()
         };
         self.complete(&Call::Send(write), at);
     }

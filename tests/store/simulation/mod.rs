@@ -21,6 +21,7 @@ mod space;
 mod suspects;
 mod syncs;
 mod timers;
+mod unique;
 mod world;
 
 use std::cell::RefCell;
@@ -459,6 +460,9 @@ fn every_rule_of_the_store_holds() {
         "skip before jobs that have run",
         "expiry",
         "job that sends a job",
+        "absorbed send",
+        "absorbed send of a transaction",
+        "stored unique send",
         "record removed from the queue",
         "power cut in a long wait",
         "power cut in a shared sync",

@@ -108,6 +108,8 @@ pub(super) enum Ack {
 pub(super) struct Write {
     pub(super) records: Vec<(Name, Rec)>,
     pub(super) ack: Option<Ack>,
+    /// Whether its one record for the queue is a unique send.
+    pub(super) is_unique: bool,
 }
 
 #[derive(Clone, Debug, Default)]

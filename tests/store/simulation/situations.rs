@@ -30,7 +30,13 @@ impl Run {
         let bytes = Some(bytes);
         let records = ids.map(|id| ("q", Rec { id, key, bytes })).collect();
         let before = self.world.model.jobs.len();
-        self.complete(&Call::Send(Write { records, ack: None }), at);
+        self.complete(
+            &Call::Send(Write {
+                records,
+                ..Write::default()
+            }),
+            at,
+        );
         self.world.tick();
         self.world.model.jobs.len() > before
     }

@@ -66,6 +66,7 @@ impl Run {
                     write: Write {
                         records: records.into(),
                         ack: Some(ack),
+                        is_unique: false,
                     },
                     token: job.token,
                 });

@@ -355,7 +355,7 @@ impl World {
         }
         for (write, stored) in pending.iter().zip(stored) {
             assert!(
-                stored == 0 || stored == write.records.len(),
+                stored == 0 || stored + usize::from(write.is_unique) >= write.records.len(),
                 "{stored} records of {write:?} are stored"
             );
             if let Some(ack) = write.ack.filter(|_| stored > 0) {

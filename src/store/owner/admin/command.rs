@@ -177,7 +177,7 @@ fn append(
         unkeyed: log.partition().partition,
         batches: vec![Arc::clone(log)],
     };
-    let witness = receipt.map(|writer| receipts::witness(writer, vec![send]));
+    let witness = receipt.map(|writer| receipts::witness(writer, vec![send], Vec::new()));
     let options = AppendOptions {
         durability: WriteDurability::Synced,
         ..AppendOptions::default()

@@ -20,6 +20,8 @@ pub(crate) struct Assignment {
     committed: Vec<Offset>,
     /// For each partition, the offset below which an operator has skipped records.
     skipped_below: Vec<Offset>,
+    /// For each partition, the offset below which the active member may have received records. `None` until it has fetched from this owner.
+    delivered_below: Option<Vec<Offset>>,
 }
 
 impl Assignment {
@@ -40,6 +42,7 @@ impl Assignment {
                 .map(|(noted, log)| noted.position.unwrap_or(log.start_offset()))
                 .collect(),
             skipped_below: vec![Offset::ZERO; logs.len()],
+            delivered_below: None,
         }
     }
 
@@ -65,6 +68,7 @@ impl Assignment {
             group.store(log, None, &[(ACTIVE, active.map(Active::write))])?;
         }
         self.active = active;
+        self.delivered_below = Some(self.committed.clone());
         Ok(())
     }
 
@@ -92,7 +96,34 @@ impl Assignment {
                 place.missed = 0;
             }
         }
+        self.note_delivered(progress);
         Ok(true)
+    }
+
+    /// Must precede each reply that gives records to the active member. `progress` is its read position after them.
+    pub(crate) fn note_delivered(&mut self, progress: &Progress) {
+        if self.active.map(|active| active.epoch) != Some(progress.epoch) {
+            return;
+        }
+        let delivered = (self.delivered_below).get_or_insert_with(|| self.committed.clone());
+        for place in &progress.places {
+            if let Some(below) = delivered.get_mut(place.log_index as usize) {
+                *below = place.offset.max(*below);
+            }
+        }
+    }
+
+    /// Whether a record is sure to be delivered from now on. The successor of a member that has gone gets all uncommitted records.
+    pub(super) fn will_deliver(
+        &self,
+        log_index: usize,
+        offset: Offset,
+        is_alive: impl FnOnce(MemberId) -> bool,
+    ) -> bool {
+        let is_undelivered =
+            (self.delivered_below.as_ref()).is_some_and(|below| offset >= below[log_index]);
+        offset >= self.committed[log_index]
+            && (is_undelivered || !self.member().is_some_and(is_alive))
     }
 
     /// Starts a new epoch, if `member` is still active in `epoch`. The caller has found that records which the member has read were lost,

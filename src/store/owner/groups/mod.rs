@@ -9,12 +9,13 @@
 mod assignment;
 mod group;
 mod locked;
+mod starts;
 mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
@@ -29,6 +30,7 @@ use crate::store::protocol::Reader;
 pub(crate) use assignment::Assignment;
 pub(crate) use group::{Group, Mode, not_held};
 pub(crate) use locked::LockedGroup;
+pub(crate) use starts::{StartsBlocked, block_starts, starting};
 use transactions::TransactionQueue;
 pub(crate) use transactions::{only_worker, store_together};
 
@@ -42,7 +44,11 @@ pub(crate) struct Groups {
 
 /// The slots of one topic, by the names of their groups. The topic keeps them.
 #[derive(Default)]
-struct Slots(Mutex<BTreeMap<String, Arc<GroupSlot>>>);
+struct Slots {
+    by_name: Mutex<BTreeMap<String, Arc<GroupSlot>>>,
+    /// See [`starts`].
+    starts: RwLock<()>,
+}
 
 #[derive(Default)]
 pub(crate) struct GroupSlot {
@@ -80,7 +86,7 @@ impl Groups {
 
     /// The group of this name, which need not exist.
     pub(crate) fn named<'a>(&'a self, topic: &'a Topic, name: &'a str) -> GroupHandle<'a> {
-        let mut slots = topic.groups::<Slots>().0.lock();
+        let mut slots = topic.groups::<Slots>().by_name.lock();
         let slot = slots.get(name).cloned().unwrap_or_else(|| {
             // Empty slots that nobody uses are dropped here, so that short-lived groups leave nothing behind.
             slots.retain(|_, slot| {
@@ -145,7 +151,8 @@ impl Groups {
 
 /// The slots of a topic, which include all its groups that are in memory.
 pub(crate) fn slots_of(topic: &Topic) -> Vec<Arc<GroupSlot>> {
-    topic.groups::<Slots>().0.lock().values().cloned().collect()
+    let slots = topic.groups::<Slots>().by_name.lock();
+    slots.values().cloned().collect()
 }
 
 /// The name of a subscription's group. Fails if the subscription has no group, or is no longer open in its session.

@@ -263,6 +263,7 @@ mod tests {
         };
         Write {
             timers: Vec::new(),
+            uniques: Vec::new(),
             sends: vec![("t".into(), vec![Message::new(key, "v")])],
             conditions: vec![condition],
             acks: Vec::new(),

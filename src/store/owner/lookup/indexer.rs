@@ -1,6 +1,6 @@
 //! The thread that keeps the key indexes up to date, so that neither writes nor lookups wait for that.
 //!
-//! A table or a history has an index, in files beside its segments. A send does not update it, and a lookup reads the records that the
+//! A table, a history or a queue with unique sends has an index, in files beside its segments. A send does not update it, and a lookup reads the records that the
 //! files lack. This thread writes files for those, which keeps that read short. A `Scope` says how much it does: all that is due
 //! (`All`), only the new records (`Backlog`), or what a close should leave behind (`Closing`).
 //!
@@ -43,7 +43,7 @@ impl Indexer {
     fn key_indexes(&self) -> Vec<Arc<KeyIndex>> {
         let topics = self.catalog.loaded();
         let own = topics.iter().filter(|topic| !is_internal(topic.name()));
-        own.filter_map(|topic| topic.keys_if_any().cloned())
+        own.filter_map(|topic| topic.existing_key_index().cloned())
             .collect()
     }
 

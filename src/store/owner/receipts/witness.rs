@@ -27,17 +27,24 @@ pub(crate) struct PlannedSend {
     pub(crate) batches: Vec<Arc<Log>>,
 }
 
-/// The witness of a write whose first batches are those of `sends`, in their order.
-pub(crate) fn witness(writer: &Arc<ReceiptWriter>, sends: Vec<PlannedSend>) -> Arc<dyn Witness> {
+/// The witness of a write whose first batches are those of `sends`, in their order. `absorbed` has the indexes of the records that it
+/// drops.
+pub(crate) fn witness(
+    writer: &Arc<ReceiptWriter>,
+    sends: Vec<PlannedSend>,
+    absorbed: Vec<usize>,
+) -> Arc<dyn Witness> {
     Arc::new(WriteWitness {
         writer: Arc::clone(writer),
         sends,
+        absorbed,
     })
 }
 
 struct WriteWitness {
     writer: Arc<ReceiptWriter>,
     sends: Vec<PlannedSend>,
+    absorbed: Vec<usize>,
 }
 
 impl Witness for WriteWitness {
@@ -45,7 +52,12 @@ impl Witness for WriteWitness {
         self.writer.record(|| {
             let mut offsets = batches.iter();
             let sends = self.sends.iter().map(|send| send.describe(&mut offsets));
-            sends.collect::<Result<_>>().map(Intent::Write)
+            let (sends, absorbed) = (sends.collect::<Result<_>>()?, self.absorbed.clone());
+            Ok(if absorbed.is_empty() {
+                Intent::Write(sends)
+            } else {
+                Intent::WriteExcept { sends, absorbed }
+            })
         })
     }
 

@@ -148,6 +148,15 @@ impl<'w> Target<'w> {
         })
     }
 
+    /// Drops the records with these indexes in the write.
+    pub(crate) fn omit(&mut self, indexes: &BTreeSet<usize>) {
+        for chunk in &mut self.chunks {
+            let omitted = (chunk.records).extract_if(.., |(index, _)| indexes.contains(index));
+            chunk.bytes -= omitted.map(|(_, record)| record.bytes()).sum::<usize>();
+        }
+        self.chunks.retain(|chunk| !chunk.records.is_empty());
+    }
+
     /// Describes the batches for the write's *receipt*, the record by which a repeated call finds out whether it was stored already.
     pub(crate) fn plan(&self) -> PlannedSend {
         let logs = self.topic.logs();

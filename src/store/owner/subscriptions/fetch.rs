@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use super::Subscriptions;
 use crate::error::{Error, ErrorKind, Result};
+use crate::store::owner::groups::{self, Group, GroupHandle};
 use crate::store::owner::queue::Requeued;
 use crate::store::owner::read::{Bounds, MaxAge, OnCorruption, visible_end};
 use crate::store::owner::sessions::Session;
@@ -49,22 +50,14 @@ impl Subscriptions {
         // A fetch has a single view, which covers all partitions.
         let view = call.view(0);
         let mut has_moved = rewind_replaced(&topic, view, &mut progress)?;
-        if reader.group.is_some() {
-            let handle = self.groups.of_member(session, &topic, reader)?;
-            let mut locked = handle.lock();
-            let group = locked.enter(session, reader)?;
-            // One member of a group at a time receives its records. The others wait until that one has gone.
-            let mut is_active = false;
-            if let Some(assignment) = group.assignment() {
-                if has_moved {
-                    // Acknowledging a replaced record would skip the new one, so the member restarts at the committed offsets.
-                    assignment.restart(handle.stored(), reader.id, progress.epoch)?;
-                }
-                is_active = assignment.claim(handle.stored(), reader.id, &mut progress)?;
-            }
-            if !is_active || group.is_paused() {
-                return self.wait(&topic, session, version);
-            }
+        let handle = (reader.group.as_ref())
+            .map(|_| self.groups.of_member(session, &topic, reader))
+            .transpose()?;
+        let _starting = handle.as_ref().map(|_| groups::starting(&topic));
+        if let Some(handle) = &handle
+            && !may_receive(handle, session, reader, &mut progress, has_moved)?
+        {
+            return self.wait(&topic, session, version);
         }
         let mut records = Vec::new();
         let mut bytes = 0;
@@ -120,6 +113,11 @@ impl Subscriptions {
                 break;
             }
         }
+        if let Some(handle) = handle.as_ref().filter(|_| !records.is_empty())
+            && let Some(assignment) = handle.lock().in_memory().and_then(Group::assignment)
+        {
+            assignment.note_delivered(&progress);
+        }
         // The next fetch starts with the partitions that this one has not reached.
         progress.places.rotate_left(visited);
         let is_at_end = progress.places.iter().all(|at| at.offset >= at.end);
@@ -150,6 +148,27 @@ impl Subscriptions {
             None => self.wait(&topic, session, version),
         }
     }
+}
+
+/// Whether a member gets records now. One member of a group at a time does, and the others wait until that one has gone.
+fn may_receive(
+    handle: &GroupHandle<'_>,
+    session: &Session,
+    reader: &Reader,
+    progress: &mut Progress,
+    has_rewound: bool,
+) -> Result<bool> {
+    let mut locked = handle.lock();
+    let group = locked.enter(session, reader)?;
+    let Some(assignment) = group.assignment() else {
+        return Ok(false);
+    };
+    if has_rewound {
+        // Acknowledging a replaced record would skip the new one, so the member restarts at the committed offsets.
+        assignment.restart(handle.stored(), reader.id, progress.epoch)?;
+    }
+    let is_active = assignment.claim(handle.stored(), reader.id, progress)?;
+    Ok(is_active && !group.is_paused())
 }
 
 /// Moves the places back that are beyond records which were replaced since they were read. Returns whether there were any.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
-use super::claims::Claim;
+use super::due::TimerHash;
 use super::index::TimerReader;
 use super::largest::hold_for;
 use super::pending::{PendingTimer, timer_record};
@@ -15,9 +15,11 @@ use crate::config::{ConfigSet, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::timer::{self, TOPIC};
 use crate::io::Hold;
+use crate::store::owner::claims::Claim;
 use crate::store::owner::sends::check_sendable;
 use crate::store::owner::space::{BATCH_OVERHEAD, Effect, added_bytes};
 use crate::store::owner::topics::{ANY_RECORD_BYTES, Topic, ensure_own_topic};
+use crate::store::owner::unique::check_unique;
 use crate::store::protocol::{TimerAction, TimerChange, random_id};
 use crate::store::{Message, When};
 
@@ -31,7 +33,7 @@ pub(crate) struct Prepared<'a> {
     timers: &'a Timers,
     /// The space to fire these timers, if one is larger than all that are pending. The write must fit beside it.
     firing: Option<Hold>,
-    _claim: Claim<'a>,
+    _claim: Claim<'a, TimerHash>,
 }
 
 impl Prepared<'_> {
@@ -131,17 +133,17 @@ fn record_for(
     // A program sets its schedules at each start. That must not move their next time, or frequent restarts would skip them all.
     let continues = when.is_schedule() && matches!(change.action, TimerAction::Set(..));
     let (calendar, now) = (&timer_log.timers.calendar, timer_log.now());
-    match earlier.filter(|earlier| continues && earlier.when == *when) {
-        Some(earlier) if earlier.record == *record => Ok(None),
-        Some(mut earlier) => {
-            earlier.record = record.clone();
-            earlier.stored_again(calendar, now).map(Some)
-        }
-        None => {
-            let due_ms = calendar.first(when, now.wall_ms)?;
-            Ok(Some(timer_record(key, when, due_ms, None, record)))
-        }
+    let Some(mut earlier) = earlier.filter(|earlier| continues && earlier.when == *when) else {
+        let due_ms = calendar.first(when, now.wall_ms)?;
+        return Ok(Some(timer_record(key, when, due_ms, None, record)));
+    };
+    let mut send = record.clone();
+    let is_unique = timer::take_unique(&mut send.headers);
+    if (&earlier.record, earlier.is_unique) == (&send, is_unique) {
+        return Ok(None);
     }
+    (earlier.record, earlier.is_unique) = (send, is_unique);
+    earlier.stored_again(calendar, now).map(Some)
 }
 
 /// Fails if the transaction was told whether this id is pending, and that answer is no longer true.
@@ -192,7 +194,11 @@ fn check_send(timers: &Timers, change: &TimerChange, when: &When, record: &Messa
         );
         return Err(Error::new(ErrorKind::MessageTooLarge, text));
     }
-    check_sendable(timers.catalog.topic(&change.topic)?, record)
+    let topic = timers.catalog.topic(&change.topic)?;
+    if timer::is_unique(&record.headers) {
+        check_unique(&topic, record)?;
+    }
+    check_sendable(topic, record)
 }
 
 /// 124 random bits, 62 from each half.

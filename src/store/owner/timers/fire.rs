@@ -7,7 +7,6 @@
 //! *backs off*, and a timer is *postponed* in memory while the others pass it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::due::DueEntry;
@@ -16,7 +15,6 @@ use super::pending::PendingTimer;
 use super::{TimerLog, Timers};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Stopwatch;
-use crate::store::Message;
 use crate::store::owner::clock::Now;
 use crate::store::owner::space::WriteKind;
 use crate::types::to_usize;
@@ -103,7 +101,7 @@ impl TimerLog<'_> {
         let claim = timers.claims.any(due.iter().map(|timer| timer.hash));
         let was_empty = due.is_empty();
         // A timer that a running write has claimed is left for later. The end of that claim wakes the thread.
-        retain_first(&mut due, |timer| claim.has(timer.hash));
+        retain_first(&mut due, |timer| claim.has(&timer.hash));
         if due.is_empty() && !was_empty {
             return Ok(wait);
         }
@@ -230,10 +228,10 @@ impl TimerLog<'_> {
         let mut changes = Vec::new();
         let mut continuing = BTreeSet::new();
         for own in timers.chunk_by(|a, b| a.topic == b.topic) {
-            let mut records: Vec<&Message> = Vec::new();
+            let mut due = Vec::new();
             for timer in own {
                 if timer.timing.fires_ms(now) <= now.wall_ms {
-                    records.push(&timer.record);
+                    due.push(*timer);
                     changes.push(if timer.when.is_schedule() {
                         timer.after_firing(calendar, now)?
                     } else {
@@ -248,14 +246,13 @@ impl TimerLog<'_> {
                     self.timers.index.lock().move_to(timer, at_ms);
                 }
             }
-            sends.push((self.timers.catalog.topic(&own[0].topic)?, records));
+            sends.push((self.timers.catalog.topic(&own[0].topic)?, due));
         }
-        sends.push((Arc::clone(&self.topic), changes.iter().collect()));
         if continuing.is_empty() {
-            return self.timers.sends.store_own(&sends, kind);
+            return self.store_sends(&sends, &changes, kind);
         }
         self.timers.index.lock().continuing = continuing;
-        let stored = self.timers.sends.store_own(&sends, kind);
+        let stored = self.store_sends(&sends, &changes, kind);
         // The index must see these records while their timers are claimed. After a failure their delays only start again.
         drop(self.index());
         self.timers.index.lock().continuing.clear();

@@ -208,13 +208,16 @@ impl<'b> TimerReader<'b> {
         let seen = seen.unwrap_or_else(|| self.timer_log.now().first_seen());
         let precedes_jump = record.offset < index.before_jump;
         drop(index);
+        let mut send = Message::copy_of(timer.key, timer.value, record.headers, None);
+        let is_unique = timer::take_unique(&mut send.headers);
         Ok(Some(PendingTimer {
             topic: topic.to_owned(),
             id: id.to_owned(),
             hash,
             entry,
             timing: Timing::new(&timer, record.timestamp.0, seen, precedes_jump),
-            record: Message::copy_of(timer.key, timer.value, record.headers, None),
+            record: send,
+            is_unique,
             when: timer.when,
         }))
     }

@@ -129,10 +129,8 @@ impl TimerLog<'_> {
             .iter()
             .filter(|timer| target.is_none() || !timer.when.is_schedule());
         let tombstones: Vec<_> = ended.map(PendingTimer::tombstone).collect();
-        let records = || timers.iter().map(|timer| &timer.record).collect();
-        let mut sends = Vec::from_iter(target.map(|target| (Arc::clone(target), records())));
-        sends.push((Arc::clone(&self.topic), tombstones.iter().collect()));
-        match self.timers.sends.store_own(&sends, kind) {
+        let due = target.map(|target| (Arc::clone(target), timers.iter().collect()));
+        match self.store_sends(due.as_slice(), &tombstones, kind) {
             Err(error) if self.may_fit_in_halves(timers.len(), kind, &error) => {
                 let (earlier, later) = timers.split_at(timers.len() / 2);
                 self.end(earlier, target, kind, count)?;

@@ -12,14 +12,12 @@
 //! |---|---|
 //! | `pending`, `timing` | A timer's record, and when it is due |
 //! | `index`, `due` | The index, and how it follows the log |
-//! | `claims` | The locks on ids |
 //! | `largest` | The space that is kept to fire them |
 //! | `change` | Setting and cancelling, in a transaction |
-//! | `fire`, `thread` | Making the sends that are due |
+//! | `fire`, `thread`, `send` | Making the sends that are due |
 //! | `manage`, `erase` | Listing, sending early and discarding, for an operator |
 
 mod change;
-mod claims;
 mod due;
 mod erase;
 mod fire;
@@ -27,6 +25,7 @@ mod index;
 mod largest;
 mod manage;
 mod pending;
+mod send;
 mod thread;
 mod timing;
 
@@ -40,13 +39,14 @@ use crate::error::Result;
 use crate::format::timer::TOPIC;
 use crate::format::uuid::Uuid;
 use crate::store::calendar::Calendar;
+use crate::store::owner::claims::Claims;
 use crate::store::owner::clock::Now;
 use crate::store::owner::context::Context;
 use crate::store::owner::sends::Sends;
 use crate::store::owner::topics::{Catalog, Topic};
+use crate::store::owner::unique::Uniques;
 use crate::store::owner::upkeep::Upkeep;
 
-use claims::Claims;
 use due::TimerHash;
 pub(crate) use erase::erase_timers;
 use fire::Backoffs;
@@ -67,10 +67,11 @@ pub(crate) struct Timers {
     upkeep: Arc<Upkeep>,
     catalog: Arc<Catalog>,
     sends: Arc<Sends>,
+    uniques: Arc<Uniques>,
     /// It has a random key, so that nobody can choose ids that collide.
     hasher: SipHasher13,
     calendar: Calendar,
-    claims: Claims,
+    claims: Claims<TimerHash>,
     index: Mutex<Index>,
     /// A leaf lock.
     held_firing: Mutex<HeldFiring>,
@@ -88,6 +89,7 @@ impl Timers {
         upkeep: &Arc<Upkeep>,
         catalog: &Arc<Catalog>,
         sends: &Arc<Sends>,
+        uniques: &Arc<Uniques>,
     ) -> Result<Self> {
         // A topic that has failed to load counts too, so that its error is reported.
         let logs = catalog.logs_of(TOPIC);
@@ -108,6 +110,7 @@ impl Timers {
             upkeep: Arc::clone(upkeep),
             catalog: Arc::clone(catalog),
             sends: Arc::clone(sends),
+            uniques: Arc::clone(uniques),
             hasher: SipHasher13::new_with_key(&Uuid::random()?.0),
             calendar: Calendar::default(),
             claims: Claims::default(),

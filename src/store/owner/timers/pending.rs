@@ -18,6 +18,7 @@ pub(super) struct PendingTimer {
     pub(super) timing: Timing,
     /// What it sends to `topic`.
     pub(super) record: Message,
+    pub(super) is_unique: bool,
 }
 
 impl PendingTimer {
@@ -29,7 +30,9 @@ impl PendingTimer {
     /// The record that stores it with these times.
     pub(super) fn with_times(&self, due_ms: i64, provisional: Option<Provisional>) -> Message {
         let key = timer::write_key(&self.topic, &self.id);
-        timer_record(key, &self.when, due_ms, provisional, &self.record)
+        let mut record = timer_record(key, &self.when, due_ms, provisional, &self.record);
+        timer::set_unique(&mut record.headers, self.is_unique);
+        record
     }
 
     /// The record that stores it with the same due time, and with a provisional time if the clock needs one.

@@ -28,8 +28,9 @@ pub(crate) struct Topic {
     instance: u64,
     signal: Arc<Signal>,
     quota: Quota,
-    /// The index for lookups by key. A queue or a ring has none.
-    keys: Option<Arc<KeyIndex>>,
+    /// The index for lookups by key. A queue has one only if it takes unique sends, and a ring has none.
+    keys: OnceLock<Arc<KeyIndex>>,
+    index_tail_bytes: u64,
     unkeyed_sends: AtomicUsize,
     /// For each log, the offset after the last send that has returned without a sync.
     deferred_ends: Vec<AtomicI64>,
@@ -50,18 +51,23 @@ fn has_keys(kind: Option<TopicKind>) -> bool {
 impl Topic {
     /// The `logs` are sorted by partition, and there is at least one.
     pub(super) fn new(name: &str, logs: Vec<Arc<Log>>, index_tail_bytes: u64) -> Result<Self> {
-        Ok(Self {
+        let topic = Self {
             name: name.to_owned(),
             instance: log_id(&logs[0])? ^ logs.len() as u64,
             deferred_ends: logs.iter().map(|_| AtomicI64::new(0)).collect(),
-            keys: has_keys(logs[0].config().kind())
-                .then(|| Arc::new(KeyIndex::new(&logs, index_tail_bytes, 0))),
+            keys: OnceLock::new(),
+            index_tail_bytes,
             logs,
             signal: Signal::new(name),
             quota: Quota::default(),
             unkeyed_sends: AtomicUsize::new(0),
             groups: OnceLock::new(),
-        })
+        };
+        // The files of an index must lose the keys of removed records, whether it is still searched or not.
+        if has_keys(topic.kind()) || topic.logs.iter().any(|log| log.key_files().is_present()) {
+            topic.key_index();
+        }
+        Ok(topic)
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -149,8 +155,18 @@ impl Topic {
 
     /// Its key index, unless it is a queue or a ring.
     pub(crate) fn keys_if_any(&self) -> Option<&Arc<KeyIndex>> {
-        // It may have been declared as one of those after it was loaded.
-        self.keys.as_ref().filter(|_| has_keys(self.kind()))
+        has_keys(self.kind()).then(|| self.key_index())
+    }
+
+    /// Its key index, whatever its kind. The first call creates it.
+    pub(crate) fn key_index(&self) -> &Arc<KeyIndex> {
+        let create = || Arc::new(KeyIndex::new(&self.logs, self.index_tail_bytes, 0));
+        self.keys.get_or_init(create)
+    }
+
+    /// The key index that needs upkeep, if it has one.
+    pub(crate) fn existing_key_index(&self) -> Option<&Arc<KeyIndex>> {
+        self.keys.get()
     }
 
     pub(crate) fn keys(&self) -> Result<&Arc<KeyIndex>> {

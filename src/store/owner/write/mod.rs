@@ -8,6 +8,7 @@
 mod effect;
 mod full;
 mod plan;
+mod unique;
 
 use std::sync::Arc;
 
@@ -21,6 +22,7 @@ use crate::store::owner::sends::{Sends, Target, check_not_own, durability_of};
 use crate::store::owner::sessions::Session;
 use crate::store::owner::timers::Timers;
 use crate::store::owner::topics::Catalog;
+use crate::store::owner::unique::Uniques;
 use crate::store::owner::upkeep::Upkeep;
 use crate::store::protocol::{Call, Reply, Write};
 
@@ -34,10 +36,15 @@ pub(crate) struct Writes {
     groups: Arc<Groups>,
     contention: Arc<Contention>,
     sends: Arc<Sends>,
+    uniques: Arc<Uniques>,
     timers: Arc<Timers>,
 }
 
 impl Writes {
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "it is given each part that it calls"
+    )]
     pub(crate) fn new(
         context: &Arc<Context>,
         upkeep: &Arc<Upkeep>,
@@ -45,6 +52,7 @@ impl Writes {
         groups: &Arc<Groups>,
         contention: &Arc<Contention>,
         sends: &Arc<Sends>,
+        uniques: &Arc<Uniques>,
         timers: &Arc<Timers>,
     ) -> Self {
         Self {
@@ -54,6 +62,7 @@ impl Writes {
             groups: Arc::clone(groups),
             contention: Arc::clone(contention),
             sends: Arc::clone(sends),
+            uniques: Arc::clone(uniques),
             timers: Arc::clone(timers),
         }
     }
@@ -105,6 +114,20 @@ impl Writes {
             targets.push(Target::new(topic, (count..).zip(records), durability)?);
             count += records.len();
         }
+        let (topics, decision): (Vec<_>, _);
+        let mut absorbed = Vec::new();
+        if !write.uniques.is_empty() {
+            topics = targets.iter().map(|one| Arc::clone(&one.topic)).collect();
+            // It holds until the write has ended.
+            decision = self.decide_uniques(write, &topics, durability)?;
+            if unique::is_one_record(write) && !decision.absorbed.is_empty() {
+                return unique::absorbed_reply(&topics[0], &decision, call);
+            }
+            for target in &mut targets {
+                target.omit(&decision.absorbed);
+            }
+            absorbed.extend(&decision.absorbed);
+        }
         if let Some(timers) = timers.as_ref().filter(|timers| !timers.records.is_empty()) {
             let records = (count..).zip(&timers.records);
             targets.push(Target::new(
@@ -120,7 +143,7 @@ impl Writes {
             call,
             durability,
             witness: receipt.map(|writer| {
-                receipts::witness(writer, targets.iter().map(Target::plan).collect())
+                receipts::witness(writer, targets.iter().map(Target::plan).collect(), absorbed)
             }),
             targets,
             timers: timers

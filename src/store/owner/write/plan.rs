@@ -330,11 +330,7 @@ impl Plan<'_> {
             .iter()
             .map(|(_, records)| records.len())
             .sum();
-        let unknown = Position {
-            partition: 0,
-            offset: Offset::NONE,
-        };
-        let mut positions = vec![unknown; count];
+        let mut positions = vec![Position::NONE; count];
         for (item, (log, chunk)) in chunks_of(&self.targets).enumerate() {
             let first = first_offset(item);
             // The records of timers come last, and have no positions.

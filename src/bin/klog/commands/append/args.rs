@@ -8,6 +8,7 @@ const MANUAL: &str = "\
 Examples:
   printf 'order-7 paid\\n' | klog append data orders-0 --create --template '%k %v'
   printf 'user-7 gold\\n' | klog append data tiers --create --partitions 3 --template '%k %v'
+  printf 'user-7 reindex\n' | klog append data jobs --unique --template '%k %v'
   klog append data lines-0 --create --template %V < server.properties
   klog cat a orders-0 --format json | klog append b orders-0 --create --format json
   klog cat a orders-0 --format raw | klog append b orders-0 --create --format raw";
@@ -34,6 +35,9 @@ pub(crate) struct AppendArgs {
     /// Keep the offsets in the input, as a follower does; raw batches always keep theirs.
     #[arg(long)]
     pub(super) keep_offsets: bool,
+    /// In a store's queue, drop each record whose key has a job that is still to start.
+    #[arg(long, conflicts_with_all = ["create", "keep_offsets", "codec", "batch_bytes"])]
+    pub(super) unique: bool,
     /// Compress with this codec [default: the codec in the input, or the topic's compression.type].
     #[arg(long, value_name = "CODEC")]
     pub(super) codec: Option<CodecName>,

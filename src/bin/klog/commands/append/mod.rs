@@ -51,6 +51,11 @@ fn append(args: &AppendArgs) -> Exit {
         || !(config.pairs.is_empty() && config.properties.is_empty());
     let done = match store::dir_of(&dirs) {
         Some(dir) if !needs_logs => through_store(dir, args, &targets.partitions, &format)?,
+        _ if args.unique => {
+            let text =
+                "--unique needs the directory of one store, and no --format raw or configuration";
+            return Err(Failure::Usage(Error::invalid_argument(text)));
+        }
         _ => {
             store::lock(&dirs).map_err(|e| e.context("append with --keep-offsets, --format raw, a configuration or several directories"))?;
             to_logs(args, &targets, format)?
@@ -63,7 +68,12 @@ fn append(args: &AppendArgs) -> Exit {
         } else {
             String::new()
         };
-        writeln!(out, "{prefix}{}", done.line()).map_err(|e| output_error(&e))?;
+        let suffix = if args.unique {
+            format!(" dropped={}", done.dropped)
+        } else {
+            String::new()
+        };
+        writeln!(out, "{prefix}{}{suffix}", done.line()).map_err(|e| output_error(&e))?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -110,6 +120,7 @@ fn to_store(
         }
         writers.push(Writer::new(
             Sink::Store(StorePartition {
+                store: store.clone(),
                 topic: topic.clone(),
                 number,
                 declared,

@@ -10,7 +10,7 @@ use klog::format::codec::Codec;
 use klog::io::{Clock, SystemClock};
 use klog::log::{AppendOptions, AppendResult, Log, Origin};
 use klog::manager::{Manager, Pass};
-use klog::store::{Topic, admin};
+use klog::store::{Message, Store, Topic, admin};
 use klog::types::{LeaderEpoch, Offset, TimestampMs};
 
 use super::args::AppendArgs;
@@ -83,6 +83,8 @@ impl<'a> Upkeep<'a> {
 pub(super) struct Done {
     pub(super) records: u64,
     batches: u64,
+    /// The unique sends that were not stored.
+    pub(super) dropped: u64,
     /// The line of the last record.
     pub(super) last_line: u64,
     range: Option<(Offset, Offset)>,
@@ -118,10 +120,26 @@ pub(super) enum Sink<'a> {
 
 /// A partition that is reached through a store.
 pub(super) struct StorePartition {
+    pub(super) store: Store,
     pub(super) topic: Topic,
     pub(super) number: i32,
     /// The partition count that the application has declared.
     pub(super) declared: Option<u32>,
+}
+
+impl StorePartition {
+    /// Returns the offset of the record, unless it is dropped.
+    fn send_unique(&self, record: &Incoming) -> Result<Option<Offset>> {
+        let mut job = Message::default();
+        (job.key, job.value) = (record.key.clone(), record.value.clone());
+        (job.headers, job.timestamp) = (record.headers.clone(), record.timestamp);
+        // Like the command's other appends, it does not wait for space.
+        let positions = (self.store).update_with_positions(&klog::Patience::NONE, |tx| {
+            tx.send_unique(&self.topic, job.clone())
+        })?;
+        let offset = positions.first().map(|position| position.offset);
+        Ok(offset.filter(|offset| *offset != Offset::NONE))
+    }
 }
 
 impl Sink<'_> {
@@ -212,6 +230,18 @@ impl<'a> Writer<'a> {
         };
         let timestamp = TimestampMs(record.timestamp.unwrap_or_else(|| SystemClock.now().0));
         values::warn_if_seconds(timestamp.0);
+        if let (true, Sink::Store(partition)) = (self.args.unique, &self.sink) {
+            let checked = (record.key.as_deref()).map_or(Ok(()), |key| self.sink.check_key(key));
+            match checked
+                .and_then(|()| partition.send_unique(record))
+                .map_err(at_line)?
+            {
+                Some(offset) => self.stored(1, offset, offset),
+                None => self.done.dropped += 1,
+            }
+            self.done.last_line = line;
+            return Ok(false);
+        }
         let wanted = Batch {
             base_offset: offset,
             codec: self.args.codec.map(Into::into).or(record.codec),

@@ -1,0 +1,182 @@
+//! Decides which unique sends are *absorbed*: not stored, because a job of their key is still to start in every group.
+//!
+//! The guarantee is that a job of the key starts after the write. Storing the send always keeps it, so each doubt and each failure
+//! to find out counts as "not absorbed". Only the key's latest record is considered, because the jobs of a key start in order.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+
+use crate::config::TopicKind;
+use crate::error::{Error, ErrorKind, Result};
+use crate::log::WriteDurability;
+use crate::store::Message;
+use crate::store::owner::claims::{Claim, Claims};
+use crate::store::owner::groups::{self, Groups, StartsBlocked};
+use crate::store::owner::read::MaxAge;
+use crate::store::owner::topics::{Catalog, Topic, dead_letter_origin};
+use crate::types::Offset;
+
+pub(crate) struct Uniques {
+    catalog: Arc<Catalog>,
+    groups: Arc<Groups>,
+    hasher: RandomState,
+    /// Locks on the hashes of topics and keys. Of two concurrent sends of a key, the second thus finds the job of the first.
+    claims: Claims<u64>,
+}
+
+/// One record of a write.
+pub(crate) struct Outgoing<'a> {
+    pub(crate) topic: &'a Topic,
+    pub(crate) record: &'a Message,
+    pub(crate) is_unique: bool,
+}
+
+/// The record of a job that absorbs a send.
+#[derive(Clone, Copy)]
+pub(crate) struct Absorber {
+    pub(crate) log_index: usize,
+    pub(crate) offset: Offset,
+}
+
+/// It must be kept until the write has ended.
+pub(crate) struct Decision<'a> {
+    /// The indexes of the records to omit.
+    pub(crate) absorbed: BTreeSet<usize>,
+    /// The stored jobs that absorb them. A record of the same write can absorb one too.
+    pub(crate) absorbers: Vec<Absorber>,
+    _blocked: Vec<StartsBlocked<'a>>,
+    _claim: Claim<'a, u64>,
+}
+
+/// Fails unless `record` can be a unique send to the topic.
+pub(crate) fn check_unique(topic: &Topic, record: &Message) -> Result<()> {
+    let name = topic.name();
+    if let Some(kind) = topic.kind().filter(|kind| *kind != TopicKind::Queue) {
+        return Err(Error::invalid_argument(format!(
+            "topic {name} is a {kind}, and only a queue takes unique sends; use a plain send"
+        )));
+    }
+    if record.key.is_none() {
+        let text = format!("a unique send to topic {name} has no key; give it one");
+        return Err(Error::new(ErrorKind::InvalidArgument, text));
+    }
+    Ok(())
+}
+
+/// Whether the topic's jobs are sure to start. A job under `max_age` may expire first, and a dead letter waits for an operator.
+fn can_absorb(topic: &Topic) -> bool {
+    topic.kind() == Some(TopicKind::Queue)
+        && MaxAge::length_ms(topic.first_log()).is_none()
+        && dead_letter_origin(topic.name()).is_none()
+}
+
+impl Uniques {
+    pub(crate) fn new(catalog: &Arc<Catalog>, groups: &Arc<Groups>) -> Self {
+        Self {
+            catalog: Arc::clone(catalog),
+            groups: Arc::clone(groups),
+            hasher: RandomState::new(),
+            claims: Claims::default(),
+        }
+    }
+
+    /// Decides for the `records` of one write, in their order. The caller holds no group's lock.
+    ///
+    /// `stores_data` says that the write also stores something that the jobs must see. No job then starts in a topic that absorbs a send,
+    /// until the decision is dropped.
+    pub(crate) fn decide<'a>(
+        &'a self,
+        records: &[Outgoing<'a>],
+        durability: WriteDurability,
+        stores_data: bool,
+    ) -> Decision<'a> {
+        let mut absorbed = BTreeSet::new();
+        let mut sent = BTreeSet::new();
+        // By the name of their topic, which is the order of the locks.
+        let mut undecided = BTreeMap::<&str, Vec<(usize, &[u8])>>::new();
+        let mut hashes = BTreeSet::new();
+        for (index, one) in records.iter().enumerate() {
+            let Some(key) = one.record.key.as_deref() else {
+                continue;
+            };
+            let name = one.topic.name();
+            let is_first = sent.insert((name, key));
+            if !one.is_unique || !can_absorb(one.topic) {
+                continue;
+            }
+            if is_first {
+                undecided.entry(name).or_default().push((index, key));
+                hashes.insert(self.hasher.hash_one((name, key)));
+            } else {
+                absorbed.insert(index);
+            }
+        }
+        let claim = self.claims.all(hashes);
+        let (mut absorbers, mut blocked) = (Vec::new(), Vec::new());
+        for sends in undecided.values() {
+            let topic = records[sends[0].0].topic;
+            let absorber = |&(index, key): &(usize, &[u8])| {
+                let absorber = self.absorber(topic, key, durability);
+                Some((index, absorber.ok().flatten()?))
+            };
+            let mut found: Vec<_> = sends.iter().filter_map(absorber).collect();
+            // The search comes first, so that it does not hold up the workers, and a send that is stored never does.
+            if stores_data && !found.is_empty() {
+                blocked.push(groups::block_starts(topic));
+                found.retain(|(_, job)| self.is_to_start(topic, *job, durability).unwrap_or(false));
+            }
+            absorbed.extend(found.iter().map(|(index, _)| *index));
+            absorbers.extend(found.iter().map(|(_, job)| *job));
+        }
+        Decision {
+            absorbed,
+            absorbers,
+            _blocked: blocked,
+            _claim: claim,
+        }
+    }
+
+    fn absorber(
+        &self,
+        topic: &Topic,
+        key: &[u8],
+        durability: WriteDurability,
+    ) -> Result<Option<Absorber>> {
+        let index = topic.key_index();
+        let Some(hit) = index.latest(key)? else {
+            return Ok(None);
+        };
+        let job = Absorber {
+            log_index: hit.lane(),
+            offset: hit.offset,
+        };
+        let log = &topic.logs()[job.log_index];
+        let as_durable_below = if durability == WriteDurability::Synced {
+            log.published().durable_offset()
+        } else {
+            topic.returned_below(job.log_index)
+        };
+        // A group can be behind a record that compaction has removed, if it is new or was reset.
+        let absorbs = (log.start_offset()..as_durable_below).contains(&job.offset)
+            && self.is_to_start(topic, job, durability)?
+            && index.has_record(key, &hit);
+        Ok(absorbs.then_some(job))
+    }
+
+    /// Whether the job is waiting or delayed in every group. A queue without groups keeps it for the first.
+    fn is_to_start(
+        &self,
+        topic: &Topic,
+        job: Absorber,
+        durability: WriteDurability,
+    ) -> Result<bool> {
+        for name in self.catalog.groups().of(topic.first_log()) {
+            let group = self.groups.named(topic, &name);
+            if !group.will_start(job.log_index, job.offset, durability)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
