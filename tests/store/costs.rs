@@ -418,6 +418,8 @@ fn only_the_first_declaration_of_a_deferring_handle_starts_writers() {
         let process = sim.start_with(options);
         let declare = || drop(declare_partitions(&process, "t", PARTITIONS));
         let syncs = [(); 2].map(|()| cost_of(&sim.fs, declare).syncs);
+        let topic = process.store().named("t");
+        topic.send_all(numbered(0..500, b'a'), NOW).unwrap();
         process.store().close().unwrap();
         syncs
     };
