@@ -102,6 +102,20 @@ public:
         });
     }
     /**
+     * Returns what get would, as soon as the key has a record, or std::nullopt at the timeout. With after, the record must be
+     * beyond that offset. Only an event loop needs a wait_id. See klog_store_wait_for_key.
+     */
+    Result<std::optional<Message>> wait_for_key(std::string_view key, std::optional<std::int64_t> after = std::nullopt,
+                                                const CallOptions &options = {}, std::uint64_t wait_id = 0) const {
+        auto found = detail::look_up(store_, options, [&](auto... rest) {
+            return klog_store_wait_for_key(store_, name_.data(), name_.size(), detail::chars(key), key.size(), after.value_or(-1),
+                                           wait_id, rest...);
+        });
+        // Without a timeout, KLOG_ERR_TIMED_OUT would mean that the owner does not answer.
+        if (found.status() == KLOG_ERR_TIMED_OUT && options.timeout.count() >= 0) return std::optional<Message>();
+        return found;
+    }
+    /**
      * Returns what get would for the first limit keys in a range, in byte order. It returns fewer only at the end. To continue,
      * set KeyRange::after to the last key. The timeout applies to each page of a long scan. See klog_store_scan.
      */
@@ -532,6 +546,10 @@ public:
     Result<std::string> events(const CallOptions &options = {}) const {
         const klog_call call = options.raw();
         return detail::call_for_text([&](auto... output) { return klog_store_events(raw(), &call, output...); });
+    }
+    /** Ends a wait for which Topic::wait_for_key has returned KLOG_ERR_WOULD_BLOCK. See klog_store_end_wait. */
+    Result<void> end_wait(std::uint64_t wait_id) const {
+        return detail::call([&](klog_error *err) { return klog_store_end_wait(raw(), wait_id, err); });
     }
     /** A descriptor that is readable while there are events. The store owns it. */
     Result<std::int32_t> fd() const {

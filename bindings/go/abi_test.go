@@ -34,6 +34,7 @@ var notCalled = map[string]string{
 	"klog_store_scan":                   "records cross packed: klog_store_scan_packed",
 	"klog_store_read_key":               "records cross packed: klog_store_read_key_packed",
 	"klog_txn_read_key":                 "records cross packed: klog_txn_read_key_packed",
+	"klog_store_wait_for_key":           "records cross packed: klog_store_wait_for_key_packed",
 	"klog_store_fd":                     "one goroutine per store waits in klog_store_events",
 }
 

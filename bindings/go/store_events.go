@@ -7,10 +7,11 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"syscall"
 )
 
-// spaceSignal is the key of the signal for space. The other keys are topic names.
+// spaceSignal is the key of the signal for space. The other keys are topic names, and those of keyWaitSignal.
 const spaceSignal = ""
 
 // maxWarnings is how many warnings may wait for the logger. Further ones are dropped.
@@ -25,6 +26,8 @@ type storeEvents struct {
 	logged      chan struct{} // closed after the last warning
 	receives    chan struct{}
 	writes      chan struct{}
+	keyWaits    chan struct{}
+	lastKeyWait atomic.Uint64
 	done        chan struct{}
 	ended       error // set before done is closed
 
@@ -36,7 +39,7 @@ type storeEvents struct {
 func startStoreEvents(c C.klog_store, dir string) *storeEvents {
 	e := &storeEvents{
 		c: c, logWarnings: !warningsOff.Load(), done: make(chan struct{}), signals: map[string]chan struct{}{},
-		receives: make(chan struct{}, maxReceives), writes: make(chan struct{}, maxWrites),
+		receives: make(chan struct{}, maxReceives), writes: make(chan struct{}, maxWrites), keyWaits: make(chan struct{}, maxKeyWaits),
 		warnings: make(chan string, maxWarnings), logged: make(chan struct{}),
 	}
 	go func() {
@@ -69,6 +72,8 @@ func (e *storeEvents) dispatch(timeoutMS C.int64_t) error {
 		switch event := storeLine(fields(line)); event[0] {
 		case "records":
 			e.wake(event.name(1))
+		case "key":
+			e.wake(keyWaitSignal(event[1]))
 		case "space":
 			e.wake(spaceSignal)
 		case "warning":
@@ -101,6 +106,13 @@ func (e *storeEvents) wake(key string) {
 		// The next caller may be in a bubble, where creating the channel is slow.
 		e.signals[key] = sharedChan(0)
 	}
+}
+
+// forget removes a signal for which nobody will wait again.
+func (e *storeEvents) forget(key string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	delete(e.signals, key)
 }
 
 // await repeats a call after each event for key, until it does not block. It also returns why the call last blocked.

@@ -15,6 +15,8 @@ import (
 // hangs or nests keeps no slot from others. The reads that wait for a key's turn are bounded by keyLines instead.
 const (
 	maxReceives = 16
+	// maxKeyWaits bounds the attempts of WaitForKey. They have slots of their own, so that a burst holds up no other call.
+	maxKeyWaits = 16
 	// maxWrites is larger, because concurrent writes share a sync.
 	maxWrites = 128
 	// minGateSlots is enough to keep the owner process busy.

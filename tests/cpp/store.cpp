@@ -537,6 +537,31 @@ void reverse_reads_join_their_pages(const klog::Store &store) {
     }));
 }
 
+void a_wait_for_a_key_ends_with_its_record(const klog::Store &store) {
+    const auto table = must(store.topic("awaited", KLOG_TOPIC_TABLE));
+    CHECK(!must(table.wait_for_key("k", std::nullopt, {5ms})));
+    auto wait = std::async(std::launch::async, [&] { return must(table.wait_for_key("k")); });
+    must(table.send("other", "1"));
+    must(table.send("k", "2"));
+    const auto found = wait.get();
+    CHECK(found && found->offset() == 1);
+    CHECK(!must(table.wait_for_key("k", 1, {0ms})));
+    CHECK(table.wait_for_key("k", -2).status() == KLOG_ERR_INVALID_ARGUMENT);
+}
+
+void an_event_loop_waits_for_keys(const path &dir) {
+    klog::StoreOptions options;
+    options.flags = KLOG_STORE_EVENTS;
+    const auto store = must(klog::Store::open(dir, options));
+    const auto table = must(store.topic("awaited", KLOG_TOPIC_TABLE));
+    const klog::CallOptions notify{-1ms, nullptr, KLOG_CALL_NOTIFY};
+    for (const std::uint64_t id : {1U, 2U}) CHECK(table.wait_for_key("k", std::nullopt, notify, id).status() == KLOG_ERR_WOULD_BLOCK);
+    must(store.end_wait(1));
+    must(table.send("k", "v"));
+    CHECK(must(store.events()) == "key\t2\n");
+    CHECK(must(table.wait_for_key("k", std::nullopt, notify, 2)).has_value());
+}
+
 void a_batch_is_acknowledged_on_all_partitions(const klog::Store &store) {
     const auto topic = must(store.topic("batches", KLOG_TOPIC_QUEUE, {4}));
     for (int n = 0; n < 40; ++n) must(topic.send(std::to_string(n), "v"));
@@ -581,6 +606,8 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     a_scan_joins_its_pages_in_key_order(store);
     reading_a_key_is_a_condition(store);
     reverse_reads_join_their_pages(store);
+    a_wait_for_a_key_ends_with_its_record(store);
+    an_event_loop_waits_for_keys(path(argv[1]) / "key-events");
     a_batch_is_acknowledged_on_all_partitions(store);
     for (const auto time_limit : {0ms, 3600000ms}) each_outcome_has_the_effect_in_the_table(store, argv[2], time_limit);
     a_handler_may_use_space_that_a_full_queue_leaves(store);

@@ -73,7 +73,7 @@ fn the_header_compiles_in_every_mode_without_a_warning() {
 }
 
 /// What is as good as it is in C, without a class.
-const LEFT_IN_C: [&str; 10] = [
+const LEFT_IN_C: [&str; 11] = [
     "klog_features",
     "klog_version_number",
     "klog_version_string",
@@ -82,6 +82,7 @@ const LEFT_IN_C: [&str; 10] = [
     "klog_subscription_ack_and_receive_packed",
     "klog_txn_get_packed",
     "klog_store_scan_packed",
+    "klog_store_wait_for_key_packed",
     "klog_store_read_key_packed",
     "klog_txn_read_key_packed",
 ];

@@ -87,27 +87,31 @@ with klog.open(sys.argv[1]) as store:
     print(flush=True)
     sys.stdin.read()
 """
-REVERSE_READS = """
+NEW_READS = """
 import klog, sys
 with klog.open(sys.argv[1]) as store:
     events = store.topic("events", klog.HISTORY)
-    for read in lambda: list(events.scan(reverse=True)), lambda: events.read_key("k", reverse=True):
+    for read, what in [
+        (lambda: list(events.scan(reverse=True)), "in reverse"),
+        (lambda: events.read_key("k", reverse=True), "in reverse"),
+        (lambda: events.wait_for_key("k"), "wait for a key"),
+    ]:
         try:
             sys.exit(f"an earlier release has returned {read()}")
         except klog.Error as refusal:
-            assert refusal.status == "KLOG_ERR_UNSUPPORTED" and "in reverse; upgrade" in str(refusal), refusal
+            assert refusal.status == "KLOG_ERR_UNSUPPORTED" and f"{what}; upgrade" in str(refusal), refusal
     assert events.get("k") == b"v"
 """
 
 
-def read_in_reverse_under_an_old_owner(sites: dict[str, str]) -> None:
+def try_new_reads_under_an_old_owner(sites: dict[str, str]) -> None:
     """The calls fail with a clear message, and the handle stays usable."""
     with tempfile.TemporaryDirectory() as directory:
         old, new = (["env", f"PYTHONPATH={sites[release]}", sys.executable, "-c"] for release in ("old", "new"))
         with subprocess.Popen([*old, OLD_OWNER, directory], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as owner:
             assert owner.stdout and owner.stdout.readline()
-            subprocess.run([*new, REVERSE_READS, directory], check=True)
-    print("an owner of the earlier release has refused reverse reads", flush=True)
+            subprocess.run([*new, NEW_READS, directory], check=True)
+    print("an owner of the earlier release has refused reverse reads and a wait for a key", flush=True)
 
 
 def main() -> None:
@@ -118,7 +122,7 @@ def main() -> None:
     print(f"KLOG_SEED={seed}", flush=True)
     random.seed(seed)
     roll_back_and_forth(sites)
-    read_in_reverse_under_an_old_owner(sites)
+    try_new_reads_under_an_old_owner(sites)
     for (first, other), kill in itertools.product(itertools.permutations(sites), (False, True)):
         with tempfile.TemporaryDirectory() as directory:
             run = Run(directory, commands, [first] * PROCESSES)

@@ -19,6 +19,7 @@ import subprocess
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import klog
@@ -77,7 +78,7 @@ class Trial:
         self.partitions = self.random.choice([1, 3])
         self.groups = GROUPS[: self.random.randint(1, 2)]
         self.names = (b"%09d" % number for number in itertools.count())
-        self.store = self.owner = self.killer = None
+        self.store = self.owner = self.killer = self.waiter = None
         self.calls_until_kill = 0
         # The names of what the store has, or may have after an unknown outcome.
         self.unfinished = {group: set() for group in self.groups}
@@ -97,12 +98,17 @@ class Trial:
         self.table = self.store.topic("table", klog.TABLE, config={"delete.retention.ms": 0})
         options = {"work": True, "delays": [NEVER], "timeout": PATIENCE}
         self.workers = {group: self.queue.subscribe(group, **options) for group in self.groups}
+        # It stays open while the store is full, and through the takeovers of this handle.
+        self.waiter = ThreadPoolExecutor(1)
+        self.last_key = self.waiter.submit(self.table.wait_for_key, "last")
 
     def close(self):
         if self.killer:
             self.killer.join()
         if self.store:
             self.store.close()
+        if self.waiter:
+            self.waiter.shutdown()
         if self.owner:
             self.owner.communicate()
         self.store = self.owner = self.killer = None
@@ -149,7 +155,13 @@ class Trial:
     def put(self):
         name, value = self.new_value()
         key = self.random.choice([name, name, min(self.keys, default=name)])
-        return self.try_to_add(lambda: self.table.send(value, key=key, timeout=0), [key], self.keys)
+        is_stored = self.try_to_add(lambda: self.table.send(value, key=key, timeout=0), [key], self.keys)
+        if is_stored:
+            assert self.table.wait_for_key(key, timeout=PATIENCE).value == value
+        elif key not in self.keys | self.uncertain:
+            with contextlib.suppress(klog.TimedOutError):
+                raise AssertionError(f"a refused send has ended a wait: {self.table.wait_for_key(key, timeout=0.01)}")
+        return is_stored
 
     def repeat(self, call, *names):
         """Makes a call until its outcome is known. An owner that dies on a full disk may leave no receipt."""
@@ -268,6 +280,12 @@ class Trial:
             self.finish_jobs(group)
         assert self.table.count_keys(timeout=PATIENCE) == 0
 
+    def end_wait(self):
+        """Gives the wait that has been open since the start of this handle its record."""
+        assert not self.last_key.done(), self.last_key.result()
+        self.repeat(lambda: self.table.send("done", key="last", timeout=PATIENCE))
+        assert self.last_key.result(PATIENCE).value == b"done"
+
     def measure_capacity(self):
         """Counts the jobs that the store takes, and then finishes them."""
         count = 0
@@ -297,6 +315,7 @@ def main(seed, file_system, bound, role):
         trial.fill()
         trial.empty()
         (MOUNT / "neighbour").unlink()
+        trial.end_wait()
         capacity = trial.measure_capacity()
         assert capacity >= 0.9 * new_capacity > 50, f"the store takes {capacity} jobs, and a new one {new_capacity}"
     finally:

@@ -27,7 +27,8 @@ from ._native import ffi, lib
 
 T = TypeVar("T")
 
-# The subject of a wait is a topic's name, or this.
+# The subject of a wait is a topic's name, the id of a wait for a key, or SPACE.
+Subject = str | int
 SPACE = ""
 
 # Further warnings are dropped while this many wait for the logger.
@@ -48,7 +49,7 @@ def left_ms(timeout_ms: int, started: float) -> int:
     return timeout_ms if timeout_ms <= 0 else max(1, timeout_ms - int((time.monotonic() - started) * 1000))
 
 
-def tries(subject: str, timeout_ms: int) -> Iterator[tuple[int, float]]:
+def tries(subject: Subject, timeout_ms: int) -> Iterator[tuple[int, float]]:
     """Yields the timeout for each try of a call, and the longest wait after it in seconds.
 
     A try gets the whole timeout, which also limits the wait for another process's answer. After the deadline it gets 1,
@@ -72,6 +73,8 @@ class Events:
     def __init__(self, store: int) -> None:
         self._store = store
         self._waiters: dict[Callable[[], object], _Wait] = {}
+        # These are apart, so that no event searches through thousands of them.
+        self._key_waiters: dict[int, Callable[[], object]] = {}
         self._warnings: SimpleQueue[str | None] = SimpleQueue()
         # The queues of the threads that log a warning themselves, with the text by which each knows it.
         self._claims: dict[SimpleQueue[str], str] = {}
@@ -129,6 +132,8 @@ class Events:
                             warn(message)
                         case ["records", topic, *_]:
                             self.wake(topic)
+                        case ["key", wait_id, *_] if waiter := self._key_waiters.get(int(wait_id)):
+                            waiter()
                         case ["space", *_]:
                             self.wake(SPACE)
 
@@ -155,14 +160,22 @@ class Events:
             if subject is None or (subject == wait.subject and wait.line not in woken):
                 woken.add(wait.line)
                 waiter()
+        if subject is None:
+            for waiter in self._key_waiters.copy().values():
+                waiter()
 
     @contextmanager
-    def watch(self, subject: str, waiter: Callable[[], object], line: object = None) -> Iterator[None]:
+    def watch(self, subject: Subject, waiter: Callable[[], object], line: object = None) -> Iterator[None]:
         """Enter this before the call: its event may come before it returns. The calls of a `line` must be alike."""
         try:
-            self._waiters[waiter] = _Wait(subject, waiter if line is None else line)
+            if isinstance(subject, int):
+                self._key_waiters[subject] = waiter
+            else:
+                self._waiters[waiter] = _Wait(subject, waiter if line is None else line)
             yield
         finally:
+            if isinstance(subject, int):
+                self._key_waiters.pop(subject, None)
             self._waiters.pop(waiter, None)
             if line is not None:
                 self._wake_first(line)
@@ -173,7 +186,7 @@ class Events:
                 waiter()
                 return
 
-    def wait(self, subject: str, attempt: Callable[[int], T], timeout_ms: int, line: object = None) -> T:
+    def wait(self, subject: Subject, attempt: Callable[[int], T], timeout_ms: int, line: object = None) -> T:
         """Repeats `attempt` until it does not raise WouldBlock."""
         try:
             return attempt(timeout_ms)
@@ -199,6 +212,7 @@ class Events:
     def abandon(self) -> None:
         """Releases the descriptors in a forked child, which has neither the thread nor the waiters."""
         self._waiters.clear()
+        self._key_waiters.clear()
         self._warnings = SimpleQueue()
         for file in self._ready, self._stopped, self._stop:
             file.close()

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 _PAGE_RECORDS = 1024
 _PAGE_BYTES = 256 << 10
+_RECORD_BYTES = 4096
 _MAX_OFFSET = 2**63 - 1
 
 _allocate = ffi.new_allocator(should_clear_after_alloc=False)
@@ -67,6 +68,26 @@ def _read_page(
                 return _Page(records, bool(more[0]))
         except BufferTooSmall as failure:
             size = failure.needed
+
+
+def read_one(function: Callable[..., int], args: tuple[object, ...], topic: Topic, limit_ms: int) -> StoredRecord:
+    """Calls a function that writes one packed record."""
+    delivery = _allocate("klog_delivery[]", 1)
+    size = _RECORD_BYTES
+    while True:
+        packed = _allocate("char[]", size)
+        try:
+            if request_once(function, args, limit_ms, (delivery, packed, size)):
+                return _native.unpack(_address(packed), size, _address(delivery), StoredRecord, topic)[0]
+        except BufferTooSmall as failure:
+            size = failure.needed
+
+
+def required(key: Data) -> tuple[Any, int]:
+    """Returns the arguments for a key that must not be None."""
+    if not isinstance(key, Data):
+        raise TypeError(f"the key must be bytes or str, not {type(key).__name__}")
+    return _arguments.copied(key, "the key")
 
 
 def _address(array: object) -> int:
@@ -134,9 +155,7 @@ def read_key(
     waits: bool = False,
 ) -> list[StoredRecord]:
     """Joins the pages of the function of a store or of a transaction. `waits` is as for `request_once`."""
-    if not isinstance(key, Data):
-        raise TypeError(f"the key must be bytes or str, not {type(key).__name__}")
-    args = handle, *topic._name(), *_arguments.copied(key, "the key")
+    args = handle, *topic._name(), *required(key)
     most = _most(limit)
     started = time.monotonic()
     records: list[StoredRecord] = []

@@ -13,7 +13,7 @@ from typing import Any, ParamSpec, TypeVar
 from ._background import Background
 from ._calls import Token
 from ._errors import WouldBlock
-from ._events import Events, tries, work_is_stopping
+from ._events import Events, Subject, tries, work_is_stopping
 from ._handle import Handle
 from ._outcomes import HUNG_AFTER_SECONDS, Outcome, Outcomes
 from ._running import CHECK_SECONDS, RunningJob, check_all, running_job, spare_attempts
@@ -25,7 +25,7 @@ P = ParamSpec("P")
 
 
 def executor_for(handle: Handle, timeout: object) -> Executor | None:
-    """Chooses the threads for a call of a subscription. `None` is the loop's executor.
+    """Chooses the threads for a call of a subscription or a wait for a key. `None` is the loop's executor.
 
     Without a timeout, such a call waits for as long as the owner hangs, and must not hold up any other kind of call.
     """
@@ -84,7 +84,7 @@ async def close(function: Callable[[], None]) -> None:
 
 async def wait(
     events: Events,
-    subject: str,
+    subject: Subject,
     attempt: Callable[[int], T],
     timeout_ms: int,
     executor: Executor | None = None,

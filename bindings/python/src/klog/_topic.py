@@ -13,6 +13,7 @@ from ._calls import request
 from ._errors import WouldBlock
 from ._events import SPACE, is_in_handler
 from ._jobs import Filter, JobPage, JobState
+from ._key_wait import KeyWait
 from ._keys import KeyRange, Scan
 from ._later import LaterSend, When, ask
 from ._native import ffi, lib
@@ -113,6 +114,18 @@ class Topic:
         """Like `get`, but returns the whole record."""
         found = _native.get(self.store._handle().id, 0, self.name, key, StoredRecord, self, timeout_ms(timeout))
         return found[0] if found else None
+
+    def wait_for_key(self, key: Data, after: int | None = None, timeout: Duration | None = None) -> StoredRecord:
+        """Returns what `get_record` would, as soon as the key has a record. Raises TimedOutError at the timeout.
+
+        Records of other keys do not wake it. It continues through a deletion of the key and through a takeover. It
+        fails if the topic is deleted, and in a read-only store.
+
+        after: wait for a record beyond this offset. A restore can change offsets, so do not store it.
+        """
+        handle = self.store._handle()
+        with KeyWait(handle, self, key, after) as wait:
+            return handle.events.wait(wait.id, wait.attempt, timeout_ms(timeout))
 
     def scan(
         self,

@@ -22,6 +22,7 @@ from ._errors import EndError
 from ._events import SPACE, is_in_handler, left_ms
 from ._handle import Handle
 from ._jobs import JobPage, JobState
+from ._key_wait import KeyWait
 from ._keys import KeyRange, Scan
 from ._last_job import raised
 from ._later import LaterSend, When
@@ -218,6 +219,12 @@ class Topic:
 
     async def get_record(self, key: Data, *, timeout: Duration | None = None) -> StoredRecord | None:
         return await _tasks.call(self._topic.get_record, key, timeout=timeout)
+
+    async def wait_for_key(self, key: Data, after: int | None = None, timeout: Duration | None = None) -> StoredRecord:
+        handle = await self.store._handle()
+        executor = _tasks.executor_for(handle, timeout)
+        with KeyWait(handle, self._topic, key, after) as wait:
+            return await _tasks.wait(handle.events, wait.id, wait.attempt, timeout_ms(timeout), executor)
 
     def scan(
         self,

@@ -10,6 +10,8 @@ final class Admission {
     static final int READS_MAX = VirtualThreadCalls.WIDTH;
     /** Twice as many as a lane runs, so that the threads that a sync releases together find their next calls without being woken. */
     static final int WRITES_MAX = 2 * VirtualThreadCalls.WIDTH;
+    /** The attempts of waits for keys. Few, so that a burst of them does not queue ahead of the store's other calls. */
+    static final int KEY_WAITS_MAX = 16;
 
     private final Semaphore places;
     private final BooleanSupplier isCurrentLimited;

@@ -7,6 +7,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Function;
 import java.util.logging.Level;
@@ -31,6 +32,10 @@ final class StoreEvents {
     private final Signal space = new Signal();
     private final Admission writes = Admission.ofVirtualThreads(Admission.WRITES_MAX);
     private final Map<String, Signal> records = new ConcurrentHashMap<>();
+    /** The signals of the open waits for keys, by their ids. */
+    private final Map<Long, Signal> keyWaits = new ConcurrentHashMap<>();
+    private final AtomicLong lastKeyWait = new AtomicLong();
+    private final Admission keyAttempts = Admission.ofAllThreads(Admission.KEY_WAITS_MAX);
     /** Why the thread has ended. */
     private volatile Status ended;
 
@@ -67,6 +72,7 @@ final class StoreEvents {
             warnings.add(Optional.empty());
             space.wake();
             records.values().forEach(Signal::wake);
+            keyWaits.values().forEach(Signal::wake);
         }
     }
 
@@ -89,6 +95,11 @@ final class StoreEvents {
     private void handle(String[] event) {
         if (event[0].equals("records")) {
             records(Lines.name(event[1])).wake();
+        } else if (event[0].equals("key")) {
+            Signal signal = keyWaits.get(Long.valueOf(event[1]));
+            if (signal != null) {
+                signal.wake();
+            }
         } else if (event[0].equals("space")) {
             space.wake();
         } else if (event[0].equals("warning") && output != null && warnings.size() < MAX_WARNINGS) {
@@ -115,7 +126,7 @@ final class StoreEvents {
 
     /** A write that acknowledges outlasts a hung owner, unless it has a deadline. */
     <T> T write(Deadline deadline, boolean acknowledges, StoreCall call, Function<Frame, T> result) throws InterruptedException {
-        return repeat(space, null, null, deadline, acknowledges, call, (status, frame) -> {
+        return repeat(space, writes, null, null, deadline, acknowledges, call, (status, frame) -> {
             frame.check(status);
             return result.apply(frame);
         });
@@ -125,7 +136,7 @@ final class StoreEvents {
     <T> T await(Signal signal, ReentrantLock turn, CancelToken stop, Deadline deadline, StoreCall call, Output<T> output)
             throws InterruptedException {
         try {
-            return repeat(signal, turn, stop, deadline, true, call, output);
+            return repeat(signal, null, turn, stop, deadline, true, call, output);
         } finally {
             if (turn.isHeldByCurrentThread()) {
                 turn.unlock();
@@ -133,9 +144,28 @@ final class StoreEvents {
         }
     }
 
-    /** Repeats a call after each signal until it does not block. The end of stop, which may be null, acts like the deadline. */
-    private <T> T repeat(Signal signal, ReentrantLock turn, CancelToken readStop, Deadline deadline, boolean outlastsOwner,
-            StoreCall call, Output<T> output) throws InterruptedException {
+    /** Returns an id that no other wait for a key has. */
+    long newKeyWait() {
+        return lastKeyWait.incrementAndGet();
+    }
+
+    /** As {@link #repeat}, for the wait for a key that has this id. */
+    <T> T awaitKey(long id, Deadline deadline, StoreCall call, Output<T> output) throws InterruptedException {
+        Signal signal = new Signal();
+        keyWaits.put(id, signal);
+        try {
+            return repeat(signal, keyAttempts, null, null, deadline, true, call, output);
+        } finally {
+            keyWaits.remove(id);
+        }
+    }
+
+    /**
+     * Repeats a call after each signal until it does not block. The end of stop acts like the deadline. The admission, the turn and the
+     * stop may be null.
+     */
+    private <T> T repeat(Signal signal, Admission admission, ReentrantLock turn, CancelToken readStop, Deadline deadline,
+            boolean outlastsOwner, StoreCall call, Output<T> output) throws InterruptedException {
         StoreCall.checkInterrupt();
         String blocker = null;
         for (;;) {
@@ -144,7 +174,7 @@ final class StoreEvents {
             signal.add(woken);
             try {
                 boolean hadTime = !deadline.passed();
-                boolean hasPlace = signal == space && writes.enter(deadline);
+                boolean hasPlace = admission != null && admission.enter(deadline);
                 // Looked up for each attempt, because a subtask's send may outlast its job and is then an ordinary one.
                 CancelToken stop = signal == space ? Workers.currentStop() : readStop;
                 Frame frame = null;
@@ -177,7 +207,9 @@ final class StoreEvents {
                     if (frame != null) {
                         frame.give();
                     }
-                    writes.leave(hasPlace);
+                    if (admission != null) {
+                        admission.leave(hasPlace);
+                    }
                 }
                 if (turn == null || turn.isHeldByCurrentThread() || turn.tryLock()) {
                     park(woken, stop == null ? signal : stop.signal, deadline);

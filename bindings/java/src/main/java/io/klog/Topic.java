@@ -182,10 +182,7 @@ public final class Topic {
      * @return the record; null if the key is absent
      */
     public Message get(byte[] key, Duration timeout) {
-        MessageReader reader = new MessageReader(store, (frame, call, out, buffer) -> Library.calls().storeGetPacked(store.handle.id,
-                frame.put(name), frame.length(), frame.put(key), key.length, call, out, buffer.address, buffer.capacity(), frame.error()));
-        Deadline deadline = Deadline.in(timeout);
-        return store.lookups.run(deadline, () -> reader.get(deadline));
+        return KeyCalls.get(this, key, timeout);
     }
 
     /**
@@ -196,6 +193,58 @@ public final class Topic {
      */
     public Message get(String key) {
         return get(StoreCall.utf8(key));
+    }
+
+    /**
+     * Returns what {@link #get(byte[])} would, as soon as the key has a record. A virtual thread holds no carrier meanwhile, and records
+     * of other keys do not wake it. The wait continues through a deletion of the key and through a takeover. It fails if the topic is
+     * deleted, and in a read-only store.
+     *
+     * @param key the key
+     * @param timeout null for no limit
+     * @return the record; null at the timeout
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public Message waitForKey(byte[] key, Duration timeout) throws InterruptedException {
+        return waitForKey(key, -1, timeout);
+    }
+
+    /**
+     * As {@link #waitForKey(byte[], Duration)}, for a key in UTF-8.
+     *
+     * @param key the key
+     * @param timeout null for no limit
+     * @return the record; null at the timeout
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public Message waitForKey(String key, Duration timeout) throws InterruptedException {
+        return waitForKey(key, -1, timeout);
+    }
+
+    /**
+     * As {@link #waitForKey(byte[], Duration)}, for a record beyond an offset. A restore can change offsets, so do not store it.
+     *
+     * @param key the key
+     * @param after the offset of a record that the caller has seen; -1 for any record
+     * @param timeout null for no limit
+     * @return the record; null at the timeout
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public Message waitForKey(byte[] key, long after, Duration timeout) throws InterruptedException {
+        return KeyCalls.await(this, key, after, timeout);
+    }
+
+    /**
+     * As {@link #waitForKey(byte[], long, Duration)}, for a key in UTF-8.
+     *
+     * @param key the key
+     * @param after the offset of a record that the caller has seen; -1 for any record
+     * @param timeout null for no limit
+     * @return the record; null at the timeout
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public Message waitForKey(String key, long after, Duration timeout) throws InterruptedException {
+        return waitForKey(StoreCall.utf8(key), after, timeout);
     }
 
     /**
@@ -222,7 +271,7 @@ public final class Topic {
      * @return the records; fewer than limit only at the end
      */
     public List<Message> scan(KeyRange range, int limit, Duration timeout) {
-        return scan(range, Pages.Direction.FORWARD, limit, timeout);
+        return KeyCalls.scan(this, range, Pages.Direction.FORWARD, limit, timeout);
     }
 
     /**
@@ -243,13 +292,7 @@ public final class Topic {
      * @return the records; each of its iterators starts a new scan
      */
     public Iterable<Message> scan(KeyRange range, Duration timeout) {
-        KeyRange fixed = KeyRange.copyOf(range);
-        return () -> Pages.ofRange(this, fixed, Pages.Direction.FORWARD).iterator(timeout);
-    }
-
-    private List<Message> scan(KeyRange range, Pages.Direction direction, int limit, Duration timeout) {
-        Deadline deadline = Deadline.in(timeout);
-        return store.lookups.run(deadline, () -> Pages.ofRange(this, range, direction).take(limit, deadline));
+        return KeyCalls.scan(this, range, Pages.Direction.FORWARD, timeout);
     }
 
     /**
@@ -273,7 +316,7 @@ public final class Topic {
      * @return the records; fewer than limit only at the end
      */
     public List<Message> scanReverse(KeyRange range, int limit, Duration timeout) {
-        return scan(range, Pages.Direction.REVERSE, limit, timeout);
+        return KeyCalls.scan(this, range, Pages.Direction.REVERSE, limit, timeout);
     }
 
     /**
@@ -294,8 +337,7 @@ public final class Topic {
      * @return the records; each of its iterators starts a new scan
      */
     public Iterable<Message> scanReverse(KeyRange range, Duration timeout) {
-        KeyRange fixed = KeyRange.copyOf(range);
-        return () -> Pages.ofRange(this, fixed, Pages.Direction.REVERSE).iterator(timeout);
+        return KeyCalls.scan(this, range, Pages.Direction.REVERSE, timeout);
     }
 
     /**
@@ -316,8 +358,7 @@ public final class Topic {
      * @return their number
      */
     public long countKeys(KeyRange range, Duration timeout) {
-        return Call.number((calls, frame) -> calls.storeCountKeys(store.handle.id, frame.put(name), frame.length(),
-                range == null ? 0 : range.in(frame), StoreCall.in(frame, timeout), frame.number(), frame.error()));
+        return KeyCalls.count(this, range, timeout);
     }
 
     /**
@@ -374,12 +415,7 @@ public final class Topic {
      * @return the records; fewer than limit only at the end
      */
     public List<Message> readKey(byte[] key, long start, int limit, Duration timeout) {
-        return readKey(key, start, Pages.Direction.FORWARD, limit, timeout);
-    }
-
-    private List<Message> readKey(byte[] key, long start, Pages.Direction direction, int limit, Duration timeout) {
-        Deadline deadline = Deadline.in(timeout);
-        return store.lookups.run(deadline, () -> Pages.ofKey(Library.calls(), this, 0, key, start, direction).take(limit, deadline));
+        return KeyCalls.read(this, key, start, Pages.Direction.FORWARD, limit, timeout);
     }
 
     /**
@@ -416,7 +452,7 @@ public final class Topic {
      * @return the records; fewer than limit only at the end
      */
     public List<Message> readKeyReverse(byte[] key, long before, int limit, Duration timeout) {
-        return readKey(key, before, Pages.Direction.REVERSE, limit, timeout);
+        return KeyCalls.read(this, key, before, Pages.Direction.REVERSE, limit, timeout);
     }
 
     /**

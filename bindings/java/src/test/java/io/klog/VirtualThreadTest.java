@@ -27,7 +27,7 @@ class VirtualThreadTest {
     @TempDir
     Path dir;
 
-    private static ExecutorService virtualThreads() throws ReflectiveOperationException {
+    static ExecutorService virtualThreads() throws ReflectiveOperationException {
         Assumptions.assumeTrue(Runtime.version().feature() >= 21, "virtual threads begin with Java 21");
         // By its name: the tests are compiled for Java 17.
         return (ExecutorService) Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
