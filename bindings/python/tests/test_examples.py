@@ -5,6 +5,8 @@ import sys
 import pytest
 from support import BINDING, ROOT
 
+import klog
+
 
 def run(name, *arguments):
     return subprocess.check_output([sys.executable, BINDING / f"examples/{name}.py", *arguments], text=True)
@@ -38,3 +40,11 @@ def test_a_repeated_row_of_an_outbox_table_is_relayed_once(path):
     # The second database reuses the row numbers of the first.
     for _ in range(2):
         assert run("relay", path) == "alice ordered tea\nalice ordered a cup\n"
+
+
+def test_the_sender_of_a_job_gets_its_result(path):
+    # The second run finds the result of the first, and sends no job.
+    for _ in range(2):
+        assert run("result", path) == "b'42'\n"
+        with klog.open(path) as store:
+            assert [end.offset for end in store.topic("results").end_offsets()] == [1]
