@@ -1,4 +1,4 @@
-/* The store beside SQLite at equal durability. Usage: store DIR [send|receive|transfer|get|work|processes|takeover|delivery|memory|waiting] */
+/* The store beside SQLite at equal durability. Usage: store DIR [send|receive|transfer|get|work|processes|takeover|delivery|memory|waiting|waits] */
 #include "store.h"
 
 #include <malloc.h>
@@ -332,11 +332,58 @@ static void waiting(void) {
     }
 }
 
+/* Opens waits for keys that no send has, or ends them. */
+static void set_key_waits(int are_open) {
+    enum { KEY_WAITS = 10000 };
+    const klog_call notify = {.timeout_ms = -1, .flags = KLOG_CALL_NOTIFY};
+    klog_message found;
+    for (uint64_t id = 1; id <= KEY_WAITS; id++) {
+        char key[KEY_BYTES + 1];
+        snprintf(key, sizeof key, "awaited-%028d", (int)id);
+        if (are_open) {
+            const klog_status status = klog_store_wait_for_key(store, "t", KLOG_NTS, key, KEY_BYTES, -1, id, &notify, &found, &err);
+            require(status == KLOG_ERR_WOULD_BLOCK, "a wait for a key", "it has ended");
+        } else {
+            OK(klog_store_end_wait(store, id, &err));
+        }
+    }
+    /* The owner learns of the ends in the background. */
+    static char metrics[1 << 20];
+    for (; !are_open; usleep(1000)) {
+        OK(klog_store_metrics(store, NULL, metrics, sizeof metrics, NULL, &err));
+        if (strstr(metrics, "\nklog_store_key_waits 0\n") != NULL) {
+            break;
+        }
+    }
+}
+
+/* Sends to a table with and without waits for other keys of it. The two alternate, so that both meet the same disk and the same logs. */
+static void key_waits(void) {
+    static const char *const names[] = {"a durable send beside 10,000 waits / alone", "an unsynced send beside 10,000 waits / alone"};
+    for (int defers = 0; defers < 2; defers++) {
+        double time, total[2] = {0, 0};
+        klog_store_options options = KLOG_INIT(klog_store_options);
+        options.flags = KLOG_STORE_EVENTS | (defers ? KLOG_STORE_DEFER_SYNC : 0);
+        begin("off");
+        end();
+        OK(klog_store_open(dir, KLOG_NTS, &options, NULL, &store, &err));
+        declare("t", KLOG_TOPIC_TABLE);
+        for (int turn = 0; turn < 8; turn++) {
+            const int has_waits = (turn + 1) / 2 % 2;
+            set_key_waits(has_waits);
+            MEASURE(time, defers ? BACKLOG : SENDS, send_events("t", &events[i % EVENTS], 1));
+            total[has_waits] += time / 4;
+        }
+        add_round(names[defers], 0.9, total[1], total[0]);
+        close_store();
+    }
+}
+
 int main(int argc, char **argv) {
     static const part parts[] = {{"memory", memory, 1}, {"send", sends, 5}, {"receive", receives, 5},
                                  {"transfer", transfers, 5}, {"get", table_gets, 3}, {"work", work, 5},
                                  {"processes", processes, 5}, {"takeover", takeover, 5}, {"delivery", delivery, 5},
-                                 {"waiting", waiting, 3}};
+                                 {"waiting", waiting, 3}, {"waits", key_waits, 5}};
     root = argv[1];
     samples = mmap(NULL, sizeof *samples * 4 * SENDS * PROCESSES, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     run_parts(parts, sizeof parts / sizeof *parts, argc, argv);
