@@ -13,6 +13,7 @@ use std::sync::Arc;
 use super::load::list_segment_files;
 use super::{Finding, FindingKind, identity};
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::batch::{BatchHeader, SIZE_AT};
 use crate::format::commit_identity::{CommitIdentity, LogIdentity};
 use crate::format::journal::{Content, FILE, FILE_BYTES_MAX, LOCK_FILE, Part, REJECTED_FILE};
 use crate::format::names::{FileState, SegmentFileKind};
@@ -258,8 +259,7 @@ impl Found {
             self.accepted == (part.segment, part.position) || file.len()? >= part.position;
         // A torn write leaves zeros, or on some file systems stale data, but never another intact batch.
         let has_data = held.iter().any(|byte| *byte != 0);
-        let foreign = held.iter().zip(part.bytes).position(|(a, b)| a != b);
-        let is_overwritten = match foreign.filter(|_| has_data) {
+        let is_overwritten = match first_difference(&held, part.bytes).filter(|_| has_data) {
             Some(at) => self.is_intact_at(&file, part.segment, part.position + at as u64)?,
             None => false,
         };
@@ -288,6 +288,21 @@ impl Found {
             .iter()
             .any(|range| range.contains(&position)))
     }
+}
+
+/// The first position at which `held` differs from the `batches`, apart from their base offsets. The checksum does not cover those, so a
+/// batch that has lost only its base offset to a torn write still looks intact.
+fn first_difference(held: &[u8], batches: &[u8]) -> Option<usize> {
+    let mut start = 0;
+    while start < batches.len() {
+        let size = BatchHeader::parse(&batches[start..]).map(|header| header.size_bytes as usize);
+        let end = size.map_or(batches.len(), |size| batches.len().min(start + size));
+        if let Some(at) = (start + SIZE_AT..end).find(|at| held[*at] != batches[*at]) {
+            return Some(at);
+        }
+        start = end;
+    }
+    None
 }
 
 /// A link to a volume that is not mounted is not a deleted log.

@@ -206,6 +206,25 @@ fn stale_data_in_a_torn_segment_is_overwritten() {
     assert_eq!(processed(&open(&disk)), 3);
 }
 
+/// A sector can end anywhere in a batch, also in its base offset, which the checksum does not cover.
+#[test]
+fn a_lost_sector_that_ends_at_any_byte_is_replayed() {
+    let disk = SimFs::new();
+    let manager = open(&disk);
+    process(&manager, 10).unwrap();
+    let size = || usize::try_from(log(&manager, "a-0").size_bytes()).unwrap();
+    let kept = size();
+    (0..3).for_each(|_| process(&manager, 10).unwrap());
+    for (end, filler) in (kept..=size()).flat_map(|end| [(end, 0), (end, 0xff)]) {
+        let (torn, mut content) = (disk.after_kill(), bytes(&disk, SEGMENT));
+        content[kept..end].fill(filler);
+        put(&torn, SEGMENT, &content);
+        let recovered = open_with(&torn, Access::Own, &[("klog.on.corruption", "fail")]);
+        let recovered = recovered.unwrap_or_else(|e| panic!("{filler} up to {end}: {e}"));
+        assert_eq!(processed(&recovered), 4, "{filler} up to {end}");
+    }
+}
+
 #[test]
 fn logs_that_another_program_has_changed_are_left_alone() {
     // A release without the journal is simulated by hiding the file, and a broker by also removing its other traces.
