@@ -8,7 +8,7 @@ use std::time::Duration;
 use klog::TopicKind::{History, Queue, Table};
 use klog::format::writer_history::WrittenBy;
 use klog::io::sim::{Counts, Fault, OpKind};
-use klog::store::{Message, SimProcess, StoreOptions, Topic, TopicOptions};
+use klog::store::{Message, Setting, SimProcess, StoreOptions, Topic, TopicOptions};
 use klog::{Offset, SimFs, Store};
 
 use crate::setup::*;
@@ -378,7 +378,7 @@ fn declare_partitions(process: &SimProcess, name: &str, partitions: u32) -> Topi
 }
 
 /// A simulated process has no threads, so each sync that is counted is one that the send has waited for.
-/// Each run follows a clean shutdown or a kill, and sends to none, some or all of the partitions.
+/// Each run follows a clean shutdown or a kill, and sends to none, some or all of the partitions. Some runs then empty the topic.
 #[test]
 fn the_first_deferred_send_waits_for_no_sync() {
     for seed in 0..6 {
@@ -393,12 +393,27 @@ fn the_first_deferred_send_waits_for_no_sync() {
                 let options = TopicOptions::default();
                 process.store().declare("t", None, &options, NOW).unwrap()
             };
-            let count = *random.pick(&[0, 1, 20]);
-            for record in numbered(sent..sent + count, b'a') {
-                let send = || drop(topic.send_all(vec![record], NOW).unwrap());
-                assert_eq!(cost_of(&sim.fs, send).syncs, 0, "seed {seed}, run {run}");
+            for _ in 0..2 {
+                let count = *random.pick(&[0, 1, 20]);
+                for record in numbered(sent..sent + count, b'a') {
+                    let send = || drop(topic.send_all(vec![record], NOW).unwrap());
+                    assert_eq!(cost_of(&sim.fs, send).syncs, 0, "seed {seed}, run {run}");
+                }
+                sent += count;
+                if random.once_in(3) {
+                    let age = |max_age_ms| {
+                        let options =
+                            with(|options: &mut TopicOptions| options.max_age_ms = max_age_ms);
+                        process.store().declare("t", None, &options, NOW).unwrap();
+                    };
+                    age(Setting::Limit(1000));
+                    sim.clock.advance(YEAR_MS);
+                    process.tick();
+                    assert_eq!(topic_status(process.store(), "t").bytes, 0);
+                    age(Setting::Unlimited);
+                    sent = 0;
+                }
             }
-            sent += count;
             if random.once_in(2) {
                 process.store().close().unwrap();
             }

@@ -232,6 +232,10 @@ impl Remover {
         if expired.is_all {
             // Records that are appended meanwhile are beyond `log_start`, and stay.
             self.flusher.roll()?;
+            // A store's queues are emptied all the time, and the next deferred send must not wait for these syncs.
+            if self.local.config().kind().is_some() {
+                self.flusher.flush_before_append()?;
+            }
         }
         // The leader epoch file follows in the second step, once the new start is stored.
         self.raise_start(expired.log_start, Some(expired.truncations), |_| Ok(()))

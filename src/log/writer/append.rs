@@ -261,9 +261,10 @@ impl WriterGuard<'_> {
             let monitor = self.local.shared().monitor();
             monitor.time_syncs(|| add_writer_early(self.local, self.state.end))?;
             self.state.is_recorded = true;
-            // Each load drops the epoch of a log that has never had a record. After a failure the append stores it.
-            if self.state.end == Offset::ZERO && self.epochs().is_empty() {
-                self.change_epochs(|epochs| epochs.assign(FIRST_EPOCH, Offset::ZERO).is_change())?;
+            // Each load drops the epoch of a log without records. After a failure the append stores it.
+            if self.epochs().is_empty() {
+                let end = self.state.end;
+                self.change_epochs(|epochs| epochs.assign(FIRST_EPOCH, end).is_change())?;
             }
         }
         Ok(RollStep::Done)
