@@ -50,6 +50,25 @@ fn repeat_wait(process: &SimProcess) -> klog::Result<Option<Delivery>> {
 }
 
 #[test]
+fn a_record_that_reuses_a_lost_offset_ends_the_wait() {
+    let sim = Sim::new();
+    let owner = sim.start();
+    let waiter = sim.start_with(with(|options: &mut StoreOptions| options.defer_sync = true));
+    send(&owner.store().topic("t", History).unwrap(), "kept");
+    let topic = waiter.store().named("t");
+    let lost = topic.send("k", "lost").unwrap().offset;
+    let attempt = |id, after| waiter.try_wait_for_key(id, "t", b"k", Some(after)).unwrap();
+    let future = Offset(9);
+    assert_eq!((attempt(1, lost), attempt(2, future)), (None, None));
+    sim.fs.inject(Fault::once(OpKind::Sync, ".log", libc::EIO));
+    owner.tick();
+    assert_eq!((attempt(1, lost), attempt(2, future)), (None, None));
+    assert_eq!(topic.send("k", "new").unwrap().offset, lost);
+    assert_eq!(text(&attempt(1, lost).unwrap()), "new");
+    assert_eq!(attempt(2, future), None);
+}
+
+#[test]
 fn it_returns_the_first_value_beyond_an_offset_and_ignores_deletions() {
     both(|store, _| {
         for kind in [Table, History] {

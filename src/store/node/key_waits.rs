@@ -15,7 +15,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::io::Bell;
 use crate::service::{Look, Patience, Sleepers, wait_for};
 use crate::store::Delivery;
-use crate::store::protocol::{Call, KeyWait, Reply, Request, unexpected_reply};
+use crate::store::protocol::{Call, KeyWait, Reply, Request, View, unexpected_reply};
 use crate::types::Offset;
 
 /// How many ended waits one request reports.
@@ -41,8 +41,8 @@ pub(super) struct Wait {
     id: Option<u64>,
     topic: String,
     key: Vec<u8>,
-    /// That of the topic at the first attempt.
-    instance: OnceLock<u64>,
+    /// That of the first attempt.
+    view: OnceLock<View>,
     may_be_enlisted: AtomicBool,
     /// Whether it was woken since its last attempt began.
     is_woken: AtomicBool,
@@ -177,7 +177,7 @@ impl Node {
             id,
             topic: topic.to_owned(),
             key: key.to_vec(),
-            instance: OnceLock::new(),
+            view: OnceLock::new(),
             may_be_enlisted: AtomicBool::new(false),
             is_woken: AtomicBool::new(false),
             sleepers: Sleepers::default(),
@@ -199,7 +199,7 @@ impl Node {
             topic: wait.topic.clone(),
             key: wait.key.clone(),
             after,
-            instance: wait.instance.get().copied(),
+            view: wait.view.get().cloned(),
             number: enlists.then_some(wait.number),
         });
         wait.is_woken.store(false, SeqCst);
@@ -210,8 +210,8 @@ impl Node {
                 wait.may_be_enlisted.fetch_and(!enlists, SeqCst);
                 Ok(Some(record))
             }
-            Reply::NoRecordIn { instance } => {
-                wait.instance.get_or_init(|| instance);
+            Reply::NoRecordIn(view) => {
+                wait.view.get_or_init(|| view);
                 Ok(None)
             }
             _ => Err(unexpected_reply()),

@@ -275,8 +275,9 @@ pub(super) struct KeyWait {
     pub(super) key: Vec<u8>,
     /// Only a record beyond this offset ends the wait. It is -1 for any record.
     pub(super) after: Offset,
-    /// What the first attempt was told. It tells the topic from a later one of its name.
-    pub(super) instance: Option<u64>,
+    /// What the first attempt was told. It tells the topic from a later one of its name, and the record at `after` from a later one at
+    /// its offset.
+    pub(super) view: Option<View>,
     /// Identifies the wait within its session. Without it, the session is not woken.
     pub(super) number: Option<u64>,
 }
@@ -468,9 +469,7 @@ pub(super) enum Reply {
         stretch: Stretch,
     },
     /// A wait for a key has found no record yet, in this instance of its topic.
-    NoRecordIn {
-        instance: u64,
-    },
+    NoRecordIn(View),
 }
 
 impl Request {

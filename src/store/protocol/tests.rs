@@ -660,11 +660,15 @@ fn the_frames_about_keys_keep_their_bytes() {
 
 #[test]
 fn the_frames_of_a_wait_for_a_key_keep_their_bytes() {
+    let view = View {
+        instance: 4,
+        writers: Vec::new(),
+    };
     let wait = KeyWait {
         topic: "t".into(),
         key: b"k".into(),
         after: Offset(3),
-        instance: Some(4),
+        view: Some(view.clone()),
         number: Some(5),
     };
     let requests = vec![
@@ -675,7 +679,7 @@ fn the_frames_of_a_wait_for_a_key_keep_their_bytes() {
         assert!(matches!(request.addition(), Some((2, _))));
     }
     check("revision-2/key-wait/request", requests);
-    let no_record = Reply::NoRecordIn { instance: 4 };
+    let no_record = Reply::NoRecordIn(view);
     check("revision-2/key-wait/reply", vec![("no-record", no_record)]);
     let wake = Response::Wake(key_channel(5));
     check("revision-2/key-wait/response", vec![("wake", wake)]);

@@ -385,7 +385,7 @@ structs! {
     Position { partition, offset }
     TopicOptions { partitions, max_bytes, max_age_ms, groups, config }
     SubscribeOptions { start, work, stop_at_end, skip_corrupt }
-    KeyWait { topic, key, after, instance, number }
+    KeyWait { topic, key, after, view, number }
     Retries { attempts, delays, time_limit }
     Status { bytes, max_bytes, owner, topics }
     TopicStatus { name, kind, partitions, bytes, records, max_bytes, max_age_ms, error, groups }
@@ -456,7 +456,7 @@ enums! {
         16 Page(a),
         17 PageIn { page, latest, view },
         18 Positions(a),
-        19 NoRecordIn { instance },
+        19 NoRecordIn(a),
         20 Absorbed { offset, stretch },
     }
     When { 0 At(a), 1 After(a), 2 Every(a), 3 Cron(a, b) }

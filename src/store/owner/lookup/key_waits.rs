@@ -13,7 +13,9 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::store::owner::read::MaxAge;
 use crate::store::owner::sessions::Session;
 use crate::store::owner::topics::{Catalog, Topic};
-use crate::store::protocol::{KeyWait, Reply};
+use crate::store::owner::views;
+use crate::store::protocol::{KeyWait, Reply, View};
+use crate::types::Offset;
 
 pub(crate) struct KeyWaits {
     catalog: Arc<Catalog>,
@@ -44,7 +46,7 @@ impl KeyWaits {
         }
     }
 
-    /// Replies with the record, or else with the topic's instance. Only then does the wait stay enlisted.
+    /// Replies with the record, or else with a view. Only then does the wait stay enlisted.
     pub(crate) fn attempt(&self, session: &Arc<Session>, wait: &KeyWait) -> Result<Reply> {
         // A topic that must be loaded is loaded here, so that this holds up no other wait.
         let mut topic = self.catalog.topic(&wait.topic)?;
@@ -52,7 +54,7 @@ impl KeyWaits {
             topic = self.enlist(session, wait, number)?;
         }
         let reply = Self::look(session, &topic, wait);
-        if !matches!(reply, Ok(Reply::NoRecordIn { .. })) {
+        if !matches!(reply, Ok(Reply::NoRecordIn(_))) {
             let waiters = topic.signal().key_waiters();
             waiters.remove(session, wait.number.as_slice());
         }
@@ -80,9 +82,9 @@ impl KeyWaits {
     }
 
     fn look(session: &Session, topic: &Topic, wait: &KeyWait) -> Result<Reply> {
-        let instance = topic.instance();
+        let (instance, view) = (topic.instance(), wait.view.as_ref());
         // The offsets of a later topic of this name mean other records.
-        if wait.instance.is_some_and(|known| known != instance) {
+        if view.is_some_and(|known| known.instance != instance) {
             let text = format!(
                 "topic {} was deleted or got other partitions during the wait; wait again",
                 wait.topic
@@ -90,10 +92,21 @@ impl KeyWaits {
             return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
         }
         let found = latest(topic, session, &wait.key, Caller::Plain)?;
-        Ok(match found.filter(|record| record.offset > wait.after) {
-            None => Reply::NoRecordIn { instance },
-            found => Reply::Found(found),
-        })
+        // An I/O error can lose the record at `after`. The records that then reuse its offset, or lower ones, are new too.
+        let log_index = topic.log_index_of(&wait.key);
+        let numbered = log_index.try_into().unwrap_or(u32::MAX);
+        let first_new =
+            views::replaced_from(view, topic, numbered)?.min(wait.after.saturating_next());
+        if let Some(record) = found.filter(|record| record.offset >= first_new) {
+            return Ok(Reply::Found(Some(record)));
+        }
+        // An offset that no record has yet cannot be replaced.
+        let log = &topic.logs()[log_index];
+        let mut writers = Vec::new();
+        if (Offset::ZERO..log.end_offset()).contains(&wait.after) {
+            writers.push((numbered, views::last_writer(log)?));
+        }
+        Ok(Reply::NoRecordIn(View { instance, writers }))
     }
 
     /// Must follow each request that may delete or configure a topic, even a failed one. Most declarations change nothing, and
