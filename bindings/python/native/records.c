@@ -13,13 +13,36 @@
 #include "klog_pack.h"
 #include "loop.h"
 
+/*
+ * As PyObject_GetAttrString, with an interned name. The interpreter's attribute cache keeps the string of each lookup, so a new
+ * string for each call would fill it with up to 4,096 copies.
+ */
+static PyObject *get_attribute(PyObject *object, const char *name) {
+    PyObject *interned = PyUnicode_InternFromString(name);
+    PyObject *attribute = interned == NULL ? NULL : PyObject_GetAttr(object, interned);
+    Py_XDECREF(interned);
+    return attribute;
+}
+
+static int has_attribute(PyObject *object, const char *name) {
+    PyObject *attribute = get_attribute(object, name);
+    if (attribute == NULL) {
+        PyErr_Clear();
+        return 0;
+    }
+    Py_DECREF(attribute);
+    return 1;
+}
+
 /* Raises the exception for an error, unless a signal handler has raised one. */
 static PyObject *fail(const klog_error *err) {
     PyObject *errors = PyErr_Occurred() ? NULL : PyImport_ImportModule("klog._errors");
-    if (errors != NULL) {
-        Py_XDECREF(PyObject_CallMethod(errors, "fail_at", "K", (unsigned long long)(uintptr_t)err));
-        Py_DECREF(errors);
+    PyObject *fail_at = errors == NULL ? NULL : get_attribute(errors, "fail_at");
+    if (fail_at != NULL) {
+        Py_XDECREF(PyObject_CallFunction(fail_at, "K", (unsigned long long)(uintptr_t)err));
+        Py_DECREF(fail_at);
     }
+    Py_XDECREF(errors);
     return NULL;
 }
 
@@ -83,7 +106,7 @@ static int read_header(PyObject *kept, PyObject *pair, klog_header *header) {
 }
 
 static int read_headers(PyObject *kept, PyObject *given, klog_record *record) {
-    int is_mapping = PyDict_Check(given) || (!PyList_Check(given) && !PyTuple_Check(given) && PyObject_HasAttrString(given, "items"));
+    int is_mapping = PyDict_Check(given) || (!PyList_Check(given) && !PyTuple_Check(given) && has_attribute(given, "items"));
     PyObject *items = is_mapping ? keep(kept, PyMapping_Items(given)) : given;
     PyObject *pairs = items == NULL ? NULL : keep(kept, PySequence_Tuple(items));
     if (pairs == NULL) {
