@@ -15,13 +15,13 @@ class Tx;
 
 namespace detail {
 
-/** Makes a call whose output tells whether a send of its id was pending. */
+/** Makes a call whose output is yes or no, such as whether a send of its id was pending. */
 template <class F>
-Result<bool> ask_pending(const CallOptions &options, F &&f) {
-    std::uint32_t was_pending = 0;
-    auto done = call_with(options, [&](const klog_call *with, klog_error *err) { return f(with, &was_pending, err); });
+Result<bool> ask(const CallOptions &options, F &&f) {
+    std::uint32_t answer = 0;
+    auto done = call_with(options, [&](const klog_call *with, klog_error *err) { return f(with, &answer, err); });
     if (!done) return done.error();
-    return was_pending != 0;
+    return answer != 0;
 }
 
 } // namespace detail
@@ -45,10 +45,17 @@ public:
         return when;
     }
 
+    /** A copy that makes each firing as Topic::send_unique does. It needs a queue and a key. */
+    [[nodiscard]] When unique() const {
+        When when = *this;
+        when.flags_ = KLOG_WHEN_UNIQUE;
+        return when;
+    }
+
     /** The C form, which points into this and id. */
     klog_when raw(const std::string &id) const noexcept {
         auto when = klog_init<klog_when>();
-        when.kind = kind_;
+        when.kind = kind_ | flags_;
         when.ms = length_.count();
         when.id = id.empty() ? nullptr : id.c_str();
         when.expression = kind_ == KLOG_WHEN_CRON ? cron_.c_str() : nullptr;
@@ -65,12 +72,13 @@ private:
     Result<bool> send(const std::string &id, const CallOptions &options, F &&f) const {
         if (auto valid = detail::check_terminable("an id, a cron expression or a zone", {id, cron_, zone_}); !valid) return valid.error();
         const klog_when rule = raw(id);
-        return detail::ask_pending(options, [&](auto... rest) { return f(&rule, rest...); });
+        return detail::ask(options, [&](auto... rest) { return f(&rule, rest...); });
     }
 
     When(std::uint32_t kind, std::chrono::milliseconds length) noexcept : kind_(kind), length_(length) {}
 
     std::uint32_t kind_;
+    std::uint32_t flags_ = 0;
     std::chrono::milliseconds length_;
     std::string cron_, zone_;
 };

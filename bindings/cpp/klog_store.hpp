@@ -70,6 +70,19 @@ public:
                                           &call, out->data(), err);
         });
     }
+    /** Stores a job unless one of its key is still to start. The value tells whether it is stored. See klog_store_send_unique. */
+    Result<bool> send_unique(NullableBytes key, NullableBytes value, const CallOptions &options = {}) const {
+        const klog_record record = detail::plain_record(key, value, KLOG_TIMESTAMP_NOW);
+        return detail::ask(options,
+                           [&](auto... rest) { return klog_store_send_unique(store_, name_.data(), name_.size(), &record, rest...); });
+    }
+    /** The same for a batch of one record, with its headers and timestamp. */
+    Result<bool> send_unique(const Batch &batch, const CallOptions &options = {}) const {
+        const bytes_view packed = batch.packed();
+        return detail::ask(options, [&](auto... rest) {
+            return klog_store_send_unique_packed(store_, name_.data(), name_.size(), packed.data(), packed.size(), rest...);
+        });
+    }
     /**
      * Stores a send that the store makes later, or a schedule. With an id it replaces the pending send of that id, and the
      * value tells whether there was one. See klog_store_send_later.
@@ -91,7 +104,7 @@ public:
     }
     /** Cancels a send for later, or a schedule. The value is false if none of this id is pending: it is too late. */
     Result<bool> cancel_send(std::string_view id, const CallOptions &options = {}) const {
-        return detail::ask_pending(options, [&](auto... rest) {
+        return detail::ask(options, [&](auto... rest) {
             return klog_store_cancel_send(store_, name_.data(), name_.size(), detail::chars(id), id.size(), rest...);
         });
     }
@@ -329,6 +342,18 @@ public:
             return klog_txn_send_packed(txn_.raw(), topic.name_.data(), topic.name_.size(), packed.data(), packed.size(), err);
         });
     }
+    /** As Topic::send_unique. The commit decides whether the record is stored. */
+    void send_unique(const Topic &topic, NullableBytes key, NullableBytes value) {
+        const klog_record record = detail::plain_record(key, value, KLOG_TIMESTAMP_NOW);
+        add(topic.store_,
+            [&](klog_error *err) { return klog_txn_send_unique(txn_.raw(), topic.name_.data(), topic.name_.size(), &record, err); });
+    }
+    void send_unique(const Topic &topic, const Batch &batch) {
+        const bytes_view packed = batch.packed();
+        add(topic.store_, [&](klog_error *err) {
+            return klog_txn_send_unique_packed(txn_.raw(), topic.name_.data(), topic.name_.size(), packed.data(), packed.size(), err);
+        });
+    }
     /** As Topic::send_later. If the value no longer holds at the commit, the body runs again. */
     Result<bool> send_later(const Topic &topic, NullableBytes key, NullableBytes value, const When &when,
                             const std::string &id = {}) {
@@ -346,7 +371,7 @@ public:
     /** As Topic::cancel_send. If the send is made before the commit, the body runs again. */
     Result<bool> cancel_send(const Topic &topic, std::string_view id) {
         if (!accepts(topic.store_)) return state_.error();
-        return noted(detail::ask_pending(options_, [&](auto... rest) {
+        return noted(detail::ask(options_, [&](auto... rest) {
             return klog_txn_cancel_send(txn_.raw(), topic.name_.data(), topic.name_.size(), detail::chars(id), id.size(), rest...);
         }));
     }
@@ -387,9 +412,9 @@ private:
         return noted(when.send(id, options_, f));
     }
     /** Makes a failure that of the transaction. */
-    Result<bool> noted(Result<bool> was_pending) {
-        if (!was_pending) state_ = was_pending.error();
-        return was_pending;
+    Result<bool> noted(Result<bool> answer) {
+        if (!answer) state_ = answer.error();
+        return answer;
     }
     Result<void> commit(std::uint32_t flags) {
         return detail::call_with(options_, [&](auto... rest) { return klog_txn_commit(txn_.raw(), flags, rest...); });
@@ -510,7 +535,10 @@ public:
         if (!txn) return txn.error();
         return Tx(raw(), *txn, options).run(body);
     }
-    /** As update, and returns the positions of the sends, in the order sent. A send for later has none. */
+    /**
+     * As update, and returns the positions of the sends, in the order sent. A send for later has none, and a dropped unique send
+     * has the offset -1.
+     */
     template <class Body>
     Result<std::vector<klog_position>> update_with_positions(Body &&body, const CallOptions &options = {}) const {
         auto txn = detail::call_for(klog_txn{}, [&](auto... output) { return klog_txn_begin(raw(), output...); });

@@ -25,11 +25,13 @@ var notCalled = map[string]string{
 
 	"klog_store_send":                   "records cross packed: klog_store_send_packed",
 	"klog_store_send_later":             "records cross packed: klog_store_send_later_packed",
+	"klog_store_send_unique":            "records cross packed: klog_store_send_unique_packed",
 	"klog_store_get":                    "records cross packed: klog_store_get_packed",
 	"klog_subscription_receive":         "records cross packed: klog_subscription_receive_packed",
 	"klog_subscription_ack_and_receive": "records cross packed: klog_subscription_ack_and_receive_packed",
 	"klog_txn_send":                     "records cross packed: klog_txn_send_packed",
 	"klog_txn_send_later":               "records cross packed: klog_txn_send_later_packed",
+	"klog_txn_send_unique":              "records cross packed: klog_txn_send_unique_packed",
 	"klog_txn_get":                      "records cross packed: klog_txn_get_packed",
 	"klog_store_scan":                   "records cross packed: klog_store_scan_packed",
 	"klog_store_read_key":               "records cross packed: klog_store_read_key_packed",

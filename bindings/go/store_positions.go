@@ -19,7 +19,7 @@ func (t *Topic) EndOffsets(ctx context.Context) (ends []Position, failed error) 
 }
 
 // UpdateWithPositions is like Update, and returns where the records are stored, in the order in which the last run of fn
-// sent them. Sends for later have no position.
+// sent them. Sends for later have no position, and a dropped unique send has the offset -1.
 func (s *Store) UpdateWithPositions(ctx context.Context, fn func(*Tx) error) (stored []Position, failed error) {
 	failed = s.update(ctx, fn, func(txn C.klog_txn) error {
 		err := cError()

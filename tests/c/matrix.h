@@ -182,6 +182,7 @@ static void begin_store(void) {
     snprintf(dir, sizeof dir, "%s-store", path);
     MUST(klog_store_open(dir, KLOG_NTS, &options, NULL, &store, &err));
     MUST(klog_store_declare(store, "t", 1, KLOG_TOPIC_HISTORY, NULL, NULL, &err));
+    MUST(klog_store_declare(store, "q", 1, KLOG_TOPIC_QUEUE, NULL, NULL, &err));
     MUST(klog_store_subscribe(store, "t", 1, "t", 1, &work, NULL, &subscription, &err));
     expect(klog_subscription_receive(subscription, &notify, &received, 1, NULL, &err), KLOG_ERR_WOULD_BLOCK, "an empty topic");
     MUST(klog_store_send(store, "t", 1, jobs, 2, NULL, NULL, &err));

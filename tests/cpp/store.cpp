@@ -549,6 +549,44 @@ void a_wait_for_a_key_ends_with_its_record(const klog::Store &store) {
     CHECK(table.wait_for_key("k", -2).status() == KLOG_ERR_INVALID_ARGUMENT);
 }
 
+void a_waiting_job_absorbs_unique_sends(const klog::Store &store) {
+    const auto jobs = must(store.topic("unique", KLOG_TOPIC_QUEUE, {0, 0, {}, {"g"}}));
+    klog::Batch batch;
+    batch.add("k", "v", KLOG_TIMESTAMP_NOW, {{"a", "b"}});
+    CHECK(must(jobs.send_unique(batch)) && !must(jobs.send_unique(batch)) && !must(jobs.send_unique("k", "v")));
+    const auto stored = must(store.update_with_positions([&](klog::Tx &tx) {
+        tx.send_unique(jobs, batch);
+        tx.send_unique(jobs, "k", "v");
+        tx.send_unique(jobs, "other", "v");
+    }));
+    CHECK(stored[0].offset == -1 && stored[1].offset == -1 && stored[2].offset == 1);
+
+    const auto end_after_firing = [&](const klog::When &when) {
+        must(jobs.send_later("k", "v", when, "id"));
+        CHECK(must(jobs.retry_jobs({"", KLOG_JOBS_ANY, std::nullopt, "id"})) == 1);
+        return must(jobs.end_offsets())[0].offset;
+    };
+    const auto yearly = klog::When::cron("0 7 1 1 *", "Europe/Berlin");
+    CHECK(end_after_firing(yearly.unique()) == 2);
+    CHECK(end_after_firing(yearly) == 3);
+
+    CHECK(jobs.send_unique(std::nullopt, "v").status() == KLOG_ERR_INVALID_ARGUMENT);
+    CHECK(must(store.topic("no-queue", KLOG_TOPIC_TABLE)).send_unique("k", "v").status() == KLOG_ERR_INVALID_ARGUMENT);
+}
+
+void a_unique_send_waits_for_space(const klog::Store &store) {
+    const auto full = must(store.topic("unique-full", KLOG_TOPIC_QUEUE, {0, 1 << 20, {}, {"slow"}}));
+    const std::string value(8000, 'x');
+    while (full.send(std::nullopt, value, {0ms}).status() == KLOG_OK) {}
+    CHECK(full.send_unique("k", value, {20ms}).status() == KLOG_ERR_LOG_FULL);
+    const auto send_as_handler = [&](const klog::Message &) { CHECK(must(full.send_unique("handler", value, {0ms}))); };
+    must(queue(store, "unique-feeding", {"a"}).work("g", 1, send_as_handler, {KLOG_SUBSCRIBE_STOP_AT_END}));
+    auto sender = std::async(std::launch::async, [&] { return must(full.send_unique("k", value)); });
+    CHECK(sender.wait_for(20ms) == std::future_status::timeout);
+    must(full.discard_jobs({"slow", KLOG_JOBS_WAITING}));
+    CHECK(sender.get());
+}
+
 void an_event_loop_waits_for_keys(const path &dir) {
     klog::StoreOptions options;
     options.flags = KLOG_STORE_EVENTS;
@@ -608,6 +646,8 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     reverse_reads_join_their_pages(store);
     a_wait_for_a_key_ends_with_its_record(store);
     an_event_loop_waits_for_keys(path(argv[1]) / "key-events");
+    a_waiting_job_absorbs_unique_sends(store);
+    a_unique_send_waits_for_space(store);
     a_batch_is_acknowledged_on_all_partitions(store);
     for (const auto time_limit : {0ms, 3600000ms}) each_outcome_has_the_effect_in_the_table(store, argv[2], time_limit);
     a_handler_may_use_space_that_a_full_queue_leaves(store);

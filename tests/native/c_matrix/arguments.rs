@@ -114,10 +114,14 @@ pub(super) fn argument(function: &Function, parameter: &Parameter) -> String {
         "metrics_text.cap" | "metrics_list.cap" => "65536",
         _ => "",
     };
-    let by_place = if own.ends_with("send_later_packed.buf") {
+    let is_unique = own.contains("send_unique");
+    let takes_one_record = is_unique || own.contains("send_later");
+    let by_place = if takes_one_record && name == "buf" {
         "later_packed"
-    } else if own.ends_with("send_later_packed.len") {
+    } else if takes_one_record && name == "len" {
         "later_packed_len"
+    } else if is_unique && name == "topic" {
+        "\"q\""
     } else if ["store_end_offsets.cap", "txn_positions.cap"].contains(&own.as_str()) {
         "sizeof positions / sizeof *positions"
     } else if uses_store(&function.name) {

@@ -127,7 +127,10 @@ class Store:
     def update_with_positions(
         self, function: Callable[[Transaction], object], *, timeout: Duration | None = None
     ) -> list[Position]:
-        """Like `update`, but returns the positions of the sends, in the order sent. A send for later has none."""
+        """Like `update`, but returns the positions of the sends, in the order sent.
+
+        A send for later has none, and a dropped unique send has the offset -1.
+        """
         tx = Transaction(self, timeout)
         try:
             self._run(tx, function)

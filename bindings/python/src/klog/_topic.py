@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from . import _arguments, _jobs, _keys, _native, _positions, _text, _work
 from ._arguments import Duration, timeout_ms
+from ._c_record import c_record
 from ._calls import request
 from ._errors import WouldBlock
 from ._events import SPACE, is_in_handler
@@ -66,6 +67,24 @@ class Topic:
             attempt = partial(_native.send, handle.id, 0, self.name, records, is_in_handler())
         return handle.events.wait(SPACE, attempt, limit)
 
+    def send_unique(
+        self,
+        value: Data | None,
+        *,
+        key: Data,
+        headers: Headers | None = None,
+        timestamp_ms: int | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Stores a job in a queue, unless one of its key is still to start. Returns whether it has stored it.
+
+        Either way, a job of that key will start after the call. A job is still to start if it is waiting or delayed in
+        every group. A dropped value is lost, so let the handler read the current data. Waits and fails as `send` does.
+        """
+        handle = self.store._handle()
+        attempt = self._write_call(handle, lib.klog_store_send_unique, c_record(value, key, headers, timestamp_ms))
+        return handle.events.wait(SPACE, attempt, timeout_ms(timeout))
+
     def send_later(
         self,
         value: Data | None,
@@ -78,6 +97,7 @@ class Topic:
         cron: str | None = None,
         zone: str | None = None,
         id: str | None = None,
+        unique: bool = False,
         timeout: Duration | None = None,
     ) -> bool:
         """Stores a send that the store makes later, exactly once and never early. Waits and fails as `send` does.
@@ -89,19 +109,20 @@ class Topic:
 
         id: replace the pending send of this id; the result tells whether there was one. A schedule needs an id.
             Declare it at each start: it keeps its next time unless its rule has changed.
+        unique: make each firing as `send_unique` does. It needs a queue and a key.
         """
-        send = LaterSend(value, key, headers, When(delay, at, every, cron, zone), id)
+        send = LaterSend(value, key, headers, When(delay, at, every, cron, zone, unique), id)
         handle = self.store._handle()
-        attempt = self._timer_call(handle, lib.klog_store_send_later, *send.arguments())
+        attempt = self._write_call(handle, lib.klog_store_send_later, *send.arguments())
         return handle.events.wait(SPACE, attempt, timeout_ms(timeout))
 
     def cancel_send(self, id: str, *, timeout: Duration | None = None) -> bool:
         """Cancels a send for later, or a schedule. Returns False if none of this id is pending: it is too late."""
         handle = self.store._handle()
-        attempt = self._timer_call(handle, lib.klog_store_cancel_send, *_arguments.text(id, "id"))
+        attempt = self._write_call(handle, lib.klog_store_cancel_send, *_arguments.text(id, "id"))
         return handle.events.wait(SPACE, attempt, timeout_ms(timeout))
 
-    def _timer_call(self, handle: Handle, function: Callable[..., int], *args: object) -> Callable[[int], bool]:
+    def _write_call(self, handle: Handle, function: Callable[..., int], *args: object) -> Callable[[int], bool]:
         flags = lib.KLOG_CALL_IN_HANDLER if is_in_handler() else 0
         return partial(ask, function, (handle.store, *self._name(), *args), flags)
 

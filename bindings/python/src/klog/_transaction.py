@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from . import _arguments, _keys, _native, _positions
 from ._arguments import Duration
+from ._c_record import c_record
 from ._calls import request_once
 from ._errors import Conflict, Error, check, error
 from ._events import left_ms
@@ -75,6 +76,19 @@ class Transaction:
         """Adds records, as for `Topic.send_many`."""
         _native.send(0, self._txn.id, self._name(topic), rows(records), False, 0)
 
+    def send_unique(
+        self,
+        topic: Topic,
+        value: Data | None,
+        *,
+        key: Data,
+        headers: Headers | None = None,
+        timestamp_ms: int | None = None,
+    ) -> None:
+        """Adds a record, as for `Topic.send_unique`. The commit decides whether it is stored."""
+        name = _arguments.text(self._name(topic), "the topic's name")
+        check(lib.klog_txn_send_unique, self._txn[0], *name, c_record(value, key, headers, timestamp_ms))
+
     def send_later(
         self,
         topic: Topic,
@@ -88,9 +102,10 @@ class Transaction:
         cron: str | None = None,
         zone: str | None = None,
         id: str | None = None,
+        unique: bool = False,
     ) -> bool:
         """Like `Topic.send_later`. If the result no longer holds at the commit, the function runs again."""
-        send = LaterSend(value, key, headers, When(delay, at, every, cron, zone), id)
+        send = LaterSend(value, key, headers, When(delay, at, every, cron, zone, unique), id)
         return self._change_timer(lib.klog_txn_send_later, topic, *send.arguments())
 
     def cancel_send(self, topic: Topic, id: str) -> bool:

@@ -18,6 +18,7 @@ from typing import Any, TypeVar
 from . import _arguments, _native, _store, _tasks, _topic, _transaction, _work
 from ._arguments import Duration, Path, timeout_ms
 from ._background import Background
+from ._c_record import c_record
 from ._errors import EndError
 from ._events import SPACE, is_in_handler, left_ms
 from ._handle import Handle
@@ -190,6 +191,20 @@ class Topic:
         attempt = partial(_native.send, handle.id, 0, self.name, rows(records), is_in_handler())
         return list(map(Position._make, await _tasks.wait(handle.events, SPACE, attempt, timeout_ms(timeout))))
 
+    async def send_unique(
+        self,
+        value: Data | None,
+        *,
+        key: Data,
+        headers: Headers | None = None,
+        timestamp_ms: int | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        record = c_record(value, key, headers, timestamp_ms)
+        handle = await self.store._handle()
+        attempt = self._topic._write_call(handle, lib.klog_store_send_unique, record)
+        return await _tasks.wait(handle.events, SPACE, attempt, timeout_ms(timeout))
+
     async def send_later(
         self,
         value: Data | None,
@@ -202,16 +217,17 @@ class Topic:
         cron: str | None = None,
         zone: str | None = None,
         id: str | None = None,
+        unique: bool = False,
         timeout: Duration | None = None,
     ) -> bool:
-        send = LaterSend(value, key, headers, When(delay, at, every, cron, zone), id)
+        send = LaterSend(value, key, headers, When(delay, at, every, cron, zone, unique), id)
         handle = await self.store._handle()
-        attempt = self._topic._timer_call(handle, lib.klog_store_send_later, *send.arguments())
+        attempt = self._topic._write_call(handle, lib.klog_store_send_later, *send.arguments())
         return await _tasks.wait(handle.events, SPACE, attempt, timeout_ms(timeout))
 
     async def cancel_send(self, id: str, *, timeout: Duration | None = None) -> bool:
         handle = await self.store._handle()
-        attempt = self._topic._timer_call(handle, lib.klog_store_cancel_send, *_arguments.text(id, "id"))
+        attempt = self._topic._write_call(handle, lib.klog_store_cancel_send, *_arguments.text(id, "id"))
         return await _tasks.wait(handle.events, SPACE, attempt, timeout_ms(timeout))
 
     async def get(self, key: Data, *, timeout: Duration | None = None) -> bytes | None:
@@ -506,6 +522,17 @@ class Transaction:
     def send_many(self, topic: Topic, records: Records) -> None:
         self._tx.send_many(_unwrap(topic), records)
 
+    def send_unique(
+        self,
+        topic: Topic,
+        value: Data | None,
+        *,
+        key: Data,
+        headers: Headers | None = None,
+        timestamp_ms: int | None = None,
+    ) -> None:
+        self._tx.send_unique(_unwrap(topic), value, key=key, headers=headers, timestamp_ms=timestamp_ms)
+
     async def send_later(
         self,
         topic: Topic,
@@ -519,8 +546,9 @@ class Transaction:
         cron: str | None = None,
         zone: str | None = None,
         id: str | None = None,
+        unique: bool = False,
     ) -> bool:
-        send = partial(self._tx.send_later, _unwrap(topic), value, key=key, headers=headers, id=id)
+        send = partial(self._tx.send_later, _unwrap(topic), value, key=key, headers=headers, id=id, unique=unique)
         async with self._getting:
             return await _tasks.call(send, delay=delay, at=at, every=every, cron=cron, zone=zone)
 

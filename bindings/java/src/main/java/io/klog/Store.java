@@ -148,7 +148,8 @@ public final class Store implements AutoCloseable {
     }
 
     /**
-     * As {@link #update(Tx.Body)}, and returns where the records are stored. Sends for later have no position.
+     * As {@link #update(Tx.Body)}, and returns where the records are stored. Sends for later have no position, and a
+     * dropped unique send has the offset -1.
      *
      * @param <E> what the function throws
      * @param body the function

@@ -1,6 +1,5 @@
 package io.klog;
 
-import io.klog.errors.KlogCancelledException;
 import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
@@ -86,13 +85,44 @@ public final class Topic {
      * @throws InterruptedException if the thread is interrupted
      */
     public List<Position> sendAll(RecordBatchBuilder records, Duration timeout) throws InterruptedException {
-        int size = records.count() * Layout.POSITION_SIZE;
-        DirectBuffer[] out = new DirectBuffer[1];
-        return store.events.write(Deadline.in(timeout), (calls, frame, call) -> {
-            out[0] = frame.bulk(size);
-            return calls.storeSendPacked(store.handle.id, frame.put(name), frame.length(), records.packed(frame), records.sizeInBytes(),
-                    call, out[0].address, frame.error());
-        }, frame -> Positions.of(out[0], records.count()));
+        return SendCalls.all(this, records, timeout);
+    }
+
+    /**
+     * Stores a job in a queue, unless one of its key is still to start: waiting or delayed in every group. Either way, a job of that
+     * key will start after the call. A dropped value is lost, so let the handler read the current data. It waits and fails as a send does.
+     *
+     * @param key required
+     * @param value the job's value
+     * @return whether the record is stored
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public boolean sendUnique(byte[] key, byte[] value) throws InterruptedException {
+        return sendUnique(RecordBatchBuilder.of(key, value), null);
+    }
+
+    /**
+     * As {@link #sendUnique(byte[], byte[])}, for text in UTF-8.
+     *
+     * @param key required
+     * @param value the job's value
+     * @return whether the record is stored
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public boolean sendUnique(String key, String value) throws InterruptedException {
+        return sendUnique(StoreCall.utf8(key), StoreCall.utf8(value));
+    }
+
+    /**
+     * As {@link #sendUnique(byte[], byte[])}, with headers and a limit on the wait for space.
+     *
+     * @param record one record with a key
+     * @param timeout null for no limit
+     * @return whether the record is stored
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public boolean sendUnique(RecordBatchBuilder record, Duration timeout) throws InterruptedException {
+        return SendCalls.unique(this, record, timeout);
     }
 
     /**
@@ -135,9 +165,7 @@ public final class Topic {
      * @throws InterruptedException if the thread is interrupted
      */
     public boolean sendLater(RecordBatchBuilder record, When when, String id, Duration timeout) throws InterruptedException {
-        return store.events.write(Deadline.in(timeout), (calls, frame, call) -> calls.storeSendLaterPacked(store.handle.id,
-                frame.put(name), frame.length(), record.packed(frame), record.sizeInBytes(), when.in(frame, id), call, frame.number(),
-                frame.error()), frame -> frame.numberInt() != 0);
+        return SendCalls.later(this, record, when, id, timeout);
     }
 
     /**
@@ -160,8 +188,7 @@ public final class Topic {
      * @throws InterruptedException if the thread is interrupted
      */
     public boolean cancelSend(String id, Duration timeout) throws InterruptedException {
-        return store.events.write(Deadline.in(timeout), (calls, frame, call) -> calls.storeCancelSend(store.handle.id, frame.put(name),
-                frame.length(), frame.put(id), frame.length(), call, frame.number(), frame.error()), frame -> frame.numberInt() != 0);
+        return SendCalls.cancel(this, id, timeout);
     }
 
     /**
@@ -506,27 +533,7 @@ public final class Topic {
      * @return the subscription, which the caller must close
      */
     public Subscription subscribe(String group, SubscribeOptions options, Duration timeout) {
-        StoreCall join = join(group, options, 0);
-        // Without a timeout, it outlasts a hung owner.
-        return new Subscription(this, Call.number((calls, frame) ->
-                join.with(calls, frame, timeout == null ? StoreCall.in(frame, -1, 0, 0) : StoreCall.in(frame, timeout))));
-    }
-
-    private StoreCall join(String group, SubscribeOptions options, int flags) {
-        SubscribeOptions with = options == null ? new SubscribeOptions() : options;
-        return (calls, frame, call) -> calls.storeSubscribe(store.handle.id, frame.put(name), frame.length(),
-                frame.put(group == null ? "" : group), frame.length(), with.in(frame, flags), call, frame.number(), frame.error());
-    }
-
-    /** Returns null if cancel has ended first. */
-    private Subscription subscribeWorkers(String group, SubscribeOptions options, Signal cancel) throws InterruptedException {
-        StoreCall join = join(group, options, Layout.SUBSCRIBE_WORK);
-        try {
-            return new Subscription(this, Call.number((calls, frame) -> Interruption.call(join, frame, -1, 0, cancel)));
-        } catch (KlogCancelledException cancelled) {
-            StoreCall.checkInterrupt();
-            return null;
-        }
+        return SubscribeCalls.subscribe(this, group, options, timeout);
     }
 
     /**
@@ -576,17 +583,7 @@ public final class Topic {
      */
     public void work(String group, int workers, Handler handler, SubscribeOptions options, CancelToken cancel)
             throws InterruptedException {
-        Objects.requireNonNull(handler, "handler");
-        if (workers < 1) {
-            throw new IllegalArgumentException("workers is " + workers + "; it must be at least 1");
-        }
-        Signal cancelled = cancel == null ? new Signal() : cancel.signal;
-        try (CancelToken stop = new CancelToken(); Subscription jobs = subscribeWorkers(group, options, cancelled)) {
-            if (jobs != null) {
-                SubscribeOptions with = options == null ? new SubscribeOptions() : options;
-                new Workers("klog-" + name + "-" + group, jobs, handler, cancelled, stop, with).run(workers);
-            }
-        }
+        SubscribeCalls.work(this, group, workers, handler, options, cancel);
     }
 
     /**

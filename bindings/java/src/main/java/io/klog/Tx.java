@@ -231,6 +231,40 @@ public final class Tx {
     }
 
     /**
+     * Adds a record, as for {@link Topic#sendUnique(byte[], byte[])}. The commit decides whether it is stored.
+     *
+     * @param topic a queue
+     * @param key required
+     * @param value the job's value
+     */
+    public void sendUnique(Topic topic, byte[] key, byte[] value) {
+        sendUnique(topic, RecordBatchBuilder.of(key, value));
+    }
+
+    /**
+     * As {@link #sendUnique(Topic, byte[], byte[])}, for text in UTF-8.
+     *
+     * @param topic a queue
+     * @param key required
+     * @param value the job's value
+     */
+    public void sendUnique(Topic topic, String key, String value) {
+        sendUnique(topic, StoreCall.utf8(key), StoreCall.utf8(value));
+    }
+
+    /**
+     * As {@link #sendUnique(Topic, byte[], byte[])}, with headers.
+     *
+     * @param topic a queue
+     * @param record one record with a key
+     */
+    public void sendUnique(Topic topic, RecordBatchBuilder record) {
+        checkSame(topic.store);
+        Call.run((calls, frame) -> calls.txnSendUniquePacked(id, frame.put(topic.name()), frame.length(), record.packed(frame),
+                record.sizeInBytes(), frame.error()));
+    }
+
+    /**
      * As {@link Topic#sendLater(byte[], byte[], When, String)}. If the result no longer holds at the commit, the body runs again.
      *
      * @param topic its topic

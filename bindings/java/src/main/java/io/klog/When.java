@@ -73,6 +73,15 @@ public final class When {
         return cron(expression, zone == null ? null : ianaName(zone));
     }
 
+    /**
+     * Makes each firing as {@link Topic#sendUnique(byte[], byte[])} does. It needs a queue and a key.
+     *
+     * @return a new rule with the same times
+     */
+    public When unique() {
+        return new When(kind | Layout.WHEN_UNIQUE, ms, cron, zone);
+    }
+
     /** Returns null for an offset of 0, which needs no time zone database. */
     private static String ianaName(ZoneId zone) {
         if (ZoneId.getAvailableZoneIds().contains(zone.getId())) {

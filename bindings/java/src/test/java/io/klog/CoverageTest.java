@@ -31,6 +31,7 @@ class CoverageTest {
             entry("storeSend", STRUCTS), entry("storeGet", STRUCTS), entry("subscriptionReceive", STRUCTS),
             entry("subscriptionAckAndReceive", STRUCTS), entry("storeSendLater", STRUCTS), entry("txnSendLater", STRUCTS),
             entry("storeScan", STRUCTS), entry("storeReadKey", STRUCTS), entry("txnReadKey", STRUCTS), entry("storeWaitForKey", STRUCTS),
+            entry("storeSendUnique", STRUCTS), entry("txnSendUnique", STRUCTS),
             entry("txnSend", STRUCTS), entry("txnGet", STRUCTS), entry("storeFd", "one thread per store waits in storeEvents"),
             entry("decode", BATCHES), entry("decodePacked", BATCHES), entry("encode", BATCHES), entry("encodePacked", BATCHES),
             entry("backupStart", "backupStartWith does the same without flags"));
