@@ -36,6 +36,10 @@ def test_a_reminder_is_tested_without_waiting(path):
     assert run("reminder", path) == "paid in time: True\nb'please pay order-1'\npaid in time: False\n"
 
 
+def test_a_document_is_indexed_once_after_three_saves(path):
+    assert run("unique", path) == "True\nFalse\nFalse\nindexed b'final'\n"
+
+
 def test_a_repeated_row_of_an_outbox_table_is_relayed_once(path):
     # The second database reuses the row numbers of the first.
     for _ in range(2):
