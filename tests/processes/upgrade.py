@@ -71,13 +71,52 @@ ROLLBACK = [
 ]
 
 
-def roll_back_and_forth(sites: dict[str, str]) -> None:
-    """An earlier release keeps the dead letters that this one has left. It keeps a due timer too, or fires it once."""
+# klog 0.5.0 makes every firing, and keeps the mark of a unique schedule when it stores the schedule again.
+UNIQUE_ROLLBACK = [
+    (
+        "new",
+        """
+        store.topic("jobs", klog.QUEUE, groups=["g"])
+        assert jobs.send_unique("waiting", key="k")
+        jobs.send_later("once", key="k", delay=3600, id="once", unique=True)
+        jobs.send_later("tick", key="tick", every=3600, id="tick", unique=True)
+        """,
+    ),
+    (
+        "old",
+        """
+        assert [jobs.retry_jobs(id=name) for name in ("once", "tick", "tick")] == [1, 1, 1]
+        done = []
+        jobs.work("g", lambda job: done.append(job.value), stop_at_end=True)
+        assert sorted(done) == [b"once", b"tick", b"tick", b"waiting"], done
+        """,
+    ),
+    (
+        "new",
+        """
+        assert [jobs.retry_jobs(id=name) for name in ("once", "tick", "tick")] == [0, 1, 1]
+        done = []
+        jobs.work("g", lambda job: done.append((job.value, dict(job.headers))), stop_at_end=True)
+        assert done == [(b"tick", {})], done
+        """,
+    ),
+]
+
+
+def run_steps(sites: dict[str, str], steps: list[tuple[str, str]]) -> None:
     with tempfile.TemporaryDirectory() as directory:
-        for release, step in ROLLBACK:
+        for release, step in steps:
             opening = f"import klog, sys, time\nwith klog.open({directory!r}) as store:\n        jobs = store.topic('jobs', klog.QUEUE)"
             subprocess.run(["env", f"PYTHONPATH={sites[release]}", sys.executable, "-c", opening + step], check=True)
+
+
+def roll_back_and_forth(sites: dict[str, str], old_version: str) -> None:
+    """An earlier release keeps the dead letters that this one has left. It keeps a due timer too, or fires it once."""
+    run_steps(sites, ROLLBACK)
     print("timers and single dead letters have outlasted a rollback", flush=True)
+    if old_version == "0.5.0":
+        run_steps(sites, UNIQUE_ROLLBACK)
+        print("unique sends for later have fired in a rollback, and are unique again after it", flush=True)
 
 
 OLD_OWNER = """
@@ -87,31 +126,37 @@ with klog.open(sys.argv[1]) as store:
     print(flush=True)
     sys.stdin.read()
 """
-NEW_READS = """
+NEW_CALLS = """
 import klog, sys
 with klog.open(sys.argv[1]) as store:
     events = store.topic("events", klog.HISTORY)
-    for read, what in [
+    jobs = store.topic("jobs", klog.QUEUE)
+    for call, what in [
         (lambda: list(events.scan(reverse=True)), "in reverse"),
         (lambda: events.read_key("k", reverse=True), "in reverse"),
         (lambda: events.wait_for_key("k"), "wait for a key"),
+        (lambda: jobs.send_unique("v", key="k"), "make a unique send"),
+        (lambda: jobs.send_later("v", key="k", delay=0, unique=True), "make a unique send"),
+        (lambda: store.update(lambda tx: tx.send_unique(jobs, "v", key="k")), "make a unique send"),
+        (lambda: store.update(lambda tx: tx.send_later(jobs, "v", key="k", delay=0, unique=True)), "make a unique send"),
     ]:
         try:
-            sys.exit(f"an earlier release has returned {read()}")
+            sys.exit(f"an earlier release has returned {call()}")
         except klog.Error as refusal:
             assert refusal.status == "KLOG_ERR_UNSUPPORTED" and f"{what}; upgrade" in str(refusal), refusal
     assert events.get("k") == b"v"
+    assert jobs.send("v").offset == 0
 """
 
 
-def try_new_reads_under_an_old_owner(sites: dict[str, str]) -> None:
+def try_new_calls_under_an_old_owner(sites: dict[str, str]) -> None:
     """The calls fail with a clear message, and the handle stays usable."""
     with tempfile.TemporaryDirectory() as directory:
         old, new = (["env", f"PYTHONPATH={sites[release]}", sys.executable, "-c"] for release in ("old", "new"))
         with subprocess.Popen([*old, OLD_OWNER, directory], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as owner:
             assert owner.stdout and owner.stdout.readline()
-            subprocess.run([*new, NEW_READS, directory], check=True)
-    print("an owner of the earlier release has refused reverse reads and a wait for a key", flush=True)
+            subprocess.run([*new, NEW_CALLS, directory], check=True)
+    print("an owner of the earlier release has refused reverse reads, a wait for a key and unique sends", flush=True)
 
 
 def main() -> None:
@@ -121,8 +166,8 @@ def main() -> None:
     seed = int(os.environ.get("KLOG_SEED", "1"))
     print(f"KLOG_SEED={seed}", flush=True)
     random.seed(seed)
-    roll_back_and_forth(sites)
-    try_new_reads_under_an_old_owner(sites)
+    roll_back_and_forth(sites, sys.argv[4])
+    try_new_calls_under_an_old_owner(sites)
     for (first, other), kill in itertools.product(itertools.permutations(sites), (False, True)):
         with tempfile.TemporaryDirectory() as directory:
             run = Run(directory, commands, [first] * PROCESSES)

@@ -83,6 +83,7 @@ class Trial:
         # The names of what the store has, or may have after an unknown outcome.
         self.unfinished = {group: set() for group in self.groups}
         self.uncertain, self.timers, self.keys = set(), set(), set()
+        self.names_by_unique_key = {b"unique-%d" % number: set() for number in range(40)}
 
     def open(self):
         """Ends both processes' handles if there are any, and opens the store in this role."""
@@ -147,6 +148,43 @@ class Trial:
         records = [klog.Record(value, key=key) for value in values.values()]
         return self.try_to_add(lambda: self.queue.send_many(records, timeout=0), values, *self.unfinished.values())
 
+    def try_unique(self, write):
+        """As `try_to_add`. `write` makes a unique send of a value and a key, and returns whether it is stored."""
+        name, value = self.new_value()
+        key, names = self.random.choice(list(self.names_by_unique_key.items()))
+
+        def write_and_check():
+            if not write(value, key):
+                for group, unfinished in self.unfinished.items():
+                    assert names & unfinished, f"{name} is dropped, but {group} has no job of {key}"
+                added.clear()
+
+        added = [name]
+        outcome = self.try_to_add(write_and_check, added, *self.unfinished.values())
+        names.add(name)
+        return outcome
+
+    def send_unique(self):
+        return self.try_unique(lambda value, key: self.queue.send_unique(value, key=key, timeout=0))
+
+    def forward(self, group, job):
+        """Finishes a job with a unique send in one transaction, or without the send if the store refuses that."""
+        committed = []
+
+        def write(value, key):
+            def handle(tx):
+                tx.ack(job)
+                tx.send_unique(self.queue, value, key=key)
+
+            committed.extend(self.store.update_with_positions(handle, timeout=0))
+            return committed[0].offset != -1
+
+        may_be_stored = self.try_unique(write)
+        if not committed:
+            with contextlib.suppress(*[klog.NotHeldError] if may_be_stored else []):
+                job.ack(timeout=PATIENCE)
+        self.note_finished(group, job)
+
     def set_timer(self):
         name, value = self.new_value()
         options = {"delay": NEVER, "id": name.decode(), "timeout": 0}
@@ -201,6 +239,9 @@ class Trial:
 
     def ack(self, group, job):
         job.ack(timeout=PATIENCE)
+        self.note_finished(group, job)
+
+    def note_finished(self, group, job):
         if job.value != TICK:
             assert job.value[:9] in self.unfinished[group], f"{group} has finished {job.value[:9]} twice"
             self.unfinished[group].remove(job.value[:9])
@@ -208,9 +249,9 @@ class Trial:
     def answer(self):
         group = self.random.choice(self.groups)
         for job in self.receive(group, 3):
-            answer = self.random.choice(["ack", "postpone", "retry", "reject", "reject"])
-            if answer == "ack":
-                self.ack(group, job)
+            answer = self.random.choice(["ack", "forward", "postpone", "retry", "reject", "reject"])
+            if answer in ("ack", "forward"):
+                getattr(self, answer)(group, job)
             else:
                 getattr(job, answer)(NEVER if answer == "postpone" else f"no route for {job.offset}", timeout=PATIENCE)
 
@@ -231,8 +272,9 @@ class Trial:
 
     def fill(self):
         self.queue.send_later(TICK, every=1, id="tick")
+        self.queue.send_later(TICK, key=TICK, every=0.2, id="unique-tick", unique=True)
         others = [self.set_timer, self.put, self.put, self.cancel_timer, self.delete_key, self.answer, self.requeue]
-        calls = [self.send, self.answer, *self.random.choices(others, k=5)]
+        calls = [self.send, self.send_unique, self.answer, *self.random.choices(others, k=5)]
         refusals = 0
         for step in itertools.count():
             self.maybe_kill()
@@ -267,6 +309,7 @@ class Trial:
 
     def empty(self):
         self.repeat(lambda: self.queue.cancel_send("tick", timeout=PATIENCE))
+        self.repeat(lambda: self.queue.cancel_send("unique-tick", timeout=PATIENCE))
         if self.random.random() < 0.5:
             self.make_due("scheduled")
             for unfinished in self.unfinished.values():
