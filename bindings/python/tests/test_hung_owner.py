@@ -11,7 +11,7 @@ import pytest
 from support import values
 
 import klog
-from klog import aio
+from klog import _events, aio
 
 # Less than the 30 seconds after which a call gives up by itself.
 GUARD_SECONDS = 25
@@ -166,3 +166,33 @@ def test_tasks_that_wait_for_the_owner_leave_the_executor_to_others(path, owner)
 
     with klog.open(path) as store:
         asyncio.run(asyncio.wait_for(main(aio.Store(store)), GUARD_SECONDS))
+
+
+def test_asyncio_waits_for_keys_end_in_time_beside_a_stopped_owner_and_leave_the_loops_threads(owner, path):
+    async def main():
+        async with await aio.open(path) as store:
+            table = await store.topic("table", klog.TABLE)
+            pause(owner)
+            try:
+                endless = [asyncio.create_task(table.wait_for_key(str(key))) for key in range(100)]
+                waits = asyncio.gather(
+                    *(table.wait_for_key(str(key), timeout=0.1) for key in range(1000)), return_exceptions=True
+                )
+                await asyncio.sleep(0.05)
+                # One after another, the tries would take minutes.
+                await asyncio.wait_for(asyncio.to_thread(int), 60)
+                errors = await asyncio.wait_for(waits, 60)
+                assert {error.status for error in errors} == {"KLOG_ERR_TIMED_OUT"}
+            finally:
+                owner.send_signal(signal.SIGCONT)
+            await table.send_many([klog.Record("v", key=str(key)) for key in range(100)])
+            assert {record.value for record in await asyncio.gather(*endless)} == {b"v"}
+
+    asyncio.run(main())
+
+
+def test_a_later_try_gets_only_the_rest_of_the_timeout():
+    schedule = _events.tries("jobs", 60_000)
+    next(schedule)
+    time.sleep(0.01)
+    assert 1 <= next(schedule)[0] <= 59_990

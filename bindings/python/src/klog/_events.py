@@ -52,14 +52,16 @@ def left_ms(timeout_ms: int, started: float) -> int:
 def tries(subject: Subject, timeout_ms: int) -> Iterator[tuple[int, float]]:
     """Yields the timeout for each try of a call, and the longest wait after it in seconds.
 
-    A try gets the whole timeout, which also limits the wait for another process's answer. After the deadline it gets 1,
-    so that the library reports what the call was waiting for. A handler's wait for space also ends when its work stops.
+    A try gets the rest of the timeout, which also limits the wait for another process's answer. After the deadline it
+    gets 1, so that the library reports what the call was waiting for. A handler's wait for space also ends when its
+    work stops.
     """
-    deadline = math.inf if timeout_ms < 0 else time.monotonic() + timeout_ms / 1000
+    started = time.monotonic()
+    deadline = math.inf if timeout_ms < 0 else started + timeout_ms / 1000
     is_stopping = work_is_stopping.get() if subject == SPACE else None
     while True:
         left = 0 if is_stopping and is_stopping() else deadline - time.monotonic()
-        yield (timeout_ms, min(left, 3600)) if left > 0 else (1 if timeout_ms else 0, 0)
+        yield (left_ms(timeout_ms, started), min(left, 3600)) if left > 0 else (1 if timeout_ms else 0, 0)
 
 
 class _Wait(NamedTuple):

@@ -33,6 +33,8 @@ class Handle:
     _is_open = False
     # The threads of asyncio's calls that wait for the owner without a limit.
     executor: Executor | None = None
+    # The threads of asyncio's waits for keys, of which there may be thousands.
+    key_wait_executor: Executor | None = None
 
     def __init__(self, path: bytes, flags: int, max_bytes: int, timeout: _arguments.Duration | None) -> None:
         options = _arguments.struct("klog_store_options", flags=flags | lib.KLOG_STORE_EVENTS, max_bytes=max_bytes)
@@ -70,7 +72,7 @@ class Handle:
     def close(self) -> None:
         if self.is_inherited:
             self.events.abandon()
-            self.executor = None
+            self.executor = self.key_wait_executor = None
         was_open, self._is_open = self._is_open, False
         if was_open:
             try:
@@ -85,8 +87,8 @@ class Handle:
         try:
             check(lib.klog_store_close, self.store)
         finally:
-            if self.executor:
-                self.executor.shutdown(wait=False)
+            for executor in filter(None, [self.executor, self.key_wait_executor]):
+                executor.shutdown(wait=False)
             self.events.stop()
 
     def __del__(self) -> None:

@@ -12,10 +12,13 @@ from typing import Any, ParamSpec, TypeVar
 
 from ._background import Background
 from ._calls import Token
-from ._errors import WouldBlock
+from ._errors import TimedOutError, WouldBlock, error
 from ._events import Events, Subject, tries, work_is_stopping
 from ._handle import Handle
+from ._key_wait import KeyWait
+from ._native import lib
 from ._outcomes import HUNG_AFTER_SECONDS, Outcome, Outcomes
+from ._records import StoredRecord
 from ._running import CHECK_SECONDS, RunningJob, check_all, running_job, spare_attempts
 from ._subscription import M, Receiver
 from ._work import Jobs
@@ -23,9 +26,14 @@ from ._work import Jobs
 T = TypeVar("T")
 P = ParamSpec("P")
 
+_KEY_WAIT_THREADS = 2
+# How long the library waits for the owner's reply beyond a timeout, and with the timeout 0.
+_REPLY_SECONDS = 2
+_SINGLE_TRY_SECONDS = 30
+
 
 def executor_for(handle: Handle, timeout: object) -> Executor | None:
-    """Chooses the threads for a call of a subscription or a wait for a key. `None` is the loop's executor.
+    """Chooses the threads for a call of a subscription. `None` is the loop's executor.
 
     Without a timeout, such a call waits for as long as the owner hangs, and must not hold up any other kind of call.
     """
@@ -109,6 +117,23 @@ async def wait(
                 await woken.wait()
             finally:
                 timer.cancel()
+
+
+async def wait_for_key(handle: Handle, key_wait: KeyWait, timeout_ms: int) -> StoredRecord:
+    """The waits have their own few threads, so that neither a burst of them nor a hanging owner delays other calls."""
+    if handle.is_usable and not handle.key_wait_executor:
+        handle.key_wait_executor = ThreadPoolExecutor(_KEY_WAIT_THREADS, "klog-key-waits")
+    waiting = wait(handle.events, key_wait.id, key_wait.attempt, timeout_ms, handle.key_wait_executor)
+    if timeout_ms < 0:
+        return await waiting
+    # A try that is queued behind others must end when a running one would.
+    limit = timeout_ms / 1000 + _REPLY_SECONDS if timeout_ms else _SINGLE_TRY_SECONDS
+    try:
+        return await asyncio.wait_for(waiting, limit)
+    except asyncio.TimeoutError as timed_out:
+        if isinstance(timed_out, TimedOutError):
+            raise
+    raise error(lib.KLOG_ERR_TIMED_OUT, "the store's owner has not answered the wait for the key in time")
 
 
 async def result(call: Background[T]) -> T:

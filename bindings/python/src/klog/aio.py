@@ -238,9 +238,8 @@ class Topic:
 
     async def wait_for_key(self, key: Data, after: int | None = None, timeout: Duration | None = None) -> StoredRecord:
         handle = await self.store._handle()
-        executor = _tasks.executor_for(handle, timeout)
         with KeyWait(handle, self._topic, key, after) as wait:
-            return await _tasks.wait(handle.events, wait.id, wait.attempt, timeout_ms(timeout), executor)
+            return await _tasks.wait_for_key(handle, wait, timeout_ms(timeout))
 
     def scan(
         self,
