@@ -17,6 +17,7 @@ def place_order(store: klog.Store, order: str) -> None:
 with klog.open(sys.argv[1]) as store:
     orders = store.topic("orders", klog.TABLE)
     mails = store.topic("mails", klog.QUEUE)
+    mails.send_later("welcome", delay=timedelta(minutes=10))
     mails.send_later("daily summary", id="summary", cron="0 7 * * MON-FRI", zone="Europe/Berlin")
 
     place_order(store, "order-1")
