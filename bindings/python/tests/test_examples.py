@@ -1,3 +1,4 @@
+import os
 import re
 import subprocess
 import sys
@@ -52,3 +53,58 @@ def test_the_sender_of_a_job_gets_its_result(path):
         assert run("result", path) == "b'42'\n"
         with klog.open(path) as store:
             assert [end.offset for end in store.topic("results").end_offsets()] == [1]
+
+
+@pytest.mark.parametrize(
+    ("name", "output"),
+    [
+        ("stock", "b'order-7' b'10'\nb'9'\n"),
+        ("lookups", "b'Bob'\n[b'Alice', b'Bob']\n[b'sent', b'paid'] [b'placed']\nb'slow' b'fast'\n"),
+        ("full", "full\nsent\n"),
+        ("processes", "[0, 1]\n"),
+    ],
+)
+def test_a_sample_prints_what_its_comments_say(path, name, output):
+    assert run(name, path) == output
+
+
+def test_a_service_finishes_its_job_at_sigterm(path):
+    with klog.open(path) as store:
+        jobs = store.topic("jobs", klog.QUEUE)
+        jobs.send("alice")
+        command = [sys.executable, BINDING / "examples/service.py", path]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as service:
+            line = service.stdout.readline()
+            service.terminate()
+        assert (line, service.returncode) == ("delivered b'alice'\n", 0)
+        assert jobs.list_jobs(group="mail").jobs == []
+
+
+def run_commands_of(page, directory):
+    blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "docs" / page).read_text(), re.S)
+    assert blocks
+    script = 'klog() { "$KLOG_COMMAND" "$@"; }\n' + "".join(blocks)
+    return subprocess.check_output(["bash", "-ec", script], cwd=directory, text=True)
+
+
+def test_the_commands_of_the_jobs_page_retry_and_discard(path):
+    with klog.open(path) as store:
+        jobs = store.topic("jobs", klog.QUEUE)
+        jobs.send_many(klog.Record("", key=f"user-{n}") for n in range(18))
+        jobs.work("mail", lambda job: job.reject(), stop_at_end=True)
+        run_commands_of("jobs.md", path.parent)
+        group = store.status().topics["jobs"].groups["mail"]
+        assert (group.waiting, group.dead) == (1, 16)
+
+
+def test_the_commands_of_the_upgrade_page_back_up_and_name_the_owner(path):
+    with klog.open(path) as store:
+        store.topic("users", klog.TABLE).send("Alice", key="alice")
+        assert f"owner: process {os.getpid()} " in run_commands_of("upgrading.md", path.parent)
+    with klog.open(path.parent / "backup") as backup:
+        assert backup.topic("users").get("alice") == b"Alice"
+
+
+def test_the_readmes_lines_of_cpp_are_part_of_a_tested_program():
+    lines = re.search(r"```cpp\n(.*?)```", (ROOT / "README.md").read_text(), re.S)[1]
+    assert " ".join(lines.split()) in " ".join((ROOT / "bindings/cpp/README.md").read_text().split())
