@@ -1,4 +1,4 @@
-//! The ordered key index of a topic, which serves a store's gets, scans and reads of one key. docs/design.md describes it.
+//! The ordered key index of a topic, which serves a store's gets, scans and reads of one key. docs/design-keys.md describes it.
 //!
 //! It is a cache of the logs. A lookup first indexes what was appended since the last one, so a write does no work for it.
 

@@ -2,7 +2,7 @@
 //!
 //! A [`Log`] consists of parts that own their state privately and never refer to the log. Each calls only those before it in
 //! this list: `dir`, `local`, `published`, then `read` and `writer`, then `flush` and `read_only`, then `remove`. `api` has the
-//! methods of `Log`. docs/design.md describes the parts and the lock order.
+//! methods of `Log`. docs/design-log.md describes the parts, and design-manager.md the lock order.
 //!
 //! An append that has returned is visible to readers and survives a crash of the process. A failed one changes nothing.
 //! Flushed records survive power loss.

@@ -2,7 +2,7 @@
 //!
 //! A writer's entry is durable before its first record is written, so no crash leaves a record with another writer's id. Its two
 //! syncs cannot follow the record, because the kernel may write that back at once. They cannot precede the load either: a copy of
-//! the directory would then use the same id for other records. docs/design.md lists what depends on this.
+//! the directory would then use the same id for other records. docs/design-store.md lists what depends on this.
 
 use std::ops::Range;
 use std::path::Path;

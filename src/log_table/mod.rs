@@ -1,4 +1,4 @@
-//! The log API's `Table`: the latest record of each key in a log or a topic. docs/design.md describes how it works. A store's topics
+//! The log API's `Table`: the latest record of each key in a log or a topic. docs/design-keys.md describes how it works. A store's topics
 //! of the kind table do not use it; their index is in `keys`.
 //!
 //! A table only reads. Each call first indexes what was appended since the last one, so appends do no work for it.

@@ -96,6 +96,19 @@ fn the_readme_and_deployment_examples_run() {
 }
 
 #[test]
+fn the_examples_of_the_reference_pages_run() {
+    for page in [
+        include_str!("../../docs/cli.md"),
+        include_str!("../../docs/corruption.md"),
+        include_str!("../../docs/metrics.md"),
+        include_str!("../../docs/size-limits.md"),
+        include_str!("../../docs/topic-configuration.md"),
+    ] {
+        Shell::new().run_blocks(page);
+    }
+}
+
+#[test]
 fn each_runbook_procedure_solves_its_problem() {
     const CORRUPT: &str =
         "printf X | dd of=data/orders-0/00000000000000000012.log bs=1 seek=70 conv=notrunc";

@@ -1,7 +1,7 @@
 //! The owner's side of a store. One process at a time owns the directory, and its [`Engine`] executes the requests of all handles.
 //!
 //! The engine consists of *parts*, one for each module. A part keeps its state private, and calls only the parts above it in the
-//! table of docs/design.md. Only this file, `open`, `close` and `requests` see them all.
+//! table of docs/design-store.md. Only this file, `open`, `close` and `requests` see them all.
 //!
 //! A *session* is one open store handle, and a *client* is a handle that reaches the owner through its socket. The *gate* keeps the
 //! engine from closing while a request runs. A *claim* locks the id of a *timer*, a send for later. The *catalog* has the topics.
