@@ -18,11 +18,11 @@ pub(crate) trait Found: Sized {
     fn bytes(&self) -> usize;
 }
 
-/// Only the fact that a record exists.
+/// Only the fact that a record exists, in a batch that a consumer could read.
 struct Exists;
 
 impl Found for Exists {
-    const NEEDS_BATCH: bool = false;
+    const NEEDS_BATCH: bool = true;
 
     fn copy_of(_: i32, _: &Record<'_>, _: Option<&BatchHeader>) -> Option<Self> {
         Some(Self)

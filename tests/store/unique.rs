@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use klog::TopicKind::{History, Queue, Ring, Table};
 use klog::store::{
-    Delivery, JobFilter, Message, Nack, Setting, SimProcess, StoreOptions, Subscription, Topic,
-    When, admin,
+    Delivery, JobFilter, Message, Nack, Setting, SimProcess, StoreOptions, SubscribeOptions,
+    Subscription, Topic, When, admin,
 };
 use klog::{ErrorKind, Offset, Store};
 
@@ -130,44 +130,69 @@ fn of_concurrent_sends_of_a_key_one_is_stored() {
     });
 }
 
-/// A consumer asks for the absorbing job while the transaction waits for its sync.
+/// A consumer asks for jobs while two transactions of one key wait for their sync.
 #[test]
-fn the_absorbing_job_starts_only_after_the_transaction_is_visible() {
+fn only_the_absorbing_job_waits_for_the_transaction_and_not_for_later_ones() {
     for is_ordered in [false, true] {
         let sim = Sim::new();
         let process = sim.start();
         let store = process.store();
-        let (queue, table) = (queue_with(store, &[]), store.topic("t", Table).unwrap());
-        table.send("a", "old").unwrap();
-        assert!(unique(&queue, "a"));
+        let (queue, table) = (queue_with(store, &["w"]), store.topic("t", Table).unwrap());
+        assert!(unique(&queue, "before") && unique(&queue, "a"));
         let jobs = if is_ordered {
-            queue.subscribe("o").unwrap()
+            queue.subscribe("w").unwrap()
         } else {
             worker(&queue, &retries(ATTEMPTS, 0))
         };
         let write = || {
             let update = store.update(NOW, |tx| {
                 tx.send(&table, "a", "new")?;
-                tx.send_unique(&queue, Message::new("a", "dropped"))
+                tx.send_unique(&queue, Message::new("a", "later"))
             });
             update.unwrap();
         };
-        let handle = || {
-            assert_eq!(text(&jobs.receive(NOW).unwrap()), "a");
-            assert_eq!(text(&table.get("a", NOW).unwrap().unwrap()), "new");
-        };
-        let calls: [&(dyn Fn() + Sync); 2] = [&write, &handle];
-        sim.gate.hold(calls, || ());
-        assert_eq!(read(&queue).len(), 1);
+        let consume = || assert_eq!(texts(&drain(&jobs)), "before");
+        sim.gate.hold([write; 2], consume);
+        assert_eq!(texts(&read(&queue)), "before a");
+        // The consumer has waited for the job, so no further transaction may hold it back.
+        write();
+        assert_eq!(text(&jobs.receive(NOW).unwrap()), "a");
+        assert_eq!(texts(&read(&queue)), "before a later");
     }
 }
 
 #[test]
+fn a_group_without_members_is_read_again_after_each_change() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let queue = queue_with(process.store(), &["w"]);
+    assert!(unique(&queue, "a") && !unique(&queue, "a"));
+    let jobs = worker(&queue, &retries(ATTEMPTS, 0));
+    queue.send("b", "b").unwrap();
+    let finished = jobs.receive_many(2, NOW).unwrap().pop().unwrap();
+    process.store().ack(finished.token, NOW).unwrap();
+    drop(jobs);
+    assert!(!unique(&queue, "a") && unique(&queue, "b") && !unique(&queue, "b"));
+    let filter = with(|filter: &mut JobFilter| {
+        (filter.group, filter.key) = (Some("w".into()), Some("b".into()));
+    });
+    assert_eq!(queue.discard_jobs(&filter, NOW).unwrap(), 1);
+    assert!(unique(&queue, "b"));
+}
+
+#[test]
 fn handlers_see_the_last_write_of_each_key() {
+    for options in [retries(ATTEMPTS, 0), SubscribeOptions::default()] {
+        check_handlers_see_the_last_write(&options);
+    }
+}
+
+fn check_handlers_see_the_last_write(options: &SubscribeOptions) {
     const KEYS: usize = 3;
     both(|store, _| {
         let (queue, table) = (queue_with(store, &["w"]), store.topic("t", Table).unwrap());
-        let jobs = worker(&queue, &retries(ATTEMPTS, 0));
+        let jobs = worker(&queue, options);
+        let threads = if options.work.is_some() { 2 } else { 1 };
         let (seen, is_done) = (Mutex::new(BTreeMap::new()), AtomicBool::new(false));
         let work = || {
             while !is_done.load(SeqCst) {
@@ -192,7 +217,7 @@ fn handlers_see_the_last_write_of_each_key() {
             }
         };
         std::thread::scope(|scope| {
-            (0..2).for_each(|_| _ = scope.spawn(work));
+            (0..threads).for_each(|_| _ = scope.spawn(work));
             let writers: Vec<_> = (0..KEYS)
                 .map(|key| scope.spawn(move || write(&key.to_string())))
                 .collect();

@@ -60,6 +60,14 @@ impl<H: Ord> Claim<'_, H> {
     pub(crate) fn has(&self, hash: &H) -> bool {
         self.hashes.contains(hash)
     }
+
+    /// Ends the claim on one name early.
+    pub(crate) fn release(&mut self, hash: &H) {
+        if self.hashes.remove(hash) {
+            self.claims.taken.lock().remove(hash);
+            self.claims.released.ring();
+        }
+    }
 }
 
 impl<H: Ord> Drop for Claim<'_, H> {

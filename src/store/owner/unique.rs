@@ -3,7 +3,7 @@
 //! The guarantee is that a job of the key starts after the write. Storing the send always keeps it, so each doubt and each failure
 //! to find out counts as "not absorbed". Only the key's latest record is considered, because the jobs of a key start in order.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
@@ -12,9 +12,9 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::log::WriteDurability;
 use crate::store::Message;
 use crate::store::owner::claims::{Claim, Claims};
-use crate::store::owner::groups::{self, Groups, StartsBlocked};
+use crate::store::owner::groups::Groups;
 use crate::store::owner::read::MaxAge;
-use crate::store::owner::topics::{Catalog, Topic, dead_letter_origin};
+use crate::store::owner::topics::{Catalog, Pin, Topic, dead_letter_origin};
 use crate::types::Offset;
 
 pub(crate) struct Uniques {
@@ -45,7 +45,7 @@ pub(crate) struct Decision<'a> {
     pub(crate) absorbed: BTreeSet<usize>,
     /// The stored jobs that absorb them. A record of the same write can absorb one too.
     pub(crate) absorbers: Vec<Absorber>,
-    _blocked: Vec<StartsBlocked<'a>>,
+    _pins: Vec<Pin<'a>>,
     _claim: Claim<'a, u64>,
 }
 
@@ -83,8 +83,8 @@ impl Uniques {
 
     /// Decides for the `records` of one write, in their order. The caller holds no group's lock.
     ///
-    /// `stores_data` says that the write also stores something that the jobs must see. No job then starts in a topic that absorbs a send,
-    /// until the decision is dropped.
+    /// `stores_data` says that the write also stores something that the jobs must see. The absorbing jobs are then pinned, so that
+    /// they do not start until the decision is dropped.
     pub(crate) fn decide<'a>(
         &'a self,
         records: &[Outgoing<'a>],
@@ -93,9 +93,7 @@ impl Uniques {
     ) -> Decision<'a> {
         let mut absorbed = BTreeSet::new();
         let mut sent = BTreeSet::new();
-        // By the name of their topic, which is the order of the locks.
-        let mut undecided = BTreeMap::<&str, Vec<(usize, &[u8])>>::new();
-        let mut hashes = BTreeSet::new();
+        let mut undecided = Vec::new();
         for (index, one) in records.iter().enumerate() {
             let Some(key) = one.record.key.as_deref() else {
                 continue;
@@ -106,62 +104,59 @@ impl Uniques {
                 continue;
             }
             if is_first {
-                undecided.entry(name).or_default().push((index, key));
-                hashes.insert(self.hasher.hash_one((name, key)));
+                undecided.push((index, key, self.hasher.hash_one((name, key))));
             } else {
                 absorbed.insert(index);
             }
         }
-        let claim = self.claims.all(hashes);
-        let (mut absorbers, mut blocked) = (Vec::new(), Vec::new());
-        for sends in undecided.values() {
-            let topic = records[sends[0].0].topic;
-            let absorber = |&(index, key): &(usize, &[u8])| {
-                let absorber = self.absorber(topic, key, durability);
-                Some((index, absorber.ok().flatten()?))
-            };
-            let mut found: Vec<_> = sends.iter().filter_map(absorber).collect();
-            // The search comes first, so that it does not hold up the workers, and a send that is stored never does.
-            if stores_data && !found.is_empty() {
-                blocked.push(groups::block_starts(topic));
-                found.retain(|(_, job)| self.is_to_start(topic, *job, durability).unwrap_or(false));
+        let hashes = undecided.iter().map(|(.., hash)| *hash);
+        let mut claim = self.claims.all(hashes.collect());
+        let (mut absorbers, mut pins) = (Vec::new(), Vec::new());
+        for (index, key, hash) in undecided {
+            let found = self.absorber(records[index].topic, key, durability, stores_data);
+            if let Ok(Some((job, pin))) = found {
+                absorbed.insert(index);
+                absorbers.push(job);
+                pins.extend(pin);
+                // Other writes of this key can then share the sync.
+                claim.release(&hash);
             }
-            absorbed.extend(found.iter().map(|(index, _)| *index));
-            absorbers.extend(found.iter().map(|(_, job)| *job));
         }
         Decision {
             absorbed,
             absorbers,
-            _blocked: blocked,
+            _pins: pins,
             _claim: claim,
         }
     }
 
-    fn absorber(
+    fn absorber<'a>(
         &self,
-        topic: &Topic,
+        topic: &'a Topic,
         key: &[u8],
         durability: WriteDurability,
-    ) -> Result<Option<Absorber>> {
+        needs_pin: bool,
+    ) -> Result<Option<(Absorber, Option<Pin<'a>>)>> {
         let index = topic.key_index();
         let Some(hit) = index.latest(key)? else {
             return Ok(None);
         };
-        let job = Absorber {
-            log_index: hit.lane(),
-            offset: hit.offset,
-        };
-        let log = &topic.logs()[job.log_index];
+        let (log_index, offset) = (hit.lane(), hit.offset);
+        let (job, log) = (Absorber { log_index, offset }, &topic.logs()[log_index]);
         let as_durable_below = if durability == WriteDurability::Synced {
             log.published().durable_offset()
         } else {
-            topic.returned_below(job.log_index)
+            topic.returned_below(log_index)
         };
+        let pin = needs_pin
+            .then(|| Pin::new(topic, log_index, offset))
+            .flatten();
         // A group can be behind a record that compaction has removed, if it is new or was reset.
-        let absorbs = (log.start_offset()..as_durable_below).contains(&job.offset)
+        let absorbs = pin.is_some() == needs_pin
+            && (log.start_offset()..as_durable_below).contains(&offset)
             && self.is_to_start(topic, job, durability)?
             && index.has_record(key, &hit);
-        Ok(absorbs.then_some(job))
+        Ok(absorbs.then_some((job, pin)))
     }
 
     /// Whether the job is waiting or delayed in every group. A queue without groups keeps it for the first.

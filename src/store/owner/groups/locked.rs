@@ -32,10 +32,14 @@ pub(crate) struct LockedGroup<'a> {
 
 impl<'a> LockedGroup<'a> {
     pub(super) fn new(groups: &'a Groups, stored: StoredGroup<'a>, slot: &'a GroupSlot) -> Self {
+        let group = slot.group.lock();
+        if group.is_none() {
+            slot.copy.lock().take();
+        }
         Self {
             groups,
             stored,
-            group: slot.group.lock(),
+            group,
             seen_delays: &slot.seen_delays,
         }
     }

@@ -15,7 +15,7 @@ mod transactions;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
@@ -30,7 +30,6 @@ use crate::store::protocol::Reader;
 pub(crate) use assignment::Assignment;
 pub(crate) use group::{Group, Mode, not_held};
 pub(crate) use locked::LockedGroup;
-pub(crate) use starts::{StartsBlocked, block_starts, starting};
 use transactions::TransactionQueue;
 pub(crate) use transactions::{only_worker, store_together};
 
@@ -44,11 +43,7 @@ pub(crate) struct Groups {
 
 /// The slots of one topic, by the names of their groups. The topic keeps them.
 #[derive(Default)]
-struct Slots {
-    by_name: Mutex<BTreeMap<String, Arc<GroupSlot>>>,
-    /// See [`starts`].
-    starts: RwLock<()>,
-}
+struct Slots(Mutex<BTreeMap<String, Arc<GroupSlot>>>);
 
 #[derive(Default)]
 pub(crate) struct GroupSlot {
@@ -56,6 +51,8 @@ pub(crate) struct GroupSlot {
     group: Mutex<Option<Group>>,
     /// Only while the group is not in memory, and under its lock. A delay must go on elapsing while the workers come and go.
     seen_delays: Mutex<Option<SeenDelays>>,
+    /// The stored state as a unique send has last read it, while the group is not in memory. Any other holder of the lock drops it.
+    copy: Mutex<Option<Group>>,
     /// The workers' transactions that wait to be stored together. They queue here without the group's lock.
     transactions: TransactionQueue,
 }
@@ -86,12 +83,14 @@ impl Groups {
 
     /// The group of this name, which need not exist.
     pub(crate) fn named<'a>(&'a self, topic: &'a Topic, name: &'a str) -> GroupHandle<'a> {
-        let mut slots = topic.groups::<Slots>().by_name.lock();
+        let mut slots = topic.groups::<Slots>().0.lock();
         let slot = slots.get(name).cloned().unwrap_or_else(|| {
             // Empty slots that nobody uses are dropped here, so that short-lived groups leave nothing behind.
             slots.retain(|_, slot| {
                 Arc::get_mut(slot).is_none_or(|unused| {
-                    unused.group.get_mut().is_some() || unused.seen_delays.get_mut().is_some()
+                    unused.group.get_mut().is_some()
+                        || unused.seen_delays.get_mut().is_some()
+                        || unused.copy.get_mut().is_some()
                 })
             });
             Arc::clone(slots.entry(name.to_owned()).or_default())
@@ -151,8 +150,7 @@ impl Groups {
 
 /// The slots of a topic, which include all its groups that are in memory.
 pub(crate) fn slots_of(topic: &Topic) -> Vec<Arc<GroupSlot>> {
-    let slots = topic.groups::<Slots>().by_name.lock();
-    slots.values().cloned().collect()
+    topic.groups::<Slots>().0.lock().values().cloned().collect()
 }
 
 /// The name of a subscription's group. Fails if the subscription has no group, or is no longer open in its session.

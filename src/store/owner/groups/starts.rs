@@ -1,29 +1,12 @@
-//! Whether a group is still to start a record, and the lock that keeps this true during a write.
+//! Whether a group is still to start a record.
 //!
 //! A record *starts* when it is handed to a member. A member that reads in order gets records ahead of its work, so those count too.
 
-use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
-
-use super::{Group, GroupHandle, Mode, Slots};
+use super::{Group, GroupHandle, Mode};
 use crate::error::Result;
 use crate::format::group_notes::Phase;
 use crate::log::WriteDurability;
-use crate::store::owner::topics::Topic;
 use crate::types::Offset;
-
-/// Held by each request that hands a topic's records to a member, and taken before the group's lock.
-pub(crate) type Starting<'a> = RwLockReadGuard<'a, ()>;
-/// While it exists, no record of the topic starts, not even in a group that is created meanwhile.
-pub(crate) type StartsBlocked<'a> = RwLockWriteGuard<'a, ()>;
-
-pub(crate) fn starting(topic: &Topic) -> Starting<'_> {
-    topic.groups::<Slots>().starts.read()
-}
-
-/// The caller holds no group's lock, and blocks several topics in the order of their names.
-pub(crate) fn block_starts(topic: &Topic) -> StartsBlocked<'_> {
-    topic.groups::<Slots>().starts.write()
-}
 
 /// What a group will do with a record.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,27 +26,28 @@ impl GroupHandle<'_> {
         offset: Offset,
         durability: WriteDurability,
     ) -> Result<bool> {
-        let log = &self.stored.topic().logs()[log_index];
+        let (log, name) = (&self.stored.topic().logs()[log_index], self.stored.name());
+        let manager = self.groups.context.manager();
         // A consumer of the log API reads without the owner.
-        if self
-            .groups
-            .context
-            .manager()
-            .has_group_file(log, self.stored.name())?
-        {
+        if manager.has_group_file(log, name)? {
             return Ok(false);
         }
-        let mut locked = self.lock();
-        let prospect = match locked.in_memory() {
-            Some(group) => {
-                let prospect = self.prospect_in(group, log_index, offset);
-                // The end of a time limit, or of a worker, may be only in memory.
-                if let Some(queue) = group.queue().filter(|_| prospect == Prospect::StartsAgain) {
-                    queue.store(self.stored)?;
-                }
-                prospect
+        let mut locked = self.slot.group.lock();
+        let prospect = if let Some(group) = &mut *locked {
+            let prospect = self.prospect_in(group, log_index, offset);
+            // The end of a time limit, or of a worker, may be only in memory.
+            if let Some(queue) = group.queue().filter(|_| prospect == Prospect::StartsAgain) {
+                queue.store(self.stored)?;
             }
-            None => self.prospect_in(&self.read_stored()?, log_index, offset),
+            prospect
+        } else if manager.committed_offset(log, name)? > Some(offset) {
+            // The copy does not show what such a consumer has committed since.
+            Prospect::MayNotStart
+        } else {
+            // A group can have a million jobs, so it is not read for each send.
+            let mut slot = self.slot.copy.lock();
+            let copy = slot.take().map_or_else(|| self.read_stored(), Ok)?;
+            self.prospect_in(slot.insert(copy), log_index, offset)
         };
         drop(locked);
         if prospect == Prospect::StartsAgain && durability == WriteDurability::Synced {

@@ -170,6 +170,13 @@ impl Dispatcher {
             if id.offset >= visible_end(change.log(id.source), session) {
                 return Ok(None);
             }
+            if group
+                .topic()
+                .pins()
+                .holds_back(id.source.index(), id.offset)
+            {
+                return Ok(None);
+            }
             let record = self.record_of(change, id, worker.on_corruption)?;
             let has_expired =
                 |record: &Delivery| DeadJobs(change).max_age_of(id).has_passed(record.timestamp);

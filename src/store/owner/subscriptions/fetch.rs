@@ -15,14 +15,14 @@ use std::sync::Arc;
 
 use super::Subscriptions;
 use crate::error::{Error, ErrorKind, Result};
-use crate::store::owner::groups::{self, Group, GroupHandle};
+use crate::store::owner::groups::{Group, GroupHandle};
 use crate::store::owner::queue::Requeued;
 use crate::store::owner::read::{Bounds, MaxAge, OnCorruption, visible_end};
 use crate::store::owner::sessions::Session;
 use crate::store::owner::topics::Topic;
 use crate::store::owner::views;
 use crate::store::protocol::{Call, Progress, Reader, Reply, View};
-use crate::store::{Start, Token};
+use crate::store::{Delivery, Start, Token};
 
 /// A fetch ends with the partition that takes it beyond this size.
 const FETCH_BYTES: usize = 128 << 10;
@@ -53,7 +53,6 @@ impl Subscriptions {
         let handle = (reader.group.as_ref())
             .map(|_| self.groups.of_member(session, &topic, reader))
             .transpose()?;
-        let _starting = handle.as_ref().map(|_| groups::starting(&topic));
         if let Some(handle) = &handle
             && !may_receive(handle, session, reader, &mut progress, has_moved)?
         {
@@ -80,8 +79,14 @@ impl Subscriptions {
             let count = records.len();
             // An operator may have truncated the log between two owners.
             place.offset = place.offset.min(log.end_offset());
+            let mut end = visible_end(log, session);
+            if handle.is_some() {
+                let log_index = place.log_index as usize;
+                let pinned = topic.pins().first_held_back(log_index, place.offset..end);
+                end = pinned.unwrap_or(end);
+            }
             let bounds = Bounds {
-                end: visible_end(log, session),
+                end,
                 records: TURN_RECORDS,
                 on_corruption: OnCorruption::of(&reader.options),
                 max_age: MaxAge::of(log),
@@ -114,9 +119,9 @@ impl Subscriptions {
             }
         }
         if let Some(handle) = handle.as_ref().filter(|_| !records.is_empty())
-            && let Some(assignment) = handle.lock().in_memory().and_then(Group::assignment)
+            && !hand_over(handle, &records, &progress)
         {
-            assignment.note_delivered(&progress);
+            return self.wait(&topic, session, version);
         }
         // The next fetch starts with the partitions that this one has not reached.
         progress.places.rotate_left(visited);
@@ -169,6 +174,21 @@ fn may_receive(
     }
     let is_active = assignment.claim(handle.stored(), reader.id, progress)?;
     Ok(is_active && !group.is_paused())
+}
+
+/// Tells the group that its member gets these records. Returns false if one was pinned during the read, so that it must get none.
+fn hand_over(handle: &GroupHandle<'_>, records: &[Delivery], progress: &Progress) -> bool {
+    let mut locked = handle.lock();
+    let pins = handle.stored().topic().pins();
+    let is_pinned =
+        |record: &Delivery| pins.holds_back(record.token.log_index as usize, record.offset);
+    if records.iter().any(is_pinned) {
+        return false;
+    }
+    if let Some(assignment) = locked.in_memory().and_then(Group::assignment) {
+        assignment.note_delivered(progress);
+    }
+    true
 }
 
 /// Moves the places back that are beyond records which were replaced since they were read. Returns whether there were any.

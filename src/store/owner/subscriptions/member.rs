@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::Subscriptions;
 use crate::error::{Error, ErrorKind, Result};
-use crate::store::owner::groups::{Group, not_held, starting};
+use crate::store::owner::groups::{Group, not_held};
 use crate::store::owner::queue::{Finishing, TokenState, WorkQueue, Worker};
 use crate::store::owner::read::OnCorruption;
 use crate::store::owner::sessions::Session;
@@ -78,7 +78,6 @@ impl Subscriptions {
         let version = topic.signal().version();
         let handle = self.groups.of_member(session, &topic, reader)?;
         let stored = handle.stored();
-        let _starting = starting(&topic);
         let mut locked = handle.lock();
         let group = locked.enter(session, reader)?;
         let is_paused = group.is_paused();
@@ -127,7 +126,6 @@ impl Subscriptions {
         let topic = self.catalog.topic_of(reader)?;
         let handle = self.groups.of_member(session, &topic, reader)?;
         let stored = handle.stored();
-        let _starting = starting(&topic);
         let mut locked = handle.lock();
         let group = locked.enter(session, reader)?;
         let may_start = knows_isolations && !group.is_paused();

@@ -197,6 +197,8 @@ fn check_send(timers: &Timers, change: &TimerChange, when: &When, record: &Messa
     let topic = timers.catalog.topic(&change.topic)?;
     if timer::is_unique(&record.headers) {
         check_unique(&topic, record)?;
+        // The first lookup builds the queue's index, which must not delay the firing of other timers. A firing copes with a failure.
+        let _ = (topic.key_index()).latest(record.key.as_deref().unwrap_or_default());
     }
     check_sendable(topic, record)
 }

@@ -9,6 +9,7 @@
 mod declare;
 mod groups;
 mod names;
+mod pins;
 mod quota;
 mod topic;
 
@@ -29,6 +30,7 @@ pub(crate) use names::{
     check_group, check_work_group, dead_letter_origin, dead_letters_of, is_internal,
     is_own_dead_letters,
 };
+pub(crate) use pins::Pin;
 pub(crate) use quota::{Claim, TopicWrite};
 pub(crate) use topic::{Topic, log_id};
 

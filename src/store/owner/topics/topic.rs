@@ -10,6 +10,7 @@ use std::any::Any;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 
+use super::pins::Pins;
 use super::quota::{self, Claim, Quota, TopicWrite};
 use crate::config::{LogConfig, TopicKind};
 use crate::error::{Error, Result};
@@ -28,6 +29,7 @@ pub(crate) struct Topic {
     instance: u64,
     signal: Arc<Signal>,
     quota: Quota,
+    pins: Pins,
     /// The index for lookups by key. A queue has one only if it takes unique sends, and a ring has none.
     keys: OnceLock<Arc<KeyIndex>>,
     index_tail_bytes: u64,
@@ -60,6 +62,7 @@ impl Topic {
             logs,
             signal: Signal::new(name),
             quota: Quota::default(),
+            pins: Pins::default(),
             unkeyed_sends: AtomicUsize::new(0),
             groups: OnceLock::new(),
         };
@@ -92,6 +95,10 @@ impl Topic {
     /// The signal that wakes the sessions that wait for the topic's records.
     pub(crate) fn signal(&self) -> &Arc<Signal> {
         &self.signal
+    }
+
+    pub(crate) fn pins(&self) -> &Pins {
+        &self.pins
     }
 
     pub(crate) fn config(&self) -> Arc<LogConfig> {
