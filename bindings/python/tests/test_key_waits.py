@@ -69,3 +69,14 @@ def test_ten_thousand_tasks_wait_without_threads_and_leave_nothing_when_cancelle
     asyncio.run(run(aio.Store(store)))
     until(lambda: waits(store) == 0)
     assert not store._current.events._key_waiters
+
+
+def test_asyncio_waits_that_queue_beyond_their_timeout_still_get_existing_records(store, table, monkeypatch):
+    monkeypatch.setattr("klog._tasks.REPLY_SECONDS", 0.01)
+    table.send("v", key="k")
+
+    async def main():
+        topic = aio.Topic(aio.Store(store), "table")
+        return await asyncio.gather(*(topic.wait_for_key("k", timeout=0.001) for _ in range(1000)))
+
+    assert {record.value for record in asyncio.run(main())} == {b"v"}

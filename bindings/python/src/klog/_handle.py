@@ -14,6 +14,7 @@ from . import _arguments
 from ._calls import request
 from ._errors import Error, check, exiting
 from ._events import Events, logger
+from ._key_wait_threads import KeyWaitThreads
 from ._last_job import LastJob
 from ._native import ffi, forks, lib
 
@@ -33,8 +34,7 @@ class Handle:
     _is_open = False
     # The threads of asyncio's calls that wait for the owner without a limit.
     executor: Executor | None = None
-    # The threads of asyncio's waits for keys, of which there may be thousands.
-    key_wait_executor: Executor | None = None
+    key_wait_threads: KeyWaitThreads | None = None
 
     def __init__(self, path: bytes, flags: int, max_bytes: int, timeout: _arguments.Duration | None) -> None:
         options = _arguments.struct("klog_store_options", flags=flags | lib.KLOG_STORE_EVENTS, max_bytes=max_bytes)
@@ -72,7 +72,7 @@ class Handle:
     def close(self) -> None:
         if self.is_inherited:
             self.events.abandon()
-            self.executor = self.key_wait_executor = None
+            self.executor = self.key_wait_threads = None
         was_open, self._is_open = self._is_open, False
         if was_open:
             try:
@@ -87,8 +87,10 @@ class Handle:
         try:
             check(lib.klog_store_close, self.store)
         finally:
-            for executor in filter(None, [self.executor, self.key_wait_executor]):
-                executor.shutdown(wait=False)
+            if self.executor:
+                self.executor.shutdown(wait=False)
+            if self.key_wait_threads:
+                self.key_wait_threads.executor.shutdown(wait=False)
             self.events.stop()
 
     def __del__(self) -> None:

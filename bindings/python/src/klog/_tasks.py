@@ -12,10 +12,11 @@ from typing import Any, ParamSpec, TypeVar
 
 from ._background import Background
 from ._calls import Token
-from ._errors import TimedOutError, WouldBlock, error
+from ._errors import WouldBlock, error
 from ._events import Events, Subject, tries, work_is_stopping
 from ._handle import Handle
 from ._key_wait import KeyWait
+from ._key_wait_threads import REPLY_SECONDS, KeyWaitThreads
 from ._native import lib
 from ._outcomes import HUNG_AFTER_SECONDS, Outcome, Outcomes
 from ._records import StoredRecord
@@ -26,9 +27,7 @@ from ._work import Jobs
 T = TypeVar("T")
 P = ParamSpec("P")
 
-_KEY_WAIT_THREADS = 2
-# How long the library waits for the owner's reply beyond a timeout, and with the timeout 0.
-_REPLY_SECONDS = 2
+# How long the library waits for the reply to a call with the timeout 0.
 _SINGLE_TRY_SECONDS = 30
 
 
@@ -120,20 +119,23 @@ async def wait(
 
 
 async def wait_for_key(handle: Handle, key_wait: KeyWait, timeout_ms: int) -> StoredRecord:
-    """The waits have their own few threads, so that neither a burst of them nor a hanging owner delays other calls."""
-    if handle.is_usable and not handle.key_wait_executor:
-        handle.key_wait_executor = ThreadPoolExecutor(_KEY_WAIT_THREADS, "klog-key-waits")
-    waiting = wait(handle.events, key_wait.id, key_wait.attempt, timeout_ms, handle.key_wait_executor)
+    """Like `wait`. If the owner hangs, a try that is queued behind others ends when a running one would."""
+    threads = handle.key_wait_threads = handle.key_wait_threads or KeyWaitThreads()
+    attempt = partial(threads.run, key_wait.attempt)
+    waiting = wait(handle.events, key_wait.id, attempt, timeout_ms, threads.executor)
     if timeout_ms < 0:
         return await waiting
-    # A try that is queued behind others must end when a running one would.
-    limit = timeout_ms / 1000 + _REPLY_SECONDS if timeout_ms else _SINGLE_TRY_SECONDS
+    task = asyncio.create_task(waiting)
     try:
-        return await asyncio.wait_for(waiting, limit)
-    except asyncio.TimeoutError as timed_out:
-        if isinstance(timed_out, TimedOutError):
-            raise
-    raise error(lib.KLOG_ERR_TIMED_OUT, "the store's owner has not answered the wait for the key in time")
+        await asyncio.wait([task], timeout=timeout_ms / 1000 + REPLY_SECONDS if timeout_ms else _SINGLE_TRY_SECONDS)
+        while not task.done() and not threads.is_owner_silent():
+            await asyncio.wait([task], timeout=REPLY_SECONDS / 2)
+    finally:
+        if task.cancel():
+            await asyncio.wait([task])
+    if task.cancelled():
+        raise error(lib.KLOG_ERR_TIMED_OUT, "the store's owner has not answered the wait for the key in time")
+    return task.result()
 
 
 async def result(call: Background[T]) -> T:

@@ -1,0 +1,36 @@
+"""The threads on which asyncio makes the tries of its waits for keys.
+
+There may be thousands of waits. With threads of their own, neither a burst of them nor a hanging owner delays other
+calls.
+"""
+
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
+
+T = TypeVar("T")
+
+# How long the library waits for the owner's reply, even beyond a timeout.
+REPLY_SECONDS = 2
+
+
+class KeyWaitThreads:
+    def __init__(self) -> None:
+        self.executor = ThreadPoolExecutor(2, "klog-key-waits")
+        # When the first try began since the last one that ended quickly.
+        self._silent_since: float | None = None
+
+    def run(self, attempt: Callable[[int], T], limit_ms: int) -> T:
+        started = time.monotonic()
+        self._silent_since = self._silent_since or started
+        try:
+            return attempt(limit_ms)
+        finally:
+            if time.monotonic() - started < REPLY_SECONDS / 2:
+                self._silent_since = None
+
+    def is_owner_silent(self) -> bool:
+        """Tells a hanging owner from a long line of tries, which still moves."""
+        since = self._silent_since
+        return since is not None and time.monotonic() - since >= REPLY_SECONDS
