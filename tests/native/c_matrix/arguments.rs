@@ -62,6 +62,18 @@ fn store_argument(parameter: &Parameter) -> &'static str {
     }
 }
 
+/// The arguments of a unique send, which needs a queue, and of a send for later. Both take one record.
+fn single_send_argument(function: &str, name: &str) -> Option<&'static str> {
+    let is_unique = function.contains("send_unique");
+    match name {
+        _ if !is_unique && !function.contains("send_later") => None,
+        "buf" => Some("later_packed"),
+        "len" => Some("later_packed_len"),
+        "topic" if is_unique => Some("\"q\""),
+        _ => None,
+    }
+}
+
 /// An argument that is in order: by function and name, by name, by type.
 #[allow(
     clippy::match_same_arms,
@@ -114,14 +126,8 @@ pub(super) fn argument(function: &Function, parameter: &Parameter) -> String {
         "metrics_text.cap" | "metrics_list.cap" => "65536",
         _ => "",
     };
-    let is_unique = own.contains("send_unique");
-    let takes_one_record = is_unique || own.contains("send_later");
-    let by_place = if takes_one_record && name == "buf" {
-        "later_packed"
-    } else if takes_one_record && name == "len" {
-        "later_packed_len"
-    } else if is_unique && name == "topic" {
-        "\"q\""
+    let by_place = if let Some(argument) = single_send_argument(&function.name, name) {
+        argument
     } else if ["store_end_offsets.cap", "txn_positions.cap"].contains(&own.as_str()) {
         "sizeof positions / sizeof *positions"
     } else if uses_store(&function.name) {
