@@ -162,6 +162,29 @@ fn only_the_absorbing_job_waits_for_the_transaction_and_not_for_later_ones() {
 }
 
 #[test]
+fn a_member_far_before_the_absorbing_job_does_not_wait_for_it() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let store = process.store();
+    let (queue, table) = (queue_with(store, &["w"]), store.topic("t", Table).unwrap());
+    queue
+        .send_all(vec![Message::new("b", ""); 1000], NOW)
+        .unwrap();
+    assert!(unique(&queue, "a"));
+    let member = queue.subscribe("w").unwrap();
+    let write = || {
+        let positions = store.update_with_positions(NOW, |tx| {
+            tx.send(&table, "a", "")?;
+            tx.send_unique(&queue, Message::new("a", ""))
+        });
+        assert_eq!(positions.unwrap()[1].offset, Offset::NONE);
+    };
+    sim.gate
+        .hold([write], || drop(member.receive(NOW).unwrap()));
+    write();
+}
+
+#[test]
 fn a_group_without_members_is_read_again_after_each_change() {
     let sim = Sim::new();
     let process = sim.start();

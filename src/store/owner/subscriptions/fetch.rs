@@ -23,6 +23,7 @@ use crate::store::owner::topics::Topic;
 use crate::store::owner::views;
 use crate::store::protocol::{Call, Progress, Reader, Reply, View};
 use crate::store::{Delivery, Start, Token};
+use crate::types::Offset;
 
 /// A fetch ends with the partition that takes it beyond this size.
 const FETCH_BYTES: usize = 128 << 10;
@@ -81,8 +82,10 @@ impl Subscriptions {
             place.offset = place.offset.min(log.end_offset());
             let mut end = visible_end(log, session);
             if handle.is_some() {
-                let log_index = place.log_index as usize;
-                let pinned = topic.pins().first_held_back(log_index, place.offset..end);
+                // A job beyond this turn holds nobody back yet. If gaps bring it within reach, `hand_over` finds it.
+                let reach = place.offset.0.saturating_add_unsigned(TURN_RECORDS as u64);
+                let turn = place.offset..end.min(Offset(reach));
+                let pinned = topic.pins().first_held_back(place.log_index as usize, turn);
                 end = pinned.unwrap_or(end);
             }
             let bounds = Bounds {
