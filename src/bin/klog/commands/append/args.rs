@@ -8,8 +8,7 @@ const MANUAL: &str = "\
 Examples:
   printf 'order-7 paid\\n' | klog append data orders-0 --create --template '%k %v'
   printf 'user-7 gold\\n' | klog append data tiers --create --partitions 3 --template '%k %v'
-  klog config store jobs --kind queue
-  printf 'user-7 reindex\\n' | klog append store jobs --unique --template '%k %v'
+  klog config app q --kind queue && echo k v | klog append app q --unique --template '%k %v'
   klog append data lines-0 --create --template %V < server.properties
   klog cat a orders-0 --format json | klog append b orders-0 --create --format json
   klog cat a orders-0 --format raw | klog append b orders-0 --create --format raw";
