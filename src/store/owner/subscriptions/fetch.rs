@@ -21,7 +21,7 @@ use crate::store::owner::read::{Bounds, MaxAge, OnCorruption, visible_end};
 use crate::store::owner::sessions::Session;
 use crate::store::owner::topics::Topic;
 use crate::store::owner::views;
-use crate::store::protocol::{Call, Progress, Reader, Reply, View};
+use crate::store::protocol::{Call, Place, Progress, Reader, Reply, View};
 use crate::store::{Delivery, Start, Token};
 use crate::types::Offset;
 
@@ -82,11 +82,7 @@ impl Subscriptions {
             place.offset = place.offset.min(log.end_offset());
             let mut end = visible_end(log, session);
             if handle.is_some() {
-                // A job beyond this turn holds nobody back yet. If gaps bring it within reach, `hand_over` finds it.
-                let reach = place.offset.0.saturating_add_unsigned(TURN_RECORDS as u64);
-                let turn = place.offset..end.min(Offset(reach));
-                let pinned = topic.pins().first_held_back(place.log_index as usize, turn);
-                end = pinned.unwrap_or(end);
+                end = unpinned_end(&topic, place, end);
             }
             let bounds = Bounds {
                 end,
@@ -177,6 +173,15 @@ fn may_receive(
     }
     let is_active = assignment.claim(handle.stored(), reader.id, progress)?;
     Ok(is_active && !group.is_paused())
+}
+
+/// How far below `end` a member may read a partition. It stops before a job that must not start yet.
+fn unpinned_end(topic: &Topic, place: &Place, end: Offset) -> Offset {
+    // A job beyond this turn holds nobody back yet. If gaps bring it within reach, `hand_over` finds it.
+    let reach = place.offset.0.saturating_add_unsigned(TURN_RECORDS as u64);
+    let turn = place.offset..end.min(Offset(reach));
+    let pinned = topic.pins().first_held_back(place.log_index as usize, turn);
+    pinned.unwrap_or(end)
 }
 
 /// Tells the group that its member gets these records. Returns false if one was pinned during the read, so that it must get none.
