@@ -193,13 +193,19 @@ class Trial:
     def put(self):
         name, value = self.new_value()
         key = self.random.choice([name, name, min(self.keys, default=name)])
-        is_stored = self.try_to_add(lambda: self.table.send(value, key=key, timeout=0), [key], self.keys)
-        if is_stored:
+        # It stays empty after an unknown outcome too, when there may be no record to wait for.
+        positions = []
+
+        def write():
+            positions.append(self.table.send(value, key=key, timeout=0))
+
+        outcome = self.try_to_add(write, [key], self.keys)
+        if positions:
             assert self.table.wait_for_key(key, timeout=PATIENCE).value == value
         elif key not in self.keys | self.uncertain:
             with contextlib.suppress(klog.TimedOutError):
                 raise AssertionError(f"a refused send has ended a wait: {self.table.wait_for_key(key, timeout=0.01)}")
-        return is_stored
+        return outcome
 
     def repeat(self, call, *names):
         """Makes a call until its outcome is known. An owner that dies on a full disk may leave no receipt."""
