@@ -1,5 +1,6 @@
 import asyncio
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -7,6 +8,7 @@ from support import until
 
 import klog
 from klog import aio
+from klog._key_wait import KeyWait
 
 
 def waits(store):
@@ -72,11 +74,16 @@ def test_ten_thousand_tasks_wait_without_threads_and_leave_nothing_when_cancelle
 
 
 def test_asyncio_waits_that_queue_beyond_their_timeout_still_get_existing_records(store, table, monkeypatch):
-    monkeypatch.setattr("klog._tasks.REPLY_SECONDS", 0.01)
+    def slowly(wait, limit_ms, attempt=KeyWait.attempt):
+        time.sleep(0.02)
+        return attempt(wait, limit_ms)
+
+    # The line then takes 3 seconds, which is more than a call waits for a reply.
+    monkeypatch.setattr(KeyWait, "attempt", slowly)
     table.send("v", key="k")
 
     async def main():
         topic = aio.Topic(aio.Store(store), "table")
-        return await asyncio.gather(*(topic.wait_for_key("k", timeout=0.001) for _ in range(1000)))
+        return await asyncio.gather(*(topic.wait_for_key("k", timeout=0.001) for _ in range(300)))
 
     assert {record.value for record in asyncio.run(main())} == {b"v"}

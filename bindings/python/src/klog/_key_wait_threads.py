@@ -9,6 +9,8 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
+from ._errors import TimedOutError
+
 T = TypeVar("T")
 
 # How long the library waits for the owner's reply, even beyond a timeout.
@@ -18,16 +20,21 @@ REPLY_SECONDS = 2
 class KeyWaitThreads:
     def __init__(self) -> None:
         self.executor = ThreadPoolExecutor(2, "klog-key-waits")
-        # When the first try began since the last one that ended quickly.
+        # When the first try began since the last one that the owner answered.
         self._silent_since: float | None = None
 
     def run(self, attempt: Callable[[int], T], limit_ms: int) -> T:
         started = time.monotonic()
         self._silent_since = self._silent_since or started
+        is_answered = True
         try:
             return attempt(limit_ms)
+        except TimedOutError:
+            # A wait's last try reports its timeout at once.
+            is_answered = time.monotonic() - started < REPLY_SECONDS / 2
+            raise
         finally:
-            if time.monotonic() - started < REPLY_SECONDS / 2:
+            if is_answered:
                 self._silent_since = None
 
     def is_owner_silent(self) -> bool:
