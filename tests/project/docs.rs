@@ -96,6 +96,20 @@ fn quoted_code_equals_its_sample() {
 }
 
 #[test]
+fn the_sample_files_have_valid_checksums() {
+    let samples = include_str!("../../docs/format.md")
+        .split("```text\n")
+        .filter_map(|block| block.split_once("```")?.0.split_once("crc32c="));
+    let mut checked = 0;
+    for (content, stated) in samples {
+        let checksum = crc32c::crc32c(content.as_bytes());
+        assert_eq!(stated, format!("{checksum:08x}\n"), "{content}");
+        checked += 1;
+    }
+    assert!(checked >= 5, "only {checked}");
+}
+
+#[test]
 fn the_index_lists_every_page() {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
     let index = fs::read_to_string(docs.join("README.md")).unwrap();
