@@ -1,4 +1,4 @@
-//! Runs the shell examples of the README, the runbook and `--help`, with relative paths in a scratch directory.
+//! Runs the shell examples of the manual and of `--help`, with relative paths in a scratch directory.
 
 use std::fs;
 use std::path::Path;
@@ -99,7 +99,9 @@ fn the_readme_and_deployment_examples_run() {
 fn the_examples_of_the_reference_pages_run() {
     for page in [
         include_str!("../../docs/cli.md"),
+        include_str!("../../docs/compatibility.md"),
         include_str!("../../docs/corruption.md"),
+        include_str!("../../docs/format.md"),
         include_str!("../../docs/metrics.md"),
         include_str!("../../docs/size-limits.md"),
         include_str!("../../docs/topic-configuration.md"),
@@ -156,11 +158,49 @@ fn confined(example: &str) -> String {
     words.collect::<Vec<_>>().join(" ")
 }
 
-#[test]
-fn the_help_examples_run() {
+/// Runs an example on a directory that has what it needs.
+fn run_example(example: &str) {
     const FILES: &str =
         "cp -r data a; cp -r data recorded; cp -r data/orders-1 data/__consumer_offsets-7";
     const EMPTY_TOPIC: &str = "rm -r data/*; cp -r a/orders-1 data/orders-0; cp a/payments-0/partition.metadata data/orders-0";
+    if example.contains("klog jobs") {
+        return run_on_jobs(example);
+    }
+    let shell = Shell::new();
+    shell.run(FILES);
+    shell.run(COMPACTED);
+    if example.contains("--reset-offsets") {
+        // One partition is not a valid offsets topic.
+        shell.run("rm -r data/__consumer_offsets-7");
+    }
+    if example.contains("klog adopt") {
+        shell.run(EMPTY_TOPIC);
+    }
+    if let Some((before, after)) = example.split_once("broker:9092") {
+        // tests/cluster has the brokers. Here the example must get as far as connecting.
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let (address, after) = (silent.local_addr().unwrap(), after.replace(" --follow", ""));
+        let said = shell.run(&format!(
+            "{before}{address}{after} --timeout 1s 2>&1 # exits with 1"
+        ));
+        assert!(said.contains(&format!("cannot reach {address}")), "{said}");
+    } else if example.contains("--follow") {
+        shell.run(&format!("timeout 1 {example} # exits with 124"));
+    } else if !(example.contains("| man") && skip::is_skipped("man")) {
+        shell.run(example);
+    }
+}
+
+fn run_on_jobs(example: &str) {
+    let printed = Shell::on_jobs().run(example);
+    assert!(!printed.is_empty(), "{example}");
+    for nothing in ["jobs=0", "records=0"] {
+        assert!(!printed.contains(nothing), "{example}: {printed}");
+    }
+}
+
+#[test]
+fn the_help_examples_run() {
     let mut helps = vec![klog(["--help"]).stdout];
     helps.extend(
         crate::manual::commands()
@@ -169,42 +209,106 @@ fn the_help_examples_run() {
     );
     for help in helps {
         let (_, examples) = help.split_once("Examples:\n").unwrap();
-        for example in examples
-            .lines()
-            .take_while(|line| !line.is_empty())
-            .map(confined)
-        {
-            if example.contains("klog jobs") {
-                let printed = Shell::on_jobs().run(&example);
-                assert!(!printed.is_empty(), "{example}");
-                assert!(!printed.contains("jobs=0"), "{example}: {printed}");
+        for example in examples.lines().take_while(|line| !line.is_empty()) {
+            run_example(&confined(example));
+        }
+    }
+}
+
+/// The commands in the table of docs/cli.md that starts with `header`, with values for their placeholders.
+fn commands_of_table(header: &str) -> Vec<String> {
+    const VALUES: [(&str, &str); 13] = [
+        ("SRC BROKER-DIR", "recorded data"),
+        ("pull DIR", "pull backup"),
+        ("SRC DST", "data backup"),
+        ("jobs DIR [TOPIC]", "jobs data jobs"),
+        ("DIR", "data"),
+        ("[TOPIC]", "orders"),
+        ("[orders-0]", "orders-0"),
+        ("KEY", "order-7"),
+        ("OFFSET", "12"),
+        ("--files FILE", "--files data/orders-0/*0.log"),
+        ("FILE", "report.html"),
+        ("HOST:PORT", "broker:9092"),
+        ("SHELL", "bash"),
+    ];
+    let page = include_str!("../../docs/cli.md");
+    let (table, _) = page[page.find(header).unwrap()..]
+        .split_once("\n\n")
+        .unwrap();
+    let table = VALUES
+        .iter()
+        .fold(table.to_owned(), |table, (name, value)| {
+            table.replace(name, value)
+        });
+    let spans = table.split('`').filter(|span| span.starts_with("klog "));
+    let commands: Vec<_> = spans.map(str::to_owned).collect();
+    assert!(commands.len() > 15, "{table}");
+    commands
+}
+
+#[test]
+fn the_table_of_commands_runs() {
+    for command in commands_of_table("| Command | Purpose |") {
+        if cfg!(feature = "cluster") || !command.contains("broker:9092") {
+            run_example(&command);
+        }
+    }
+}
+
+#[test]
+fn the_table_of_tasks_runs_on_a_store() {
+    for command in commands_of_table("| Task | Command |") {
+        if command.contains("--kind") {
+            // This creates the store.
+            let logs = Shell(tree::scratch()).run(&format!("{command}; klog ls data"));
+            assert!(logs.contains("jobs-3"), "{logs}");
+        } else if command.contains("delete-records") {
+            // No record is a day old.
+            run_on_jobs(&command.replace("-1d", "+1d"));
+        } else {
+            run_on_jobs(&format!("{command} <<< 'user-20 x'"));
+        }
+    }
+}
+
+/// The library of the tests stands in for that of `make quickstart` and of `make install`.
+#[test]
+fn the_compiler_commands_of_the_c_and_cpp_readmes_build_their_programs() {
+    let c = include_str!("../../bindings/c/README.md");
+    let cpp = include_str!("../../bindings/cpp/README.md");
+    let root = env!("CARGO_MANIFEST_DIR");
+    let library = std::env::current_exe()
+        .unwrap()
+        .with_file_name("libklog.so");
+    let layout = format!(
+        "ln -s '{root}'/{{include,bindings}} .; mkdir -p target/quickstart/lib
+         for name in libklog.so libklog.so.0; do ln -s '{}' target/quickstart/lib/$name; done
+         printf 'Name: klog\\nDescription:\\nVersion: 0\\nCflags: -Iinclude\\n' > klog.pc
+         echo \"Libs: -Ltarget/quickstart/lib -lklog -Wl,-rpath,$PWD/target/quickstart/lib\" >> klog.pc",
+        library.display()
+    );
+    for (page, language) in [(c, "c"), (cpp, "cpp")] {
+        let (_, program) = page.split_once(&format!("```{language}\n")).unwrap();
+        let (program, _) = program.split_once("```").unwrap();
+        let (_, build) = page.split_once("\n## Build\n").unwrap();
+        let lines = build.lines().take_while(|line| !line.starts_with('#'));
+        let commands: Vec<_> = lines.filter(|line| line.starts_with("    ")).collect();
+        assert!(!commands.is_empty(), "{build}");
+        for command in commands {
+            if command.contains("pkg-config") && skip::is_skipped("pkg-config") {
                 continue;
             }
-            let shell = Shell::new();
-            shell.run(FILES);
-            shell.run(COMPACTED);
-            if example.contains("--reset-offsets") {
-                // One partition is not a valid offsets topic.
-                shell.run("rm -r data/__consumer_offsets-7");
-            }
-            if example.contains("klog adopt") {
-                shell.run(EMPTY_TOPIC);
-            }
-            if example.contains("--bootstrap-server") {
-                // tests/cluster has the brokers. Here the example must get as far as connecting.
-                let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-                let (before, after) = example.split_once("broker:9092").unwrap();
-                let (address, after) =
-                    (silent.local_addr().unwrap(), after.replace(" --follow", ""));
-                let said = shell.run(&format!(
-                    "{before}{address}{after} --timeout 1s 2>&1 # exits with 1"
-                ));
-                assert!(said.contains(&format!("cannot reach {address}")), "{said}");
-            } else if example.contains("--follow") {
-                shell.run(&format!("timeout 1 {example} # exits with 124"));
-            } else if !(example.contains("| man") && skip::is_skipped("man")) {
-                shell.run(&example);
-            }
+            let shell = Shell(tree::scratch());
+            shell.run(&layout);
+            fs::write(shell.path().join(format!("orders.{language}")), program).unwrap();
+            let run = if command.contains("./orders") {
+                ""
+            } else {
+                "./a.out"
+            };
+            let printed = shell.run(&format!("export PKG_CONFIG_PATH=.; {command}; {run}"));
+            assert_eq!(printed, "0 paid\n", "{command}");
         }
     }
 }

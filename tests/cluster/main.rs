@@ -19,6 +19,7 @@ mod kills;
 mod link;
 mod local_group;
 mod lost_machine;
+mod manual;
 mod mistakes;
 mod moving;
 mod operator;

@@ -13,3 +13,4 @@ mod configuration;
 mod docs;
 mod ownership;
 mod parts;
+mod samples;
