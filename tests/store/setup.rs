@@ -49,7 +49,7 @@ pub(crate) fn owner_id(store: &Store) -> u32 {
     store.status(&soon()).unwrap().owner.unwrap()
 }
 
-/// Sends a signal such as `STOP` to a process.
+/// Sends a signal such as `STOP` to a child process. Its threads run on for a moment after that one, so it waits for them.
 pub(crate) fn signal(process: u32, name: &str) {
     let line = format!("kill -{name} {process}");
     assert!(
@@ -59,6 +59,12 @@ pub(crate) fn signal(process: u32, name: &str) {
             .unwrap()
             .success()
     );
+    if name == "STOP" {
+        let (process, mut status) = (i32::try_from(process).unwrap(), 0);
+        // SAFETY: the status is valid for the call.
+        let reported = unsafe { libc::waitpid(process, &raw mut status, libc::WUNTRACED) };
+        assert!(reported == process && libc::WIFSTOPPED(status));
+    }
 }
 
 /// A patience that ends almost at once. A call still waits 2 seconds for its reply.
