@@ -355,10 +355,8 @@ impl Pass<'_> {
 
     fn map_segment(&mut self, segment: &Arc<Segment>, mapping: &mut Mapping) -> Result<Room> {
         let start = self.dirty.first_dirty;
-        let entry = segment.with_indexes(|indexes| indexes.floor_offset(start))?;
-        let position = entry.map_or(0, |entry| u64::from(entry.position));
-        let upper = self.upper_of(segment);
-        let positions = position..self.bytes_of(segment);
+        let (upper, bytes) = (self.upper_of(segment), self.bytes_of(segment));
+        let positions = segment.position_near(start, bytes)?..bytes;
         let mut source = Source::new(segment, positions, upper, self.options);
         while let Some(scanned) = source.next()? {
             let header = scanned.header;

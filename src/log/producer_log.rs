@@ -162,6 +162,20 @@ impl ProducerLog {
         Ok(())
     }
 
+    /// Takes the snapshot of a roll, which the next flush syncs. It may be the loaded one, whose sync the load has skipped.
+    pub(super) fn take_roll_snapshot(&mut self) -> Result<()> {
+        if let Some(path) = self.current_snapshot()
+            && self.inherited == Some(self.map_end)
+        {
+            match self.fs.open(&path, OpenMode::ReadWrite) {
+                Err(e) if e.is_not_found() => {}
+                file => (self.unsynced, self.unsynced_offset) = (Some(file?), self.map_end),
+            }
+            self.inherited = None;
+        }
+        self.take_snapshot(Durability::Later)
+    }
+
     /// Syncs the loaded snapshot if the load has skipped that.
     pub(super) fn sync_inherited(&mut self) -> Result<()> {
         let path = self.inherited.take().map(|offset| self.path(offset));

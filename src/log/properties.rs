@@ -1,13 +1,14 @@
 //! Reads and writes a log's `klog.properties`.
 //!
 //! Creating a log costs no sync: the file is written under a provisional name, and the first flush syncs and renames it
-//! before it syncs any record. Later changes replace the file atomically.
+//! before it syncs any record. Later changes replace the file atomically. While such a change is not durable, an empty file has
+//! the provisional name. That tells the next load to sync the directory, so that power loss cannot undo a configuration in use.
 
 use std::path::Path;
 
 use crate::error::Result;
 use crate::format::log_properties::{FILE, NEW_FILE, parse};
-use crate::io::{FileSystem, OpenMode, read_file, remove_file_if_exists, replace_file};
+use crate::io::{DirEntry, FileSystem, OpenMode, read_file, remove_file_if_exists, replace_file};
 
 /// The bytes of a `klog.properties`.
 #[derive(Clone, Debug)]
@@ -59,10 +60,28 @@ impl PropertiesFile {
         fs.sync_dir(to)
     }
 
+    /// Makes a change durable that a killed process has begun in the partition directory with these `entries`.
+    pub(super) fn finish_change(
+        fs: &dyn FileSystem,
+        dir: &Path,
+        entries: &[DirEntry],
+    ) -> Result<()> {
+        let has = |name: &str| entries.iter().any(|entry| entry.name == name);
+        if has(FILE) && has(NEW_FILE) {
+            fs.sync_dir(dir)?;
+            remove_file_if_exists(fs, &dir.join(NEW_FILE))?;
+        }
+        Ok(())
+    }
+
     /// Stores the file. For a new log the caller syncs the directory afterwards.
     pub(super) fn store(&self, fs: &dyn FileSystem, dir: &Path) -> Result<()> {
         let (path, provisional) = (dir.join(FILE), dir.join(NEW_FILE));
         if !self.is_new {
+            // Without the file, the marker would be read in its place.
+            if fs.stat(&path).is_ok() {
+                fs.open(&provisional, OpenMode::Create)?;
+            }
             replace_file(fs, &path, &self.content)?;
             return remove_file_if_exists(fs, &provisional).map(drop);
         }

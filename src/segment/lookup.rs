@@ -237,10 +237,24 @@ impl Segment {
         limit: Offset,
         consumer: Consumer,
     ) -> Result<BatchReader<'_>> {
+        let (position, first) = self.confirmed_floor(&mut scan, target)?;
+        scan.move_to(position);
+        Ok(BatchReader::new(scan, first..limit, consumer).with_index_of(self))
+    }
+
+    /// The position at which [`Self::reader_near`] starts, among the first `end` bytes.
+    pub(crate) fn position_near(&self, target: Offset, end: u64) -> Result<u64> {
+        let mut scan = BatchScan::headers(Arc::clone(&self.file), 0..end);
+        Ok(self.confirmed_floor(&mut scan, target)?.0)
+    }
+
+    /// The position and base offset of the last indexed batch at or before `target`. The index has no checksum, so an entry is
+    /// used only if the log has that batch there.
+    fn confirmed_floor(&self, scan: &mut BatchScan, target: Offset) -> Result<(u64, Offset)> {
         let mut below = target;
-        let (position, first) = loop {
+        loop {
             let Some(entry) = self.with_indexes(|indexes| indexes.floor_offset(below))? else {
-                break (0, self.base_offset);
+                return Ok((0, self.base_offset));
             };
             // An entry by an older broker may name another offset of the same append. Its batch only serves to reach the next.
             if let Some(Scanned { position, header }) = scan.intact_at(u64::from(entry.position))?
@@ -248,12 +262,10 @@ impl Segment {
                 && (header.last_offset == entry.offset
                     || (below < target && header.last_offset <= below))
             {
-                break (position, header.base_offset);
+                return Ok((position, header.base_offset));
             }
             below = entry.offset + -1;
-        };
-        scan.move_to(position);
-        Ok(BatchReader::new(scan, first..limit, consumer).with_index_of(self))
+        }
     }
 
     /// A walk that begins at or in front of the batch that holds `target`, or the next one. If the index tells that batch,

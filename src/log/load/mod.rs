@@ -230,6 +230,9 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
     let entries = fs.list(dir)?;
     entries::check_links(&**fs, dir, &entries)?;
     note_foreign_entries(&entries, &mut notes);
+    if options.shutdown == Shutdown::Unclean {
+        super::properties::PropertiesFile::finish_change(&**fs, dir, &entries)?;
+    }
     let files = segment_files(&entries);
     let mut changed = leftovers::settle(&**fs, dir, files.clone(), &mut notes)?;
     let files = if changed {

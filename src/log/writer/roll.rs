@@ -9,7 +9,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
 use crate::io::remove_file_if_exists;
 use crate::log::dir::{Event, EventKind};
-use crate::log::producer_log::Durability;
 use crate::log::segments::create_segment;
 use crate::log::writer_history::add_gap;
 use crate::segment::path_of;
@@ -207,7 +206,7 @@ impl WriterGuard<'_> {
         }
         self.state.producers.set_map_end(base);
         self.state.sync.set_stray_snapshot(true);
-        self.state.producers.take_snapshot(Durability::Later)?;
+        self.state.producers.take_roll_snapshot()?;
         if is_new {
             self.state.sync.segment_created();
         }

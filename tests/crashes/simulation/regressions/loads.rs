@@ -372,3 +372,161 @@ fn deleted_records_of_an_open_transaction_may_be_compacted() {
         ],
     );
 }
+
+#[test]
+fn power_loss_does_not_undo_a_configuration_that_a_restart_has_loaded() {
+    let [compact, delete] = ["compact", "delete"].map(|name| Configure(0, "cleanup.policy", name));
+    let before = [compact, Flood(0), Roll(0), Kill, delete].map(Run);
+    for calls in 0..8 {
+        for fault in [Kill, Descriptors(false)] {
+            let after = [At(calls, fault), Run(PowerCut(774))];
+            check(&[DirLimit], &[&before[..], &after].concat());
+        }
+    }
+}
+
+#[test]
+fn a_roll_syncs_the_snapshot_that_recovery_has_left_unsynced() {
+    check(
+        &[Mode::Logs(2), Mode::Keys(300)],
+        &[
+            Run(Append(
+                0,
+                Records {
+                    count: 2,
+                    key: 264,
+                    size: 120,
+                    age_ms: 0,
+                },
+                Builder,
+                true,
+            )),
+            Run(Append(
+                0,
+                Records {
+                    count: 2,
+                    key: 27,
+                    size: 10,
+                    age_ms: 0,
+                },
+                Replica,
+                false,
+            )),
+            Run(Move(0, None)),
+            At(
+                20,
+                Append(
+                    0,
+                    Records {
+                        count: 3,
+                        key: 157,
+                        size: 120,
+                        age_ms: 0,
+                    },
+                    Builder,
+                    true,
+                ),
+            ),
+            Run(PowerCut(925)),
+            Run(Backup(0, true)),
+            Run(Append(
+                0,
+                Records {
+                    count: 5,
+                    key: 95,
+                    size: 0,
+                    age_ms: 0,
+                },
+                Many,
+                false,
+            )),
+            Run(Roll(0)),
+            Run(Checkpoint),
+            Run(Op::Write(
+                0,
+                Records {
+                    count: 1,
+                    key: 272,
+                    size: 40,
+                    age_ms: 5000,
+                },
+                None,
+                false,
+            )),
+            Run(PowerCut(844)),
+            Run(Roll(0)),
+            Run(Verify(1)),
+        ],
+    );
+}
+
+#[test]
+fn compaction_does_not_trust_the_offset_index() {
+    check(
+        &[OnRoll, Mode::Logs(2), DirLimit],
+        &[
+            Run(Configure(0, "cleanup.policy", "compact")),
+            Run(Append(
+                0,
+                Records {
+                    count: 2,
+                    key: 1,
+                    size: 40,
+                    age_ms: 0,
+                },
+                Builder,
+                true,
+            )),
+            Run(Append(
+                0,
+                Records {
+                    count: 2,
+                    key: 0,
+                    size: 40,
+                    age_ms: 0,
+                },
+                Builder,
+                false,
+            )),
+            Run(Roll(0)),
+            Run(Append(
+                0,
+                Records {
+                    count: 5,
+                    key: 0,
+                    size: 10,
+                    age_ms: 0,
+                },
+                Builder,
+                false,
+            )),
+            Run(Flood(0)),
+            Run(Op::Write(
+                0,
+                Records {
+                    count: 3,
+                    key: 2,
+                    size: 10,
+                    age_ms: 0,
+                },
+                Some(1),
+                false,
+            )),
+            Run(DeleteRecords(0, 90)),
+            Run(Append(
+                0,
+                Records {
+                    count: 1,
+                    key: 1,
+                    size: 40,
+                    age_ms: 0,
+                },
+                Builder,
+                false,
+            )),
+            Run(Roll(0)),
+            Run(Op::Flip(0, Target::LogFile(".index"), 13, true)),
+            Run(Compact(0, true)),
+        ],
+    );
+}
