@@ -8,6 +8,7 @@ use klog::{ErrorKind, Offset, Patience};
 use super::key_waits::KeyWait;
 use super::keys::recs;
 use super::model::{Ack, DELAY_MS, Finished, Model, Name, Rec, Write};
+use super::unique::SentJob;
 use super::world::{TOPICS, World};
 use crate::setup::*;
 use crate::support::random::Random;
@@ -65,12 +66,9 @@ impl Call {
                 },
             )
         };
-        // A transaction returns no offsets, and the model cannot know which deferred sends a failure has lost.
-        let knows_offsets = !(shape.has_deferring && world.has_io_fault);
-        let sends_job = random.once_in(3) && knows_offsets;
-        let may_be_unique = |job: &Rec| {
-            knows_offsets && shape.old.is_none() && job.key.is_some() && job.id % 2 == 0
-        };
+        let sends_job = random.once_in(3);
+        let may_be_unique =
+            |job: &Rec| shape.old != Some(at) && job.key.is_some() && job.id % 2 == 0;
         let unanswered = &mut world.process(at).unanswered;
         match random.below(if unanswered.is_empty() { 10 } else { 22 }) {
             0..4 => {
@@ -140,6 +138,10 @@ impl Call {
             Self::Wait(_) => "wait",
             Self::Tick => "tick",
         }
+    }
+
+    pub(super) fn is_unique(&self) -> bool {
+        matches!(self, Self::Send(write) | Self::Transfer(write, _) if write.is_unique)
     }
 
     /// The records that it answers.
@@ -213,13 +215,17 @@ impl Call {
                     {
                         refused(world, at, write, &e);
                     }
+                    Err(e) if world.is_refused_as_new(write, &e) => {}
                     Err(e) => return Err(e),
-                    Ok(Sent::Unique(true)) => {
-                        super::count("stored unique send");
-                        world.append_at_end(topic, &write.records[0].1, !world.defers(at));
-                    }
-                    Ok(Sent::Unique(false)) => {
-                        world.check_absorbed(&write.records[0].1, !world.defers(at));
+                    Ok(Sent::Unique(is_stored)) => {
+                        if is_stored {
+                            super::count("stored unique send");
+                        }
+                        world.add_job(SentJob {
+                            record: write.records[0].1.clone(),
+                            is_stored,
+                            is_synced: !world.defers(at),
+                        });
                     }
                     Ok(Sent::At(places)) => {
                         for (place, (_, record)) in places.into_iter().zip(&write.records) {
@@ -323,21 +329,29 @@ fn transfer(world: &mut World, at: usize, write: &Write, token: Token) -> klog::
         Ok(places) => {
             assert!(!is_finished, "{ack:?} counts twice");
             for ((topic, record), place) in write.records.iter().zip(places) {
-                if write.is_unique && *topic == "q" && place.offset == Offset::NONE {
-                    super::count("absorbed send of a transaction");
-                    world.check_absorbed(record, true);
+                if *topic != "q" {
+                    world.append_at_end(topic, record, true);
                     continue;
                 }
-                world.append_at_end(topic, record, true);
-                if *topic == "q" {
-                    super::count("job that sends a job");
-                }
+                let is_stored = !write.is_unique || place.offset != Offset::NONE;
+                super::count(if is_stored {
+                    "job that sends a job"
+                } else {
+                    "absorbed send of a transaction"
+                });
+                world.add_job(SentJob {
+                    record: record.clone(),
+                    is_stored,
+                    is_synced: true,
+                });
             }
             world.model.acknowledge(ack, Finished::Yes);
         }
         Err(e) if e.kind() == ErrorKind::NotHeld && is_finished => {}
-        Err(e) if e.kind() == ErrorKind::LogFull => {
-            refused(world, at, write, &e);
+        Err(e) if e.kind() == ErrorKind::LogFull || world.is_refused_as_new(write, &e) => {
+            if e.kind() == ErrorKind::LogFull {
+                refused(world, at, write, &e);
+            }
             if let Ack::Job(id) = ack {
                 // The store may have postponed it already.
                 store

@@ -55,7 +55,7 @@ impl Run {
         } else {
             "the owner"
         };
-        self.note(&format!("kill of {whom} in {}", call.name()), victim);
+        self.note_fault(&format!("kill of {whom}"), &call, victim);
         match outcome {
             Ok(jobs) if victim != at => {
                 self.world.end_process(victim, false);
@@ -112,10 +112,10 @@ impl Run {
         match outcome {
             Ok(jobs) => {
                 if has_happened && is_break {
-                    self.note(&format!("broken connection in {}", call.name()), at);
+                    self.note_fault("broken connection", &call, at);
                 } else if has_happened {
                     // A receive that times out looks like one without records.
-                    self.note(&format!("timeout in {}", call.name()), at);
+                    self.note_fault("timeout", &call, at);
                     self.world.model.blur();
                 }
                 self.world.start(at, jobs);
@@ -126,7 +126,7 @@ impl Run {
                     kind => kind == ErrorKind::TimedOut && !is_break,
                 };
                 assert!(has_happened && is_expected, "{error:?}");
-                self.note(&format!("timeout in {}", call.name()), at);
+                self.note_fault("timeout", &call, at);
                 self.world.model = unknown;
                 self.world.model.is_pending_deferred =
                     self.world.defers(at) && matches!(call, Call::Send(_));
@@ -259,7 +259,9 @@ impl Run {
         let outcome = call.run(&mut self.world, at);
         let is_caller_dead = self.world.process(at).sim.is_dead();
         let jobs = self.judge(outcome, is_caller_dead, unknown, at);
+        self.note_fault(fault, &call, at);
         if let Some(victim) = victim {
+            self.count_if_unique("disk fault and takeover", &call);
             self.note(&format!("{fault} in a takeover"), victim);
             self.world.end_process(victim, false);
         }

@@ -146,6 +146,9 @@ fn a_wait_for_a_key_meets_every_fault() {
         "power cut",
         "timeout",
         "broken connection",
+        "failed syncs",
+        "failed operations",
+        "full disk",
     ] {
         let has_happened = counts.contains_key(&format!("{fault} in wait"));
         assert!(seeds.count() < SEEDS || has_happened, "no {fault}");

@@ -61,6 +61,8 @@ struct Run {
     waits: Random,
     /// Whether a third of its calls are such waits, so that the faults fall inside those. Any run has some between its steps.
     calls_wait: bool,
+    /// Whether a third of its calls are unique sends, for the same reason.
+    calls_unique: bool,
     next_id: i64,
     backups: Vec<(String, Model)>,
     trace: Vec<String>,
@@ -88,6 +90,7 @@ impl Run {
             aside,
             waits: Random::new(seed.rotate_left(32)),
             calls_wait: false,
+            calls_unique: false,
             next_id: 0,
             backups: Vec::new(),
             trace: Vec::new(),
@@ -99,11 +102,19 @@ impl Run {
         self.trace.push(format!("{at}: {what}"));
     }
 
+    /// Notes that a call has met a fault.
+    fn note_fault(&mut self, fault: &str, call: &Call, at: usize) {
+        self.note(&format!("{fault} in {}", call.name()), at);
+        self.count_if_unique(fault, call);
+    }
+
     fn draw(&mut self, at: usize) -> Call {
         let call = if self.calls_wait && self.waits.once_in(3) {
             // As for the other calls, the process starts before any fault does.
             self.world.process(at);
             Call::Wait(self.draw_wait())
+        } else if self.calls_unique && self.world.shape.old != Some(at) && self.random.once_in(3) {
+            self.draw_unique(at)
         } else {
             Call::draw(&mut self.world, at, &mut self.random, &mut self.next_id)
         };
@@ -368,7 +379,7 @@ impl Run {
             13..15 => {
                 let (call, moments, model) = self.record(at);
                 if !moments.is_empty() {
-                    self.note(&format!("power cut in {}", call.name()), at);
+                    self.note_fault("power cut", &call, at);
                     let moment = self.random.pick(&moments);
                     self.world = self.after_power_cut(moment, model);
                 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use klog::store::Delivery;
 
 use super::timers::Timers;
+use super::unique::SentJob;
 
 pub(super) const ATTEMPTS: u32 = 3;
 pub(super) const DELAY_MS: i64 = 1000;
@@ -124,6 +125,8 @@ pub(super) struct Model {
     pub(super) pending: Vec<Write>,
     /// Whether they may be stored without a sync, because their owner lives and their process defers syncs.
     pub(super) is_pending_deferred: bool,
+    /// A job whose send has returned, and whose offset the next audit finds out.
+    pub(super) unplaced: Option<SentJob>,
     pub(super) limit: Option<u64>,
     pub(super) was_limited: bool,
     pub(super) timers: Option<Timers>,

@@ -13,6 +13,7 @@ use super::key_waits::KeyWait;
 use super::model::{
     ATTEMPTS, Ack, DEAD, DELAY_MS, Finished, LONG_DELAY_MS, Model, Name, Partition, Rec, Write,
 };
+use super::unique::SentJob;
 use crate::setup::*;
 use crate::support::random::Random;
 
@@ -303,7 +304,9 @@ impl World {
         self.check_timers();
         let (manager, model) = (self.sim.manager(Access::ReadOnly, &[]), &mut self.model);
         let is_durable = !std::mem::take(&mut model.is_pending_deferred);
-        let pending = std::mem::take(&mut model.pending);
+        let mut pending = std::mem::take(&mut model.pending);
+        let unplaced = model.unplaced.take();
+        pending.extend(unplaced.as_ref().and_then(SentJob::write));
         let mut stored = vec![0; pending.len()];
         let mut starts = Vec::new();
         let mut removed = Vec::new();
@@ -330,6 +333,9 @@ impl World {
                 let found = Rec::new(record.timestamp.0, record.key, record.value);
                 let has_it = |write: &Write| write.records.contains(&(topic, found.clone()));
                 if let Some(index) = pending.iter().position(has_it) {
+                    if may_have_lost {
+                        model.lose_unsynced(topic, number, record.offset.0);
+                    }
                     model.append(topic, (number, record.offset.0), &found, is_durable);
                     stored[index] += 1;
                 }
@@ -365,18 +371,13 @@ impl World {
         for id in removed {
             model.remove(id);
         }
-        for (topic, number, start) in starts {
-            let allowed = match topic {
-                "q" => model.needed_from(number, true),
-                "t" => i64::MAX,
-                "r" if model.was_limited || self.shape.has_own_limits => i64::MAX,
-                _ => 0,
-            };
-            assert!(
-                start <= allowed,
-                "{topic}-{number} has deleted the records below {start}, but needs those from {allowed}"
-            );
+        if let Some(job) = unplaced {
+            self.check_unplaced(&job);
         }
+        for (topic, number, start) in starts {
+            self.check_start(topic, number, start);
+        }
+        let model = &self.model;
         for key in 0..self.shape.keys as u8 {
             let found = store.named("t").get([key], NOW).unwrap();
             assert_eq!(found.as_ref().map(Rec::of).as_ref(), model.table.get(&key));
@@ -385,6 +386,19 @@ impl World {
         self.check_keys(&store, key as u8).unwrap();
         self.check_snapshot(&manager);
         self.check_command(&store, &manager, key as u8);
+    }
+
+    fn check_start(&self, topic: Name, number: i32, start: i64) {
+        let allowed = match topic {
+            "q" => self.model.needed_from(number, true),
+            "t" => i64::MAX,
+            "r" if self.model.was_limited || self.shape.has_own_limits => i64::MAX,
+            _ => 0,
+        };
+        assert!(
+            start <= allowed,
+            "{topic}-{number} has deleted the records below {start}, but needs those from {allowed}"
+        );
     }
 
     /// Receives in order. Returns how many records came.
