@@ -96,6 +96,33 @@ fn the_readme_and_deployment_examples_run() {
 }
 
 #[test]
+fn each_command_that_frees_space_by_hand_does_so() {
+    let page = include_str!("../../docs/full-store.md");
+    let block = page.split("```sh\n").nth(1).unwrap().lines();
+    let lines: Vec<_> = block.take_while(|line| *line != "```").collect();
+    assert_eq!(lines.len(), 3);
+    for line in lines {
+        let shell = Shell(tree::scratch());
+        shell.run("klog config data jobs --kind queue && klog config data --max-bytes 4M");
+        let store = Store::open(shell.path().join("data")).unwrap();
+        let (queue, jobs) = (store.named("jobs"), worker(&store, "jobs"));
+        let has_old = line.contains("--group old");
+        if has_old {
+            drop(queue.subscribe("old").unwrap());
+        }
+        let send = || queue.send_all(vec![Message::unkeyed(vec![0; 50_000])], &Patience::NONE);
+        let fill = || std::iter::from_fn(|| send().ok()).count();
+        let sent = fill();
+        if has_old {
+            (0..sent).for_each(|_| store.ack(next(&jobs).token, &Patience::ENDLESS).unwrap());
+        }
+        assert!(sent > 40 && fill() < 3, "{line}");
+        shell.run(line);
+        assert!(fill() > sent / 2, "{line}");
+    }
+}
+
+#[test]
 fn the_examples_of_the_reference_pages_run() {
     for page in [
         include_str!("../../docs/cli.md"),

@@ -32,6 +32,7 @@ const RUN: &str = "
     docs/corruption.md           sh        *  tests/cli/examples.rs
     docs/deployment.md           sh        *  tests/cli/examples.rs
     docs/format.md               sh        *  tests/cli/examples.rs
+    docs/full-store.md           sh        1  tests/cli/examples.rs
     docs/guide.md                c         *  tests/native/guide.rs
     docs/jobs.md                 sh        *  bindings/python/tests/test_examples.py
     docs/metrics.md              sh        *  tests/cli/examples.rs
