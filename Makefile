@@ -16,7 +16,7 @@ ORIGIN := $$ORIGIN
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help quickstart install dist go-lib go-bench check test gates test-more ci-all test-long header config-docs bench bench-long growth peers jobs-bench interop java java-install java-bench python-bench tools clean
+.PHONY: help quickstart install dist go-lib go-bench check test gates test-more ci-all test-long header config-docs bench bench-all bench-long growth peers jobs-bench interop java java-install java-bench python-bench tools clean
 
 help: ## List these commands.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
@@ -81,6 +81,9 @@ BENCH := $(CARGO) bench --no-default-features
 bench: interop ## Benchmark against Kafka's storage classes and raw I/O; writes target/bench-*.txt.
 	$(BENCH) --bench beside
 	$(BENCH) --bench growth
+
+bench-all: ## Measure every figure of docs/benchmarks.md in one run, and draw the README's chart.
+	benches/all
 
 bench-long: interop ## The same with more rounds and larger logs; then other queues, C calls and dump-log.
 	$(BENCH) --bench beside -- --long

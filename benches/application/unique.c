@@ -1,6 +1,6 @@
 /*
  * Unique sends beside plain ones, each to a queue with a backlog of distinct keys and one group that has not started. A record has a
- * key of 36 bytes and a value of 100.
+ * key of 36 bytes and a value of 100. The plain sends are also compared with those in a store that has never had a unique send.
  *
  * Usage: unique DIR [BACKLOG]
  */
@@ -11,6 +11,8 @@ enum { ROUNDS = 21, BATCH = 100, VALUE_BYTES = 100, SYNCED_SENDS = 500, DEFERRED
 static long backlog;
 /* The number of the next new key. */
 static long next;
+/* The store without unique sends. */
+static klog_store untouched;
 
 static klog_record job(char *key, long n) {
     char text[KEY_BYTES + 1];
@@ -48,11 +50,29 @@ static void send_unique(long n) {
     require(stored == (n >= backlog), "send_unique", "wrong result");
 }
 
-static void measure(const char *stored, const char *absorbed, double target, int sends) {
+/* Opens the store without unique sends, in a directory beside the other. */
+static void open_untouched(const klog_store_options *options) {
+    char path[sizeof dir + sizeof "-untouched"];
+    snprintf(path, sizeof path, "%s-untouched", dir);
+    OK(klog_store_open(path, KLOG_NTS, options, NULL, &untouched, &err));
+}
+
+static void swap_stores(void) {
+    const klog_store other = store;
+    store = untouched;
+    untouched = other;
+}
+
+static void measure(const char *stored, const char *absorbed, const char *plain, double target, int sends) {
     double own = 0;
     double other = 0;
     for (int round = 0; round < ROUNDS; round++) {
+        double alone = 0;
+        swap_stores();
+        MEASURE(alone, sends, send_plain());
+        swap_stores();
         MEASURE(other, sends, send_plain());
+        add_round(plain, 0.95, other, alone);
         MEASURE(own, sends, send_unique(next++));
         add_round(stored, target, own, other);
         MEASURE(own, sends, send_unique(random() % backlog));
@@ -69,16 +89,24 @@ int main(int argc, char **argv) {
     begin("off");
     fill("q");
     fill("plain");
+    open_untouched(NULL);
+    swap_stores();
+    fill("plain");
+    swap_stores();
     double first = 0;
     MEASURE(first, 1, send_unique(0));
     add_round("the first unique send, which builds the index, ms", 0, first / 1e6, 0);
     sync();
-    measure("stored / a plain send, ns", "absorbed / a plain send, ns", 0.7, SYNCED_SENDS);
+    measure("stored / a plain send, ns", "absorbed / a plain send, ns", "plain / in a store without unique sends, ns", 0.7, SYNCED_SENDS);
     close_store();
+    OK(klog_store_close(untouched, &err));
     klog_store_options options = KLOG_INIT(klog_store_options);
     options.flags = KLOG_STORE_DEFER_SYNC;
     OK(klog_store_open(dir, KLOG_NTS, &options, NULL, &store, &err));
-    measure("with defer_sync: stored / a plain send, ns", "with defer_sync: absorbed / a plain send, ns", 0, DEFERRED_SENDS);
+    open_untouched(&options);
+    measure("with defer_sync: stored / a plain send, ns", "with defer_sync: absorbed / a plain send, ns",
+            "with defer_sync: plain / in a store without, ns", 0, DEFERRED_SENDS);
+    OK(klog_store_close(untouched, &err));
     end();
     return report();
 }
