@@ -85,7 +85,7 @@ bench: interop ## Benchmark against Kafka's storage classes and raw I/O; writes 
 bench-all: ## Measure every figure of docs/benchmarks.md in one run, and draw the README's chart.
 	benches/all
 
-bench-long: interop ## The same with more rounds and larger logs; then other queues, C calls and dump-log.
+bench-long: interop ## Run make bench with more rounds and larger logs; then other queues, C calls and dump-log.
 	$(BENCH) --bench beside -- --long
 	$(BENCH) --bench growth -- --long
 	benches/peers/run --long
