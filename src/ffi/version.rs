@@ -19,6 +19,7 @@ const RELEASED_LAYOUT_HASHES: &[u64] = &[
     3_914_627_859_466_206_559, // 0.3.0
     7_453_489_397_865_203_361, // 0.4.0
     7_857_309_505_499_781_522, // 0.5.0
+    4_389_158_747_758_929_361, // 0.6.0
 ];
 
 /// Whether a library whose own layout hash is `library` supports the header with the hash `header`.
@@ -308,6 +309,6 @@ mod tests {
         assert_eq!(of(klog_kafka_error_name(1)), "OFFSET_OUT_OF_RANGE");
         assert_eq!(of(klog_kafka_error_name(-1)), "UNKNOWN_SERVER_ERROR");
         assert_eq!(of(klog_version_string()), env!("CARGO_PKG_VERSION"));
-        assert_eq!(klog_version_number(), 0x0600);
+        assert_eq!(klog_version_number(), 0x0700);
     }
 }

@@ -10,7 +10,17 @@ use crate::support::fixture;
 
 #[test]
 fn the_store_that_a_release_has_pushed_is_restored_and_continues() {
-    let pushed = fixture::extract("klog-0.5.0-pushed");
+    restore_and_continue("klog-0.5.0-pushed");
+}
+
+/// In the cluster, `invoices` also has a record of another source and one that the store has lost. The restore has neither.
+#[test]
+fn a_released_state_with_ranges_is_restored_and_continues() {
+    restore_and_continue("klog-0.6.0-pushed");
+}
+
+fn restore_and_continue(archive: &str) {
+    let pushed = fixture::extract(archive);
     let (server, controller) = (free_address(), free_address());
     let _broker = Broker::start_with(
         &pushed.dir,

@@ -167,7 +167,8 @@ def main() -> None:
     print(f"KLOG_SEED={seed}", flush=True)
     random.seed(seed)
     roll_back_and_forth(sites, sys.argv[4])
-    try_new_calls_under_an_old_owner(sites)
+    if sys.argv[4] in ("0.4.0", "0.5.0"):
+        try_new_calls_under_an_old_owner(sites)
     for (first, other), kill in itertools.product(itertools.permutations(sites), (False, True)):
         with tempfile.TemporaryDirectory() as directory:
             run = Run(directory, commands, [first] * PROCESSES)

@@ -5,7 +5,7 @@ use klog::{Manager, Pass};
 
 use crate::support::{command, fixture};
 
-const RELEASES: [&str; 9] = [
+const RELEASES: [&str; 11] = [
     "klog-0.1.0",
     "klog-0.2.0",
     "klog-0.2.0-crashed",
@@ -15,13 +15,19 @@ const RELEASES: [&str; 9] = [
     "klog-0.4.0-crashed",
     "klog-0.5.0",
     "klog-0.5.0-crashed",
+    "klog-0.6.0",
+    "klog-0.6.0-crashed",
 ];
 /// `tests/store/formats.rs` checks their topics and jobs.
-const STORES: [&str; 4] = [
+const STORES: [&str; 8] = [
     "klog-0.4.0-store",
     "klog-0.4.0-store-crashed",
     "klog-0.5.0-store",
     "klog-0.5.0-store-crashed",
+    "klog-0.6.0-store",
+    "klog-0.6.0-store-crashed",
+    "klog-0.6.0-full-store",
+    "klog-0.6.0-full-store-crashed",
 ];
 
 #[test]
@@ -63,10 +69,7 @@ fn released_directories_keep_their_records_through_recovery_retention_and_append
         assert!(expected.len() > 50);
         let mut found = records(&command::dump(&fixture.dir));
         let stored = found.len();
-        if matches!(
-            name,
-            "klog-0.3.0-crashed" | "klog-0.4.0-crashed" | "klog-0.5.0-crashed"
-        ) {
+        if name.ends_with("crashed") && name != "klog-0.2.0-crashed" {
             // The close has copied the offset of the group "uplink" from its file.
             assert!(found.remove(4).contains("75706c696e6b"));
         }
@@ -124,6 +127,8 @@ fn the_files_of_format_version_3_keep_their_meaning() {
         ("klog-0.4.0-crashed", 4096, 0),
         ("klog-0.5.0", 1404, 243),
         ("klog-0.5.0-crashed", 4096, 0),
+        ("klog-0.6.0", 1404, 243),
+        ("klog-0.6.0-crashed", 4096, 0),
     ] {
         let fixture = fixture::extract(name);
         let bytes = |log: &str| {

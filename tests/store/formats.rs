@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use klog::TopicKind::{History, Queue, Ring, Table};
 use klog::io::{OpenMode, create_dir_all};
-use klog::store::{JobFilter, Nack, Setting};
-use klog::{FileSystem, SimFs, TimestampMs};
+use klog::store::{JobFilter, JobState, Message, Nack, Setting};
+use klog::{ErrorKind, FileSystem, SimFs, TimestampMs};
 
 use crate::key_index::index_files;
 use crate::keys;
@@ -86,6 +86,7 @@ fn version_1_and_the_present_one_hold_the_same() {
 }
 
 const HOUR_MS: i64 = 3_600_000;
+const AFTER_0_6_0: TimestampMs = TimestampMs(1_798_859_270_000);
 
 /// The closed and the crashed store that `tests/data/write_release_store.py` wrote, a few seconds later.
 fn stores_of(release: &str, now: TimestampMs) -> [Sim; 2] {
@@ -96,13 +97,19 @@ fn stores_of(release: &str, now: TimestampMs) -> [Sim; 2] {
 }
 
 /// The stores that also have timers, a paused group, a compacted queue and a key index.
-fn stores_of_format_5() -> [Sim; 2] {
-    stores_of("0.5.0", TimestampMs(1_798_636_825_000))
+fn stores_since_format_5() -> impl Iterator<Item = Sim> {
+    let format_5 = stores_of("0.5.0", TimestampMs(1_798_636_825_000));
+    format_5.into_iter().chain(stores_of("0.6.0", AFTER_0_6_0))
+}
+
+/// The two stores that `tests/data/write_release_full_store.py` wrote.
+fn full_stores() -> [Sim; 2] {
+    stores_of("0.6.0-full", AFTER_0_6_0)
 }
 
 fn released_stores() -> impl Iterator<Item = Sim> {
     let format_4 = stores_of("0.4.0", TimestampMs(1_798_499_715_000));
-    format_4.into_iter().chain(stores_of_format_5())
+    format_4.into_iter().chain(stores_since_format_5())
 }
 
 #[test]
@@ -183,7 +190,7 @@ fn a_released_store_keeps_its_running_delayed_dead_and_requeued_jobs() {
 fn a_released_store_fires_each_pending_timer_at_its_time() {
     const FIRST_OF_JUNE_AT_7_IN_BERLIN: i64 = 1_811_826_000_000;
     const YEAR_2126: i64 = 4_922_899_200_000;
-    for sim in stores_of_format_5() {
+    for sim in stores_since_format_5() {
         let process = sim.start();
         let reminders = process.store().named("reminders").subscribe("g").unwrap();
         let sent_until = |time: i64| {
@@ -214,7 +221,7 @@ fn a_released_store_fires_each_pending_timer_at_its_time() {
 
 #[test]
 fn a_released_store_keeps_a_pause_and_the_last_errors() {
-    for sim in stores_of_format_5() {
+    for sim in stores_since_format_5() {
         let process = sim.start();
         let invoices = process.store().named("invoices");
         let member = invoices.subscribe("billing").unwrap();
@@ -239,10 +246,15 @@ fn a_released_store_keeps_a_pause_and_the_last_errors() {
 
 #[test]
 fn a_released_store_keeps_the_unfinished_jobs_of_a_compacted_queue() {
-    for sim in stores_of_format_5() {
+    for sim in stores_since_format_5() {
         let process = sim.start();
         let uploads = process.store().named("uploads");
-        assert_eq!(texts(&read(&uploads)), "0 10 48 49");
+        // The finished jobs after the last compaction are still there, as the release's own dump shows.
+        let stored = match sim.dir.as_str() {
+            "/klog-0.6.0-store" => "0 10 42 43 44 45 46 47 48 49",
+            _ => "0 10 48 49",
+        };
+        assert_eq!(texts(&read(&uploads)), stored);
         let worker = uploads
             .subscribe_with(Some("resize"), &retries(5, 0), NOW)
             .unwrap();
@@ -254,7 +266,7 @@ fn a_released_store_keeps_the_unfinished_jobs_of_a_compacted_queue() {
 
 #[test]
 fn a_released_store_answers_lookups_from_its_key_index() {
-    for sim in stores_of_format_5() {
+    for sim in stores_since_format_5() {
         let files = index_files(&sim);
         assert_eq!(files.len(), 2);
         let process = sim.start();
@@ -267,5 +279,96 @@ fn a_released_store_answers_lookups_from_its_key_index() {
         assert_eq!(texts(&keys::events(&visits, "user-00")), "old 0 new");
         // An index that did not match its log would have been deleted.
         assert_eq!(index_files(&sim), files);
+    }
+}
+
+#[test]
+fn a_released_full_store_keeps_its_dead_jobs_and_can_be_emptied() {
+    for sim in full_stores() {
+        let process = sim.start();
+        let store = process.store();
+        let jobs = store.named("jobs");
+        let send_job =
+            |number| jobs.send_all(vec![Message::unkeyed(format!("{number:<50000}"))], NOW);
+        // It was full at 52 jobs. The simulated machine has a little more space than the one that wrote it.
+        let count = (52..56).find(|number| send_job(*number).is_err()).unwrap();
+        fails(send_job(count), ErrorKind::LogFull, "");
+
+        // The first has a letter, and the others are dead in place.
+        let dead = with(|filter: &mut JobFilter| {
+            filter.group = Some("mail".to_owned());
+            filter.state = Some(JobState::Dead);
+        });
+        let listed = jobs.list_jobs(&dead, None, 100, NOW).unwrap().jobs;
+        let mut errors: Vec<_> = listed.into_iter().map(|job| job.error.unwrap()).collect();
+        errors.sort();
+        assert_eq!(errors[0], "no such address");
+        assert_eq!(errors[1..], ["outage"; 20]);
+
+        assert_eq!(jobs.requeue("mail", NOW).unwrap(), 21);
+        let mut expected: Vec<_> = (0..count).map(|number| number.to_string()).collect();
+        expected.push("letter".to_owned());
+        expected.sort();
+        let worker = jobs.subscribe_with(Some("mail"), &retries(5, 0), NOW);
+        for member in [worker.unwrap(), jobs.subscribe("audit").unwrap()] {
+            let mut done = Vec::new();
+            while let Ok(job) = member.receive(NOW) {
+                done.push(text(&job).to_owned());
+                store.ack(job.token, NOW).unwrap();
+            }
+            done.sort();
+            assert_eq!(done, expected);
+        }
+        for number in 0..50 {
+            send_job(number).unwrap();
+        }
+        store.verify(&soon()).unwrap();
+    }
+}
+
+#[test]
+fn the_unique_timers_of_a_released_store_send_only_keys_without_a_waiting_job() {
+    for sim in full_stores() {
+        // A schedule waits while the store is full.
+        let process = sim.start_with(limited(8 << 20));
+        let digests = process.store().named("digests");
+        sim.clock.advance(2 * HOUR_MS);
+        process.tick();
+        let worker = digests
+            .subscribe_with(Some("mail"), &retries(5, 0), NOW)
+            .unwrap();
+        let received = drain(&worker);
+        assert_eq!(texts(&received), "waiting stored");
+        for job in received {
+            assert_eq!(job.headers, []);
+            process.store().ack(job.token, NOW).unwrap();
+        }
+        sim.clock.advance(2 * HOUR_MS);
+        process.tick();
+        assert_eq!(texts(&drain(&worker)), "every");
+    }
+}
+
+#[test]
+fn a_released_store_keeps_its_identity_and_its_list_of_deleted_topics() {
+    for sim in full_stores() {
+        let lines = || {
+            let path = std::path::Path::new(&sim.dir).join("klog.store");
+            let file = sim.fs.open(&path, OpenMode::Read).unwrap();
+            let mut content = vec![0; 1000];
+            let length = file.read_at(&mut content, 0).unwrap();
+            String::from_utf8_lossy(&content[..length]).into_owned()
+        };
+        let before = lines();
+        // A new limit rewrites the file.
+        let process = sim.start_with(limited(8 << 20));
+        let after = lines();
+        assert!(after.contains("max.bytes=8388608"), "{after}");
+        for key in ["id=", "generation=", "deleted="] {
+            let line = before.lines().find(|line| line.starts_with(key)).unwrap();
+            assert!(after.contains(line), "{after}");
+        }
+        let topics = process.store().status(NOW).unwrap().topics;
+        assert!(topics.iter().all(|topic| topic.name != "drafts"));
     }
 }

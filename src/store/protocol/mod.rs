@@ -29,8 +29,8 @@ pub(super) use call::{Call, Contender, DeferredSends, OwnedCall, Stretch, Ticket
 
 /// Processes of two versions refuse each other, so it never changes. Additions raise [`REVISION`].
 pub(super) const VERSION: u32 = 1;
-/// The additions to the protocol that this release knows. klog 0.4.0 has revision 0, and 0.5.0 has 1. A connection uses the lower revision of its
-/// two sides, and neither sends anything of a higher one.
+/// The additions to the protocol that this release knows. klog 0.4.0 has revision 0, 0.5.0 has 1, and 0.6.0 has 2. A connection uses the
+/// lower revision of its two sides, and neither sends anything of a higher one.
 pub(super) const REVISION: u32 = 2;
 /// The most memory that one request may take.
 pub(super) const REQUEST_BYTES_MAX: usize = 32 << 20;
