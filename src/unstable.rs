@@ -5,6 +5,7 @@
 //! would be part of that type's interface; use a function instead.
 
 pub use crate::format::store_file::{DeletedTopics, Identity, StoreFile};
+pub use crate::sorted::{OrderBy, SortedMap, SortedSet};
 pub use crate::store::for_command::{
     check_can_commit, check_not_paused, dead_letters, expired_times, has_dead_letters_of,
     home_topic, is_dead_letter_queue, is_job_id, key_reader, metrics_of_owner, status_of_owner,

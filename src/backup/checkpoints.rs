@@ -1,6 +1,5 @@
 //! The checkpoints of a copy's target. Each file is read once and rewritten a few times, however many logs there are.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,6 +9,7 @@ use crate::format::checkpoint::{
 };
 use crate::inspect::read_offsets;
 use crate::io::{FileSystem, replace_file};
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Offset, TopicPartition};
 
 /// One checkpoint file.
@@ -49,9 +49,9 @@ pub(super) struct Checkpoints {
     recovery_points: Checkpoint,
     high_watermarks: Checkpoint,
     /// The logs that are still to be installed, and whose recovery points were not lowered in advance.
-    upcoming: BTreeSet<TopicPartition>,
+    upcoming: SortedSet<TopicPartition>,
     /// The former recovery points of the logs that were lowered in advance, and have not changed since.
-    unchanged: BTreeMap<TopicPartition, Offset>,
+    unchanged: SortedMap<TopicPartition, Offset>,
 }
 
 impl Checkpoints {
@@ -67,8 +67,8 @@ impl Checkpoints {
             first_dirty: read(CLEANER_FILE)?,
             recovery_points: read(RECOVERY_POINT_FILE)?,
             high_watermarks: read(HIGH_WATERMARK_FILE)?,
-            upcoming: BTreeSet::new(),
-            unchanged: BTreeMap::new(),
+            upcoming: SortedSet::new(),
+            unchanged: SortedMap::new(),
         })
     }
 

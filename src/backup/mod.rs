@@ -14,7 +14,6 @@ mod order;
 mod stage;
 mod target;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -32,6 +31,7 @@ use crate::inspect::{Selection, ensure_is_dir, is_within};
 use crate::io::{EntryKind, FileSystem, absolute, exists};
 use crate::log::{Finding, FindingKind, check_link};
 use crate::manager::{BrokerView, StoredTopics, read_incomplete, read_store_file};
+use crate::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::types::{Offset, TopicPartition};
 
 use instant::{Bounds, Owner};
@@ -182,7 +182,7 @@ impl Selection {
         fs: &dyn FileSystem,
         targets: &[PathBuf],
         options: BackupOptions,
-    ) -> Result<BTreeSet<TopicPartition>> {
+    ) -> Result<SortedSet<TopicPartition>> {
         let invalid = |text: String| Err(Error::invalid_argument(text));
         if self.dirs.is_empty() || targets.is_empty() {
             return invalid("a copy needs a source and a target directory".to_owned());
@@ -273,14 +273,14 @@ struct Run<'a> {
     sources: Vec<Source>,
     targets: Vec<Target>,
     topics: StoredTopics,
-    planned: BTreeSet<TopicPartition>,
+    planned: SortedSet<TopicPartition>,
     /// The logs that were staged or have failed.
-    found: BTreeSet<TopicPartition>,
+    found: SortedSet<TopicPartition>,
     owners: Vec<Owner>,
     /// Where the copies end, for as long as all of them can.
     bounds: Option<Bounds>,
     /// The segments of a store's logs from before the committed offsets were read.
-    listings: BTreeMap<TopicPartition, Listing>,
+    listings: SortedMap<TopicPartition, Listing>,
     /// Whether a queue was compacted after that, and so may lack a record that those offsets show as unfinished.
     is_overtaken: bool,
     /// Whether a source has ever had an atomic write, as of the last staged log.
@@ -306,7 +306,7 @@ impl<'a> Run<'a> {
         let (completed, findings) = crate::log::with_writes_completed(base, dirs)?;
         let fs = crate::inspect::pooled(&completed);
         let planned = selection.check_copy(&*fs, paths, options)?;
-        let topics: BTreeSet<_> = only.iter().map(|partition| &partition.topic).collect();
+        let topics: SortedSet<_> = only.iter().map(|partition| &partition.topic).collect();
         let mut sources = Vec::new();
         for dir in dirs {
             let mut unfinished = read_incomplete(&*fs, dir)?;
@@ -336,12 +336,12 @@ impl<'a> Run<'a> {
             sources,
             targets,
             planned,
-            found: BTreeSet::new(),
+            found: SortedSet::new(),
             has_atomic_writes: false,
             has_failed: false,
             owners,
             bounds: None,
-            listings: BTreeMap::new(),
+            listings: SortedMap::new(),
             is_overtaken: false,
             done: Backup {
                 findings,
@@ -427,7 +427,7 @@ impl<'a> Run<'a> {
         }
         self.done
             .copied
-            .sort_by(|a, b| a.partition.cmp(&b.partition));
+            .order_by(|a, b| a.partition.cmp(&b.partition));
         Ok(is_atomic)
     }
 

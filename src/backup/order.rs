@@ -5,8 +5,6 @@
 //! If a source has had atomic writes, its logs fit together only at one instant. An update then stages all logs first, and
 //! installs none unless all are ready. Each changed log is marked as incomplete until it is installed.
 
-use std::collections::BTreeSet;
-
 use super::instant::Bounds;
 use super::stage::Staged;
 use super::{Run, is_offsets};
@@ -15,6 +13,7 @@ use crate::format::journal::USED_FILE;
 use crate::inspect::view::{holders, partitions};
 use crate::io::exists;
 use crate::log::FindingKind;
+use crate::sorted::SortedSet;
 use crate::types::TopicPartition;
 
 /// Staged logs, each with the index of its target.
@@ -63,7 +62,7 @@ impl Run<'_> {
         let mut waiting = Waiting::new();
         let bounded = self.bounds.iter().flat_map(Bounds::keys);
         let all = self.planned.iter().chain(bounded).cloned();
-        let (offsets, mut others): (BTreeSet<_>, BTreeSet<_>) = all.partition(is_offsets);
+        let (offsets, mut others): (SortedSet<_>, SortedSet<_>) = all.partition(is_offsets);
         for partition in &offsets {
             self.stage_or_copy(partition, &mut waiting)?;
         }

@@ -1,6 +1,5 @@
 //! Writes what the copy of a log lacks into files beside it. No load uses them, so the copy does not change.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -27,6 +26,7 @@ use crate::log::{
 };
 use crate::manager::{StoredTopics, check_topic_case, stored_log_id};
 use crate::segment::{Consumer, Scanned, Segment, path_of};
+use crate::sorted::{SortedMap, SortedSet};
 use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TimestampMs, TopicPartition, to_usize};
 
@@ -114,7 +114,7 @@ struct Stager<'a> {
     held: Vec<Arc<Segment>>,
     /// What earlier attempts have read and written, so that a long log is copied in spite of retention.
     verified: Verified,
-    written: BTreeMap<PathBuf, (FileIdentity, u64)>,
+    written: SortedMap<PathBuf, (FileIdentity, u64)>,
 }
 
 impl Run<'_> {
@@ -242,7 +242,7 @@ impl<'a> Stager<'a> {
             held_fs,
             held,
             verified: Verified::new(),
-            written: BTreeMap::new(),
+            written: SortedMap::new(),
         })
     }
 
@@ -348,7 +348,7 @@ impl<'a> Stager<'a> {
         } else {
             Vec::new()
         };
-        for offset in BTreeSet::from([log.ends().0.segment_base, end]) {
+        for offset in SortedSet::from([log.ends().0.segment_base, end]) {
             let own = path_of(&view.dir, offset, SegmentFileKind::Snapshot);
             let path = staged_path(&self.dir, offset, &format!("snapshot.{STAGED}"));
             if !incomplete.contains(&offset)

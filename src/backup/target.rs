@@ -1,6 +1,5 @@
 //! A locked directory that receives copies: its clean-shutdown marker, and its record of what is unfinished.
 
-use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,6 +16,7 @@ use crate::io::{
     replace_file,
 };
 use crate::manager::{read_incomplete, remove_tree};
+use crate::sorted::SortedSet;
 use crate::types::TopicPartition;
 
 /// The suffix of a staged segment.
@@ -28,9 +28,9 @@ pub(super) struct Target {
     pub(super) fs: Arc<dyn FileSystem>,
     pub(super) path: PathBuf,
     pub(super) checkpoints: Checkpoints,
-    logs: BTreeSet<TopicPartition>,
+    logs: SortedSet<TopicPartition>,
     /// The entries that are not shut down cleanly.
-    unclean: BTreeSet<PathBuf>,
+    unclean: SortedSet<PathBuf>,
     has_marker: bool,
     incomplete: Incomplete,
     /// Whether the file lags behind `incomplete`.
@@ -48,7 +48,7 @@ impl Target {
         // A later replay would write to the logs that this copy replaces.
         crate::log::complete_writes(&*fs, path, false)?;
         let has_marker = exists(&*fs, &path.join(marker::FILE))?;
-        let (mut logs, mut unclean) = (BTreeSet::new(), BTreeSet::new());
+        let (mut logs, mut unclean) = (SortedSet::new(), SortedSet::new());
         let scratch = format!(".{:032}-delete", 0);
         for entry in fs.list(path)? {
             let (dir, kind) = (path.join(&entry.name), classify_dir(&entry.name));
@@ -80,7 +80,10 @@ impl Target {
         self.logs.contains(partition)
     }
 
-    pub(super) fn logs_other_than(&self, others: &BTreeSet<TopicPartition>) -> Vec<TopicPartition> {
+    pub(super) fn logs_other_than(
+        &self,
+        others: &SortedSet<TopicPartition>,
+    ) -> Vec<TopicPartition> {
         self.logs.difference(others).cloned().collect()
     }
 

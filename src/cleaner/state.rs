@@ -1,11 +1,11 @@
 //! Who may clean which log now: the states of cleaner.md 1.1-1.5 and their transitions. A state machine without a lock: its
 //! owner has one, and waits and wakes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::watch::Watch;
 use crate::error::{Error, ErrorKind, Result};
+use crate::sorted::SortedMap;
 use crate::types::TopicPartition;
 
 /// What is done with a log; one that is not listed may be cleaned.
@@ -40,7 +40,7 @@ pub enum Ended {
 
 /// The states of all logs.
 #[derive(Debug, Default)]
-pub struct States(BTreeMap<TopicPartition, State>);
+pub struct States(SortedMap<TopicPartition, State>);
 
 impl States {
     /// Whether a log is neither cleaned nor paused.

@@ -3,7 +3,6 @@
 //! The file is overwritten in place. Each entry starts with the file's random salt, so entries are found wherever they are, and
 //! no record can imitate one. The header names the first sequence number that still counts.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::batch::BatchHeader;
@@ -11,6 +10,7 @@ use super::bytes::put;
 use super::crc::{crc32c, crc32c_append};
 use super::names::{DirKind, classify_dir};
 use crate::error::{Error, ErrorKind, Result};
+use crate::sorted::SortedMap;
 use crate::types::{Offset, TopicPartition};
 
 /// The name of the file.
@@ -55,7 +55,7 @@ pub(crate) struct Content<'a> {
     /// The entries below this sequence number are durable in the logs.
     pub(crate) first: u64,
     /// All intact entries, including obsolete ones.
-    pub(crate) entries: BTreeMap<u64, Vec<Part<'a>>>,
+    pub(crate) entries: SortedMap<u64, Vec<Part<'a>>>,
     /// Whether an entry that is not obsolete is invalid.
     pub(crate) has_invalid: bool,
 }

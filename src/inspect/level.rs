@@ -7,6 +7,7 @@ use crate::format::checkpoint::RECOVERY_POINT_FILE;
 use crate::format::meta_properties;
 use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
 use crate::io::{DirEntry, EntryKind, FileSystem};
+use crate::sorted::OrderBy;
 
 /// Fails with the right path if `dir` is a partition directory or the parent of log directories.
 pub fn check_level(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
@@ -45,7 +46,7 @@ pub fn check_level(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     if found.is_empty() {
         return Ok(());
     }
-    found.sort();
+    found.order();
     Err(Error::invalid_argument(format!(
         "{} is the parent of a log directory; pass {} instead",
         dir.display(),

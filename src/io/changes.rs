@@ -3,7 +3,6 @@
 //! The kernel queues a notice before the changing call returns. An empty queue therefore proves as much as a `stat` of every
 //! file. The process has one queue and no thread for it: one of the sleeping readers waits on it, and wakes the others.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,6 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::fork::{PerProcess, forks};
 use super::platform::{Notice, Notifier};
 use super::{Bell, Deadline, FileIdentity, FileSystem, Heard, RealFs};
+use crate::sorted::{SortedMap, SortedSet};
 
 /// How long the absence of notices is trusted. There is none when a higher directory is renamed, for example.
 pub(crate) const PERIOD: Duration = Duration::from_secs(5);
@@ -64,9 +64,9 @@ struct Hub {
 
 #[derive(Debug, Default)]
 struct State {
-    dirs: BTreeMap<u64, Watched>,
+    dirs: SortedMap<u64, Watched>,
     /// The kernel's number of a watch, and the id of a directory that uses it.
-    users: BTreeSet<(i32, u64)>,
+    users: SortedSet<(i32, u64)>,
     expires: Option<Deadline>,
     /// Whether a thread waits on the queue.
     has_leader: bool,
@@ -81,7 +81,7 @@ struct Watched {
     numbers: [Option<i32>; 3],
     versions: [u64; 3],
     /// The entries that have changed since [`DirWatch::take_names`]; `None` for all.
-    names: Option<BTreeSet<OsString>>,
+    names: Option<SortedSet<OsString>>,
     /// Rung at the next change.
     bells: Vec<Weak<Bell>>,
     unwanted_writes: u32,
@@ -262,10 +262,10 @@ impl DirWatch {
     }
 
     /// The entries that were created, removed or renamed since the last call; `None` if any may have been.
-    pub(crate) fn take_names(&self) -> Option<BTreeSet<OsString>> {
+    pub(crate) fn take_names(&self) -> Option<SortedSet<OsString>> {
         self.with_state(AsOf::Now, |state| {
             let dir = state.dirs.get_mut(&self.id)?;
-            dir.numbers[DIR].and(dir.names.replace(BTreeSet::new()))
+            dir.numbers[DIR].and(dir.names.replace(SortedSet::new()))
         })
     }
 

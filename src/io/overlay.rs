@@ -5,7 +5,6 @@
 //! unseen, so that one look is consistent with itself, until somebody asks for it ([`File::take_in_growth`]). Names that the
 //! base loses meanwhile are simply gone.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
@@ -18,6 +17,7 @@ use super::{
     PinnedBytes, Stat, SystemClock,
 };
 use crate::error::{Error, Result};
+use crate::sorted::SortedMap;
 use crate::types::{TimestampMs, to_usize};
 
 /// Changed bytes are kept in pages of this size.
@@ -28,7 +28,7 @@ const PAGE_BYTES: u64 = 4096;
 pub struct OverlayFs {
     base: Arc<dyn FileSystem>,
     clock: Arc<dyn Clock>,
-    names: Mutex<BTreeMap<PathBuf, Node>>,
+    names: Mutex<SortedMap<PathBuf, Node>>,
     shows_locks: bool,
 }
 
@@ -56,7 +56,7 @@ impl OverlayFs {
         Self {
             base,
             clock,
-            names: Mutex::new(BTreeMap::new()),
+            names: Mutex::new(SortedMap::new()),
             shows_locks: false,
         }
     }
@@ -112,7 +112,7 @@ impl OverlayFs {
     }
 
     /// Whether a directory above `path` was removed or moved away here, so that the base has no say below it.
-    fn is_cut_off(names: &BTreeMap<PathBuf, Node>, path: &Path) -> bool {
+    fn is_cut_off(names: &SortedMap<PathBuf, Node>, path: &Path) -> bool {
         path.ancestors()
             .skip(1)
             .any(|above| matches!(names.get(above), Some(Node::Gone)))
@@ -121,7 +121,7 @@ impl OverlayFs {
     /// The file of this name as the overlay sees it, taken in from the base if need be.
     fn adopt(
         &self,
-        names: &mut BTreeMap<PathBuf, Node>,
+        names: &mut SortedMap<PathBuf, Node>,
         action: &str,
         path: &Path,
     ) -> Result<Arc<OverlayFile>> {
@@ -152,7 +152,7 @@ impl OverlayFs {
 
     fn add_over(
         &self,
-        names: &mut BTreeMap<PathBuf, Node>,
+        names: &mut SortedMap<PathBuf, Node>,
         path: &Path,
         base: Arc<dyn File>,
         modified: TimestampMs,

@@ -8,6 +8,7 @@ use std::thread::{Builder, JoinHandle, ScopedJoinHandle};
 use parking_lot::Mutex;
 
 use crate::error::{Error, ErrorKind, Result};
+use crate::sorted::OrderBy;
 
 const STACK_BYTES: usize = 512 * 1024;
 
@@ -19,6 +20,11 @@ pub fn builder(name: impl Into<String>) -> Builder {
 
 /// Spawns a thread. LIMIT if the system gives none.
 pub fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>> {
+    spawn_boxed(name, Box::new(work))
+}
+
+/// Not generic, because each kind of closure would get its own copy of the code that starts a thread.
+fn spawn_boxed(name: &str, work: Box<dyn FnOnce() + Send>) -> Result<JoinHandle<()>> {
     with_signals_blocked(|| builder(name).spawn(work)).map_err(|e| {
         Error::new(
             ErrorKind::Limit,
@@ -146,13 +152,25 @@ pub(crate) fn map_in_parallel<T: Sync, R: Send>(
     items: &[T],
     work: impl Fn(&T) -> R + Sync,
 ) -> Vec<R> {
-    let next = AtomicUsize::new(0);
     let results = Mutex::new(Vec::with_capacity(items.len()));
+    for_each_index(name, threads, items.len(), &|index| {
+        let result = work(&items[index]);
+        results.lock().push((index, result));
+    });
+    let mut results = results.into_inner();
+    results.order_by_key(|(index, _)| *index);
+    results.into_iter().map(|(_, result)| result).collect()
+}
+
+/// Calls `work` once with each index below `count`. It is not generic for the same reason as [`spawn_boxed`].
+fn for_each_index(name: &str, threads: usize, count: usize, work: &(dyn Fn(usize) + Sync)) {
+    let next = AtomicUsize::new(0);
     let run = || loop {
         let index = next.fetch_add(1, Ordering::SeqCst);
-        let Some(item) = items.get(index) else { return };
-        let result = work(item);
-        results.lock().push((index, result));
+        if index >= count {
+            return;
+        }
+        work(index);
     };
     std::thread::scope(|scope| {
         let spawn = |number| {
@@ -161,14 +179,11 @@ pub(crate) fn map_in_parallel<T: Sync, R: Send>(
                 .ok()
         };
         // The threads that have started do all the work.
-        let numbers = 1..threads.min(items.len());
+        let numbers = 1..threads.min(count);
         let started: Vec<_> = with_signals_blocked(|| numbers.map_while(spawn).collect());
         run();
         join_all(started);
     });
-    let mut results = results.into_inner();
-    results.sort_unstable_by_key(|(index, _)| *index);
-    results.into_iter().map(|(_, result)| result).collect()
 }
 
 #[cfg(test)]

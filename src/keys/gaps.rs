@@ -6,7 +6,6 @@
 //! so the upkeep rebuilds the runs from [`first_with_removed_key`] on.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
@@ -15,6 +14,7 @@ use super::range::{Span, after_stem, stem_of_bound};
 use super::run::Run;
 use super::{Direction, Outcome};
 use crate::format::key_index::{Gap, stem_of};
+use crate::sorted::{OrderBy, SortedMap};
 
 /// Fewer entries are as cheap to read as to skip.
 pub(super) const GAP_ENTRIES_MIN: u64 = 32;
@@ -24,7 +24,7 @@ const STORED_GAP_BYTES_MAX: usize = 32 << 10;
 
 /// Gaps that do not overlap, by their start. Each covers either all entries of a key or none.
 #[derive(Clone, Default)]
-pub(super) struct Gaps(BTreeMap<Vec<u8>, Gap>);
+pub(super) struct Gaps(SortedMap<Vec<u8>, Gap>);
 
 impl Gaps {
     pub(super) fn of<'a>(gaps: impl IntoIterator<Item = &'a Gap>) -> Self {
@@ -83,20 +83,20 @@ impl Gaps {
 
 /// Those of the `gaps` that a run stores, in order.
 pub(super) fn largest(mut gaps: Vec<Gap>) -> Vec<Gap> {
-    gaps.sort_by_key(|gap| Reverse(gap.entries));
+    gaps.order_by_key(|gap| Reverse(gap.entries));
     let mut bytes_left = STORED_GAP_BYTES_MAX;
     gaps.retain(|gap| {
         let left = bytes_left.checked_sub(gap.from.len() + gap.below.len());
         left.inspect(|left| bytes_left = *left).is_some()
     });
     gaps.truncate(STORED_GAPS_MAX);
-    gaps.sort_by(|a, b| a.from.cmp(&b.from));
+    gaps.order_by(|a, b| a.from.cmp(&b.from));
     gaps
 }
 
 /// The index of the first of the `runs` with a gap whose bound names a key that none of them has an entry for.
 pub(super) fn first_with_removed_key(runs: &[Arc<Run>]) -> Outcome<Option<usize>> {
-    let mut first_runs = BTreeMap::new();
+    let mut first_runs = SortedMap::new();
     let mut entries = Merged::new(Direction::Forward);
     for (index, run) in runs.iter().enumerate() {
         let gaps = run.footer.gaps.iter();

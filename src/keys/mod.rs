@@ -21,7 +21,6 @@ mod upkeep;
 mod walk;
 mod write;
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -30,6 +29,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::key_index::{RunId, key_of};
 use crate::log::Log;
 use crate::log_table::{KeyLookup, KeyState, LatestRecord, SpareCursors};
+use crate::sorted::SortedSet;
 use crate::types::Offset;
 
 pub(crate) use direction::Direction;
@@ -155,7 +155,7 @@ impl KeyIndex {
     /// Repeats `attempt` until it has a result, and has the unusable runs rebuilt in between.
     fn retrying<T>(&self, mut attempt: impl FnMut() -> Outcome<T>) -> Result<T> {
         let mut attempts = 0;
-        let mut failed_partitions = BTreeSet::new();
+        let mut failed_partitions = SortedSet::new();
         while attempts < ATTEMPTS_MAX {
             match attempt() {
                 Ok(result) => return Ok(result),

@@ -1,6 +1,5 @@
 //! `klog.on.corruption` and `klog.verify.on.open`, as loading applies them.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -10,6 +9,7 @@ use crate::format::names::{CLUSTER_METADATA_TOPIC, DirKind, classify_dir};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::store_file;
 use crate::io::{FileSystem, OverlayFs, exists};
+use crate::sorted::SortedSet;
 use crate::types::TopicPartition;
 
 /// How the logs of a manager treat corruption when they load.
@@ -114,7 +114,7 @@ pub(crate) enum Custody {
     #[default]
     Quarantine,
     /// As `Quarantine` for these logs and the committed offsets. Any other corrupt log is not loaded.
-    Only(Arc<BTreeSet<TopicPartition>>),
+    Only(Arc<SortedSet<TopicPartition>>),
     /// A repair has saved them and has chosen truncation.
     Repair,
     /// They stay on disk, below this overlay.

@@ -1,6 +1,5 @@
 //! Reads and copies the group files of a partition directory, while their consumers may be writing them.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::error::Result;
@@ -8,12 +7,13 @@ use crate::format::group_file::{self, Content, FILE_BYTES, Slot};
 use crate::io::{
     DirEntry, EntryKind, File, FileSystem, OpenMode, remove_file_if_exists, replace_file,
 };
+use crate::sorted::SortedMap;
 
 /// How often a file is read again because a slot was being written.
 const REREADS_MAX: usize = 100;
 
 /// The latest commit of each group that has a file.
-pub(crate) type Commits = BTreeMap<String, Option<Slot>>;
+pub(crate) type Commits = SortedMap<String, Option<Slot>>;
 
 /// The path of a group's file, or `None` if its name is too long to have one.
 pub(crate) fn path(dir: &Path, group: &str) -> Option<PathBuf> {

@@ -11,6 +11,7 @@ use super::published::Version;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::key_index::{DIR, RunId};
 use crate::io::{DirEntry, EntryKind, File, FileSystem, OpenMode, remove_file_if_exists};
+use crate::sorted::OrderBy;
 use crate::types::TimestampMs;
 
 /// After a lack of space or a failure, no file is written for so long. The index would otherwise be rebuilt again and again.
@@ -84,7 +85,7 @@ impl KeyFiles {
             .iter()
             .filter_map(|entry| RunId::of_file(&entry.name))
             .collect();
-        ids.sort();
+        ids.order();
         ids
     }
 

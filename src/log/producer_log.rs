@@ -3,7 +3,6 @@
 //! A snapshot is named after the offset up to which it holds the state. It is written under its final name and synced
 //! before anything relies on it; one that is damaged is removed, and an older one or the log itself has the state.
 
-use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,6 +19,7 @@ use crate::format::snapshot;
 use crate::format::txn_index::AbortedTxn;
 use crate::io::{EntryKind, File, FileSystem, OpenMode, open_bounded, remove_file_if_exists};
 use crate::segment::{BatchScan, Consumer, Corruption, Segment, Step, sync_if_exists};
+use crate::sorted::SortedSet;
 use crate::state::epochs::EpochCache;
 use crate::state::producers::Producers;
 use crate::types::{Offset, TimestampMs};
@@ -44,7 +44,7 @@ pub(super) struct ProducerLog {
     producers: Producers,
     map_end: Offset,
     last_snapshot: Offset,
-    snapshots: BTreeSet<Offset>,
+    snapshots: SortedSet<Offset>,
     expiration_ms: i64,
     /// A snapshot that was written and not synced.
     unsynced: Option<Arc<dyn File>>,
@@ -71,7 +71,7 @@ impl ProducerLog {
         fs: &Arc<dyn FileSystem>,
         dir: &Arc<Path>,
         expiration_ms: i64,
-        known: Option<BTreeSet<Offset>>,
+        known: Option<SortedSet<Offset>>,
     ) -> Result<Self> {
         let mut opened = Self {
             fs: Arc::clone(fs),
@@ -79,7 +79,7 @@ impl ProducerLog {
             producers: Producers::default(),
             map_end: Offset::ZERO,
             last_snapshot: Offset::ZERO,
-            snapshots: BTreeSet::new(),
+            snapshots: SortedSet::new(),
             expiration_ms,
             unsynced: None,
             unsynced_offset: Offset::NONE,
@@ -93,11 +93,11 @@ impl ProducerLog {
     }
 
     /// The offsets of the snapshots that there are.
-    pub(super) fn into_snapshots(self) -> BTreeSet<Offset> {
+    pub(super) fn into_snapshots(self) -> SortedSet<Offset> {
         self.snapshots
     }
 
-    fn list_snapshots(&self) -> Result<BTreeSet<Offset>> {
+    fn list_snapshots(&self) -> Result<SortedSet<Offset>> {
         let entries = self.fs.list(&self.dir)?;
         let files = entries
             .iter()
@@ -576,7 +576,7 @@ impl ProducerLog {
     }
 
     /// Hides the snapshots above `offset`, which a rebuild would delete. The caller removes them.
-    pub(super) fn set_aside_above(&mut self, offset: Offset) -> BTreeSet<Offset> {
+    pub(super) fn set_aside_above(&mut self, offset: Offset) -> SortedSet<Offset> {
         self.snapshots.split_off(&offset.saturating_next())
     }
 }

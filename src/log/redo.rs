@@ -4,8 +4,6 @@
 //! entries obsolete before it truncated, compacted, moved or deleted a log. Other programs have not, so an entry is skipped
 //! as a whole if one of its logs lacks it and shows that another program has been there.
 
-use std::collections::BTreeSet;
-use std::collections::btree_map::{BTreeMap, Entry};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,13 +21,14 @@ use crate::io::{
     read_parsed,
 };
 use crate::segment::{BatchReader, Consumer, path_of};
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Offset;
 
 /// What a journal says about its log directory.
 #[derive(Default)]
 pub(crate) struct Redo {
     /// The bytes of the entries that count, by segment file, and whether the file lacks any of them.
-    files: BTreeMap<PathBuf, (Vec<Patch>, bool)>,
+    files: SortedMap<PathBuf, (Vec<Patch>, bool)>,
     /// What is completed and what is ignored.
     findings: Vec<Finding>,
 }
@@ -48,14 +47,14 @@ enum Presence {
 /// A partition directory as it was found.
 struct Found {
     identity: LogIdentity,
-    segments: BTreeSet<Offset>,
-    snapshots: BTreeSet<Offset>,
+    segments: SortedSet<Offset>,
+    snapshots: SortedSet<Offset>,
     /// The first offset that the journal has for it.
     first: Offset,
     /// The segment and the end position of its last accepted part.
     accepted: (Offset, u64),
     /// The ranges of intact batches in those segments that had to be scanned.
-    intact: BTreeMap<Offset, Vec<Range<u64>>>,
+    intact: SortedMap<Offset, Vec<Range<u64>>>,
     /// Whether it lacks an entry that was skipped.
     is_blocked: bool,
 }
@@ -79,19 +78,15 @@ impl Redo {
     fn plan(&mut self, fs: &dyn FileSystem, dir: &Path, content: &Content<'_>) -> Result<()> {
         // The journal is removed before the marker is written.
         let mut had_other_owner = exists(fs, &dir.join(marker::FILE))?;
-        let mut logs = BTreeMap::<&str, Option<Found>>::new();
+        let mut logs = SortedMap::<&str, Option<Found>>::new();
         for part in content.run(content.first).flatten() {
-            let found = match logs.entry(part.dir) {
-                Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(new) => {
-                    new.insert(Found::read(fs, &dir.join(part.dir), part.offsets.start)?)
-                }
-            };
+            let read = || Found::read(fs, &dir.join(part.dir), part.offsets.start);
+            let found = logs.entry(part.dir).or_try_insert_with(read)?;
             had_other_owner |= found
                 .as_ref()
                 .is_some_and(|log| log.was_loaded_without(part));
         }
-        let mut completed = BTreeMap::<&str, (&Part<'_>, i64)>::new();
+        let mut completed = SortedMap::<&str, (&Part<'_>, i64)>::new();
         for parts in content.run(content.first) {
             let mut states = Vec::new();
             for part in parts {
@@ -226,7 +221,7 @@ impl Found {
             snapshots: offsets(SegmentFileKind::Snapshot),
             first,
             accepted: (Offset::NONE, 0),
-            intact: BTreeMap::new(),
+            intact: SortedMap::new(),
             is_blocked: false,
         }))
     }
@@ -273,8 +268,8 @@ impl Found {
     }
 
     fn is_intact_at(&mut self, file: &Arc<dyn File>, base: Offset, position: u64) -> Result<bool> {
-        if let Entry::Vacant(new) = self.intact.entry(base) {
-            let ranges = new.insert(Vec::new());
+        if !self.intact.contains_key(&base) {
+            let ranges = self.intact.entry(base).or_default();
             let mut reader =
                 BatchReader::of_file(file, file.len()?, base..Offset::MAX, Consumer::Recovery);
             while let Some(batch) = reader.next_intact()? {

@@ -10,6 +10,7 @@ use crate::config::LogConfig;
 use crate::error::Result;
 use crate::io::FileSystem;
 use crate::segment::{Segment, SegmentOptions, SegmentWriter};
+use crate::sorted::SortedMap;
 use crate::types::{Offset, TimestampMs};
 
 /// The settings that a segment keeps from its creation.
@@ -64,7 +65,7 @@ impl SegmentList {
         if segments.is_sorted_by(|a, b| a.base_offset() < b.base_offset()) {
             return Self::of_sorted(segments.into());
         }
-        let by_base: std::collections::BTreeMap<_, _> = segments
+        let by_base: SortedMap<_, _> = segments
             .into_iter()
             .map(|segment| (segment.base_offset(), segment))
             .collect();

@@ -3,7 +3,6 @@
 //! A batch has a single checksum. So the first get verifies all of it, and keeps a checksum for each [`Piece`]. Later gets read and
 //! verify one piece. Anything unexpected is left to a cursor, which reads the whole batch and reports corruption.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use parking_lot::RwLock;
@@ -13,6 +12,7 @@ use crate::format::batch::{Batch, BatchHeader};
 use crate::format::pieces::{self, Piece};
 use crate::log::{Log, Version};
 use crate::segment::Segment;
+use crate::sorted::SortedMap;
 use crate::types::Offset;
 
 /// A smaller batch is read whole.
@@ -29,7 +29,7 @@ pub(super) struct LargeBatches {
 #[derive(Default)]
 struct Known {
     /// By partition and last offset.
-    batches: BTreeMap<(i32, Offset), Arc<LargeBatch>>,
+    batches: SortedMap<(i32, Offset), Arc<LargeBatch>>,
     bytes: usize,
 }
 

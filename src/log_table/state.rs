@@ -4,7 +4,6 @@
 //! a move or a reload starts a partition again. Compaction does not: it can only leave entries whose records no longer exist,
 //! which a lookup notices when it reads the record.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -16,6 +15,7 @@ use super::source::Source;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::control;
 use crate::log::{Cursor, Log, RecordSlice, Version};
+use crate::sorted::{OrderBy, SortedMap};
 use crate::types::{Offset, ProducerId};
 
 const RECORDS_AT_ONCE: usize = 256;
@@ -48,7 +48,7 @@ pub(super) struct Partition {
     pub(super) version: Version,
     /// The next offset to read.
     pub(super) position: Offset,
-    open: BTreeMap<ProducerId, Transaction>,
+    open: SortedMap<ProducerId, Transaction>,
     drift: Drift,
     /// The index has no entry below this offset.
     purged_below: Offset,
@@ -62,7 +62,7 @@ impl Partition {
             log,
             version,
             position: start,
-            open: BTreeMap::new(),
+            open: SortedMap::new(),
             drift: Drift::None,
             purged_below: start,
         }
@@ -266,7 +266,7 @@ impl State {
         if self.listed_at == Some(changes) {
             return Ok(());
         }
-        let logs: BTreeMap<_, _> = source
+        let logs: SortedMap<_, _> = source
             .logs()?
             .into_iter()
             .map(|log| (log.partition().partition, log))
@@ -285,7 +285,7 @@ impl State {
             .filter(|(number, _)| self.partition(*number).is_none());
         let new: Vec<_> = new.map(|(_, log)| Partition::new(log)).collect();
         self.partitions.extend(new);
-        self.partitions.sort_by_key(Partition::number);
+        self.partitions.order_by_key(Partition::number);
         self.listed_at = Some(changes);
         Ok(())
     }

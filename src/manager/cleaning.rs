@@ -3,7 +3,6 @@
 //!
 //! A thread that changes what the cleaner reads waits for the end of the running pass, and delays the next one meanwhile.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +18,7 @@ use crate::config::BrokerConfig;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::thread::ThreadId;
 use crate::log::{Event, EventKind};
+use crate::sorted::SortedMap;
 use crate::types::TopicPartition;
 
 /// The longest that a waiting thread sleeps before it checks its condition again.
@@ -42,11 +42,11 @@ pub(super) struct Cleaning {
     states: Mutex<States>,
     changed: Condvar,
     /// The threads that have a [`Work`] or a [`Paused`] of each log. Unlike the program's own pause, these end by themselves.
-    users: Mutex<BTreeMap<TopicPartition, Vec<ThreadId>>>,
+    users: Mutex<SortedMap<TopicPartition, Vec<ThreadId>>>,
     /// The work that uses the headroom of each directory with a size limit.
-    rewrites: Mutex<BTreeMap<PathBuf, (ThreadId, Arc<Watch>)>>,
+    rewrites: Mutex<SortedMap<PathBuf, (ThreadId, Arc<Watch>)>>,
     /// The logs on which a pass failed, and why. The cleaner skips them until they are compacted explicitly.
-    uncleanable: Mutex<BTreeMap<TopicPartition, Error>>,
+    uncleanable: Mutex<SortedMap<TopicPartition, Error>>,
     /// `log.cleaner.io.max.bytes.per.second`, for all passes together.
     throttle: ArcSwapOption<Throttle>,
 }

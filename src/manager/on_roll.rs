@@ -3,7 +3,6 @@
 //! A log is loaded with its stored configuration, which the program may replace when it opens the log. Retention
 //! therefore waits for that. Logs that the program does not open follow at the first roll, tick, full disk or close.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
@@ -18,6 +17,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::io::Rank;
 use crate::log::{Event, EventKind, Log, LogListener, Need};
+use crate::sorted::SortedMap;
 use crate::types::{TimestampMs, TopicPartition};
 
 /// The part that frees space. It is above this one, and its caller holds no lock.
@@ -31,7 +31,7 @@ pub(super) trait FreeSpace: Send + Sync {
 pub(super) struct OnRoll {
     retains: bool,
     /// The loaded logs that have not had their first turn.
-    unopened: Mutex<BTreeMap<TopicPartition, Weak<Log>>>,
+    unopened: Mutex<SortedMap<TopicPartition, Weak<Log>>>,
     reclaim: OnceLock<Weak<dyn FreeSpace>>,
     unattended: Arc<Unattended>,
     sweep: Arc<Sweep>,

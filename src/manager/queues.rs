@@ -2,7 +2,6 @@
 //!
 //! The cleaner checkpoint of a queue is at or above the end of every segment that has lost records in this way.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 
@@ -19,6 +18,7 @@ use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::{Log, note_atomic_writes, with_limits};
 use crate::segment::Segment;
+use crate::sorted::SortedMap;
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, TopicPartition};
 
 /// What the files of a segment take besides its records, roughly.
@@ -93,7 +93,7 @@ struct Measured {
 }
 
 /// What is known about a segment, by base offset.
-type Known<T> = BTreeMap<Offset, (Weak<Segment>, T)>;
+type Known<T> = SortedMap<Offset, (Weak<Segment>, T)>;
 
 fn recall<T: Clone>(known: &Known<T>, segment: &Arc<Segment>) -> Option<T> {
     let (then, value) = known.get(&segment.base_offset())?;
@@ -110,7 +110,7 @@ struct Memory {
 
 pub(super) struct Queues {
     /// A leaf lock.
-    memory: Mutex<BTreeMap<TopicPartition, Memory>>,
+    memory: Mutex<SortedMap<TopicPartition, Memory>>,
     context: Arc<Context>,
     dirs: Arc<Dirs>,
     cleaning: Arc<Cleaning>,

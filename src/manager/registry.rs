@@ -2,7 +2,7 @@
 //!
 //! Only this file changes these three sets. The `read` methods return read-only views, which block changes until dropped.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
@@ -15,9 +15,10 @@ use super::{FailedLog, Role};
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::{Log, LogCounts};
 use crate::log_table::Catalog;
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Offset, TopicPartition};
 
-pub(super) type Logs = BTreeMap<TopicPartition, Arc<Log>>;
+pub(super) type Logs = SortedMap<TopicPartition, Arc<Log>>;
 
 #[derive(Debug)]
 pub(super) struct Registry {
@@ -32,9 +33,9 @@ pub(super) struct Registry {
     loading: Mutex<()>,
     swapping: RwLock<()>,
     /// The partitions that are being moved.
-    moving: Mutex<BTreeSet<TopicPartition>>,
+    moving: Mutex<SortedSet<TopicPartition>>,
     /// For each future log, the lowest offset that its log was truncated to since the future log last followed.
-    outdated: Mutex<BTreeMap<TopicPartition, Offset>>,
+    outdated: Mutex<SortedMap<TopicPartition, Offset>>,
 }
 
 /// The counters of all topics together, and of each topic.

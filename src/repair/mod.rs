@@ -8,7 +8,6 @@ mod guard;
 mod mend;
 mod scope;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -25,6 +24,7 @@ use crate::io::{
 };
 use crate::log::{Custody, Finding, Salvage, Shutdown};
 use crate::manager::{Manager, ManagerOptions};
+use crate::sorted::SortedSet;
 use crate::types::{Offset, TopicPartition, to_usize};
 
 /// Files are compared and copied in pieces of this size.
@@ -160,13 +160,13 @@ fn dry_run(
     only: &[TopicPartition],
     config: &Arc<Resolved>,
     method: Method,
-) -> Result<(Plan, Vec<Cost>, BTreeSet<PathBuf>)> {
+) -> Result<(Plan, Vec<Cost>, SortedSet<PathBuf>)> {
     let mut plan = Plan {
         verdict: Selection::in_dir(dir, only).verify_idle(&**base)?,
         changes: Vec::new(),
         findings: Vec::new(),
     };
-    let mut scratch = BTreeSet::new();
+    let mut scratch = SortedSet::new();
     if !plan.verdict.is_damaged() {
         return Ok((plan, Vec::new(), scratch));
     }
@@ -329,7 +329,7 @@ fn damaged_logs(
     fs: &dyn FileSystem,
     dir: &Path,
     verdict: &Verdict,
-) -> Result<BTreeSet<TopicPartition>> {
+) -> Result<SortedSet<TopicPartition>> {
     if verdict.unlisted == 0 {
         let damage = verdict
             .flaws

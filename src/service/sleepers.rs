@@ -1,12 +1,12 @@
 //! Calls that sleep until something changes that they look at themselves.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
 use crate::log::Wake;
+use crate::sorted::SortedMap;
 
 /// Who sleeps. Whoever enlists looks after that; whoever changes something wakes after that: so one sees the other.
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ pub(crate) struct Sleepers {
 #[derive(Debug, Default)]
 struct Enlisted {
     next_id: u64,
-    all: BTreeMap<u64, Arc<dyn Wake>>,
+    all: SortedMap<u64, Arc<dyn Wake>>,
 }
 
 /// A place among the sleepers; dropping it leaves it.

@@ -9,6 +9,7 @@ use super::patience::{Look, Patience, wait_for};
 use crate::error::Result;
 use crate::io::{Bell, Deadline, Stopwatch, thread};
 use crate::log::{Condition, Log, WaitKind, Wake};
+use crate::sorted::OrderBy;
 use crate::types::Offset;
 
 /// Space also comes from the clock and from other processes, which wake nobody. The pause between two checks for that grows with the
@@ -172,7 +173,7 @@ impl SpaceWaits {
             .filter_map(|(wait, wake)| Some((wait.upgrade()?, wake)))
             .collect();
         let wish = |wait: &SpaceWait| (Arc::as_ptr(&wait.log), wait.bytes);
-        all.sort_by_key(|(wait, _)| wish(wait));
+        all.order_by_key(|(wait, _)| wish(wait));
         for same in all.chunk_by(|(a, _), (b, _)| wish(a) == wish(b)) {
             let first = &same[0].0;
             first.log.space_waiters().enlist(&self.bell);

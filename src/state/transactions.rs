@@ -1,7 +1,6 @@
 //! Transactions of a log: those that are open, and those that ended but are not replicated yet. Implements state.md 5.
 
-use std::collections::BTreeMap;
-
+use crate::sorted::SortedMap;
 use crate::types::{Offset, ProducerId};
 
 /// A transaction that ended.
@@ -28,9 +27,9 @@ pub(crate) struct UnstableTxn {
 /// The transactions that make offsets unstable, by their first offsets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Transactions {
-    ongoing: BTreeMap<Offset, ProducerId>,
+    ongoing: SortedMap<Offset, ProducerId>,
     /// Producers and marker offsets of transactions that ended at or above the high watermark.
-    unreplicated: BTreeMap<Offset, (ProducerId, Offset)>,
+    unreplicated: SortedMap<Offset, (ProducerId, Offset)>,
 }
 
 impl Transactions {

@@ -22,7 +22,7 @@ const LAYERS: [&[&str]; 16] = [
     &["format"],
     &["io"],
     &["config"],
-    &["error", "types"],
+    &["error", "sorted", "types"],
 ];
 
 pub(crate) struct Source {

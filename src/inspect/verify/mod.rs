@@ -14,7 +14,6 @@ mod vanished;
 mod words;
 
 use std::cell::{OnceCell, RefCell};
-use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -28,6 +27,7 @@ use crate::format::names::{CLUSTER_METADATA_TOPIC, DirKind, classify_dir, parse_
 use crate::format::{incomplete, meta_properties};
 use crate::io::{DirEntry, EntryKind, FileSystem, exists};
 use crate::manager::{BrokerView, StoredTopics, read_incomplete};
+use crate::sorted::{OrderBy, SortedSet};
 use crate::types::TopicPartition;
 use words::{DUPLICATE, EPOCHS, FOREIGN, INCOMPLETE, LEFTOVER, UNREADABLE, Words};
 
@@ -255,7 +255,7 @@ struct Run<'a> {
     broker: OnceCell<BrokerView>,
     topics: OnceCell<RefCell<StoredTopics>>,
     /// The logs that were checked.
-    seen: BTreeSet<TopicPartition>,
+    seen: SortedSet<TopicPartition>,
     report: Report,
 }
 
@@ -268,7 +268,7 @@ impl<'a> Run<'a> {
             dirs: selection.dirs.iter().map(live).collect(),
             broker: OnceCell::new(),
             topics: OnceCell::new(),
-            seen: BTreeSet::new(),
+            seen: SortedSet::new(),
             report: Report {
                 verdict: Verdict::default(),
                 partition: None,
@@ -306,7 +306,8 @@ impl<'a> Run<'a> {
         }
         (0..dirs.len()).try_for_each(|index| self.check_dir(index))?;
         // These were deleted, or have moved to a directory that was checked before.
-        for partition in &all - &self.seen {
+        let unseen: Vec<_> = all.difference(&self.seen).cloned().collect();
+        for partition in unseen {
             for index in holders(fs, dirs, &partition)? {
                 let (name, kind) = (partition.to_string().into(), EntryKind::Dir);
                 self.check_entry(index, &DirEntry { name, kind })?;
@@ -330,7 +331,7 @@ impl<'a> Run<'a> {
         let (fs, selection, report) = (self.fs, self.selection, &mut self.report);
         let dir = &selection.dirs[index];
         let mut entries = fs.list(dir)?;
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        entries.order_by(|a, b| a.name.cmp(&b.name));
         let has_metadata = entries
             .iter()
             .any(|entry| classify_dir(&entry.name) == DirKind::ClusterMetadata);

@@ -1,6 +1,5 @@
 //! Finds partitions that the checkpoints or the broker's metadata list, and that no directory holds.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use super::Report;
@@ -11,6 +10,7 @@ use crate::format::marker;
 use crate::format::names::{CLUSTER_METADATA_TOPIC, parse_topic_partition};
 use crate::io::{FileSystem, exists};
 use crate::manager::BrokerView;
+use crate::sorted::SortedSet;
 use crate::types::{Offset, TopicPartition};
 
 /// Checks `dir`, one of `dirs`, whose checkpoints have the entries `listed`.
@@ -63,8 +63,8 @@ pub(super) fn check(
 }
 
 /// The partitions that have a directory, including one that is marked as deleted, future or stray.
-fn present(fs: &dyn FileSystem, dirs: &[PathBuf]) -> Result<BTreeSet<TopicPartition>> {
-    let mut found = BTreeSet::new();
+fn present(fs: &dyn FileSystem, dirs: &[PathBuf]) -> Result<SortedSet<TopicPartition>> {
+    let mut found = SortedSet::new();
     for dir in dirs {
         for entry in fs.list(dir)? {
             let name = entry.name.to_string_lossy();

@@ -3,7 +3,6 @@
 //! Each file keeps the length that it had at the start, and stays open so that its owner may rename or delete it. Renames and
 //! removals in the directory change only this listing, and all other changes are refused.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
@@ -20,6 +19,7 @@ use crate::io::{
     default_max_open,
 };
 use crate::segment::{BatchReader, BatchScan, Consumer, Step};
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Offset, TimestampMs, to_usize};
 
 /// The file system below a view.
@@ -51,7 +51,7 @@ impl Base<'_> {
 pub(crate) struct Files<'a> {
     base: Base<'a>,
     dir: PathBuf,
-    entries: Mutex<BTreeMap<OsString, Entry>>,
+    entries: Mutex<SortedMap<OsString, Entry>>,
 }
 
 #[derive(Clone, Debug)]
@@ -95,8 +95,8 @@ fn last_base<'n>(names: impl Iterator<Item = &'n OsString>) -> Option<Offset> {
 fn list_with_identities(
     fs: &dyn FileSystem,
     dir: &Path,
-) -> Result<(Vec<DirEntry>, BTreeMap<OsString, FileIdentity>)> {
-    let mut identities = BTreeMap::new();
+) -> Result<(Vec<DirEntry>, SortedMap<OsString, FileIdentity>)> {
+    let mut identities = SortedMap::new();
     for _ in 0..4 {
         let (listed, known) = (fs.list(dir)?, identities.len());
         for entry in listed.iter().filter(|entry| is_state(entry)) {
@@ -127,7 +127,7 @@ impl<'a> Files<'a> {
             None => (1, None),
             Some(file) => (2, Some(file)),
         });
-        let (mut entries, mut open_left) = (BTreeMap::<_, Entry>::new(), base.open_max());
+        let (mut entries, mut open_left) = (SortedMap::<_, Entry>::new(), base.open_max());
         for entry in listed {
             let origin = dir.join(&entry.name);
             let (mut stat, mut file) = (None, None);
@@ -183,7 +183,7 @@ impl<'a> Files<'a> {
             Some(file) if file.offset >= last && !entries.contains_key(&entry.name) => false,
             _ => is_state(entry),
         };
-        let names = |listed: Vec<DirEntry>| -> BTreeSet<OsString> {
+        let names = |listed: Vec<DirEntry>| -> SortedSet<OsString> {
             let listed = listed.into_iter().filter(matters);
             listed.map(|entry| entry.name).collect()
         };
@@ -302,7 +302,7 @@ impl<'a> Files<'a> {
     }
 }
 
-fn listing(entries: &BTreeMap<OsString, Entry>) -> Vec<DirEntry> {
+fn listing(entries: &SortedMap<OsString, Entry>) -> Vec<DirEntry> {
     let of = |(name, entry): (&OsString, &Entry)| DirEntry {
         name: name.clone(),
         kind: entry.kind,

@@ -8,7 +8,6 @@ mod bound;
 mod files;
 mod lineage;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -19,6 +18,7 @@ use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
 use crate::io::{EntryKind, FileIdentity, FileSystem, exists};
 use crate::log::settle_swaps;
 use crate::manager::{ForeignCheckpoint, has_moved};
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Offset, TopicPartition};
 
 pub(crate) use bound::{Bound, Listing};
@@ -40,7 +40,7 @@ pub(crate) struct LiveDir<'a> {
     log_starts: ForeignCheckpoint,
     first_dirty: ForeignCheckpoint,
     /// The views that [`Self::hold`] took, until they are read.
-    held: BTreeMap<PathBuf, View<'a>>,
+    held: SortedMap<PathBuf, View<'a>>,
 }
 
 /// What the log directory says about one log.
@@ -76,7 +76,7 @@ impl<'a> LiveDir<'a> {
             recovery_points: checkpoint(RECOVERY_POINT_FILE),
             log_starts: checkpoint(LOG_START_FILE),
             first_dirty: checkpoint(CLEANER_FILE),
-            held: BTreeMap::new(),
+            held: SortedMap::new(),
         }
     }
 
@@ -251,8 +251,8 @@ fn busy(dir: &Path, why: &str) -> Error {
 pub(crate) fn partitions(
     fs: &dyn FileSystem,
     dirs: &[PathBuf],
-) -> Result<BTreeSet<TopicPartition>> {
-    let mut found = BTreeSet::new();
+) -> Result<SortedSet<TopicPartition>> {
+    let mut found = SortedSet::new();
     // Twice, because a log may move to a directory that was just listed.
     for dir in dirs.iter().chain(dirs.iter().rev().skip(1)) {
         for entry in fs.list(dir)? {

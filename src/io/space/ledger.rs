@@ -2,7 +2,6 @@
 //!
 //! Each file and directory counts in whole blocks, and as at least one, so the total is never below what `du` shows.
 
-use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -15,6 +14,7 @@ use super::budget::{Bound, Budget, Demand, Margin, Rank, Request, Usage};
 use super::is_essential;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{EntryKind, FileSystem};
+use crate::sorted::SortedMap;
 
 /// The producer snapshot and the temporary file that closing a log may add.
 const BLOCKS_PER_DIR: u64 = 2;
@@ -49,7 +49,7 @@ impl Entry {
     }
 }
 
-type Entries = BTreeMap<OsString, Arc<Entry>>;
+type Entries = SortedMap<OsString, Arc<Entry>>;
 
 /// The disk of a store.
 #[derive(Clone, Copy, Debug)]
@@ -92,7 +92,7 @@ struct State {
     record_bytes: u64,
     peak_record_bytes: u64,
     /// What each hold needs beyond the ordinary headroom, and their total.
-    demands: BTreeMap<u64, Demand>,
+    demands: SortedMap<u64, Demand>,
     demand: Demand,
     /// The sum of [`BLOCKS_PER_DIR`]. Writes must leave it free, but no file has it yet.
     allowances: u64,

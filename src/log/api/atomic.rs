@@ -16,6 +16,7 @@ use crate::log::writer::{
     Attempt, Tail, Witness, Writer, WriterGuard, check_expected_end, request_for,
 };
 use crate::log::{AppendOptions, AppendResult, DirHealth, Log, Precondition};
+use crate::sorted::OrderBy;
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
 /// At least what a journal entry stores about one log, beside its topic and its batches.
@@ -209,7 +210,7 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
         .flatten()
         .map(|item| Arc::clone(&item.log))
         .collect();
-    logs.sort_by(|a, b| order(a).cmp(&order(b)));
+    logs.order_by(|a, b| order(a).cmp(&order(b)));
     logs.dedup_by_key(|log| Arc::as_ptr(log));
     loop {
         let mut shares = assign(&logs, writes)?;

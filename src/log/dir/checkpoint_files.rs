@@ -3,7 +3,6 @@
 //! A stale checkpoint is harmless until records are appended or a log is created, which it would then describe wrongly. So
 //! both write the postponed files first.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
@@ -12,6 +11,7 @@ use super::DirHealth;
 use crate::error::{ErrorKind, Result};
 use crate::format::checkpoint::{self, Offsets};
 use crate::io::{FileSystem, read_file, replace_file, replace_file_unnamed};
+use crate::sorted::SortedMap;
 
 /// When a checkpoint file is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,8 +37,8 @@ pub(super) struct CheckpointFiles {
 #[derive(Debug, Default)]
 struct State {
     /// The durable content by file name; `None` if the file is missing or its last write failed.
-    stored: BTreeMap<&'static str, Option<Vec<u8>>>,
-    postponed: BTreeMap<&'static str, Vec<u8>>,
+    stored: SortedMap<&'static str, Option<Vec<u8>>>,
+    postponed: SortedMap<&'static str, Vec<u8>>,
 }
 
 impl DirHealth {

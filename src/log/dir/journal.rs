@@ -3,7 +3,6 @@
 //! The file has two halves. While one fills, the segments that the other refers to are synced a few at a time, and then the
 //! header declares its entries obsolete. A write therefore seldom waits for more than one other sync.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
@@ -18,6 +17,7 @@ use crate::io::{
     write_zeros,
 };
 use crate::segment::Segment;
+use crate::sorted::SortedMap;
 use crate::types::{Offset, TopicPartition, to_usize};
 
 /// The file doubles until it grows by this much at a time.
@@ -48,7 +48,7 @@ pub(super) struct JournalFile {
     half_at: u64,
     half_first: u64,
     /// The targets of the current half, by address.
-    current: BTreeMap<usize, Target>,
+    current: SortedMap<usize, Target>,
     /// Those of the other half, until a durable header excludes it, and how many of them are synced.
     older: Vec<Target>,
     older_synced: usize,
@@ -249,7 +249,7 @@ impl JournalFile {
             next: 1,
             half_at: ENTRIES_AT,
             half_first: 1,
-            current: BTreeMap::new(),
+            current: SortedMap::new(),
             older: Vec::new(),
             older_synced: 0,
             _lock: lock,

@@ -1,14 +1,13 @@
 //! When the `.deleted` files of a manager's logs are due for removal, so that finding them does not visit every log.
 
-use std::collections::BTreeSet;
-
 use parking_lot::Mutex;
 
+use crate::sorted::SortedSet;
 use crate::types::{TimestampMs, TopicPartition};
 
 /// Times are monotonic. An entry may outlive its files.
 #[derive(Debug, Default)]
-pub(crate) struct Removals(Mutex<BTreeSet<(TimestampMs, TopicPartition)>>);
+pub(crate) struct Removals(Mutex<SortedSet<(TimestampMs, TopicPartition)>>);
 
 impl Removals {
     pub(crate) fn schedule(&self, partition: &TopicPartition, due: TimestampMs) {
@@ -16,9 +15,9 @@ impl Removals {
     }
 
     /// Removes and returns the logs that have files due at `now`.
-    pub(crate) fn take_due(&self, now: TimestampMs) -> BTreeSet<TopicPartition> {
+    pub(crate) fn take_due(&self, now: TimestampMs) -> SortedSet<TopicPartition> {
         let mut all = self.0.lock();
-        let mut due = BTreeSet::new();
+        let mut due = SortedSet::new();
         while all.first().is_some_and(|(at, _)| *at <= now) {
             due.extend(all.pop_first().map(|(_, partition)| partition));
         }

@@ -10,7 +10,6 @@
 //! 3. While any index of a segment is spilled, so is its offset index. Both Kafka and klog recover a segment without one.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,6 +25,7 @@ use crate::io::{
     DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, OpenMode, Spaces, Stat,
     remove_file_if_exists, replace_file,
 };
+use crate::sorted::{OrderBy, SortedMap};
 use crate::types::{TimestampMs, to_usize};
 
 thread_local! {
@@ -74,7 +74,7 @@ pub(super) struct SpilledFiles {
     any: AtomicBool,
 }
 
-type Files = BTreeMap<PathBuf, Arc<MemoryFile>>;
+type Files = SortedMap<PathBuf, Arc<MemoryFile>>;
 
 impl SpilledFiles {
     fn is_empty(&self) -> bool {
@@ -160,7 +160,7 @@ impl SpillFs {
     /// Writes the spilled files of a partition directory durably. The caller holds the log's append lock.
     pub(crate) fn write_out(&self, dir: &Path) -> Result<()> {
         let mut paths = self.spilled.paths_in(dir);
-        paths.sort_by_key(|path| match kind_of(path) {
+        paths.order_by_key(|path| match kind_of(path) {
             // A missing snapshot costs the least.
             Some(SegmentFileKind::Snapshot) => 2,
             Some(SegmentFileKind::OffsetIndex) => 1,

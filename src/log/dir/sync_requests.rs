@@ -3,7 +3,6 @@
 //! The first unflushed append schedules its log `flush.ms` later. If `log.flush.scheduler.interval.ms` is set, nothing is
 //! scheduled and Kafka's periodic check applies.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,6 +10,7 @@ use parking_lot::Mutex;
 
 use crate::config::BrokerConfig;
 use crate::io::Bell;
+use crate::sorted::SortedSet;
 use crate::types::{TimestampMs, TopicPartition};
 
 /// The requests of all logs of a manager. Times are monotonic.
@@ -20,7 +20,7 @@ pub(crate) struct SyncRequests {
     defer_bytes_min: u64,
     has_rolls: AtomicBool,
     schedules_flushes: bool,
-    flushes: Mutex<BTreeSet<(TimestampMs, TopicPartition)>>,
+    flushes: Mutex<SortedSet<(TimestampMs, TopicPartition)>>,
     /// The shortest `flush.ms` that any log has had.
     shortest_ms: Mutex<Option<i64>>,
     wake: Arc<Bell>,

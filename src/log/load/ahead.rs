@@ -3,7 +3,6 @@
 //! What a thread finds changes nothing: the recovery takes it over in the order of the segments, and drops it where the log is
 //! cut before. A thread waits when it is too far ahead, so that memory is bounded. Implements durability.md, manager.md 2.3.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
@@ -16,6 +15,7 @@ use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
 use crate::io::{Bell, Deadline, thread};
 use crate::log::segments::with_limits;
 use crate::segment::{Segment, Verified};
+use crate::sorted::SortedMap;
 use crate::types::{LeaderEpoch, Offset, to_usize};
 
 /// How many batches may wait for the recovery. One takes about 150 bytes, a control batch its own bytes too.
@@ -105,7 +105,7 @@ pub(super) struct ReadAhead<'scope, 'env> {
     scope: &'scope Scope<'scope, 'env>,
     spare: &'env SpareThreads,
     progress: Option<&'env dyn RecoveryProgress>,
-    ahead: BTreeMap<Offset, Ahead>,
+    ahead: SortedMap<Offset, Ahead>,
     threads: Vec<ScopedJoinHandle<'scope, ()>>,
     /// Whether the recovery has ended, so that nobody needs to look any more.
     is_over: Arc<AtomicBool>,
@@ -130,7 +130,7 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
             scope,
             spare,
             progress,
-            ahead: BTreeMap::new(),
+            ahead: SortedMap::new(),
             threads: Vec::new(),
             is_over: Arc::default(),
         }

@@ -11,6 +11,7 @@ use crate::format::{
     epoch_checkpoint, key_index, log_properties, partition_metadata, writer_history,
 };
 use crate::io::{DirEntry, EntryKind, FileSystem, SMALL_FILE_BYTES_MAX, read_parsed};
+use crate::sorted::OrderBy;
 
 /// The files of a directory whose names are Kafka's, by offset and kind.
 pub(in crate::log) fn list_segment_files(
@@ -30,14 +31,14 @@ pub(super) fn segment_files(entries: &[DirEntry]) -> Vec<SegmentFile> {
         })
         .filter_map(|entry| SegmentFile::parse(&entry.name))
         .collect();
-    files.sort();
+    files.order();
     files
 }
 
 /// Names what is in the directory and not Kafka's; it is left alone (hard-cases.md HC21).
 pub(super) fn note_foreign_entries(entries: &[DirEntry], notes: &mut LoadNotes) {
     let mut names: Vec<_> = entries.iter().collect();
-    names.sort_by(|a, b| a.name.cmp(&b.name));
+    names.order_by(|a, b| a.name.cmp(&b.name));
     for entry in names {
         let known = entry.kind == EntryKind::File
             && (SegmentFile::parse(&entry.name).is_some() || is_fixed_name(&entry.name));

@@ -4,7 +4,6 @@
 //! A crash may come here too, and the next load has only the names to go by: what proves that a set is not to be used
 //! goes last, and what a set replaces goes before the set gets its names. A directory sync stands between.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::error::Result;
@@ -12,6 +11,7 @@ use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::io::{FileSystem, OpenMode};
 use crate::log::report::{FindingKind, LoadNotes};
 use crate::segment::BatchScan;
+use crate::sorted::SortedSet;
 use crate::types::Offset;
 
 /// The offsets that a complete set of `.swap` files replaces: everything from `first` on and below `end`.
@@ -196,7 +196,7 @@ fn take_back(
     originals: &[SegmentFile],
     notes: &mut LoadNotes,
 ) -> Result<bool> {
-    let bases: BTreeSet<Offset> = originals.iter().map(|f| f.offset).collect();
+    let bases: SortedSet<Offset> = originals.iter().map(|f| f.offset).collect();
     for &base in bases.iter().rev() {
         for original in originals.iter().filter(|f| f.offset == base) {
             notes.note(

@@ -4,7 +4,6 @@
 //! readable again, a committed read would return them. Every other snapshot stays, because it may be the only record of a producer
 //! whose segments are deleted. A rebuilt one has forgotten those producers already, so its removal loses nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -15,10 +14,11 @@ use crate::format::snapshot;
 use crate::io::{FileSystem, open_bounded, remove_file_if_exists};
 use crate::log::segments::with_limits;
 use crate::segment::{BatchReader, Consumer, Segment, Step, path_of};
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Offset, ProducerId};
 
 /// The first offset of each producer's open transaction.
-type OpenTransactions = BTreeMap<ProducerId, Offset>;
+type OpenTransactions = SortedMap<ProducerId, Offset>;
 
 /// Durably removes the [`incomplete_snapshots`].
 pub(super) fn remove_incomplete_snapshots(
@@ -105,7 +105,7 @@ fn remove(
     fs.sync_dir(dir)
 }
 
-fn snapshot_offsets(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeSet<Offset>> {
+fn snapshot_offsets(fs: &dyn FileSystem, dir: &Path) -> Result<SortedSet<Offset>> {
     let files = list_segment_files(fs, dir)?.into_iter();
     let snapshots = files
         .filter(|file| file.kind == SegmentFileKind::Snapshot && file.state == FileState::Live);

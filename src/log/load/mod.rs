@@ -19,7 +19,6 @@ mod split;
 mod synced;
 mod threads;
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -47,6 +46,7 @@ use crate::io::{Clock, FileSystem, OverlayFs};
 use crate::segment::{
     Consumer, IndexFiles, Scanned, Segment, SegmentOptions, SegmentWriter, rename_files,
 };
+use crate::sorted::SortedSet;
 use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TimestampMs};
 pub(super) use entries::list_segment_files;
@@ -254,7 +254,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         notes,
         segments: Vec::new(),
         snapshots: None,
-        outdated: BTreeSet::new(),
+        outdated: SortedSet::new(),
         retired: Vec::new(),
         had_segments: false,
         is_blocked: false,
@@ -307,9 +307,9 @@ struct Loader<'a> {
     /// Whether the log start offset may have fallen, because its checkpoint was malformed.
     has_lost_start: bool,
     /// Of the producer snapshots in the directory, once they were asked for.
-    snapshots: Option<BTreeSet<Offset>>,
+    snapshots: Option<SortedSet<Offset>>,
     /// Snapshots above a recovered segment that are still to be removed.
-    outdated: BTreeSet<Offset>,
+    outdated: SortedSet<Offset>,
     /// See [`Loaded::retired`].
     retired: Vec<Offset>,
     /// Whether any segment was found that holds what the checkpointed log start leaves.

@@ -7,7 +7,6 @@
 //! **An append pays one load** while there is no waiter. Otherwise it removes and wakes only the waiters whose offset it
 //! passed, so waiters for distant offsets cost almost nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -16,6 +15,7 @@ use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use super::Published;
 use super::watch::{WaitKind, Watch};
 use crate::log::dir::{DirHealth, Wake};
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Offset;
 
 #[derive(Debug, Default)]
@@ -29,9 +29,9 @@ pub(super) struct WaitList {
 #[derive(Debug)]
 struct Entries {
     next_id: u64,
-    waiting: BTreeMap<u64, Entry>,
+    waiting: SortedMap<u64, Entry>,
     /// The waiters by the offset that must be passed, for each [`WaitKind`].
-    by_offset: [BTreeSet<(Offset, u64)>; WaitKind::ALL.len()],
+    by_offset: [SortedSet<(Offset, u64)>; WaitKind::ALL.len()],
     /// The truncation counter at the last check.
     truncations_seen: u64,
     /// The directory that wakes this list when it goes offline.
@@ -72,7 +72,7 @@ impl Default for Entries {
     fn default() -> Self {
         Self {
             next_id: 0,
-            waiting: BTreeMap::new(),
+            waiting: SortedMap::new(),
             by_offset: <[_; WaitKind::ALL.len()]>::default(),
             truncations_seen: 0,
             health: Weak::new(),
@@ -82,7 +82,7 @@ impl Default for Entries {
 }
 
 impl Entries {
-    fn set_of(&mut self, kind: WaitKind) -> Option<&mut BTreeSet<(Offset, u64)>> {
+    fn set_of(&mut self, kind: WaitKind) -> Option<&mut SortedSet<(Offset, u64)>> {
         self.by_offset.get_mut(kind as usize)
     }
 

@@ -1,6 +1,5 @@
 //! The aborted transactions that a committed read must skip. Implements log.md 5.4, state.md 5.6, 5.7.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{LogEnd, Reader, SegmentList};
@@ -10,6 +9,7 @@ use crate::format::control::{self, ControlBatch};
 use crate::format::decoder::RecordDecoder;
 use crate::format::txn_index::AbortedTxn;
 use crate::segment::Segment;
+use crate::sorted::{OrderBy, SortedSet};
 use crate::types::{Offset, ProducerId};
 
 /// An offset above all batches before `position`: from the offset index, else the next base offset, else the log end offset.
@@ -35,13 +35,13 @@ pub(crate) struct Aborted {
     /// The transactions that have not started yet, the next one last.
     upcoming: Vec<AbortedTxn>,
     /// The producers that are inside an aborted transaction.
-    open: BTreeSet<ProducerId>,
+    open: SortedSet<ProducerId>,
     decoder: Option<RecordDecoder>,
 }
 
 impl Aborted {
     pub(crate) fn new(mut txns: Vec<AbortedTxn>) -> Self {
-        txns.sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
+        txns.order_by_key(|txn| std::cmp::Reverse(txn.first_offset));
         Self {
             upcoming: txns,
             ..Self::default()

@@ -3,7 +3,6 @@
 //! A `.txnindex` has no checksum and exists only if a transaction was aborted, so a truncated or missing file looks healthy.
 //! Each segment is checked once, at first use. Entries that the files lack are kept in memory.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -17,6 +16,7 @@ use crate::log::replay::TxnReplay;
 use crate::log::salvage::LostMarkers;
 use crate::log::segments::{SegmentList, with_limits};
 use crate::segment::{BatchReader, Consumer, Corruption, Segment, Step};
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Offset;
 
 #[derive(Debug, Default)]
@@ -27,10 +27,10 @@ pub(super) struct TxnAudit {
     replaced: u64,
     /// The log end offset when either last changed. The indexes below it may have been read from their files again.
     reloaded_below: Offset,
-    checked: BTreeSet<Offset>,
+    checked: SortedSet<Offset>,
     unindexed: Vec<AbortedTxn>,
     /// The corrupt ranges that may have held the marker of a transaction, by their first offset.
-    lost_markers: BTreeMap<Offset, Error>,
+    lost_markers: SortedMap<Offset, Error>,
 }
 
 impl Reader {

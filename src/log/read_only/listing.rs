@@ -3,7 +3,6 @@
 //! Listing a directory is not atomic: it may miss a file that is being renamed, or mix files from before and after a swap. A
 //! listing is therefore used only once a second one agrees on all closed segments, which the owner rarely changes.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use crate::error::Result;
@@ -12,6 +11,7 @@ use crate::io::changes::DirWatch;
 use crate::io::{FileIdentity, FileSystem, exists};
 use crate::log::load::list_segment_files;
 use crate::log::segments::SegmentList;
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Offset;
 
 /// The most listings of a directory that keeps changing.
@@ -21,9 +21,9 @@ const LISTINGS_MAX: usize = 10;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Listing {
     /// The identity of each `.log` file.
-    logs: BTreeMap<Offset, FileIdentity>,
+    logs: SortedMap<Offset, FileIdentity>,
     /// All files of segments that are in use or about to be.
-    files: BTreeSet<SegmentFile>,
+    files: SortedSet<SegmentFile>,
 }
 
 /// How the segments up to the active one have changed.
@@ -43,7 +43,7 @@ impl Listing {
         fs: &dyn FileSystem,
         dir: &Path,
         watch: Option<&DirWatch>,
-        known: &mut BTreeMap<Offset, FileIdentity>,
+        known: &mut SortedMap<Offset, FileIdentity>,
     ) -> Result<Option<Self>> {
         let mut taken = Self::default();
         let files = list_segment_files(fs, dir)?;
@@ -82,7 +82,7 @@ impl Listing {
         fs: &dyn FileSystem,
         dir: &Path,
         watch: Option<&DirWatch>,
-        known: &mut BTreeMap<Offset, FileIdentity>,
+        known: &mut SortedMap<Offset, FileIdentity>,
     ) -> Result<Option<Self>> {
         let mut before: Option<Self> = None;
         for _ in 0..LISTINGS_MAX {

@@ -16,7 +16,6 @@ mod reload;
 mod replay;
 mod watch;
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,6 +37,7 @@ use crate::io::{
     read_parsed,
 };
 use crate::segment::{IndexFiles, Scanned, Segment};
+use crate::sorted::SortedMap;
 use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TimestampMs};
 
@@ -103,7 +103,7 @@ pub(super) struct Seen {
     listed: Listed,
     listing: Listing,
     /// The `.log` files for which the watch has reported no change since their last `stat`.
-    identities: BTreeMap<Offset, FileIdentity>,
+    identities: SortedMap<Offset, FileIdentity>,
     /// Whether the active segment has bytes after its last batch, such as zeros.
     has_tail: bool,
     /// The file system of the last load.
@@ -201,7 +201,7 @@ pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Seen)> {
         properties: FileVersion::MISSING,
         writers,
         listed: Listed::NEVER,
-        identities: BTreeMap::new(),
+        identities: SortedMap::new(),
         has_tail: false,
         listing,
         overlay,

@@ -1,6 +1,5 @@
 //! Loads a read-only log, at first and after each truncation or move.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::lineage::{Ids, Writers};
@@ -14,6 +13,7 @@ use crate::log::load::{self, HighWatermark, LoadOptions, Loaded, Source};
 use crate::log::local::LogPlace;
 use crate::log::producer_log::Shutdown;
 use crate::segment::Scanned;
+use crate::sorted::SortedMap;
 use crate::types::Offset;
 
 /// A log, and all that had to be read together with it.
@@ -51,8 +51,8 @@ pub(super) fn load(source: Source<'_>) -> Result<Load> {
 
 fn load_once(source: Source<'_>) -> Result<Load> {
     // Before the load, so that the next refresh detects what is replaced during it.
-    let listing =
-        Listing::settled(&**source.fs, source.dir, None, &mut BTreeMap::new())?.unwrap_or_default();
+    let listing = Listing::settled(&**source.fs, source.dir, None, &mut SortedMap::new())?
+        .unwrap_or_default();
     let writers = Writers::read(&**source.fs, source.dir)?;
     let overlay = Arc::new(OverlayFs::new(Arc::clone(source.fs)).showing_locks());
     let fs = &(overlay.clone() as Arc<dyn FileSystem>);

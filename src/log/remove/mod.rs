@@ -9,7 +9,7 @@ mod resume;
 mod retention;
 mod truncate;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -23,6 +23,7 @@ use crate::error::Result;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::io::remove_file_if_exists;
 use crate::segment::Segment;
+use crate::sorted::SortedSet;
 use crate::types::{Offset, TimestampMs};
 
 pub use replace::Shape;
@@ -40,7 +41,7 @@ pub(super) struct Remover {
     /// Present while the writer is suspended. Changes only under the flush lock.
     unfinished: Mutex<Option<Box<resume::Unfinished>>>,
     /// The base offsets that may have `.cleaned` files.
-    cleaned: Mutex<BTreeSet<Offset>>,
+    cleaned: Mutex<SortedSet<Offset>>,
 }
 
 impl Remover {

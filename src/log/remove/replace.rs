@@ -8,7 +8,6 @@
 //!    an earlier one, a record that a tombstone had deleted would return.
 //! 3. The new files lose their suffix, lowest base offset first.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::resume::Unfinished;
@@ -17,6 +16,7 @@ use crate::error::{ErrorKind, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::log::segments::{SegmentList, preallocation, segment_options};
 use crate::segment::{Segment, SegmentWriter, remove_files, rename_files};
+use crate::sorted::SortedSet;
 use crate::types::Offset;
 
 /// Detects a truncation since the segments were listed. Records that it deleted must not return.
@@ -196,7 +196,7 @@ impl Remover {
     }
 
     fn rename_all(&self, Swap { new, old, end }: &Swap) -> Result<()> {
-        let old_bases: BTreeSet<Offset> = old.iter().map(|old| old.base_offset()).collect();
+        let old_bases: SortedSet<Offset> = old.iter().map(|old| old.base_offset()).collect();
         let is_old = |segment: &Segment| old_bases.contains(&segment.base_offset());
         for segment in old {
             let is_beyond = segment.base_offset() >= *end;

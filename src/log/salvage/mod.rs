@@ -7,7 +7,7 @@ mod markers;
 mod outcome;
 mod splice;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -27,6 +27,7 @@ use crate::format::check;
 use crate::format::names::SegmentFileKind;
 use crate::io::FileSystem;
 use crate::segment::{Consumer, Corruption, Scanned, Segment, Step};
+use crate::sorted::{OrderBy, SortedMap};
 use crate::state::epochs::EpochCache;
 use crate::types::{LeaderEpoch, MAX_RELATIVE_OFFSET, Offset, ProducerId, TimestampMs};
 use outcome::Outcome;
@@ -35,7 +36,7 @@ use outcome::Outcome;
 #[derive(Debug, Default)]
 pub(crate) struct Salvage {
     /// The segments that change, by base offset.
-    pub(crate) rewrites: BTreeMap<Offset, Rewrite>,
+    pub(crate) rewrites: SortedMap<Offset, Rewrite>,
     /// One line for each corrupt range and each affected transaction.
     pub(crate) notes: Vec<String>,
     /// Offsets in corrupt ranges. Each held at most one record.
@@ -166,7 +167,7 @@ impl Walk<'_> {
             .clone()
             .without_zeros(segment.file(), lost.offsets.end)?;
         let markers = match LostMarkers::of(segment, &written)? {
-            LostMarkers::None => BTreeMap::new(),
+            LostMarkers::None => SortedMap::new(),
             LostMarkers::Restored(marker) => {
                 let offset = self.end_txn(&marker)?.base_offset;
                 self.plan.notes.push(format!(
@@ -195,7 +196,7 @@ impl Walk<'_> {
         &mut self,
         index: usize,
         lost: &Range<Offset>,
-    ) -> Result<BTreeMap<Offset, Vec<u8>>> {
+    ) -> Result<SortedMap<Offset, Vec<u8>>> {
         let mut outcomes = outcome::of_each(
             self.fs,
             self.dir,
@@ -203,8 +204,8 @@ impl Walk<'_> {
             self.txns.open(),
             lost,
         )?;
-        outcomes.sort_by_key(|(_, outcome)| *outcome);
-        let mut markers = BTreeMap::new();
+        outcomes.order_by_key(|(_, outcome)| *outcome);
+        let mut markers = SortedMap::new();
         let mut free = (lost.start.0..lost.end.0).map(Offset);
         for (txn, outcome) in outcomes {
             let offset = match outcome {

@@ -1,6 +1,5 @@
 //! A segment file with some ranges replaced. It reads through to the old file, so a dry run holds no segment in memory.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -11,6 +10,7 @@ use crate::io::{
     remove_file_if_exists, sync_name,
 };
 use crate::segment::Segment;
+use crate::sorted::SortedMap;
 use crate::types::to_usize;
 
 /// The new content of a segment.
@@ -18,14 +18,14 @@ use crate::types::to_usize;
 pub(crate) struct Rewrite {
     pub(in crate::log) segment: Arc<Segment>,
     /// By start position: the end position, and the bytes that replace the range.
-    edits: BTreeMap<u64, (u64, Vec<u8>)>,
+    edits: SortedMap<u64, (u64, Vec<u8>)>,
 }
 
 impl Rewrite {
     pub(super) fn new(segment: &Arc<Segment>) -> Self {
         Self {
             segment: Arc::clone(segment),
-            edits: BTreeMap::new(),
+            edits: SortedMap::new(),
         }
     }
 

@@ -4,7 +4,6 @@
 //! Such a transaction holds readers back from its first remaining batch. A load without a producer snapshot knows no more
 //! than that, so every manager of the log, and every copy, arrives at the same offset.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -12,6 +11,7 @@ use crate::error::Result;
 use crate::log::published::Published;
 use crate::log::segments::SegmentList;
 use crate::segment::{BatchScan, Consumer, Step};
+use crate::sorted::SortedMap;
 use crate::state::producers::Producers;
 use crate::state::transactions::UnstableTxn;
 use crate::types::{Offset, ProducerId};
@@ -32,7 +32,7 @@ pub(super) struct PartlyDeleted {
     /// The log start offset of the last search.
     start: Offset,
     /// By the first offset of the transaction.
-    searches: BTreeMap<Offset, Search>,
+    searches: SortedMap<Offset, Search>,
 }
 
 impl PartlyDeleted {
@@ -40,7 +40,7 @@ impl PartlyDeleted {
         Self {
             rebuilt_at,
             start: Offset::ZERO,
-            searches: BTreeMap::new(),
+            searches: SortedMap::new(),
         }
     }
 

@@ -1,7 +1,6 @@
 //! The recovery point, log start offset and high watermark checkpoints of a log directory. Implements manager.md 2.5,
 //! 7.1-7.4, 7.7, records.md 10, hard-cases.md HC20.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
@@ -16,6 +15,7 @@ use crate::log::{FindingKind, HighWatermark, LoadOptions, Log, Shutdown, Stored,
 use crate::manager::HighWatermarks;
 use crate::manager::registry::{Logs, Registry};
 use crate::manager::report::Report;
+use crate::sorted::{OrderBy, SortedMap};
 use crate::types::{Offset, TopicPartition};
 
 /// The entries of the three [`Self::FILES`].
@@ -37,7 +37,7 @@ pub(in crate::manager) enum Limit {
 /// its list may lack one whose entries were written meanwhile.
 #[derive(Debug, Default)]
 pub(super) struct Listed {
-    logs: BTreeMap<TopicPartition, Weak<Log>>,
+    logs: SortedMap<TopicPartition, Weak<Log>>,
     is_closed: bool,
 }
 
@@ -298,7 +298,7 @@ impl Dirs {
         let kept = Checkpoints::FILES.into_iter().zip(&dir.checkpoints.0);
         let mut files: Vec<_> = kept.zip(offsets.0).collect();
         // A file that can wait must not take the last free block.
-        files.sort_by_key(|((name, _), _)| urgency(name) == Urgency::BeforeAppend);
+        files.order_by_key(|((name, _), _)| urgency(name) == Urgency::BeforeAppend);
         let mut outcome = Ok(());
         for ((name, kept), offsets) in files {
             let mut all = kept.clone();

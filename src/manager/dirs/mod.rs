@@ -12,7 +12,6 @@ mod open;
 mod outdated;
 mod store_file;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -35,6 +34,7 @@ use crate::io::{
     read_parsed, remove_file_if_exists,
 };
 use crate::log::{DirHealth, Event, EventKind, Log, LogPlace, Outcome, Shutdown, Urgency};
+use crate::sorted::SortedMap;
 use crate::types::TopicPartition;
 
 pub(crate) use case_folding::check_topic_case;
@@ -56,7 +56,7 @@ const LOCK_FILE: &str = ".lock";
 pub(super) struct Dirs {
     all: Vec<LogDir>,
     /// The cleaner checkpoints that have been read. Held while such a file is read, changed and written.
-    cleaner_offsets: Mutex<BTreeMap<PathBuf, Buffered>>,
+    cleaner_offsets: Mutex<SortedMap<PathBuf, Buffered>>,
     /// Held from the rename of a future log until it is unregistered. A closed one has no lock of its own.
     removing_future: Mutex<()>,
     /// Held while `klog.store` is read, changed and written.

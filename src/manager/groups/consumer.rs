@@ -4,7 +4,6 @@
 //! truncate, move or delete the log at any time. So a commit names the records that this process has seen, and is repeated in
 //! the new directory if a move may have missed it.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +19,7 @@ use crate::io::changes::AsOf;
 use crate::io::{FileSystem, OpenMode, borrowing_reserve, exists};
 use crate::log::{Cursor, Log, SharedTruncations, WriteDurability, group_files};
 use crate::manager::dirs::has_moved;
+use crate::sorted::SortedMap;
 use crate::types::{Offset, TopicPartition};
 
 /// How long a claim waits for the lock. The owner holds it while it corrects the offset, and a killed consumer until it has exited.
@@ -30,7 +30,7 @@ const POLL: Duration = Duration::from_millis(5);
 /// How often a call starts again because the owner has moved or truncated the log meanwhile.
 const ATTEMPTS_MAX: usize = 20;
 
-type Claims = BTreeMap<(TopicPartition, String), Arc<Mutex<Claim>>>;
+type Claims = SortedMap<(TopicPartition, String), Arc<Mutex<Claim>>>;
 
 pub(super) struct Consumer {
     /// Unlike the manager's file system, this one can write.

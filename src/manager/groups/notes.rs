@@ -1,11 +1,10 @@
 //! The [notes](crate::format::group_notes) in one partition of `__consumer_offsets`. The manager stores them without reading their values.
 
-use std::collections::BTreeMap;
-
 use crate::error::Result;
 use crate::format::builder::BatchBuilder;
 use crate::format::group_notes::{HEAD, Note};
 use crate::format::offset_commit::write_note_key;
+use crate::sorted::SortedMap;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 /// A group's position in a log, and its notes.
@@ -13,14 +12,14 @@ use crate::types::{Offset, TimestampMs, TopicPartition};
 pub(crate) struct Noted {
     pub(crate) position: Option<Offset>,
     /// Without the head if the latest commit was not written together with it.
-    pub(crate) notes: BTreeMap<u32, Vec<u8>>,
+    pub(crate) notes: SortedMap<u32, Vec<u8>>,
 }
 
 /// Each note has the offset of its record.
-type OfGroup = BTreeMap<u32, (Offset, Vec<u8>)>;
+type OfGroup = SortedMap<u32, (Offset, Vec<u8>)>;
 
 #[derive(Default)]
-pub(super) struct Notes(BTreeMap<TopicPartition, BTreeMap<String, OfGroup>>);
+pub(super) struct Notes(SortedMap<TopicPartition, SortedMap<String, OfGroup>>);
 
 impl Notes {
     fn of(
@@ -41,7 +40,7 @@ impl Notes {
         partition: &TopicPartition,
         group: &str,
         commit: Option<Offset>,
-    ) -> BTreeMap<u32, Vec<u8>> {
+    ) -> SortedMap<u32, Vec<u8>> {
         let valid = self
             .of(partition, group)
             .filter(|(number, (at, _))| **number != HEAD || commit == Some(*at + -1));

@@ -1,7 +1,7 @@
 //! One partition of `__consumer_offsets`, and the positions that replaying it yields.
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
 
 use super::notes::{self, Notes};
@@ -16,6 +16,7 @@ use crate::format::offset_commit::{self, Commit, Metadata};
 use crate::format::record::{Header, Record};
 use crate::log::{AppendOptions, Blocking, ControlRecords, CursorOptions, Log};
 use crate::manager::topics::BrokerOffsets;
+use crate::sorted::SortedMap;
 use crate::types::{Offset, ProducerId, TopicPartition};
 
 /// Marks the records that klog wrote. Brokers ignore headers in this topic.
@@ -63,7 +64,7 @@ pub(super) enum Change {
 }
 
 /// Entries by partition and group.
-pub(super) type Table = BTreeMap<TopicPartition, BTreeMap<String, Entry>>;
+pub(super) type Table = SortedMap<TopicPartition, SortedMap<String, Entry>>;
 
 #[derive(Default)]
 pub(super) struct Shard {
@@ -174,7 +175,7 @@ impl Shard {
                 self.table
                     .get(partition)
                     .into_iter()
-                    .flat_map(BTreeMap::keys),
+                    .flat_map(SortedMap::keys),
                 (ACTIVE, None),
             );
             let active: Vec<_> = groups

@@ -2,7 +2,6 @@
 //!
 //! The store is locked after the manager's locks and before those of a log.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::DerefMut;
 use std::sync::{Arc, Weak};
@@ -22,19 +21,20 @@ use crate::format::store_file::DEAD_LETTERS;
 use crate::io::FileSystem;
 use crate::log::{Consumers, Log};
 use crate::manager::topics::BrokerOffsets;
+use crate::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 pub(super) struct Store {
     state: Mutex<State>,
     /// Offsets logs that were loaded or created since the state was last locked.
-    arrived: Mutex<BTreeMap<i32, Weak<Log>>>,
+    arrived: Mutex<SortedMap<i32, Weak<Log>>>,
 }
 
 pub(super) struct State {
     broker: Option<BrokerOffsets>,
     /// The offsets partitions that failed to load, and whether klog created them.
-    failed: BTreeMap<i32, (Error, bool)>,
-    shards: BTreeMap<i32, (Weak<Log>, Shard)>,
+    failed: SortedMap<i32, (Error, bool)>,
+    shards: SortedMap<i32, (Weak<Log>, Shard)>,
     /// The partition count that was inferred without metadata.
     inferred: Option<i32>,
     files: Files,
@@ -50,8 +50,8 @@ impl Store {
     pub(super) fn new(fs: &Arc<dyn FileSystem>) -> Self {
         let state = State {
             broker: None,
-            failed: BTreeMap::new(),
-            shards: BTreeMap::new(),
+            failed: SortedMap::new(),
+            shards: SortedMap::new(),
             inferred: None,
             files: Files::new(fs),
         };
@@ -188,7 +188,7 @@ impl State {
         for (log, shard) in self.shards() {
             shard.catch_up(&log)?;
             let number = log.partition().partition;
-            let mut groups = shard.table().values().flat_map(BTreeMap::keys);
+            let mut groups = shard.table().values().flat_map(SortedMap::keys);
             if number >= count || groups.any(|group| partition_for_group(group, count) != number) {
                 return Err(Error::new(
                     ErrorKind::InvalidPartitions,
@@ -349,7 +349,7 @@ impl State {
         {
             return Err(error.clone());
         }
-        let (mut found, mut in_files) = (Vec::new(), BTreeSet::new());
+        let (mut found, mut in_files) = (Vec::new(), SortedSet::new());
         for (log, group) in files {
             if let Some((position, slot)) = self.file_position(log, group)? {
                 in_files.insert((log.partition(), group));
@@ -398,7 +398,7 @@ impl State {
                 }
             }
         }
-        found.sort_by(|a, b| (&a.group, &a.partition).cmp(&(&b.group, &b.partition)));
+        found.order_by(|a, b| (&a.group, &a.partition).cmp(&(&b.group, &b.partition)));
         Ok(found)
     }
 

@@ -1,13 +1,13 @@
 //! What the planner knows about the logs, and how it explains a refusal.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::format::names::QUARANTINE_DIR;
 use crate::log::Slack;
 use crate::manager::cleaning::Availability;
 use crate::manager::queues::Sparse;
+use crate::sorted::{OrderBy, SortedMap};
 use crate::types::{Offset, TopicPartition};
 
 #[derive(Debug)]
@@ -189,7 +189,7 @@ impl State {
 
     /// Names the largest holders of the `taken` bytes, each with its remedy.
     pub(super) fn explain(&self, taken: u64, more: &str) -> String {
-        let mut topics = BTreeMap::new();
+        let mut topics = SortedMap::new();
         for log in &self.logs {
             let (bytes, largest) = topics.entry(&log.partition.topic).or_insert((0, log));
             *bytes += log.bytes();
@@ -203,7 +203,7 @@ impl State {
             .map(|(bytes, log)| (bytes, Some(log)))
             .chain([(rest, None)])
             .collect();
-        holders.sort_by_key(|(bytes, _)| Reverse(*bytes));
+        holders.order_by_key(|(bytes, _)| Reverse(*bytes));
         let named = holders
             .iter()
             .take(2)

@@ -20,6 +20,7 @@ use super::unattended::{Unattended, Upkeep};
 use crate::config::LogConfig;
 use crate::error::Result;
 use crate::log::{Deleted, Log, Urgency};
+use crate::sorted::OrderBy;
 use crate::types::{Offset, TopicPartition};
 
 /// Whether a retention pass changes the logs.
@@ -143,7 +144,7 @@ impl Retention {
             let outcome = self.finish(log, &config, Ok(true), &checkpointed);
             outcomes.push((index, log, outcome));
         }
-        outcomes.sort_by_key(|(index, ..)| *index);
+        outcomes.order_by_key(|(index, ..)| *index);
         let without_index = |(_, log, outcome)| (log, outcome);
         outcomes.into_iter().map(without_index).collect()
     }

@@ -13,6 +13,7 @@ use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::uuid::Uuid;
 use crate::format::{meta_properties, partition_metadata};
 use crate::io::{FileSystem, exists, read_file};
+use crate::sorted::OrderBy;
 use crate::types::TopicPartition;
 
 /// What a broker's metadata says about `__consumer_offsets`.
@@ -133,7 +134,7 @@ impl BrokerView {
             let hosted = metadata.hosted.get(id).into_iter().flatten();
             found.extend(hosted.map(|index| TopicPartition::new(topic.as_str(), *index)));
         }
-        found.sort();
+        found.order();
         found
     }
 

@@ -5,7 +5,6 @@ mod metadata_log;
 mod reconfigure;
 mod stored;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -23,6 +22,7 @@ use crate::config::{LogConfig, Provenance, Resolved, Suspension, TopicOverrides}
 use crate::error::Result;
 use crate::format::uuid::Uuid;
 use crate::log::{Event, EventKind, FindingKind, Log};
+use crate::sorted::SortedSet;
 use crate::types::TopicPartition;
 
 pub(super) use broker::BrokerOffsets;
@@ -44,7 +44,7 @@ pub(super) struct Topics {
     /// Locked after the current logs, and before the locks of a log.
     stored: Mutex<StoredTopics>,
     /// The configuration warnings that were published, as topic and text.
-    warned: Mutex<BTreeSet<(String, String)>>,
+    warned: Mutex<SortedSet<(String, String)>>,
     context: Arc<Context>,
     registry: Arc<Registry>,
     dirs: Arc<Dirs>,

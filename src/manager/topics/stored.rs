@@ -3,7 +3,7 @@
 //! Each partition holds a full copy, so the configuration moves, is copied and is deleted with the logs. A crash can
 //! interrupt a change between two partitions: the highest revision wins, and the other files are then rewritten.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -17,6 +17,7 @@ use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::uuid::Uuid;
 use crate::io::FileSystem;
 use crate::log::PropertiesFile;
+use crate::sorted::SortedMap;
 use crate::types::TopicPartition;
 
 /// The random id of the log in `partition_dir`, or `None` if klog did not create the log.
@@ -43,7 +44,7 @@ pub(super) struct Topic {
     stored: Option<StoredTopic>,
     /// Whether partitions hold different settings, and nothing says which are newer.
     has_conflict: bool,
-    members: BTreeMap<i32, Member>,
+    members: SortedMap<i32, Member>,
     /// The last configuration resolved, which partitions share.
     shared: Option<Arc<LogConfig>>,
 }

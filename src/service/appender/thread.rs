@@ -1,7 +1,6 @@
 //! A thread that appends what appenders hold when nobody waits for it. One does for all appenders of a manager: with callers
 //! that wait it has nothing to do, since those append themselves.
 
-use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -12,6 +11,7 @@ use parking_lot::Mutex;
 use super::Core;
 use crate::error::Result;
 use crate::io::{Bell, Deadline, thread};
+use crate::sorted::SortedMap;
 
 /// The thread. It ends when this is stopped or dropped; what is not appended by then waits for who waits for it.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Calls {
     count: u64,
-    waiting: BTreeMap<(Deadline, u64), Weak<Core>>,
+    waiting: SortedMap<(Deadline, u64), Weak<Core>>,
 }
 
 impl AppenderThread {
@@ -114,14 +114,13 @@ impl Shared {
     fn take_due(&self) -> (Vec<(Deadline, Weak<Core>)>, Deadline) {
         let mut calls = self.calls.lock();
         let mut due = Vec::new();
-        loop {
-            match calls.waiting.first_entry() {
-                Some(first) if first.key().0.has_passed() => {
-                    due.push((first.key().0, first.remove()));
-                }
-                Some(first) => return (due, first.key().0),
-                None => return (due, Deadline::NEVER),
+        while let Some((&(deadline, _), core)) = calls.waiting.first_key_value() {
+            if !deadline.has_passed() {
+                return (due, deadline);
             }
+            due.push((deadline, core.clone()));
+            calls.waiting.pop_first();
         }
+        (due, Deadline::NEVER)
     }
 }

@@ -3,13 +3,14 @@
 //! A disk failure can lose answers that were not synced yet. The next owner would leave their records with the worker for as long
 //! as that lives, so the worker tells each new owner which records it still holds. That is unnecessary with a time limit.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use crate::format::group_notes::MemberId;
 use crate::io::Stopwatch;
+use crate::sorted::SortedMap;
 use crate::store::{Delivery, Retries, Token};
 use crate::types::Offset;
 
@@ -50,7 +51,7 @@ impl Drop for Answering<'_> {
 #[derive(Debug)]
 struct State {
     /// By log index and offset.
-    records: BTreeMap<(u32, Offset), Held>,
+    records: SortedMap<(u32, Offset), Held>,
     /// Unanswered attempts whose record the worker has received again, oldest first. Their handlers may still be running.
     superseded: VecDeque<((u32, Offset), Held)>,
     /// The link whose owner knows them, as [`Node::links`](crate::store::node::Node::links) counts.
@@ -60,7 +61,7 @@ struct State {
 impl Holdings {
     pub(super) fn new(link: u64, policy: &Retries) -> Self {
         let state = State {
-            records: BTreeMap::new(),
+            records: SortedMap::new(),
             superseded: VecDeque::new(),
             told: Some(link),
         };

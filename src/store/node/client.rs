@@ -3,7 +3,6 @@
 //! One waiting call at a time reads the replies, so a single caller needs no other thread. Between calls a thread of the link reads,
 //! but only while a wake-up is expected. Otherwise it just watches for the end of the connection, and no reply wakes it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
@@ -17,6 +16,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::socket::{EagerPoll, Interest, Socket, poll};
 use crate::io::{Bell, Deadline, EventFd, Holder, thread};
+use crate::sorted::{SortedMap, SortedSet};
 use crate::store::owner::{Host, Peer};
 use crate::store::protocol::wire::{Wire, decode, first_number, frame};
 use crate::store::protocol::{
@@ -40,7 +40,7 @@ pub(super) struct Client {
 
 struct Calls {
     last_number: u64,
-    waiting: BTreeMap<u64, Waiting>,
+    waiting: SortedMap<u64, Waiting>,
     /// Whether it takes no more calls.
     has_ended: bool,
     /// Whether the end of the connection was read.
@@ -48,7 +48,7 @@ struct Calls {
     /// `None` while a thread reads.
     receiver: Option<Receiver>,
     /// The topics, and the space, for which the owner has promised a wake-up.
-    awaited: BTreeSet<String>,
+    awaited: SortedSet<String>,
     /// Until when other frames may arrive between calls: a transaction's turn, or the reply to an abandoned call.
     listens_until: Deadline,
     is_listener_reading: bool,
@@ -157,7 +157,7 @@ impl Client {
             writing: Mutex::default(),
             calls: Mutex::new(Calls {
                 last_number: 0,
-                waiting: BTreeMap::new(),
+                waiting: SortedMap::new(),
                 has_ended: false,
                 is_drained: false,
                 receiver: Some(Receiver {
@@ -165,7 +165,7 @@ impl Client {
                     chunk,
                     eager: EagerPoll::default(),
                 }),
-                awaited: BTreeSet::new(),
+                awaited: SortedSet::new(),
                 listens_until: Deadline::AT_ONCE,
                 is_listener_reading: false,
             }),

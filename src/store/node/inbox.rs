@@ -1,6 +1,6 @@
 //! What reaches a handle unasked: wake-ups for its waiting calls, and warnings.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io::Write;
 use std::os::fd::RawFd;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Bell, Deadline, EventFd, Heard};
 use crate::log::escape;
 use crate::service::{Ending, Look, Patience, Sleepers, WaitLine, wait_for};
+use crate::sorted::SortedMap;
 use crate::store::StoreOptions;
 use crate::store::owner::Peer;
 use crate::store::protocol::{REPLACED, SKIPPED, SPACE, TURN, WARNING, key_wait_of, turn_channel};
@@ -41,7 +42,7 @@ pub(in crate::store) struct Inbox {
     on_warning: Option<fn(&str)>,
     /// Counts all wake-ups, so that a call notices one that came during its attempt.
     wakes: Bell,
-    channels: Mutex<BTreeMap<String, Arc<Channel>>>,
+    channels: Mutex<SortedMap<String, Arc<Channel>>>,
     pub(super) key_waits: OpenWaits,
     events: Option<Events>,
     stalled_at: Mutex<Option<Deadline>>,

@@ -3,7 +3,6 @@
 //! The owner keeps a wait until a record wakes it, or the connection ends. If a wait ends in another way, the handle's thread reports
 //! that, so that a timeout or a cancellation never waits for the owner.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 
@@ -14,6 +13,7 @@ use super::link::{Limit, Outcome};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Bell;
 use crate::service::{Look, Patience, Sleepers, wait_for};
+use crate::sorted::SortedMap;
 use crate::store::Delivery;
 use crate::store::protocol::{Call, KeyWait, Reply, Request, View, unexpected_reply};
 use crate::types::Offset;
@@ -27,9 +27,9 @@ pub(super) struct OpenWaits(Mutex<State>);
 #[derive(Default)]
 struct State {
     last_number: u64,
-    open: BTreeMap<u64, Arc<Wait>>,
+    open: SortedMap<u64, Arc<Wait>>,
     /// The numbers of the waits that have an id.
-    by_id: BTreeMap<u64, u64>,
+    by_id: SortedMap<u64, u64>,
     /// The numbers of the ended waits that the owner may still have.
     ended: Vec<u64>,
 }

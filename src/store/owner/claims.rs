@@ -4,15 +4,14 @@
 //! So a timer cannot fire and be cancelled at once, for example. One lock for all would do that too, but writes of different names could
 //! not share a sync.
 
-use std::collections::BTreeSet;
-
 use parking_lot::Mutex;
 
 use crate::io::{Bell, Deadline};
+use crate::sorted::SortedSet;
 
 #[derive(Default)]
 pub(crate) struct Claims<H> {
-    taken: Mutex<BTreeSet<H>>,
+    taken: Mutex<SortedSet<H>>,
     /// Rings when a claim ends.
     released: Bell,
 }
@@ -20,7 +19,7 @@ pub(crate) struct Claims<H> {
 /// While it exists, nobody else has these names.
 pub(crate) struct Claim<'a, H: Ord> {
     claims: &'a Claims<H>,
-    hashes: BTreeSet<H>,
+    hashes: SortedSet<H>,
 }
 
 impl<H: Ord + Copy> Claims<H> {
@@ -30,12 +29,12 @@ impl<H: Ord + Copy> Claims<H> {
     }
 
     /// Claims all these names once they are free. The caller holds none while it waits, so two writes cannot wait for each other.
-    pub(crate) fn all(&self, hashes: BTreeSet<H>) -> Claim<'_, H> {
+    pub(crate) fn all(&self, hashes: SortedSet<H>) -> Claim<'_, H> {
         loop {
             let heard = self.released.listen();
             let mut taken = self.taken.lock();
-            if taken.is_disjoint(&hashes) {
-                taken.extend(&hashes);
+            if !hashes.iter().any(|hash| taken.contains(hash)) {
+                taken.extend(hashes.iter().copied());
                 return Claim {
                     claims: self,
                     hashes,

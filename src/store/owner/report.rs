@@ -3,7 +3,6 @@
 //! A group either reads in order and has only committed offsets, or has workers and a state for each unfinished record, a *job*.
 //! Workers read from *sources*: the topic's partitions, and the group's dead-letter queue, whose records are *letters*.
 
-use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,6 +13,7 @@ use crate::format::timer;
 use crate::log::Log;
 use crate::manager::{GroupOffset, read_stored_limit};
 use crate::service::metrics::escaped;
+use crate::sorted::{OrderBy, SortedSet};
 use crate::store::owner::context::Context;
 use crate::store::owner::fullness::Fullness;
 use crate::store::owner::groups::{Group, GroupHandle, Groups, Mode};
@@ -121,7 +121,7 @@ impl Reports {
                 error: Some(error.to_string()),
                 ..TopicStatus::default()
             });
-            topics.sort_by(|a, b| a.name.cmp(&b.name));
+            topics.order_by(|a, b| a.name.cmp(&b.name));
             Vec::new()
         });
         let timer_bytes: u64 = timers.iter().map(|log| log.size_bytes()).sum();
@@ -176,7 +176,7 @@ impl Reports {
             .map_err(Clone::clone)?
             .iter()
             .filter(|at| *at.partition.topic == *topic.name());
-        let names: BTreeSet<_> = committed
+        let names: SortedSet<_> = committed
             .map(|at| &at.group)
             .chain(&config.retention_groups)
             .collect();
@@ -235,7 +235,12 @@ impl Reports {
     }
 
     /// Adds the jobs in the partitions, and the dead letters that were put back.
-    fn add_jobs(&self, described: &mut Described, queue: &WorkQueue, members: &BTreeSet<MemberId>) {
+    fn add_jobs(
+        &self,
+        described: &mut Described,
+        queue: &WorkQueue,
+        members: &SortedSet<MemberId>,
+    ) {
         let status = &mut described.status;
         for source in queue.jobs().sources() {
             let log = queue.log(source);

@@ -3,13 +3,13 @@
 //! The guarantee is that a job of the key starts after the write. Storing the send always keeps it, so each doubt and each failure
 //! to find out counts as "not absorbed". Only the key's latest record is considered, because the jobs of a key start in order.
 
-use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::WriteDurability;
+use crate::sorted::SortedSet;
 use crate::store::Message;
 use crate::store::owner::claims::{Claim, Claims};
 use crate::store::owner::groups::Groups;
@@ -42,7 +42,7 @@ pub(crate) struct Absorber {
 /// It must be kept until the write has ended.
 pub(crate) struct Decision<'a> {
     /// The indexes of the records to omit.
-    pub(crate) absorbed: BTreeSet<usize>,
+    pub(crate) absorbed: SortedSet<usize>,
     /// The stored jobs that absorb them. A record of the same write can absorb one too.
     pub(crate) absorbers: Vec<Absorber>,
     _pins: Vec<Pin<'a>>,
@@ -91,8 +91,8 @@ impl Uniques {
         durability: WriteDurability,
         stores_data: bool,
     ) -> Decision<'a> {
-        let mut absorbed = BTreeSet::new();
-        let mut sent = BTreeSet::new();
+        let mut absorbed = SortedSet::new();
+        let mut sent = SortedSet::new();
         let mut undecided = Vec::new();
         for (index, one) in records.iter().enumerate() {
             let Some(key) = one.record.key.as_deref() else {

@@ -1,6 +1,5 @@
 //! `klog config`: prints and changes the configuration of topics.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
@@ -14,6 +13,7 @@ use klog::log::Finding;
 use klog::manager::Manager;
 use klog::store::{Setting, TopicOptions, admin};
 use klog::types::TopicPartition;
+use klog::unstable::SortedMap;
 use klog::{Patience, Store, TopicKind};
 use serde_json::{Value, json};
 
@@ -80,7 +80,7 @@ impl Verb for TopicConfigArgs {
     }
 }
 
-type Described = BTreeMap<String, TopicConfig>;
+type Described = SortedMap<String, TopicConfig>;
 
 struct TopicConfig {
     entries: Vec<ConfigEntry>,

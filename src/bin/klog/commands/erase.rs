@@ -12,7 +12,7 @@ use klog::io::{FileSystem, RealFs};
 use klog::log::{AppendOptions, Log};
 use klog::manager::{Manager, Pass};
 use klog::store::admin;
-use klog::unstable::{home_topic, is_dead_letter_queue};
+use klog::unstable::{OrderBy, SortedSet, home_topic, is_dead_letter_queue};
 use klog::{Erased, TopicPartition};
 
 use crate::options::args::TopicArgs;
@@ -148,7 +148,7 @@ impl EraseArgs {
 fn named_logs(args: &EraseArgs) -> Result<(Vec<TopicPartition>, bool)> {
     let dirs = args.log.dir.dirs();
     let (all, deleted) = (select::partitions(&dirs)?, deleted_logs(&dirs));
-    let (mut logs, mut has_deleted) = (std::collections::BTreeSet::new(), false);
+    let (mut logs, mut has_deleted) = (SortedSet::new(), false);
     for name in args.names() {
         name.check_changeable()?;
         let is_deleted = deleted.iter().any(|(log, path)| {
@@ -187,7 +187,7 @@ fn with_copies(dirs: &[PathBuf], named: &[TopicPartition]) -> Result<Vec<TopicPa
                         .any(|named| *named.topic == *home_topic(&log.topic))
         };
         logs.extend(select::partitions(dirs)?.into_iter().filter(is_copy));
-        logs.sort();
+        logs.order();
         logs.dedup();
     }
     Ok(logs)
@@ -340,8 +340,7 @@ fn copies(run: &Invocation<'_>, logs: &[Arc<Log>]) -> Vec<PathBuf> {
             )
         })
     };
-    let names: std::collections::BTreeSet<_> =
-        logs.iter().map(|log| log.partition().to_string()).collect();
+    let names: SortedSet<_> = logs.iter().map(|log| log.partition().to_string()).collect();
     let mut found: Vec<_> = logs
         .iter()
         .map(|log| log.dir().join("klog-quarantine"))
@@ -379,6 +378,6 @@ fn copies(run: &Invocation<'_>, logs: &[Arc<Log>]) -> Vec<PathBuf> {
         );
     }
     found.retain(|path| select::exists(path));
-    found.sort();
+    found.order();
     found
 }

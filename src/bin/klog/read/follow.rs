@@ -9,6 +9,7 @@ use klog::inspect::Selection;
 use klog::io::Stopwatch;
 use klog::log::Log;
 use klog::manager::Manager;
+use klog::unstable::OrderBy;
 
 use crate::output::tell;
 use crate::output::warnings::{Topics, Warnings};
@@ -138,7 +139,7 @@ impl<'a> Followed<'a> {
             group => group?,
         };
         known.extend(selection.only);
-        known.sort();
+        known.order();
         let logs = group.logs.clone();
         self.groups.push(group);
         Ok(logs)

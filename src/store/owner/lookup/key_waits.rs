@@ -2,7 +2,6 @@
 //!
 //! Writers wake the waits for their keys. This file wakes all waits of a topic when the topic itself changes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -10,6 +9,7 @@ use parking_lot::Mutex;
 use super::latest;
 use super::visibility::Caller;
 use crate::error::{Error, ErrorKind, Result};
+use crate::sorted::SortedMap;
 use crate::store::owner::read::MaxAge;
 use crate::store::owner::sessions::Session;
 use crate::store::owner::topics::{Catalog, Topic};
@@ -21,7 +21,7 @@ pub(crate) struct KeyWaits {
     catalog: Arc<Catalog>,
     /// The topics that have had waits, by name. The catalog drops a deleted topic, whose waits must still be woken.
     /// This lock precedes the catalog's.
-    watched: Mutex<BTreeMap<String, Watched>>,
+    watched: Mutex<SortedMap<String, Watched>>,
 }
 
 /// A topic, with the settings on which the result of a get depends.

@@ -10,6 +10,7 @@ use crate::error::Result;
 use crate::format::group_notes::{HEAD, Head, Phase, read_jobs};
 use crate::log::Log;
 use crate::manager::Manager;
+use crate::sorted::OrderBy;
 use crate::store::owner::queue::SourceState;
 use crate::store::owner::topics::dead_letter_origin;
 use crate::store::owner::views::identity;
@@ -38,7 +39,7 @@ impl Requeued {
         read_jobs(committed, &noted.notes, |_, job| {
             except.extend((job.phase == Phase::Letter).then_some(job.offset));
         });
-        except.sort_unstable();
+        except.order();
         // The head note has the end of the requeued letters, and how far the group has read.
         let head = noted.notes.get(&HEAD).and_then(|head| Head::parse(head));
         let below = head.map_or(committed, |head| {

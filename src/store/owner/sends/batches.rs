@@ -3,13 +3,13 @@
 //! A batch is limited by the topic's `max.message.bytes`. In a *table*, which keeps the latest value of each key, batches are far
 //! smaller, because a get must read and verify the whole batch of its record.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::builder::BatchBuilder;
 use crate::log::{Log, WriteDurability};
+use crate::sorted::SortedSet;
 use crate::store::Message;
 use crate::store::owner::receipts::PlannedSend;
 use crate::store::owner::topics::{TABLE_BATCH_BYTES, Topic};
@@ -149,7 +149,7 @@ impl<'w> Target<'w> {
     }
 
     /// Drops the records with these indexes in the write.
-    pub(crate) fn omit(&mut self, indexes: &BTreeSet<usize>) {
+    pub(crate) fn omit(&mut self, indexes: &SortedSet<usize>) {
         for chunk in &mut self.chunks {
             let omitted = (chunk.records).extract_if(.., |(index, _)| indexes.contains(index));
             chunk.bytes -= omitted.map(|(_, record)| record.bytes()).sum::<usize>();
@@ -177,7 +177,7 @@ impl<'w> Target<'w> {
 
     /// How many logs it appends to.
     pub(super) fn log_count(&self) -> u64 {
-        let logs: BTreeSet<_> = self.chunks.iter().map(|chunk| chunk.log_index).collect();
+        let logs: SortedSet<_> = self.chunks.iter().map(|chunk| chunk.log_index).collect();
         logs.len() as u64
     }
 }

@@ -7,7 +7,6 @@
 mod isolation;
 mod session;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -17,6 +16,7 @@ use parking_lot::Mutex;
 use crate::format::group_notes::MemberId;
 use crate::format::store_file::{is_session_lock, session_lock};
 use crate::io::{FileSystem, Holder};
+use crate::sorted::SortedMap;
 use crate::store::owner::context::Host;
 use crate::store::protocol::Hello;
 
@@ -39,7 +39,7 @@ pub(crate) enum Liveness {
 pub(crate) struct Sessions {
     dir: PathBuf,
     fs: Arc<dyn FileSystem>,
-    attached: Mutex<BTreeMap<u64, Arc<Session>>>,
+    attached: Mutex<SortedMap<u64, Arc<Session>>>,
     version: AtomicU64,
     /// The version as of the last search for the files of dead clients.
     swept_version: AtomicU64,

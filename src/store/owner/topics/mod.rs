@@ -13,7 +13,6 @@ mod pins;
 mod quota;
 mod topic;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::{ReentrantMutex, RwLock};
@@ -22,6 +21,7 @@ use crate::config::{Declared, TopicKind, TopicOverrides};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::check_topic;
 use crate::log::Log;
+use crate::sorted::{SortedMap, SortedSet};
 use crate::store::owner::context::Context;
 use crate::store::protocol::Reader;
 
@@ -39,7 +39,7 @@ pub(crate) const TABLE_BATCH_BYTES: usize = 1024;
 
 pub(crate) struct Catalog {
     context: Arc<Context>,
-    loaded: RwLock<BTreeMap<String, Arc<Topic>>>,
+    loaded: RwLock<SortedMap<String, Arc<Topic>>>,
     /// Held while a topic is loaded, created, configured or deleted.
     changing: ReentrantMutex<()>,
     /// How many bytes of a topic may be missing from its key index before an index file is written.
@@ -77,7 +77,7 @@ impl Catalog {
     }
 
     /// The application's topics, including those that failed to load.
-    pub(crate) fn names(&self) -> BTreeSet<String> {
+    pub(crate) fn names(&self) -> SortedSet<String> {
         let manager = self.context.manager();
         let failed = manager
             .failed_logs()

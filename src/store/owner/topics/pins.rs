@@ -3,13 +3,13 @@
 //! A writer *pins* a job before it asks the groups about it, and a consumer looks for pins under its group's lock. So either the writer
 //! finds that the job has started, or the consumer finds the pin.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use parking_lot::Mutex;
 
 use super::Topic;
+use crate::sorted::SortedMap;
 use crate::types::Offset;
 
 /// A consumer that was held back may never return for its job. Beyond this many entries, those without a pin are forgotten.
@@ -23,7 +23,7 @@ pub(crate) struct Pins {
     /// The number of entries. A consumer of a topic without any reads nothing else.
     count: AtomicUsize,
     /// A leaf lock.
-    jobs: Mutex<BTreeMap<JobId, Entry>>,
+    jobs: Mutex<SortedMap<JobId, Entry>>,
 }
 
 #[derive(Default)]
@@ -40,7 +40,7 @@ pub(crate) struct Pin<'a> {
 }
 
 impl Pins {
-    fn change<T>(&self, change: impl FnOnce(&mut BTreeMap<JobId, Entry>) -> T) -> T {
+    fn change<T>(&self, change: impl FnOnce(&mut SortedMap<JobId, Entry>) -> T) -> T {
         let mut jobs = self.jobs.lock();
         let result = change(&mut jobs);
         self.count.store(jobs.len(), SeqCst);
@@ -57,9 +57,9 @@ impl Pins {
             return None;
         }
         let mut jobs = self.jobs.lock();
-        let mut within = jobs.range_mut((log_index, offsets.start)..(log_index, offsets.end));
-        let (&(_, offset), entry) = within.find(|(_, entry)| entry.pins > 0)?;
-        entry.is_wanted = true;
+        let mut within = jobs.range((log_index, offsets.start)..(log_index, offsets.end));
+        let (&(_, offset), _) = within.find(|(_, entry)| entry.pins > 0)?;
+        jobs.get_mut(&(log_index, offset))?.is_wanted = true;
         Some(offset)
     }
 

@@ -2,12 +2,13 @@
 //!
 //! A call enlists before it looks for its record, and a writer wakes after its records are visible. So one always sees the other.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst, fence};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
+use crate::sorted::{SortedMap, SortedSet};
 use crate::store::owner::sessions::Session;
 use crate::store::protocol::key_channel;
 
@@ -24,8 +25,8 @@ pub(crate) struct KeyWaiters {
 /// Both maps have the same waits.
 #[derive(Default)]
 struct Waits {
-    by_id: BTreeMap<WaitId, Waiter>,
-    by_key: HashMap<Arc<[u8]>, BTreeSet<WaitId>>,
+    by_id: SortedMap<WaitId, Waiter>,
+    by_key: HashMap<Arc<[u8]>, SortedSet<WaitId>>,
 }
 
 struct Waiter {

@@ -8,7 +8,6 @@
 mod key_waiters;
 mod signal;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
@@ -17,6 +16,7 @@ use parking_lot::Mutex;
 
 use crate::io::{Bell, Deadline, changes};
 use crate::log::Log;
+use crate::sorted::SortedMap;
 use crate::store::owner::context::Context;
 use crate::store::owner::sessions::Session;
 use crate::store::protocol::SPACE;
@@ -52,7 +52,7 @@ pub(crate) struct Upkeep {
 struct Due {
     /// When all the `unsynced` logs are synced together.
     sync: Option<Deadline>,
-    unsynced: BTreeMap<TopicPartition, Unsynced>,
+    unsynced: SortedMap<TopicPartition, Unsynced>,
     /// At most one for each signal: the earliest.
     wakes: Vec<Wake>,
 }
@@ -159,7 +159,7 @@ impl Upkeep {
         let wakes: Vec<_> = due.wakes.extract_if(.., |wake| is_due(&wake.at)).collect();
         let unsynced = match due.sync.take_if(|at| is_due(at)) {
             Some(_) => std::mem::take(&mut due.unsynced),
-            None => BTreeMap::new(),
+            None => SortedMap::new(),
         };
         drop(due);
         for Wake { signal, .. } in wakes {

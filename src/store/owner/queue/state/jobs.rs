@@ -12,7 +12,6 @@
 //! tracks what must be written to the *notes*, the values stored beside the committed offset. The key order, the deadlines, the selection
 //! and the dead jobs are indexes over the sources. So a job changes only in [`Jobs::set`], which updates the indexes.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +23,7 @@ use super::source::{SourceState, is_dead};
 use crate::format::group_notes::{
     Countdown, Extras, Job, MemberId, Phase, ProcessId, ProvisionalStart,
 };
+use crate::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::store::owner::clock::Now;
 use crate::store::owner::queue::{JobId, Source, TokenState};
 use crate::store::{Nack, Retries, Token};
@@ -60,11 +60,11 @@ pub(crate) struct Jobs {
     deadlines: Deadlines,
     selection: Selection,
     /// The jobs in [`Phase::Failed`], with their last errors.
-    failed: BTreeMap<JobId, Arc<str>>,
+    failed: SortedMap<JobId, Arc<str>>,
     /// How many jobs are in [`Phase::Letter`].
     letters: usize,
     /// The jobs whose process has died once.
-    died: BTreeSet<JobId>,
+    died: SortedSet<JobId>,
     /// The failures that [`Self::take_failures`] has not returned yet.
     unreported: Vec<Failure>,
     /// The text of the latest error. Consecutive equal errors share it, even if their source has no space to keep it.
@@ -97,7 +97,7 @@ impl Jobs {
         // The order within a key is not stored, and offsets do not determine it: a requeued job may have started before an earlier one. So
         // a running job comes first, then the jobs that have had an attempt, and then the others.
         let mut slots = jobs.slots();
-        slots.sort_by_key(
+        slots.order_by_key(
             |slot| match jobs.at(*slot).map(|job| (job.phase, job.attempts)) {
                 Some((Phase::Held { .. }, _)) => 0,
                 Some((Phase::Waiting, 0)) => 2,
@@ -183,7 +183,7 @@ impl Jobs {
     }
 
     /// The dead jobs that are not in the dead-letter queue yet, with their last errors.
-    pub(in crate::store::owner::queue) fn failed(&self) -> &BTreeMap<JobId, Arc<str>> {
+    pub(in crate::store::owner::queue) fn failed(&self) -> &SortedMap<JobId, Arc<str>> {
         &self.failed
     }
 
@@ -390,7 +390,7 @@ impl Jobs {
     }
 
     /// Takes back the jobs that a member holds apart from `kept`, without counting their attempts. Returns whether there were any.
-    pub(crate) fn release_except(&mut self, member: MemberId, kept: &BTreeSet<JobId>) -> bool {
+    pub(crate) fn release_except(&mut self, member: MemberId, kept: &SortedSet<JobId>) -> bool {
         let mut released = self.selection.held_by(member);
         released.retain(|id| !kept.contains(id));
         for id in &released {
