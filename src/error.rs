@@ -317,6 +317,9 @@ pub struct RecordFlaws {
 impl Error {
     /// An error of this kind. The message says what was expected, what was found, and what to do.
     #[must_use]
+    // Hundreds of failure paths call this. Inlined, each would hold a copy.
+    #[cold]
+    #[inline(never)]
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self(Box::new(Context {
             kind,
@@ -467,6 +470,7 @@ impl Error {
 
     /// Puts "where: " in front of the message.
     #[must_use]
+    #[inline(never)]
     pub fn context(mut self, what: impl fmt::Display) -> Self {
         self.0.message = format!("{what}: {}", self.0.message);
         self

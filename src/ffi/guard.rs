@@ -57,16 +57,33 @@ pub(crate) fn guard(
     err: *mut klog_error,
     body: impl FnOnce(&Call) -> Result<()>,
 ) -> klog_status {
-    if let Err(status) = error::check(err) {
+    if let Err(status) = enter(err) {
         return status;
     }
-    install_hook();
     let call = Call::default();
-    DEPTH.set(DEPTH.get() + 1);
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         panic_if_told(name);
         body(&call)
     }));
+    leave(name, err, call, outcome)
+}
+
+/// This and [`leave`] are not generic, so that all exported functions share one copy.
+#[inline(never)]
+fn enter(err: *mut klog_error) -> std::result::Result<(), klog_status> {
+    error::check(err)?;
+    install_hook();
+    DEPTH.set(DEPTH.get() + 1);
+    Ok(())
+}
+
+#[inline(never)]
+fn leave(
+    name: &str,
+    err: *mut klog_error,
+    call: Call,
+    outcome: std::thread::Result<Result<()>>,
+) -> klog_status {
     DEPTH.set(DEPTH.get() - 1);
     match outcome {
         Ok(Ok(())) => KLOG_OK,
@@ -79,7 +96,7 @@ pub(crate) fn guard(
             if !payload.is::<&'static str>() && !payload.is::<String>() {
                 std::mem::forget(payload);
             }
-            if let Some(poison) = &*call.poison.borrow() {
+            if let Some(poison) = call.poison.into_inner() {
                 poison.store(true, Ordering::SeqCst);
             }
             let text = LAST_PANIC
