@@ -2,8 +2,10 @@
 //! every file says what it is for (design.md).
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
+use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 /// The layers, the highest first. Those in one row do not see each other.
 const LAYERS: [&[&str]; 16] = [
@@ -55,8 +57,11 @@ impl Source {
 
     /// The code before the unit tests at the file's end.
     pub(crate) fn product_code(&self) -> impl Iterator<Item = (usize, &str)> {
-        self.code()
-            .take_while(|(_, line)| !line.starts_with("#[cfg(test)]"))
+        let mut pairs = self.code().zip(self.code().skip(1));
+        let tests = pairs.position(|((_, line), (_, next))| {
+            line == "#[cfg(test)]" && next.contains("mod ") && next.ends_with('{')
+        });
+        self.code().take(tests.unwrap_or(usize::MAX))
     }
 
     pub(crate) fn at(&self, line: usize) -> String {
@@ -64,8 +69,12 @@ impl Source {
     }
 }
 
+fn source_root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
+}
+
 pub(crate) fn sources() -> Vec<Source> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let root = source_root();
     let mut found = Vec::new();
     let mut todo = vec![root.clone()];
     while let Some(dir) = todo.pop() {
@@ -103,60 +112,153 @@ fn rank(layer: &str) -> Option<usize> {
     LAYERS.iter().position(|row| row.contains(&layer))
 }
 
-/// Where each name of a layer after `crate::` or `klog::` stands in a line.
-fn imports(line: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    for root in ["crate::", "klog::"] {
-        for (at, _) in line.match_indices(root) {
-            let rest = &line[at + root.len()..];
-            match rest.strip_prefix('{').map(|group| group.split_once('}')) {
-                None => found.push(name(rest)),
-                Some(Some((group, _))) => {
-                    found.extend(group.split(',').map(|part| name(part.trim())));
-                }
-                Some(None) => unreachable!("one layer a line, please: {line}"),
-            }
-        }
-    }
-    found
-}
-
 fn name(text: &str) -> String {
     text.chars()
         .take_while(|c| c.is_ascii_alphanumeric() || *c == '_')
         .collect()
 }
 
-#[test]
-fn imports_point_downwards_only() {
-    let mut wrong = Vec::new();
-    let mut count = 0;
-    for source in sources() {
-        let own = rank(&source.layer).unwrap_or_else(|| {
-            unreachable!(
-                "{} is in no layer: say in LAYERS where it belongs",
-                source.layer
-            )
-        });
-        for (number, line) in source.code() {
-            if source.path.ends_with("inspect/released.rs") && line.starts_with("pub use ") {
-                continue;
-            }
-            for target in imports(line) {
-                let Some(other) = rank(&target) else { continue };
-                count += 1;
-                if target != source.layer && other <= own {
-                    wrong.push(format!(
-                        "{}: {} sees {target}",
-                        source.at(number),
-                        source.layer
-                    ));
+/// The paths in the group that `text` starts with, or else `text` itself. `{a::{b, c}, d}` has two.
+fn branches(text: &str) -> Vec<&str> {
+    if !text.starts_with('{') {
+        return vec![text];
+    }
+    let (mut found, mut start, mut depth) = (Vec::new(), 1, 0);
+    for (at, letter) in text.char_indices() {
+        if depth == 1 && matches!(letter, ',' | '}') {
+            found.push(text[start..at].trim());
+            start = at + 1;
+        }
+        match letter {
+            '{' => depth += 1,
+            '}' if depth == 1 => break,
+            '}' => depth -= 1,
+            _ => {}
+        }
+    }
+    found.retain(|branch| !branch.is_empty());
+    found
+}
+
+/// The layer of each name in the crate's root. `Manager` is exported there, and belongs to `manager`.
+fn layers_by_root_name() -> HashMap<String, String> {
+    let mut layers = HashMap::new();
+    for export in include_str!("../../src/lib.rs").split("\npub use ").skip(1) {
+        for branch in branches(export.split_once(';').unwrap().0) {
+            for item in branch.split(',') {
+                let mut words = item.split([':', '{', '}', ' ', '\n']);
+                if let Some(exported) = words.rfind(|word| !word.is_empty()) {
+                    layers.insert(exported.to_owned(), name(branch));
                 }
             }
         }
     }
+    for layer in LAYERS.concat() {
+        layers.insert(layer.to_owned(), layer.to_owned());
+    }
+    layers
+}
+
+/// The names that a file takes from the crate's root, with their line numbers.
+fn root_imports(source: &Source) -> Vec<(usize, String)> {
+    let (numbers, lines): (Vec<_>, Vec<_>) = source.code().unzip();
+    let code = lines.join("\n");
+    let inside = source.path.strip_prefix(source_root()).unwrap();
+    let depth = inside.components().count() - usize::from(inside.ends_with("mod.rs"));
+    let product_lines = source.product_code().count();
+    let mut found = Vec::new();
+    for root in ["crate::", &"super::".repeat(depth)] {
+        for (at, _) in code.match_indices(root) {
+            let index = code[..at].matches('\n').count();
+            let is_unit_test = index >= product_lines;
+            // The unit tests at the end of a file are one module deeper.
+            let stays_inside = root != "crate::" && is_unit_test;
+            let is_released_path =
+                inside.ends_with("inspect/released.rs") && lines[index].starts_with("pub use ");
+            if stays_inside || is_released_path {
+                continue;
+            }
+            for branch in branches(&code[at + root.len()..]) {
+                let import = name(branch);
+                // A unit test may set up its case through the public API, but not through the modules above it.
+                if !is_unit_test || rank(&import).is_some() {
+                    found.push((numbers[index], import));
+                }
+            }
+        }
+    }
+    found
+}
+
+fn upward_imports(source: &Source) -> Vec<String> {
+    static LAYER_OF: LazyLock<HashMap<String, String>> = LazyLock::new(layers_by_root_name);
+    let layer = &source.layer;
+    let own = rank(layer).unwrap_or_else(|| panic!("add {layer} to LAYERS"));
+    let mut wrong = Vec::new();
+    for (number, import) in root_imports(source) {
+        match LAYER_OF.get(&import) {
+            Some(other) if other == layer || rank(other).unwrap() > own => {}
+            Some(other) => wrong.push(format!("{}: {layer} sees {other}", source.at(number))),
+            None => wrong.push(format!("{}: `{import}` is in no layer", source.at(number))),
+        }
+    }
+    wrong
+}
+
+/// A file in `io` with this text.
+fn planted(text: &str) -> Source {
+    Source {
+        path: source_root().join("io/planted.rs"),
+        layer: "io".to_owned(),
+        text: text.to_owned(),
+    }
+}
+
+#[test]
+fn imports_point_downwards_only() {
+    let mut library = sources();
+    // The command is a crate of its own, above all layers.
+    library.retain(|source| source.layer != "bin");
+    let wrong: Vec<_> = library.iter().flat_map(upward_imports).collect();
     assert!(wrong.is_empty(), "{wrong:#?}");
+    let count = library.iter().flat_map(root_imports).count();
     assert!(count > 300, "imports are not recognised any more: {count}");
+}
+
+#[test]
+fn a_planted_upward_import_is_found_in_every_form() {
+    for (code, finding) in [
+        ("use crate::manager::Manager;", "1: io sees manager"),
+        ("use crate::Manager;", "1: io sees manager"),
+        (
+            "// Text.\nfn f(_: crate::CleanStats) {}",
+            "2: io sees cleaner",
+        ),
+        (
+            "use crate::{error::{Error, Result}, Log};",
+            "1: io sees log",
+        ),
+        (
+            "use crate::{\n    Offset,\n    Store,\n};",
+            "1: io sees store",
+        ),
+        ("use super::super::KeyReader;", "1: io sees keys"),
+        ("use crate::*;", "is in no layer"),
+    ] {
+        let wrong = upward_imports(&planted(code));
+        assert!(
+            wrong.len() == 1 && wrong[0].ends_with(finding),
+            "{code}: {wrong:?}"
+        );
+    }
+    let allowed = planted("use crate::{Clock, Error, types::Offset};");
+    assert_eq!(upward_imports(&allowed), [""; 0]);
+}
+
+#[test]
+fn product_code_continues_after_an_item_for_tests() {
+    let source = planted("#[cfg(test)]\nmod model;\nfn late() {}\n#[cfg(test)]\nmod tests {\n}");
+    assert_eq!(source.product_code().last(), Some((3, "fn late() {}")));
 }
 
 #[test]
@@ -221,18 +323,35 @@ fn every_file_says_what_it_is_for_and_is_ascii() {
     }
 }
 
-#[test]
-fn nothing_is_left_for_later_in_the_code() {
-    for source in sources() {
-        for (number, line) in source.code() {
-            for word in ["todo!", "unimplemented!", "dbg!(", "TODO", "FIXME"] {
-                assert!(!line.contains(word), "{}: {word}", source.at(number));
+/// The marks of unfinished work in a file's code and comments.
+fn leftovers(source: &Source) -> Vec<String> {
+    let mut found = Vec::new();
+    for (index, line) in source.text.lines().enumerate() {
+        for word in [
+            "todo!",
+            "unimplemented!",
+            "dbg!(",
+            "TODO",
+            "FIXME",
+            "#[ignore",
+        ] {
+            if line.contains(word) {
+                found.push(format!("{}: {word}", source.at(index + 1)));
             }
         }
-        assert!(
-            source.is_test() || !source.text.contains("#[ignore"),
-            "{}: an ignored test shows nothing",
-            source.path.display()
-        );
+    }
+    found
+}
+
+#[test]
+fn nothing_is_left_for_later_in_the_code() {
+    let found: Vec<_> = sources().iter().flat_map(leftovers).collect();
+    assert!(found.is_empty(), "{found:#?}");
+}
+
+#[test]
+fn a_planted_leftover_is_found_in_code_and_in_comments() {
+    for code in ["// TODO: sync", "sync(); // FIXME", "/// TODO", "todo!()"] {
+        assert_eq!(leftovers(&planted(code)).len(), 1, "{code}");
     }
 }

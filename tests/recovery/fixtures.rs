@@ -9,9 +9,9 @@
 
 use crate::support;
 
-use std::env;
+use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use klog::config::ConfigSet;
@@ -162,28 +162,34 @@ fn recover_at_time_zero(dir: &Path) {
     manager.unwrap().close().unwrap();
 }
 
+/// The lines that are only in `checksums.txt`, or only in the list of the files that the folder really has.
+fn unrecorded_changes(folder: &Path) -> Vec<String> {
+    let mut found = BTreeSet::new();
+    for entry in fs::read_dir(folder).unwrap() {
+        let name = entry.unwrap().file_name().into_string().unwrap();
+        if name != "README.md" && name != "checksums.txt" {
+            let checksum = crc32fast::hash(&fs::read(folder.join(&name)).unwrap());
+            found.insert(format!("{checksum:08x} {name}"));
+        }
+    }
+    let recorded = fs::read_to_string(folder.join("checksums.txt")).unwrap();
+    let recorded = recorded.lines().map(str::to_owned).collect();
+    found.symmetric_difference(&recorded).cloned().collect()
+}
+
+/// Kafka wrote these files. One that was written again with klog would only compare klog with itself.
 #[test]
-fn these_are_the_shared_fixtures() {
-    let shared = env::var_os("KLOG_SHARED_FIXTURES").map_or_else(
-        || Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/fixtures"),
-        PathBuf::from,
-    );
-    if !shared.is_dir() {
-        return;
-    }
-    let mut expected = tree::content(&shared);
-    // The copies cite this page by the name that it has in the repository.
-    let page = Path::new("spec/deviations").with_extension("md");
-    for name in ["README.md", "deviating.txt"] {
-        let text = fs::read_to_string(shared.join(name)).unwrap();
-        let text = text.replace(page.to_str().unwrap(), "compatibility.md");
-        expected.insert(name.into(), Some(text.into_bytes()));
-    }
-    let differ = tree::differences(&expected, &tree::content(&fixture::folder()));
-    assert_eq!(
-        differ,
-        [""; 0],
-        "tests/fixtures (right) and {} (left)",
-        shared.display()
-    );
+fn the_fixtures_are_unchanged() {
+    assert_eq!(unrecorded_changes(&fixture::folder()), [""; 0]);
+}
+
+#[test]
+fn a_planted_change_of_the_fixtures_is_found() {
+    let scratch = tree::scratch();
+    let copy = scratch.path().join("fixtures");
+    tree::copy(&fixture::folder(), &copy);
+    fs::remove_file(copy.join("kafka-legacy.tar.gz")).unwrap();
+    assert_eq!(unrecorded_changes(&copy).len(), 1);
+    fs::write(copy.join("deviating.txt"), "torn * D1\n").unwrap();
+    assert_eq!(unrecorded_changes(&copy).len(), 3);
 }

@@ -186,10 +186,19 @@ fn a_reader_of_lost_deferred_sends_skips_none_of_their_successors() {
 
 #[test]
 fn lost_deferred_sends_are_reported_however_the_connection_ends() {
+    // The warning names no store, so the list that all tests share cannot show which handle gave it.
+    static WARNINGS: AtomicUsize = AtomicUsize::new(0);
+    let mut options = deferring();
+    options.on_warning = Some(|text| {
+        if text.contains("has lost sends") {
+            WARNINGS.fetch_add(1, SeqCst);
+        }
+    });
     for ending in ["close", "kill", "reconnect"] {
+        WARNINGS.store(0, SeqCst);
         let sim = Sim::new();
         let owner = sim.start();
-        let [client, other] = [0; 2].map(|_| sim.start_with(deferring()));
+        let [client, other] = [0; 2].map(|_| sim.start_with(options.clone()));
         let queue = client.store().topic("q", Queue).unwrap();
         send(&other.store().named("q"), "a");
         owner.tick();
@@ -211,7 +220,7 @@ fn lost_deferred_sends_are_reported_however_the_connection_ends() {
         assert_eq!(texts(&read(&queue)), "a b c", "{ending}");
         if ending == "kill" {
             client.tick();
-            assert!(!warnings_about("has lost sends").is_empty());
+            assert_eq!(WARNINGS.load(SeqCst), 1);
         }
         fails(
             client.store().close(),
