@@ -1,11 +1,7 @@
-/*
- * Appends: one record, a batch of records with headers, and a batch that is only appended if nobody else appended meanwhile.
- * Prints where they went. Usage: append DIR
- */
+/* Appends to the partition orders-0 in three ways: a single record, a compressed batch, and a conditional append. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "klog.h"
 
@@ -13,63 +9,63 @@ static klog_error err = KLOG_INIT(klog_error);
 
 static void must(klog_status status, const char *what) {
     if (status != KLOG_OK) {
-        fprintf(stderr, "%s: %s: %s\n", what, klog_status_name(status), err.message);
+        fprintf(stderr, "append: %s: %s\n", what, err.message);
         exit(1);
     }
 }
 
 int main(int argc, char **argv) {
-    klog_manager_options options = KLOG_INIT(klog_manager_options);
-    klog_log_options create = KLOG_INIT(klog_log_options);
-    klog_append_options zstd = KLOG_INIT(klog_append_options);
-    klog_append_result result = KLOG_INIT(klog_append_result);
-    klog_manager manager;
-    klog_log log;
-    klog_record records[3];
-    klog_header header = {"source", 6, "sample", 6};
-    int64_t offset;
-
-    if (argc != 2) {
+    if (argc != 2 || argv[1][0] == '-') {
+        fputs("Usage: append DIR\nAppends five records to the partition orders-0 in DIR.\n", stderr);
         return 2;
     }
-    options.dirs = (const char *const *)&argv[1];
+    klog_manager_options options = KLOG_INIT(klog_manager_options);
+    klog_log_options create = KLOG_INIT(klog_log_options);
+    klog_manager manager;
+    klog_log log;
+    options.dirs = (const char **)&argv[1];
     options.dir_count = 1;
     options.flags = KLOG_OPEN_CREATE_DIRS;
     must(klog_manager_open(&options, &manager, &err), "open");
     create.flags = KLOG_LOG_CREATE;
     must(klog_log_open(manager, "orders", KLOG_NTS, 0, &create, &log, &err), "orders-0");
 
-    /* The shortest way: key and value, the time is now. A null key is no key, a null value a tombstone. */
-    must(klog_append_one(log, "order-1", 7, "paid", 4, KLOG_TIMESTAMP_NOW, &offset, &err), "append one");
-    printf("one record at %" PRId64 "\n", offset);
+    /* A null key means no key, and a null value is a tombstone. */
+    int64_t offset;
+    must(klog_append_one(log, "order-1", 7, "paid", 4, KLOG_TIMESTAMP_NOW, &offset, &err), "single record");
+    printf("appended 1 record at offset %" PRId64 "\n", offset);
 
-    /* Many records become one batch: all of them are appended, or none. */
-    memset(records, 0, sizeof records);
-    for (int i = 0; i < 3; i++) {
-        static char keys[3][16];
-        records[i].key = keys[i];
-        records[i].key_len = (uint64_t)snprintf(keys[i], sizeof keys[i], "order-%d", 2 + i);
-        records[i].value = "new";
-        records[i].value_len = 3;
-        records[i].headers = &header;
-        records[i].header_count = 1;
+    /* A batch is atomic: either all of its records are appended, or none. */
+    const klog_header source = {"source", 6, "sample", 6};
+    const klog_record batch[] = {
+        {.key = "order-2", .key_len = 7, .value = "new", .value_len = 3, .headers = &source, .header_count = 1},
+        {.key = "order-3", .key_len = 7, .value = "new", .value_len = 3, .headers = &source, .header_count = 1},
+        {.key = "order-4", .key_len = 7, .value = "new", .value_len = 3, .headers = &source, .header_count = 1},
+    };
+    klog_append_options zstd = {sizeof zstd, .compression = KLOG_COMPRESSION_ZSTD};
+    klog_append_result result = KLOG_INIT(klog_append_result);
+    must(klog_append(log, batch, 3, &zstd, &result, &err), "batch");
+    printf("appended %" PRIu32 " records at offsets %" PRId64 " to %" PRId64 "\n", result.records, result.first_offset, result.last_offset);
+
+    /* A conditional append requires the log to end at the expected offset. The first attempt is stale on purpose. */
+    const klog_record record = {.key = "order-2", .key_len = 7, .value = "new", .value_len = 3};
+    klog_append_options conditional = {sizeof conditional, .flags = KLOG_APPEND_IF_LOG_END, .expected_log_end = offset};
+    klog_status status = klog_append(log, &record, 1, &conditional, &result, &err);
+    if (status == KLOG_ERR_LOG_END_MISMATCH) {
+        printf("conditional append rejected: the end offset is %" PRId64 ", not %" PRId64 "\n", err.offset, offset);
+        conditional.expected_log_end = err.offset;
+        status = klog_append(log, &record, 1, &conditional, &result, &err);
     }
-    zstd.compression = KLOG_COMPRESSION_ZSTD;
-    must(klog_append(log, records, 3, &zstd, &result, &err), "append");
-    printf("%" PRIu32 " records at %" PRId64 "..%" PRId64 "\n", result.records, result.first_offset, result.last_offset);
+    must(status, "conditional append");
+    printf("appended 1 record at offset %" PRId64 "\n", result.first_offset);
 
-    /* Compare and append: refused if the log does not end where we think it does, and nothing changes. */
-    zstd.flags = KLOG_APPEND_IF_LOG_END;
-    zstd.expected_log_end = result.last_offset;
-    if (klog_append(log, records, 1, &zstd, NULL, &err) == KLOG_ERR_LOG_END_MISMATCH) {
-        printf("not appended: the log ends at %" PRId64 "\n", err.offset);
-        zstd.expected_log_end = err.offset;
-    }
-    must(klog_append(log, records, 1, &zstd, &result, &err), "append at the end");
-    printf("appended at %" PRId64 "\n", result.first_offset);
+    /* After the flush, the records survive power loss. */
+    must(klog_flush(log, -1, 0, &err), "flush");
+    klog_log_info info = KLOG_INIT(klog_log_info);
+    must(klog_log_get_info(log, &info, &err), "info");
+    printf("flushed orders-0: %" PRIu64 " bytes, end offset %" PRId64 "\n", info.bytes, info.log_end_offset);
 
-    must(klog_flush(log, -1, 0, &err), "flush"); /* from here on a power cut takes none of them */
+    klog_log_close(log);
     must(klog_manager_close(manager, 0, -1, &err), "close");
-    klog_log_close(log); /* handles may end in any order */
     return 0;
 }

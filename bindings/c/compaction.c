@@ -1,8 +1,7 @@
-/* Compaction keeps the last value of each key: a log as a table. Usage: compaction DIR */
+/* Compacts a log of price updates to the latest record of each key, after a dry run. It changes only its own topic, sample-prices. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "klog.h"
 
@@ -10,69 +9,70 @@ static klog_error err = KLOG_INIT(klog_error);
 
 static void must(klog_status status, const char *what) {
     if (status != KLOG_OK) {
-        fprintf(stderr, "%s: %s: %s\n", what, klog_status_name(status), err.message);
+        fprintf(stderr, "compaction: %s: %s\n", what, err.message);
         exit(1);
     }
 }
 
-/* Reads the log as a table: a value of each article, unless a tombstone took it. */
-static void tell(klog_log log, const char *what) {
-    char table[50][8] = {{0}};
-    int count = 0, articles = 0;
+/* Reads the log as a table of prices, which compaction must not change. */
+static void describe(klog_log log, const char *when) {
+    char key[16], prices[50][16] = {{0}};
+    unsigned records = 0, articles = 0, article;
+    klog_log_info info = KLOG_INIT(klog_log_info);
     klog_read_result result = KLOG_INIT(klog_read_result);
-    klog_record records[100];
     klog_cursor cursor;
-    must(klog_cursor_open(log, 0, NULL, &cursor, &err), "cursor");
-    while (klog_cursor_next(cursor, records, 100, &result, &err) == KLOG_OK) {
-        for (uint32_t i = 0; i < result.records; i++, count++) {
-            char *price = table[atoi((const char *)records[i].key + strlen("article-"))];
-            snprintf(price, sizeof table[0], "%.*s", (int)records[i].value_len, (const char *)records[i].value);
+    klog_status status;
+    must(klog_log_get_info(log, &info, &err), "info");
+    must(klog_cursor_open(log, KLOG_OFFSET_EARLIEST, NULL, &cursor, &err), "cursor");
+    for (klog_record record; (status = klog_cursor_next(cursor, &record, 1, &result, &err)) != KLOG_ERR_END; records++) {
+        must(status, "read");
+        snprintf(key, sizeof key, "%.*s", (int)record.key_len, record.key ? (const char *)record.key : ""); /* adds the NUL */
+        if (sscanf(key, "article-%u", &article) == 1 && article < 50) {
+            articles += (record.value_len > 0) - (prices[article][0] != '\0'); /* +1 if new, -1 if deleted */
+            snprintf(prices[article], sizeof prices[0], "%.*s", (int)record.value_len, record.value ? (const char *)record.value : "");
         }
     }
-    for (int article = 0; article < 50; article++) {
-        articles += table[article][0] != 0;
-    }
-    printf("%s: %d records, %d articles, article-08 costs %s\n", what, count, articles, table[8]);
     klog_cursor_close(cursor);
+    printf("sample-prices-0 %s: %u records, %" PRIu64 " bytes, %u articles, article-8 costs %s\n",
+           when, records, info.bytes, articles, prices[8]);
 }
 
 int main(int argc, char **argv) {
-    klog_manager_options options = KLOG_INIT(klog_manager_options);
-    klog_log_options create = KLOG_INIT(klog_log_options);
-    klog_clean_options how = KLOG_INIT(klog_clean_options);
-    klog_clean_result cleaned = KLOG_INIT(klog_clean_result);
-    klog_manager manager;
-    klog_log log;
-
-    if (argc != 2) {
+    if (argc != 2 || argv[1][0] == '-') {
+        fputs("Usage: compaction DIR\nAppends 5001 records to sample-prices-0 in DIR, then compacts it.\n", stderr);
         return 2;
     }
-    options.dirs = (const char *const *)&argv[1];
-    options.dir_count = 1;
-    options.flags = KLOG_OPEN_CREATE_DIRS; /* with background_threads the library compacts what is dirty enough by itself */
+    klog_manager_options options = {sizeof options, .flags = KLOG_OPEN_CREATE_DIRS, .dirs = (const char **)&argv[1], .dir_count = 1};
+    klog_log_options create = {sizeof create, .flags = KLOG_LOG_CREATE};
+    klog_manager manager;
+    klog_log log;
     must(klog_manager_open(&options, &manager, &err), "open");
     must(klog_config_create(KLOG_CONFIG_TOPIC, &create.config, &err), "config");
-    must(klog_config_set(create.config, "cleanup.policy", KLOG_NTS, "compact", KLOG_NTS, &err), "cleanup.policy");
-    create.flags = KLOG_LOG_CREATE;
-    must(klog_log_open(manager, "prices", KLOG_NTS, 0, &create, &log, &err), "prices-0");
-    for (int n = 0; n < 5000; n++) {
-        char key[16], value[16];
-        int key_len = snprintf(key, sizeof key, "article-%02d", n % 50);
-        int value_len = snprintf(value, sizeof value, "%d.%02d", 10 + n % 50, n / 50);
-        must(klog_append_one(log, key, (size_t)key_len, value, (size_t)value_len, KLOG_TIMESTAMP_NOW, NULL, &err), key);
-    }
-    /* A record without a value is a tombstone: it deletes its key, and goes itself after delete.retention.ms. */
-    must(klog_append_one(log, "article-07", 10, NULL, 0, KLOG_TIMESTAMP_NOW, NULL, &err), "tombstone");
-    tell(log, "appended");
+    must(klog_config_load(create.config, "cleanup.policy=compact", KLOG_NTS, &err), "config");
+    must(klog_log_open(manager, "sample-prices", KLOG_NTS, 0, &create, &log, &err), "sample-prices-0");
+    klog_config_close(create.config);
 
-    how.flags = KLOG_CLEAN_ROLL | KLOG_DRY_RUN; /* what would go; the roll is there since the active segment is never compacted */
-    must(klog_clean(manager, log, &how, &cleaned, &err), "dry run");
-    printf("%" PRIu64 " records would go\n", cleaned.records_read - cleaned.records_kept);
-    how.flags = KLOG_CLEAN_ROLL; /* in another thread klog_clean_get_progress tells how far it is, how.cancel would end it */
-    must(klog_clean(manager, log, &how, &cleaned, &err), "clean");
-    printf("read %" PRIu64 " records, kept %" PRIu64 ", superseded %" PRIu64 "\n", cleaned.records_read, cleaned.records_kept,
-           cleaned.dropped_superseded);
-    tell(log, "compacted");
-    return klog_log_close(log) != KLOG_OK || klog_config_close(create.config) != KLOG_OK
-           || klog_manager_close(manager, 0, -1, &err) != KLOG_OK;
+    for (int n = 0; n < 5000; n++) {
+        char key[24], price[24];
+        size_t key_len = (size_t)snprintf(key, sizeof key, "article-%d", n % 50);
+        size_t price_len = (size_t)snprintf(price, sizeof price, "%d", 100 + n / 50);
+        must(klog_append_one(log, key, key_len, price, price_len, KLOG_TIMESTAMP_NOW, NULL, &err), "append");
+    }
+    /* A null value is a tombstone. It deletes its key, and is itself removed after delete.retention.ms. */
+    must(klog_append_one(log, "article-7", 9, NULL, 0, KLOG_TIMESTAMP_NOW, NULL, &err), "tombstone");
+    describe(log, "before");
+
+    /* The active segment is never compacted, so roll it first. */
+    klog_clean_options clean = {sizeof clean, .flags = KLOG_CLEAN_ROLL | KLOG_DRY_RUN};
+    klog_clean_result result = KLOG_INIT(klog_clean_result);
+    must(klog_clean(manager, log, &clean, &result, &err), "dry run");
+    printf("dry run: would remove %" PRIu64 " records\n", result.records_read - result.records_kept);
+    clean.flags = KLOG_CLEAN_ROLL;
+    must(klog_clean(manager, log, &clean, &result, &err), "clean");
+    printf("read %" PRIu64 " records: %" PRIu64 " kept, %" PRIu64 " superseded\n",
+           result.records_read, result.records_kept, result.dropped_superseded);
+    describe(log, "after");
+    klog_log_close(log);
+    must(klog_manager_close(manager, 0, -1, &err), "close");
+    return 0;
 }

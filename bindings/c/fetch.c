@@ -1,70 +1,79 @@
-/*
- * Fetches whole batches, as a broker sends them, then tails the log while somebody else appends to it: the directory is opened
- * for reading only, so its owner may be a live broker. Usage: fetch DIR COUNT    (ends after COUNT records)
- */
+/* Reads a partition's batches as a broker does, then prints its records. It writes nothing, so a broker may be running. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-
+#include <string.h>
 #include "klog.h"
 
 static klog_error err = KLOG_INIT(klog_error);
 
-static void must(klog_status status, const char *what) {
-    if (status != KLOG_OK) {
-        fprintf(stderr, "%s: %s: %s\n", what, klog_status_name(status), err.message);
+/* Returns whether a call succeeded. Exits on any error but the one that the caller handles. */
+static int check(klog_status status, klog_status handled) {
+    if (status != KLOG_OK && status != handled) {
+        fprintf(stderr, "fetch: %s\n", err.message);
         exit(1);
     }
+    return status == KLOG_OK;
 }
 
-/* Reads from an offset to the end, in batches: what a fetch answers. Where the log goes on. */
-static int64_t fetch(klog_log log, int64_t from) {
-    static unsigned char buffer[64 * 1024];
+static int parse_number(const char *text) { return *text && strlen(text) < 10 && !text[strspn(text, "0123456789")] ? atoi(text) : -1; }
+
+static void print_escaped(const unsigned char *bytes, uint64_t len, char end) {
+    for (uint64_t i = 0; i < len; i++) {
+        printf(bytes[i] >= ' ' && bytes[i] <= '~' && bytes[i] != '\\' ? "%c" : "\\x%02x", bytes[i]);
+    }
+    printf("%s%c", bytes ? "" : "(null)", end);
+}
+
+/* Reads whole batches from the log start offset, which retention moves forward. The buffer grows if a batch does not fit. */
+static void fetch_batches(klog_log log) {
+    klog_log_info info = KLOG_INIT(klog_log_info);
+    check(klog_log_get_info(log, &info, &err), KLOG_OK);
     klog_read_result result = KLOG_INIT(klog_read_result);
-    uint64_t bytes = 0;
-    uint32_t batches = 0;
-    do {
-        must(klog_read(log, from, NULL, buffer, sizeof buffer, &result, &err), "read");
-        bytes += result.bytes;
+    uint64_t batches = 0, bytes = 0, capacity = 65536;
+    void *buffer = malloc(capacity);
+    for (int64_t offset = info.log_start_offset, more = 1; more; offset = result.next_offset, more = result.bytes > 0) {
+        while (!check(klog_read(log, offset, NULL, buffer, capacity, &result, &err), KLOG_ERR_BUFFER_TOO_SMALL)) {
+            free(buffer);
+            buffer = malloc(capacity = result.bytes_needed);
+        }
         batches += result.batches;
-        from = result.next_offset;
-    } while (result.bytes > 0);
-    printf("fetched %" PRIu32 " batches, %s bytes, up to %" PRId64 "\n", batches, bytes > 0 ? "some" : "no", from);
-    return from;
+        bytes += result.bytes;
+    }
+    free(buffer);
+    printf("fetched %" PRIu64 " batches, %" PRIu64 " bytes, start offset %" PRId64 ", end offset %" PRId64,
+           batches, bytes, info.log_start_offset, info.log_end_offset);
 }
 
 int main(int argc, char **argv) {
-    klog_manager_options options = KLOG_INIT(klog_manager_options);
-    klog_read_result result = KLOG_INIT(klog_read_result);
-    klog_read_options tailing = KLOG_INIT(klog_read_options);
-    klog_manager manager;
-    klog_log log;
-    klog_cursor cursor;
-    klog_record records[100];
-
-    if (argc != 3) {
+    const char *topic = argc > 3 ? argv[3] : "orders";
+    int follow = argc > 2 && strcmp(argv[2], "all") != 0;
+    int count = follow ? parse_number(argv[2]) : 0, partition = argc > 4 ? parse_number(argv[4]) : 0;
+    if (argc < 2 || argc > 5 || argv[1][0] == '-' || count < 0 || partition < 0) {
+        fputs("Usage: fetch DIR [COUNT|all [TOPIC [PARTITION]]]\n"
+              "Prints all records, or the first COUNT, waiting for more if needed [default: all orders 0].\n", stderr);
         return 2;
     }
-    options.dirs = (const char *const *)&argv[1];
-    options.dir_count = 1;
-    options.flags = KLOG_OPEN_READ_ONLY;
-    must(klog_manager_open(&options, &manager, &err), "open");
-    must(klog_log_open(manager, "orders", KLOG_NTS, 0, NULL, &log, &err), "orders-0");
-    fetch(log, 0);
-    fflush(stdout);
-
-    /* A cursor gives records, many a call; they are lent until the next one. At the end it waits where it is, as long as asked. */
-    tailing.timeout_ms = -1;
-    must(klog_cursor_open(log, KLOG_OFFSET_EARLIEST, &tailing, &cursor, &err), "cursor");
-    for (int left = atoi(argv[2]); left > 0;) {
-        must(klog_cursor_next(cursor, records, left < 100 ? (size_t)left : 100, &result, &err), "next");
-        for (uint32_t i = 0; i < result.records; i++, left--) {
-            printf("%" PRId64 " %.*s=%.*s\n", records[i].offset, (int)records[i].key_len, (const char *)records[i].key,
-                   (int)records[i].value_len, (const char *)records[i].value);
-        }
+    klog_manager_options options = {sizeof options, .flags = KLOG_OPEN_READ_ONLY, .dirs = (const char **)&argv[1], .dir_count = 1};
+    klog_manager manager;
+    klog_log log;
+    if (!check(klog_manager_open(&options, &manager, &err), KLOG_ERR_LOG_DIR_NOT_FOUND)
+        || !check(klog_log_open(manager, topic, KLOG_NTS, partition, NULL, &log, &err), KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION)) {
+        fprintf(stderr, "fetch: no partition %s-%d in %s%s\n", topic, partition, argv[1], argc > 3 ? "" : " yet; append creates it");
+        return argc > 3;
     }
-    klog_cursor_close(cursor);
-    klog_log_close(log);
-    must(klog_manager_close(manager, 0, -1, &err), "close");
-    return 0;
+    setvbuf(stdout, NULL, _IOLBF, BUFSIZ); /* so that a pipe receives each line before the cursor waits */
+    fetch_batches(log);
+    printf(follow ? "; waiting for the first %d records\n" : "\n", count);
+    /* A cursor decompresses batches and skips transaction markers. A record is valid until the next call. */
+    klog_read_options reading = {sizeof reading, .timeout_ms = follow ? -1 : 0};
+    klog_read_result result = KLOG_INIT(klog_read_result);
+    klog_cursor cursor;
+    check(klog_cursor_open(log, KLOG_OFFSET_EARLIEST, &reading, &cursor, &err), KLOG_OK);
+    for (klog_record r; (!follow || count-- > 0) && check(klog_cursor_next(cursor, &r, 1, &result, &err), KLOG_ERR_END);) {
+        printf("%" PRId64 " ", r.offset);
+        print_escaped(r.key, r.key_len, '=');
+        print_escaped(r.value, r.value_len, '\n');
+    }
+    return klog_cursor_close(cursor) || klog_log_close(log) || !check(klog_manager_close(manager, 0, -1, &err), KLOG_OK);
 }

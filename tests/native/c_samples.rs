@@ -73,7 +73,11 @@ fn every_sample_is_short_and_tested_here() {
 fn append_says_where_records_went() {
     assert_eq!(
         said("append"),
-        "one record at 0\n3 records at 1..3\nnot appended: the log ends at 4\nappended at 4\n"
+        "appended 1 record at offset 0\n\
+         appended 3 records at offsets 1 to 3\n\
+         conditional append rejected: the end offset is 4, not 0\n\
+         appended 1 record at offset 4\n\
+         flushed orders-0: 278 bytes, end offset 5\n"
     );
 }
 
@@ -111,11 +115,11 @@ fn fetch_follows_what_another_program_appends() {
 fn retention_tells_first_and_then_does_it() {
     assert_eq!(
         said("retention"),
-        "appended: offsets 0..9 in 3 segments\n\
-         1 segments would go\n\
-         nothing has: offsets 0..9 in 3 segments\n\
-         1 segments went\n\
-         after retention: offsets 3..9 in 2 segments\n"
+        "sample-readings-0 before: 4 segments, 23400 bytes, start offset 0, end offset 300\n\
+         dry run: would delete 2 segments, 15600 bytes\n\
+         sample-readings-0 after the dry run: 4 segments, 23400 bytes, start offset 0, end offset 300\n\
+         deleted 2 segments, 15600 bytes\n\
+         sample-readings-0 after: 2 segments, 7800 bytes, start offset 200, end offset 300\n"
     );
 }
 

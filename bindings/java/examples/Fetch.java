@@ -1,57 +1,103 @@
 import io.klog.Cursor;
+import io.klog.KlogException;
 import io.klog.KlogLog;
 import io.klog.KlogManager;
 import io.klog.KlogManagerOptions;
+import io.klog.LogInfo;
 import io.klog.ReadResult;
 import io.klog.RecordView;
 import io.klog.TopicPartition;
+import io.klog.errors.BufferTooSmallException;
+import io.klog.errors.LogDirNotFoundException;
+import io.klog.errors.UnknownTopicOrPartitionException;
 import java.nio.ByteBuffer;
-import java.nio.charset.StandardCharsets;
 import java.nio.file.Paths;
 
 /**
- * Fetches whole batches, as a broker sends them, then tails the log while somebody else appends to it: the directory is opened
- * for reading only, so its owner may be a live broker. Usage: Fetch DIR COUNT    (ends after COUNT records)
+ * Reads a partition's batches as a broker does, then prints its records. It writes nothing, so a broker may be running.
+ * Usage: Fetch DIR [COUNT|all [TOPIC [PARTITION]]]
  */
 public final class Fetch {
-    private Fetch() {
-    }
-
-    /** Reads from an offset to the end, in batches: what a fetch answers. */
-    private static void fetch(KlogLog log, long from) {
-        ByteBuffer buffer = ByteBuffer.allocateDirect(64 << 10);
-        long next = from;
-        long bytes = 0;
-        int batches = 0;
-        ReadResult result;
-        do {
-            buffer.clear();
-            result = log.read(next, buffer);
-            bytes += result.bytes();
-            batches += result.batches();
-            next = result.nextOffset();
-        } while (result.bytes() > 0);
-        System.out.println("fetched " + batches + " batches, " + (bytes > 0 ? "some" : "no") + " bytes, up to " + next);
-    }
-
-    private static String text(byte[] utf8) {
-        return utf8 == null ? "" : new String(utf8, StandardCharsets.UTF_8);
-    }
-
-    /** Its arguments are a directory, and how many records to wait for. */
     public static void main(String[] args) throws InterruptedException {
-        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).readOnly(true);
-        try (KlogManager manager = KlogManager.open(options); KlogLog log = manager.log(new TopicPartition("orders", 0))) {
-            fetch(log, 0);
+        boolean follow = args.length > 1 && !args[1].equals("all");
+        long count = follow ? parseNumber(args[1]) : Long.MAX_VALUE;
+        String topic = args.length > 2 ? args[2] : "orders";
+        int partition = args.length > 3 ? parseNumber(args[3]) : 0;
+        if (args.length < 1 || args.length > 4 || args[0].startsWith("-") || count < 0 || partition < 0) {
+            System.err.println("Usage: Fetch DIR [COUNT|all [TOPIC [PARTITION]]]");
+            System.err.println("Prints all records, or the first COUNT, waiting for more if needed [default: all orders 0].");
+            System.exit(2);
+        }
+        try (KlogManager manager = KlogManager.open(new KlogManagerOptions(Paths.get(args[0])).readOnly(true));
+                KlogLog log = manager.log(new TopicPartition(topic, partition))) {
+            fetchBatches(log);
+            System.out.println(follow ? "; waiting for the first " + count + " records" : "");
+            printRecords(log, count, follow);
+        } catch (LogDirNotFoundException | UnknownTopicOrPartitionException e) {
+            boolean named = args.length > 2;
+            String hint = named ? "" : " yet; append creates it";
+            System.err.println("fetch: no partition " + topic + "-" + partition + " in " + args[0] + hint);
+            System.exit(named ? 1 : 0);
+        } catch (KlogException e) {
+            System.err.println("fetch: " + e.getMessage());
+            System.exit(1);
+        }
+    }
 
-            // A cursor gives always the same view, copy() makes a record that stays. At the end it waits as long as it is told to.
-            try (Cursor cursor = log.cursor(Cursor.FROM_EARLIEST)) {
-                for (int left = Integer.parseInt(args[1]); left > 0;) {
-                    RecordView record = cursor.next(null);
-                    System.out.println(record.offset() + " " + text(record.keyBytes()) + "=" + text(record.valueBytes()));
-                    left--;
-                }
+    /** Reads whole batches from the log start offset, which retention moves forward. The buffer grows if a batch does not fit. */
+    private static void fetchBatches(KlogLog log) {
+        LogInfo info = log.info();
+        ByteBuffer buffer = ByteBuffer.allocateDirect(65536);
+        long offset = info.logStartOffset();
+        long batches = 0;
+        long bytes = 0;
+        for (boolean more = true; more;) {
+            try {
+                buffer.clear();
+                ReadResult result = log.read(offset, buffer);
+                batches += result.batches();
+                bytes += result.bytes();
+                offset = result.nextOffset();
+                more = result.bytes() > 0;
+            } catch (BufferTooSmallException e) {
+                buffer = ByteBuffer.allocateDirect((int) e.bytesNeeded());
             }
         }
+        System.out.print("fetched " + batches + " batches, " + bytes + " bytes, start offset " + info.logStartOffset()
+                + ", end offset " + info.logEndOffset());
+    }
+
+    private static void printRecords(KlogLog log, long count, boolean follow) throws InterruptedException {
+        // A cursor decompresses batches and skips transaction markers. A record is valid until the next call.
+        try (Cursor cursor = log.cursor(Cursor.FROM_EARLIEST)) {
+            for (long n = 0; n < count; n++) {
+                // At the log end, next(null) waits without a timeout, and next() returns null.
+                RecordView record = follow ? cursor.next(null) : cursor.next();
+                if (record == null) {
+                    break;
+                }
+                System.out.println(record.offset() + " " + escape(record.keyBytes()) + "=" + escape(record.valueBytes()));
+            }
+        }
+    }
+
+    /** Makes a key or value printable. */
+    private static String escape(byte[] bytes) {
+        if (bytes == null) {
+            return "(null)";
+        }
+        StringBuilder text = new StringBuilder();
+        for (byte b : bytes) {
+            if (b >= ' ' && b <= '~' && b != '\\') {
+                text.append((char) b);
+            } else {
+                text.append("\\x").append(Character.forDigit((b >> 4) & 15, 16)).append(Character.forDigit(b & 15, 16));
+            }
+        }
+        return text.toString();
+    }
+
+    private static int parseNumber(String text) {
+        return text.matches("[0-9]{1,9}") ? Integer.parseInt(text) : -1;
     }
 }

@@ -1,46 +1,64 @@
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import io.klog.KlogConfig;
+import io.klog.KlogException;
 import io.klog.KlogLog;
+import io.klog.KlogLogOptions;
 import io.klog.KlogManager;
-import io.klog.KlogManagerOptions;
 import io.klog.LogInfo;
-import java.nio.charset.StandardCharsets;
+import io.klog.RetainResult;
+import io.klog.TopicPartition;
 import java.nio.file.Paths;
 
 /**
- * Retention: what is older than retention.ms goes, segment by segment; first only told, then done. The clock is the program's
- * own, and nothing runs but what it calls. Usage: Retention DIR
+ * Deletes the segments of a log that are older than retention.ms, after a dry run. It changes only its own topic,
+ * sample-readings.
+ * Usage: Retention DIR
  */
 public final class Retention {
-    private static final long START = 1_700_000_000_000L;
-    private static final long SECOND = 1000;
-
-    private Retention() {
-    }
-
-    private static void show(KlogLog log, String when) {
-        LogInfo info = log.info();
-        System.out.println(when + ": offsets " + info.logStartOffset() + ".." + info.logEndOffset() + " in " + info.segments()
-                + " segments");
-    }
-
-    /** Its argument is a directory. */
     public static void main(String[] args) {
-        // Also apply retention at open and at each roll, so that it needs no tick.
-        KlogConfig config = KlogConfig.broker().set("klog.retention.on.roll", "true")
-                .setTopic("orders", "retention.ms", 10 * SECOND).setTopic("orders", "segment.ms", 2 * SECOND);
-        KlogManagerOptions options =
-                new KlogManagerOptions(Paths.get(args[0])).createDirs(true).manualClock(START).config(config);
-        try (KlogManager manager = KlogManager.open(options); KlogLog log = manager.logOrCreate("orders", 0)) {
-            for (int n = 0; n < 9; n++) {
-                log.append(START + n * SECOND, null, "order".getBytes(StandardCharsets.UTF_8));
-            }
-            show(log, "appended");
-            // Sets the clock, and runs what is due.
-            manager.tick(START + 14 * SECOND);
-            System.out.println(manager.retain(log, true).segmentsDeleted() + " segments would go");
-            show(log, "nothing has");
-            System.out.println(log.retain().segmentsDeleted() + " segments went");
-            show(log, "after retention");
+        if (args.length != 1 || args[0].startsWith("-")) {
+            System.err.println("Usage: Retention DIR\nAppends 300 records to sample-readings-0 in DIR, then deletes its oldest segments.");
+            System.exit(2);
         }
+        // The config replaces the topic's stored overrides. It keeps records for an hour; retention.bytes would limit the size.
+        KlogConfig config = KlogConfig.topic().set("retention.ms", "3600000");
+        try (KlogManager manager = KlogManager.open(Paths.get(args[0]));
+                KlogLog log = manager.log(new TopicPartition("sample-readings", 0), new KlogLogOptions().create(true).config(config))) {
+            run(manager, log);
+        } catch (KlogException e) {
+            System.err.println("retention: " + e.getMessage());
+            System.exit(1);
+        }
+    }
+
+    private static void run(KlogManager manager, KlogLog log) {
+        // Retention stops at the first unexpired segment, so discard the records of earlier runs. -1 means all.
+        log.deleteRecords(-1);
+
+        // Write three segments that are 4, 2 and 0 hours old. A log normally rolls at segment.bytes or segment.ms.
+        for (int hours = 4; hours >= 0; hours -= 2) {
+            long timestamp = System.currentTimeMillis() - hours * 3_600_000L;
+            for (int n = 0; n < 100; n++) {
+                log.append(timestamp, "sensor".getBytes(UTF_8), "21.5".getBytes(UTF_8));
+            }
+            log.roll();
+        }
+        describe(log, "before");
+
+        RetainResult result = manager.retain(log, /* dryRun= */ true);
+        System.out.println("dry run: would delete " + result.segmentsDeleted() + " segments, " + result.bytesDeleted() + " bytes");
+        describe(log, "after the dry run");
+
+        // A segment expires when its newest record is older than retention.ms.
+        result = log.retain();
+        System.out.println("deleted " + result.segmentsDeleted() + " segments, " + result.bytesDeleted() + " bytes");
+        describe(log, "after");
+    }
+
+    private static void describe(KlogLog log, String when) {
+        LogInfo info = log.info();
+        System.out.println("sample-readings-0 " + when + ": " + info.segments() + " segments, " + info.bytes() + " bytes, start offset "
+                + info.logStartOffset() + ", end offset " + info.logEndOffset());
     }
 }

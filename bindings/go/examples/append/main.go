@@ -1,5 +1,4 @@
-// Append adds records in the ways there are: one, many in one batch, compressed, and only if nobody else appended meanwhile.
-// It prints where they went.
+// Append writes to the partition orders-0 in three ways: a single record, a compressed batch, and a conditional append.
 //
 // Usage: append DIR
 package main
@@ -8,69 +7,76 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log"
 	"os"
+	"strings"
 	"time"
 
 	klog "klog/bindings/go"
 )
 
 func main() {
+	if len(os.Args) != 2 || strings.HasPrefix(os.Args[1], "-") {
+		fmt.Fprintln(os.Stderr, "Usage: append DIR\nAppends five records to the partition orders-0 in DIR.")
+		os.Exit(2)
+	}
 	if err := run(context.Background(), os.Args[1]); err != nil {
-		log.Fatal(err)
+		fmt.Fprintln(os.Stderr, "append:", err)
+		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, dir string) (failed error) {
+func run(ctx context.Context, dir string) (err error) {
+	// Without NoBackground, klog runs retention and compaction on its own threads.
 	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{CreateDirs: true, NoBackground: true})
 	if err != nil {
 		return err
 	}
-	// Closing stores what is needed to open again without recovery: its error counts.
-	defer func() { failed = errors.Join(failed, manager.Close()) }()
-	orders, err := manager.Log("orders", 0, &klog.LogOptions{Create: true})
+	defer func() { err = errors.Join(err, manager.Close()) }()
+	log, err := manager.Log("orders", 0, &klog.LogOptions{Create: true})
 	if err != nil {
 		return err
 	}
 
-	// The shortest way: key and value; the zero time is now. A nil key is no key, a nil value a tombstone.
-	offset, err := orders.AppendOne([]byte("order-1"), []byte("paid"), time.Time{})
+	// A nil key means no key, and a nil value is a tombstone. The zero time means now.
+	offset, err := log.AppendOne([]byte("order-1"), []byte("paid"), time.Time{})
 	if err != nil {
 		return err
 	}
-	fmt.Printf("one record at %d\n", offset)
+	fmt.Printf("appended 1 record at offset %d\n", offset)
 
-	// Many records become one batch: all of them are appended, or none. A Batch that is used again needs no new memory;
-	// Append takes a slice of records.
-	var batch klog.Batch
-	for n := range 3 {
-		batch.Add(&klog.Record{
-			Key: fmt.Appendf(nil, "order-%d", 2+n), Value: []byte("new"),
-			Headers: []klog.Header{{Key: "source", Value: []byte("sample")}},
-		})
-	}
-	zstd := klog.AppendOptions{Compression: klog.CompressionZstd}
-	result, err := orders.AppendBatch(&batch, &zstd)
+	// A batch is atomic: either all of its records are appended, or none.
+	source := []klog.Header{{Key: "source", Value: []byte("sample")}}
+	result, err := log.Append([]klog.Record{
+		{Key: []byte("order-2"), Value: []byte("new"), Headers: source},
+		{Key: []byte("order-3"), Value: []byte("new"), Headers: source},
+		{Key: []byte("order-4"), Value: []byte("new"), Headers: source},
+	}, &klog.AppendOptions{Compression: klog.CompressionZstd})
 	if err != nil {
 		return err
 	}
-	fmt.Printf("%d records at %d..%d\n", result.Records, result.FirstOffset, result.LastOffset)
+	fmt.Printf("appended %d records at offsets %d to %d\n", result.Records, result.FirstOffset, result.LastOffset)
 
-	// Compare and append: refused if the log does not end where we think it does, and nothing changes.
-	zstd.ExpectedLogEnd = &result.LastOffset
-	again := []klog.Record{{Key: []byte("order-2"), Value: []byte("new")}}
-	_, err = orders.Append(again, &zstd)
+	// A conditional append requires the log to end at the expected offset. The first attempt is stale on purpose.
+	records := []klog.Record{{Key: []byte("order-2"), Value: []byte("new")}}
+	result, err = log.Append(records, &klog.AppendOptions{ExpectedLogEnd: &offset})
 	var mismatch *klog.Error
-	if !errors.As(err, &mismatch) || mismatch.Status != klog.ErrLogEndMismatch {
-		return fmt.Errorf("appended, or failed otherwise: %w", err)
+	if errors.As(err, &mismatch) && mismatch.Status == klog.ErrLogEndMismatch {
+		fmt.Printf("conditional append rejected: the end offset is %d, not %d\n", mismatch.Offset, offset)
+		result, err = log.Append(records, &klog.AppendOptions{ExpectedLogEnd: &mismatch.Offset})
 	}
-	fmt.Printf("not appended: the log ends at %d\n", mismatch.Offset)
-	zstd.ExpectedLogEnd = &mismatch.Offset
-	last, err := orders.Append(again, &zstd)
 	if err != nil {
 		return err
 	}
-	fmt.Printf("appended at %d\n", last.FirstOffset)
+	fmt.Printf("appended 1 record at offset %d\n", result.FirstOffset)
 
-	return orders.Flush(-1) // from here on a power cut takes none of them
+	// After the flush, the records survive power loss.
+	if err := log.Flush(-1); err != nil {
+		return err
+	}
+	info, err := log.Info()
+	if err != nil {
+		return err
+	}
+	fmt.Printf("flushed orders-0: %d bytes, end offset %d\n", info.Bytes, info.LogEndOffset)
+	return nil
 }

@@ -1,4 +1,5 @@
-// Compaction keeps the last value of each key: a log as a table. It tells how far it is, and can be ended by its context.
+// Compaction compacts a log of price updates to the latest record of each key, after a dry run. It changes only its own
+// topic, sample-prices.
 //
 // Usage: compaction DIR
 package main
@@ -7,87 +8,86 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log"
 	"os"
+	"strings"
 	"time"
 
 	klog "klog/bindings/go"
 )
 
 func main() {
+	if len(os.Args) != 2 || strings.HasPrefix(os.Args[1], "-") {
+		fmt.Fprintln(os.Stderr, "Usage: compaction DIR\nAppends 5001 records to sample-prices-0 in DIR, then compacts it.")
+		os.Exit(2)
+	}
 	if err := run(context.Background(), os.Args[1]); err != nil {
-		log.Fatal(err)
+		fmt.Fprintln(os.Stderr, "compaction:", err)
+		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, dir string) (failed error) {
-	// Without NoBackground a thread of the library compacts what is dirty enough, by itself.
+func run(ctx context.Context, dir string) (err error) {
+	// Without NoBackground, klog runs retention and compaction on its own threads.
 	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{CreateDirs: true, NoBackground: true})
 	if err != nil {
 		return err
 	}
-	defer func() { failed = errors.Join(failed, manager.Close()) }()
-	prices, err := manager.Log("prices", 0, &klog.LogOptions{Create: true, Config: klog.TopicConfig{Compact: true}.Config()})
+	defer func() { err = errors.Join(err, manager.Close()) }()
+	config := klog.Config{"cleanup.policy": "compact"}
+	log, err := manager.Log("sample-prices", 0, &klog.LogOptions{Create: true, Config: config})
 	if err != nil {
 		return err
 	}
-	var batch klog.Batch
-	for day := range 100 {
-		batch.Reset()
-		for article := range 50 {
-			key, value := fmt.Appendf(nil, "article-%02d", article), fmt.Appendf(nil, "%d.%02d", 10+article, day)
-			batch.AddKeyValue(key, value, time.Time{})
-		}
-		if _, err := prices.AppendBatch(&batch, nil); err != nil {
+
+	for n := range 5000 {
+		key, price := fmt.Sprint("article-", n%50), fmt.Sprint(100+n/50)
+		if _, err := log.AppendOne([]byte(key), []byte(price), time.Now()); err != nil {
 			return err
 		}
 	}
-	// A record without a value is a tombstone: it deletes its key, and goes itself after delete.retention.ms.
-	if _, err := prices.AppendOne([]byte("article-07"), nil, time.Time{}); err != nil {
+	// A nil value is a tombstone. It deletes its key, and is itself removed after delete.retention.ms.
+	if _, err := log.AppendOne([]byte("article-7"), nil, time.Now()); err != nil {
 		return err
 	}
-	if err := tell(ctx, prices, "appended"); err != nil {
+	if err := describe(ctx, log, "before"); err != nil {
 		return err
 	}
 
-	// What would go, without a change. Roll begins a new segment, since the active one is never compacted.
-	counted, err := prices.Clean(ctx, &klog.CleanOptions{Roll: true, DryRun: true})
+	// The active segment is never compacted, so roll it first.
+	result, err := log.Clean(ctx, &klog.CleanOptions{Roll: true, DryRun: true})
 	if err != nil {
 		return err
 	}
-	fmt.Printf("%d records would go\n", counted.RecordsRead-counted.RecordsKept)
+	fmt.Printf("dry run: would remove %d records\n", result.RecordsRead-result.RecordsKept)
 
-	// A pass that takes long tells how far it is, and ends soon after its context; what it had not finished stays as it was.
-	within, cancel := context.WithTimeout(ctx, time.Hour)
-	defer cancel()
-	cleaned, err := prices.Clean(within, &klog.CleanOptions{
-		Roll: true,
-		Progress: func(p klog.CleanProgress) {
-			log.Printf("%s: %d of %d bytes", p.Phase, p.BytesDone, p.BytesTotal)
-		},
-	})
+	// For a long pass, CleanOptions.Progress reports the progress, and cancelling ctx stops it.
+	result, err = log.Clean(ctx, &klog.CleanOptions{Roll: true})
 	if err != nil {
 		return err
 	}
-	fmt.Printf("read %d records, kept %d, superseded %d\n", cleaned.RecordsRead, cleaned.RecordsKept, cleaned.DroppedSuperseded)
-	return tell(ctx, prices, "compacted")
+	fmt.Printf("read %d records: %d kept, %d superseded\n", result.RecordsRead, result.RecordsKept, result.DroppedSuperseded)
+	return describe(ctx, log, "after")
 }
 
-// tell reads the log as a table.
-func tell(ctx context.Context, log *klog.Log, what string) error {
-	records := 0
-	table := map[string]string{}
-	for record, err := range log.Records(ctx, 0) {
+// describe reads the log as a table of prices, which compaction must not change.
+func describe(ctx context.Context, log *klog.Log, when string) error {
+	records, prices := 0, map[string]string{}
+	for record, err := range log.Records(ctx, klog.FromEarliest) {
 		if err != nil {
 			return err
 		}
 		records++
 		if record.Value == nil {
-			delete(table, string(record.Key))
+			delete(prices, string(record.Key))
 		} else {
-			table[string(record.Key)] = string(record.Value)
+			prices[string(record.Key)] = string(record.Value)
 		}
 	}
-	fmt.Printf("%s: %d records, %d articles, article-08 costs %s\n", what, records, len(table), table["article-08"])
+	info, err := log.Info()
+	if err != nil {
+		return err
+	}
+	fmt.Printf("sample-prices-0 %s: %d records, %d bytes, %d articles, article-8 costs %s\n",
+		when, records, info.Bytes, len(prices), prices["article-8"])
 	return nil
 }

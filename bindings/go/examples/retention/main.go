@@ -1,5 +1,5 @@
-// Retention: what is older than retention.ms goes, segment by segment; first only told, then done. The clock is the program's
-// own, so that time passes when it says so, and nothing runs but what it calls.
+// Retention deletes the segments of a log that are older than retention.ms, after a dry run. It changes only its own
+// topic, sample-readings.
 //
 // Usage: retention DIR
 package main
@@ -8,69 +8,83 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log"
 	"os"
+	"strings"
 	"time"
 
 	klog "klog/bindings/go"
 )
 
 func main() {
+	if len(os.Args) != 2 || strings.HasPrefix(os.Args[1], "-") {
+		fmt.Fprintln(os.Stderr, "Usage: retention DIR\nAppends 300 records to sample-readings-0 in DIR, then deletes its oldest segments.")
+		os.Exit(2)
+	}
 	if err := run(context.Background(), os.Args[1]); err != nil {
-		log.Fatal(err)
+		fmt.Fprintln(os.Stderr, "retention:", err)
+		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, dir string) (failed error) {
-	start := time.UnixMilli(1700000000000)
-	// A program without a clock of its own leaves Clock out; then a thread of the library does what is due.
-	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{
-		CreateDirs: true,
-		Clock:      start,
-		Config:     klog.Config{"klog.retention.on.roll": "true"}, // retention at open and at each roll, without a tick
-		Topics:     map[string]klog.Config{"orders": klog.TopicConfig{Retention: 10 * time.Second, SegmentAge: 2 * time.Second}.Config()},
-	})
+func run(ctx context.Context, dir string) (err error) {
+	// Without NoBackground, klog runs retention and compaction on its own threads.
+	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{CreateDirs: true, NoBackground: true})
 	if err != nil {
 		return err
 	}
-	defer func() { failed = errors.Join(failed, manager.Close()) }()
-	orders, err := manager.Log("orders", 0, &klog.LogOptions{Create: true})
+	defer func() { err = errors.Join(err, manager.Close()) }()
+
+	// The config replaces the topic's stored overrides. It keeps records for an hour; retention.bytes would limit the size.
+	config := klog.Config{"retention.ms": "3600000"}
+	log, err := manager.Log("sample-readings", 0, &klog.LogOptions{Create: true, Config: config})
 	if err != nil {
 		return err
 	}
-	for n := range 9 {
-		if _, err := orders.AppendOne(nil, []byte("order"), start.Add(time.Duration(n)*time.Second)); err != nil {
+
+	// Retention stops at the first unexpired segment, so discard the records of earlier runs. -1 means all.
+	if _, err := log.DeleteRecords(-1); err != nil {
+		return err
+	}
+
+	// Write three segments that are 4, 2 and 0 hours old. A log normally rolls at segment.bytes or segment.ms.
+	for _, age := range []time.Duration{4 * time.Hour, 2 * time.Hour, 0} {
+		for range 100 {
+			if _, err := log.AppendOne([]byte("sensor"), []byte("21.5"), time.Now().Add(-age)); err != nil {
+				return err
+			}
+		}
+		if _, err := log.Roll(); err != nil {
 			return err
 		}
 	}
-	if err := show(orders, "appended"); err != nil {
+	if err := describe(log, "before"); err != nil {
 		return err
 	}
-	// Sets the clock, and runs what is due.
-	if _, err := manager.Tick(start.Add(14 * time.Second)); err != nil {
-		return err
-	}
-	counted, err := orders.Retain(&klog.RetainOptions{DryRun: true})
+
+	result, err := log.Retain(&klog.RetainOptions{DryRun: true})
 	if err != nil {
 		return err
 	}
-	fmt.Printf("%d segments would go\n", counted.Segments)
-	if err := show(orders, "nothing has"); err != nil {
+	fmt.Printf("dry run: would delete %d segments, %d bytes\n", result.Segments, result.Bytes)
+	if err := describe(log, "after the dry run"); err != nil {
 		return err
 	}
-	retained, err := orders.Retain(nil)
+
+	// A segment expires when its newest record is older than retention.ms.
+	result, err = log.Retain(nil)
 	if err != nil {
 		return err
 	}
-	fmt.Printf("%d segments went\n", retained.Segments)
-	return show(orders, "after retention")
+	fmt.Printf("deleted %d segments, %d bytes\n", result.Segments, result.Bytes)
+	return describe(log, "after")
 }
 
-func show(orders *klog.Log, when string) error {
-	info, err := orders.Info()
+func describe(log *klog.Log, when string) error {
+	info, err := log.Info()
 	if err != nil {
 		return err
 	}
-	fmt.Printf("%s: offsets %d..%d in %d segments\n", when, info.LogStartOffset, info.LogEndOffset, info.Segments)
+	fmt.Printf("sample-readings-0 %s: %d segments, %d bytes, start offset %d, end offset %d\n",
+		when, info.Segments, info.Bytes, info.LogStartOffset, info.LogEndOffset)
 	return nil
 }
