@@ -37,7 +37,7 @@ static void *append(void *of) {
 
 int main(int argc, char **argv) {
     klog_error err = KLOG_INIT(klog_error);
-    klog_manager_options options = KLOG_INIT(klog_manager_options);
+    klog_manager_options options = {sizeof options, .flags = KLOG_OPEN_CREATE_DIRS, .dirs = (const char **)&argv[1], .dir_count = 1};
     klog_log_options create = KLOG_INIT(klog_log_options);
     klog_read_options waiting = KLOG_INIT(klog_read_options);
     klog_read_result result = KLOG_INIT(klog_read_result);
@@ -49,17 +49,16 @@ int main(int argc, char **argv) {
     pthread_t threads[THREADS];
 
     if (argc != 2) {
+        fputs("Usage: appender DIR\n", stderr);
         return 2;
     }
-    options.dirs = (const char *const *)&argv[1];
-    options.dir_count = 1;
     create.flags = KLOG_LOG_CREATE;
     must(klog_manager_open(&options, &manager, &err), "open", &err);
     must(klog_log_open(manager, "measures", KLOG_NTS, 0, &create, &log, &err), "measures-0", &err);
     must(klog_appender_open(log, NULL, &appender, &err), "appender", &err);
     must(klog_cancel_create(&waiting.cancel, &err), "token", &err);
     waiting.timeout_ms = -1;
-    must(klog_cursor_open(log, 0, &waiting, &cursor, &err), "cursor", &err);
+    must(klog_cursor_open(log, KLOG_OFFSET_EARLIEST, &waiting, &cursor, &err), "cursor", &err);
     for (int i = 0; i < THREADS; i++) {
         pthread_create(&threads[i], NULL, append, &appender);
     }

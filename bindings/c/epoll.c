@@ -29,33 +29,33 @@ static void watch(int epoll, int fd) {
 }
 
 int main(int argc, char **argv) {
-    klog_manager_options options = KLOG_INIT(klog_manager_options);
+    klog_manager_options options = {sizeof options, .flags = KLOG_OPEN_CREATE_DIRS, .dirs = (const char **)&argv[1], .dir_count = 1};
     klog_log_options create = KLOG_INIT(klog_log_options);
     klog_wait_options next = KLOG_INIT(klog_wait_options);
     klog_read_result result = KLOG_INIT(klog_read_result);
     const struct itimerspec every_10_ms = {{0, 10000000}, {0, 10000000}};
     int epoll = epoll_create1(EPOLL_CLOEXEC), timer = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC), ready;
+    klog_log_info info = KLOG_INIT(klog_log_info);
     klog_manager manager;
     klog_log log;
     klog_cursor cursor;
     klog_waiter waiter; /* one for all logs of the program, thousands of them */
 
     must(argc == 2, "Usage: epoll DIR");
-    options.dirs = (const char *const *)&argv[1];
-    options.dir_count = 1;
-    options.flags = KLOG_OPEN_CREATE_DIRS;
     create.flags = KLOG_LOG_CREATE;
     must(klog_manager_open(&options, &manager, &err) == KLOG_OK, "open");
     must(klog_log_open(manager, "orders", KLOG_NTS, 0, &create, &log, &err) == KLOG_OK, "orders-0");
-    must(klog_cursor_open(log, 0, NULL, &cursor, &err) == KLOG_OK, "cursor");
+    must(klog_log_get_info(log, &info, &err) == KLOG_OK, "info");
+    must(klog_cursor_open(log, info.log_end_offset, NULL, &cursor, &err) == KLOG_OK, "cursor");
     must(klog_waiter_open(manager, &waiter, &ready, &err) == KLOG_OK, "waiter");
     must(timerfd_settime(timer, 0, &every_10_ms, NULL) == 0, "timerfd_settime");
     watch(epoll, timer);
     watch(epoll, ready);
 
+    next.offset = info.log_end_offset;
     next.timeout_ms = -1;
     must(klog_waiter_arm(waiter, log, &next, 0, &err) == KLOG_OK, "arm");
-    while (next.offset < 3) {
+    while (next.offset < info.log_end_offset + 3) {
         struct epoll_event event;
         must(epoll_wait(epoll, &event, 1, 10000) == 1, "epoll_wait");
         if (event.data.fd == timer) {
@@ -67,7 +67,7 @@ int main(int argc, char **argv) {
             klog_ready which; /* its user_data, given to arm, finds the program's own things */
             klog_record record;
             must(klog_waiter_poll(waiter, &which, 1, NULL, 0, &err) == KLOG_OK, "poll");
-            for (; next.offset < 3 && klog_cursor_next(cursor, &record, 1, &result, &err) == KLOG_OK; next.offset++) {
+            for (; next.offset < info.log_end_offset + 3 && klog_cursor_next(cursor, &record, 1, &result, &err) == KLOG_OK; next.offset++) {
                 printf("%d: %.*s\n", (int)record.offset, (int)record.value_len, (const char *)record.value);
             }
             must(klog_waiter_arm(waiter, which.log, &next, which.user_data, &err) == KLOG_OK, "arm again");

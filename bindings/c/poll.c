@@ -18,28 +18,28 @@ static void must(int ok, const char *what) {
 }
 
 int main(int argc, char **argv) {
-    klog_manager_options options = KLOG_INIT(klog_manager_options);
+    klog_manager_options options = {sizeof options, .flags = KLOG_OPEN_CREATE_DIRS, .dirs = (const char **)&argv[1], .dir_count = 1};
     klog_log_options create = KLOG_INIT(klog_log_options);
     klog_wait_options next = KLOG_INIT(klog_wait_options);
     klog_read_result result = KLOG_INIT(klog_read_result);
     struct pollfd watched = {.events = POLLIN};
+    klog_log_info info = KLOG_INIT(klog_log_info);
     klog_manager manager;
     klog_log log;
     klog_cursor cursor;
     klog_waiter waiter;
 
     must(argc == 2, "Usage: poll DIR");
-    options.dirs = (const char *const *)&argv[1];
-    options.dir_count = 1;
-    options.flags = KLOG_OPEN_CREATE_DIRS;
     create.flags = KLOG_LOG_CREATE;
     must(klog_manager_open(&options, &manager, &err) == KLOG_OK, "open");
     must(klog_log_open(manager, "orders", KLOG_NTS, 0, &create, &log, &err) == KLOG_OK, "orders-0");
-    must(klog_cursor_open(log, 0, NULL, &cursor, &err) == KLOG_OK, "cursor");
+    must(klog_log_get_info(log, &info, &err) == KLOG_OK, "info");
+    must(klog_cursor_open(log, info.log_end_offset, NULL, &cursor, &err) == KLOG_OK, "cursor");
     must(klog_waiter_open(manager, &waiter, &watched.fd, &err) == KLOG_OK, "waiter");
 
+    next.offset = info.log_end_offset;
     next.timeout_ms = -1;
-    while (next.offset < 3) {
+    while (next.offset < info.log_end_offset + 3) {
         klog_ready ready;
         klog_record record;
         must(klog_waiter_arm(waiter, log, &next, 0, &err) == KLOG_OK, "arm");

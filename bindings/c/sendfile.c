@@ -53,25 +53,23 @@ static void receive(int from) {
 }
 
 int main(int argc, char **argv) {
-    klog_manager_options options = KLOG_INIT(klog_manager_options);
+    klog_manager_options options = {sizeof options, .flags = KLOG_OPEN_CREATE_DIRS, .dirs = (const char **)&argv[1], .dir_count = 1};
     klog_log_options create = KLOG_INIT(klog_log_options);
     klog_manager manager;
     klog_log log;
     int sockets[2];
+    int64_t last;
 
     must(argc == 2, "Usage: sendfile DIR");
-    options.dirs = (const char *const *)&argv[1];
-    options.dir_count = 1;
-    options.flags = KLOG_OPEN_CREATE_DIRS;
     create.flags = KLOG_LOG_CREATE;
     must(klog_manager_open(&options, &manager, &err) == KLOG_OK, "open");
     must(klog_log_open(manager, "orders", KLOG_NTS, 0, &create, &log, &err) == KLOG_OK, "orders-0");
     must(socketpair(AF_UNIX, SOCK_STREAM, 0, sockets) == 0, "socketpair");
     for (int n = 0; n < 5; n++) {
         static const char *const values[5] = {"zero", "one", "two", "three", "four"};
-        must(klog_append_one(log, NULL, 0, values[n], strlen(values[n]), n, NULL, &err) == KLOG_OK, "append");
+        must(klog_append_one(log, NULL, 0, values[n], strlen(values[n]), n, &last, &err) == KLOG_OK, "append");
     }
-    send_from(log, 2, sockets[0]);
+    send_from(log, last - 2, sockets[0]);
     must(shutdown(sockets[0], SHUT_WR) == 0, "shutdown");
     receive(sockets[1]);
     must(klog_log_close(log) == KLOG_OK && klog_manager_close(manager, 0, -1, &err) == KLOG_OK, "close");

@@ -30,6 +30,10 @@ public final class Outbox {
 
     /** Takes a directory and, optionally, the number of orders. */
     public static void main(String[] args) {
+        if (args.length < 1) {
+            System.err.println("Usage: Outbox DIR [COUNT]");
+            System.exit(2);
+        }
         try (KlogManager manager = KlogManager.open(Paths.get(args[0])); KlogLog outbox = manager.logOrCreate("outbox", 0)) {
             for (int count = args.length > 1 ? Integer.parseInt(args[1]) : 3; count > 0; count--) {
                 outbox.append(null, ("order-" + outbox.endOffset()).getBytes(StandardCharsets.UTF_8));

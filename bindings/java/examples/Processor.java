@@ -18,6 +18,10 @@ public final class Processor {
 
     /** Takes a directory and, optionally, the number of orders. */
     public static void main(String[] args) {
+        if (args.length < 1) {
+            System.err.println("Usage: Processor DIR [COUNT]");
+            System.exit(2);
+        }
         try (KlogManager manager = KlogManager.open(Paths.get(args[0]));
                 KlogLog orders = manager.logOrCreate("orders", 0);
                 KlogLog invoices = manager.logOrCreate("invoices", 0);

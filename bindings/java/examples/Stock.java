@@ -38,6 +38,10 @@ public final class Stock {
 
     /** Takes a directory. */
     public static void main(String[] args) {
+        if (args.length != 1) {
+            System.err.println("Usage: Stock DIR");
+            System.exit(2);
+        }
         KlogLogOptions compacted = new KlogLogOptions().create(true).config(KlogConfig.topic().set("cleanup.policy", "compact"));
         try (KlogManager manager = KlogManager.open(Paths.get(args[0]));
                 KlogLog log = manager.log(new TopicPartition("stock", 0), compacted);

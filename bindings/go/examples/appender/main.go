@@ -18,6 +18,10 @@ import (
 const goroutines, records = 4, 250
 
 func main() {
+	if len(os.Args) != 2 {
+		fmt.Fprintln(os.Stderr, "Usage: appender DIR")
+		os.Exit(2)
+	}
 	if err := run(context.Background(), os.Args[1]); err != nil {
 		log.Fatal(err)
 	}
@@ -52,7 +56,7 @@ func run(ctx context.Context, dir string) (failed error) {
 	following, stop := context.WithCancel(ctx)
 	defer stop()
 	followed := 0
-	for _, err := range measures.Follow(following, 0) {
+	for _, err := range measures.Follow(following, klog.FromEarliest) {
 		switch {
 		case errors.Is(err, klog.ErrCancelled):
 			fmt.Println("then: KLOG_ERR_CANCELLED")

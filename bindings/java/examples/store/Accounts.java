@@ -4,6 +4,10 @@ import java.nio.file.Paths;
 /** Applies each transfer of a history to a table of balances exactly once. Usage: Accounts DIR */
 public class Accounts {
     public static void main(String[] args) throws InterruptedException {
+        if (args.length != 1) {
+            System.err.println("Usage: Accounts DIR");
+            System.exit(2);
+        }
         try (Store store = Store.open(Paths.get(args[0]))) {
             Topic transfers = store.topic("transfers", TopicKind.HISTORY);
             Topic balances = store.topic("balances", TopicKind.TABLE);

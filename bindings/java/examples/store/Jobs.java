@@ -6,6 +6,10 @@ import java.util.concurrent.atomic.AtomicInteger;
 /** Sends mail on eight workers. A job that keeps failing becomes a dead letter. Usage: Jobs DIR */
 public class Jobs {
     public static void main(String[] args) throws InterruptedException {
+        if (args.length != 1) {
+            System.err.println("Usage: Jobs DIR");
+            System.exit(2);
+        }
         try (Store store = Store.open(Paths.get(args[0]), new StoreOptions().maxBytes(100 << 20))) {
             Topic jobs = store.topic("jobs", TopicKind.QUEUE);
             for (String address : new String[] {"alice@example.com", "nobody", "bob@example.com"}) {

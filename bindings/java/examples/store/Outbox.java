@@ -4,6 +4,10 @@ import java.nio.file.Paths;
 /** Keeps each order until two groups have it, in at most 16 MiB. Usage: Outbox DIR */
 public class Outbox {
     public static void main(String[] args) throws InterruptedException {
+        if (args.length != 1) {
+            System.err.println("Usage: Outbox DIR");
+            System.exit(2);
+        }
         try (Store store = Store.open(Paths.get(args[0]), new StoreOptions().maxBytes(16 << 20))) {
             String[] groups = {"mail", "audit"};
             Topic outbox = store.topic("outbox", TopicKind.QUEUE, new TopicOptions().partitions(4).groups(groups));

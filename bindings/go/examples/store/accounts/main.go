@@ -19,6 +19,10 @@ func check(err error) {
 }
 
 func main() {
+	if len(os.Args) != 2 {
+		fmt.Fprintln(os.Stderr, "Usage: accounts DIR")
+		os.Exit(2)
+	}
 	ctx := context.Background()
 	store, err := klog.OpenStore(ctx, os.Args[1], nil)
 	check(err)

@@ -21,6 +21,10 @@ func check(err error) {
 }
 
 func main() {
+	if len(os.Args) != 2 {
+		fmt.Fprintln(os.Stderr, "Usage: jobs DIR")
+		os.Exit(2)
+	}
 	ctx := context.Background()
 	store, err := klog.OpenStore(ctx, os.Args[1], &klog.StoreOptions{MaxBytes: 100 << 20})
 	check(err)

@@ -17,6 +17,10 @@ func check(err error) {
 }
 
 func main() {
+	if len(os.Args) != 2 {
+		fmt.Fprintln(os.Stderr, "Usage: outbox DIR")
+		os.Exit(2)
+	}
 	ctx := context.Background()
 	store, err := klog.OpenStore(ctx, os.Args[1], &klog.StoreOptions{MaxBytes: 16 << 20})
 	check(err)
