@@ -240,3 +240,40 @@ fn each_kind_of_wrong_name_is_found() {
         assert_eq!(found, [expected], "{line}");
     }
 }
+
+/// The source files in a folder of the repository and in its subfolders, except tests.
+fn sources(folder: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(Path::new(ROOT).join(folder)).unwrap() {
+        let entry = entry.unwrap();
+        let path = format!("{folder}/{}", entry.file_name().to_string_lossy());
+        let extension = path.rsplit('.').next().unwrap();
+        let is_source = matches!(extension, "c" | "cpp" | "go" | "java" | "py" | "rs");
+        if entry.path().is_dir() {
+            found.extend(sources(&path));
+        } else if is_source && !path.ends_with("_test.go") {
+            found.push(path);
+        }
+    }
+    found
+}
+
+#[test]
+fn the_index_lists_every_sample() {
+    let index = read("examples/README.md");
+    for folder in [
+        "examples",
+        "bindings/c",
+        "bindings/cpp",
+        "bindings/go/examples",
+        "bindings/java/examples",
+        "bindings/python/examples",
+    ] {
+        let samples = sources(folder);
+        assert!(!samples.is_empty(), "{folder} has no samples");
+        for sample in samples {
+            let link = format!("](../{sample})").replace("../examples/", "");
+            assert!(index.contains(&link), "examples/README.md lacks {sample}");
+        }
+    }
+}
