@@ -1,0 +1,276 @@
+"""Runs the samples on each other's output and on Kafka's directories. Usage: check.py PROGRAMS
+
+The expected figures come from the segment files and from Kafka's own dumps of the fixtures, not from klog.
+"""
+
+import functools
+import gzip
+import itertools
+import re
+import struct
+import subprocess
+import sys
+import tempfile
+import threading
+import unittest
+from pathlib import Path
+
+FIXTURES = Path(__file__).resolve().parents[1] / "fixtures"
+PROGRAMS = Path(sys.argv[1]).resolve()
+LIBRARY = next(PROGRAMS.glob("classes/META-INF/native/*/libklogjni.so"))
+LANGUAGES = ["c", "go", "java"]
+WRITERS = ["append", "retention", "compaction"]
+ORDERS = ["order-1=paid", "order-2=new", "order-3=new", "order-4=new", "order-2=new"]
+TIMEOUT = 120
+
+
+def command(language, name, *arguments):
+    java = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "--enable-native-access=ALL-UNNAMED"]
+    java += [f"-Dklog.library={LIBRARY}", "-cp", PROGRAMS / "classes", name[0].upper() + name[1:]]
+    return [*(java if language == "java" else [PROGRAMS / language / name]), *arguments]
+
+
+def batch_size(key, value):
+    """The size of a batch with one short record."""
+    return 68 + len(key) + len(value)
+
+
+class Partition:
+    """The figures of a partition, from its file names and batch headers."""
+
+    def __init__(self, path):
+        files = sorted(path.glob("*.log"))
+        self.segments, self.start = len(files), int(files[0].stem) if files else 0
+        self.batches = self.bytes = self.records = self.end = 0
+        for file in files:
+            data, position = file.read_bytes(), 0
+            self.bytes += len(data)
+            while position < len(data):
+                base, length, last_delta, records = struct.unpack_from(">qi11xi30xi", data, position)
+                self.batches += 1
+                self.records += records
+                self.end = base + last_delta + 1
+                position += 12 + length
+
+
+def summary(batches, size, start, end):
+    return f"fetched {batches} batches, {size} bytes, start offset {start}, end offset {end}"
+
+
+def printed(field):
+    """A key or value of Kafka's dump as fetch prints it."""
+    data = {"null": b"(null)", "empty": b""}[field] if field in ("null", "empty") else bytes.fromhex(field)
+    return "".join(chr(b) if 32 <= b < 127 and b != 92 else f"\\x{b:02x}" for b in data)
+
+
+def matches(line, offset, key, value):
+    """Whether a line of fetch shows a record of Kafka's dump. Of a long field, #LENGTH/CRC, only the length is compared."""
+    if not (key.startswith("#") or value.startswith("#")):
+        return line == f"{offset} {printed(key)}={printed(value)}"
+    fields = [r"(?:\\x..|[^\\]){%s}" % f[1:].split("/")[0] if f.startswith("#") else re.escape(printed(f)) for f in (key, value)]
+    number, rest = line.split(" ", 1)
+    return number == offset and re.fullmatch("=".join(fields), rest)
+
+
+@functools.cache
+def dumped(fixture):
+    """Kafka's dump of each partition, by name."""
+    text = gzip.decompress((FIXTURES / f"{fixture}.expected.txt.gz").read_bytes()).decode()
+    return dict(log.split(" ", 1) for log in text.split("\nlog ")[1:])
+
+
+def contents(directory, names):
+    return {file: file.read_bytes() for file in directory.glob(names) if file.is_file()}
+
+
+class Samples(unittest.TestCase):
+    may_warn = False  # Go and Java log the warnings of klog, such as those about a broker's topics.
+
+    def setUp(self):
+        scratch = tempfile.TemporaryDirectory()
+        self.addCleanup(scratch.cleanup)
+        self.scratch = Path(scratch.name)
+        self.data = self.scratch / "data"
+
+    def run_sample(self, *words, status=0):
+        result = subprocess.run(command(*words), capture_output=True, text=True, timeout=TIMEOUT, cwd=self.scratch)
+        self.assertEqual(result.returncode, status, f"{words}: {result.stderr}")
+        return result
+
+    def lines(self, language, name, *arguments):
+        result = self.run_sample(language, name, self.data, *arguments)
+        if not self.may_warn:
+            self.assertEqual(result.stderr, "", f"{language} {name}")
+        return result.stdout.splitlines()
+
+    def unpack(self, fixture):
+        subprocess.run(["tar", "xzf", FIXTURES / f"{fixture}.tar.gz", "-C", self.scratch], check=True)
+        self.data = self.scratch / fixture
+        self.may_warn = True
+
+    def write(self, language, name, topic):
+        """Returns the partition before a sample runs, the sample's output, and the partition afterwards."""
+        path = self.data / f"{topic}-0"
+        return Partition(path), self.lines(language, name), Partition(path)
+
+    def append(self, language):
+        old, lines, new = self.write(language, "append", "orders")
+        self.assertEqual(new.records, old.records + 5)
+        self.assertEqual(lines, [
+            f"appended 1 record at offset {old.end}",
+            f"appended 3 records at offsets {old.end + 1} to {old.end + 3}",
+            f"conditional append rejected: the end offset is {old.end + 4}, not {old.end}",
+            f"appended 1 record at offset {old.end + 4}",
+            f"flushed orders-0: {new.bytes} bytes, end offset {new.end}",
+        ], language)
+
+    def retention(self, language):
+        old, lines, new = self.write(language, "retention", "sample-readings")
+        segments, size = max(old.segments, 1) + 3, old.bytes + 300 * batch_size("sensor", "21.5")
+        before = f"{segments} segments, {size} bytes, start offset {old.end}, end offset {old.end + 300}"
+        deleted = f"{segments - new.segments} segments, {size - new.bytes} bytes"
+        self.assertEqual(new.records, 100)
+        self.assertEqual(lines, [
+            f"sample-readings-0 before: {before}",
+            f"dry run: would delete {deleted}",
+            f"sample-readings-0 after the dry run: {before}",
+            f"deleted {deleted}",
+            f"sample-readings-0 after: {new.segments} segments, {new.bytes} bytes, start offset {new.start}, end offset {new.end}",
+        ], language)
+
+    def compaction(self, language):
+        old, lines, new = self.write(language, "compaction", "sample-prices")
+        size = old.bytes + 100 * sum(batch_size(f"article-{n}", "100") for n in range(50)) + batch_size("article-7", "")
+        records, table = old.records + 5001, "49 articles, article-8 costs 199"
+        self.assertEqual(new.records, 50)
+        self.assertEqual(lines, [
+            f"sample-prices-0 before: {records} records, {size} bytes, {table}",
+            f"dry run: would remove {records - 50} records",
+            f"read {records} records: 50 kept, {records - 50} superseded",
+            f"sample-prices-0 after: 50 records, {new.bytes} bytes, {table}",
+        ], language)
+
+    def fetch(self, language, topic):
+        log = Partition(self.data / f"{topic}-0")
+        prices = [f"{log.end - 51 + n} article-{n}=199" for n in range(50) if n != 7]
+        records = {
+            "orders": [f"{n} {ORDERS[n % 5]}" for n in range(log.end)],
+            "sample-readings": [f"{n} sensor=21.5" for n in range(log.start, log.end)],
+            "sample-prices": [*prices, f"{log.end - 1} article-7=(null)"],
+        }[topic]
+        lines = self.lines(language, "fetch", *([] if topic == "orders" else ["all", topic]))
+        self.assertEqual(lines, [summary(log.batches, log.bytes, log.start, log.end), *records], language)
+
+    def fetch_fixture(self, fixture, names):
+        self.unpack(fixture)
+        before = contents(self.data, "**/*")
+        in_java = iter(self.run_sample("java", "FetchEach", self.data, *names).stdout.split("\n\n"))
+        for name in names:
+            dump = dumped(fixture)[name]
+            start, end = map(int, re.match(r"start=(\d+) end=(\d+)", dump).groups())
+            sizes = [int(size) for last, size in re.findall(r"\nbatch .* last=(\d+) .* size=(\d+)", dump) if int(last) >= start]
+            records = [r for r in re.findall(r"\nrec (\d+) \S+ key=(\S+) value=(\S+)", dump) if int(r[0]) >= start]
+            c, go = (self.lines(language, "fetch", "all", *name.rsplit("-", 1)) for language in ["c", "go"])
+            self.assertTrue(c == go == next(in_java).splitlines(), f"the languages differ on {name}")
+            self.assertEqual(c[0], summary(len(sizes), sum(sizes), start, end), name)
+            self.assertEqual(len(c) - 1, len(records), name)
+            for line, record in zip(c[1:], records):
+                self.assertTrue(matches(line, *record), f"{name}: {line} is not {record}")
+        self.assertTrue(contents(self.data, "**/*") == before, "fetch changed the directory")
+
+    def test_each_sample_runs_on_the_output_of_the_others(self):
+        # Each language follows each other language, and the writers run in every order.
+        orders = itertools.cycle(itertools.permutations(WRITERS))
+        for language, order in zip(["c", "go", "java", "c", "java", "go", "c"], orders):
+            for topic in ["orders", "sample-readings", "sample-prices"] if self.data.exists() else []:
+                self.fetch(language, topic)
+            for name in order:
+                getattr(self, name)(language)
+
+    def test_each_writer_runs_first(self):
+        for language, name in itertools.product(LANGUAGES, WRITERS):
+            self.data = self.scratch / f"{language}-{name}"
+            getattr(self, name)(language)
+            self.run_sample("c", "fetch", self.data, "1")
+
+    def test_a_topic_may_have_another_configuration(self):
+        self.may_warn = True
+        for language in LANGUAGES:
+            self.data = self.scratch / language
+            self.compaction("c")
+            self.retention("c")
+            self.append("c")
+            prices, readings, orders = (self.data / f"{t}-0/klog.properties" for t in ["sample-prices", "sample-readings", "orders"])
+            compacted, limited = prices.read_bytes(), readings.read_bytes()
+            for file, config in (prices, limited), (readings, compacted), (orders, compacted):
+                file.write_bytes(config)
+            for name in WRITERS:
+                getattr(self, name)(language)
+            self.assertEqual(orders.read_bytes(), compacted)
+
+    def test_writers_keep_the_records_of_a_broker(self):
+        self.unpack("kafka-4.4.0-broker")
+        before = contents(self.data, "*-[0-9]/*.log")
+        for language, name in itertools.product(LANGUAGES, WRITERS):
+            getattr(self, name)(language)
+        self.assertEqual([file for file, data in before.items() if file.read_bytes() != data], [])
+        configured = {file.parent.name for file in self.data.glob("*/klog.properties")}
+        self.assertEqual(configured, {"orders-0", "sample-prices-0", "sample-readings-0"})
+
+    def test_fetch_reads_every_partition_of_a_broker(self):
+        self.assertEqual(len(dumped("kafka-4.4.0-broker")), 25)
+        self.fetch_fixture("kafka-4.4.0-broker", dumped("kafka-4.4.0-broker"))
+
+    def test_fetch_reads_old_formats_gaps_and_empty_batches(self):
+        self.fetch_fixture("kafka-legacy", ["old-mixed-0", "old-m0-gaps-0"])
+        self.fetch_fixture("kafka-4.4.0-mixed", ["mix-compacted-0", "mix-gaps-0"])
+
+    def test_fetch_waits_for_count_records(self):
+        for language in LANGUAGES:
+            self.data = self.scratch / language
+            self.append("c")
+            with subprocess.Popen(command(language, "fetch", self.data, "7"), stdout=subprocess.PIPE, text=True) as fetch:
+                watchdog = threading.Timer(TIMEOUT, fetch.kill)
+                watchdog.start()
+                lines = [fetch.stdout.readline() for _ in range(6)]
+                self.append("go")
+                lines += fetch.stdout.readlines()
+                watchdog.cancel()
+            self.assertEqual(fetch.returncode, 0, language)
+            self.assertIn("end offset 5; waiting for the first 7 records", lines[0])
+            self.assertEqual(lines[1:], [f"{n} {ORDERS[n % 5]}\n" for n in range(7)])
+
+    def test_fetch_reports_a_missing_partition(self):
+        for language, directory in itertools.product(LANGUAGES, [self.data, self.scratch]):
+            result = self.run_sample(language, "fetch", directory, "1")
+            self.assertEqual(result.stderr, f"fetch: no partition orders-0 in {directory} yet; append creates it\n")
+            result = self.run_sample(language, "fetch", directory, "all", "absent", "3", status=1)
+            self.assertEqual(result.stderr, f"fetch: no partition absent-3 in {directory}\n")
+        self.assertEqual(list(self.scratch.iterdir()), [])
+
+    def test_wrong_arguments_print_the_usage(self):
+        cases = [[name, *words] for name in [*WRITERS, "fetch"] for words in ([], ["--help"], ["data", "1x"])]
+        cases += [["fetch", "data", *words.split()] for words in ["-1", "1 orders 4294967296", "1 orders 0 0"]]
+        for language, words in itertools.product(LANGUAGES, cases):
+            result = self.run_sample(language, *words, status=2)
+            self.assertRegex(result.stderr, f"(?i)^usage: {words[0]} DIR")
+            self.assertEqual(result.stdout, "")
+
+    def test_an_error_is_one_line(self):
+        self.data.write_text("not a directory")
+        for language in LANGUAGES:
+            for name in WRITERS:
+                self.assertRegex(self.run_sample(language, name, self.data, status=1).stderr, f"^{name}: .+\n$")
+        self.data.unlink()
+        self.append("c")
+        segment = next(self.data.glob("orders-0/*.log"))
+        segment.write_bytes(segment.read_bytes().replace(b"paid", b"lost"))
+        for language in LANGUAGES:
+            self.assertRegex(self.run_sample(language, "fetch", self.data, status=1).stderr, "^fetch: .+\n$")
+
+
+if __name__ == "__main__":
+    outcome = unittest.main(argv=sys.argv[:1], exit=False).result
+    failed = len(outcome.failures + outcome.errors)
+    print(f"test result: {'FAILED' if failed else 'ok'}. {outcome.testsRun - failed} passed; {failed} failed")
+    sys.exit(bool(failed))
