@@ -42,14 +42,17 @@ int main(int argc, char **argv) {
         {.key = "order-3", .key_len = 7, .value = "new", .value_len = 3, .headers = &source, .header_count = 1},
         {.key = "order-4", .key_len = 7, .value = "new", .value_len = 3, .headers = &source, .header_count = 1},
     };
-    klog_append_options zstd = {sizeof zstd, .compression = KLOG_COMPRESSION_ZSTD};
+    klog_append_options zstd = KLOG_INIT(klog_append_options);
+    zstd.compression = KLOG_COMPRESSION_ZSTD;
     klog_append_result result = KLOG_INIT(klog_append_result);
     must(klog_append(log, batch, 3, &zstd, &result, &err), "batch");
     printf("appended %" PRIu32 " records at offsets %" PRId64 " to %" PRId64 "\n", result.records, result.first_offset, result.last_offset);
 
     /* A conditional append requires the log to end at the expected offset. The first attempt is stale on purpose. */
     const klog_record record = {.key = "order-2", .key_len = 7, .value = "new", .value_len = 3};
-    klog_append_options conditional = {sizeof conditional, .flags = KLOG_APPEND_IF_LOG_END, .expected_log_end = offset};
+    klog_append_options conditional = KLOG_INIT(klog_append_options);
+    conditional.flags = KLOG_APPEND_IF_LOG_END;
+    conditional.expected_log_end = offset;
     klog_status status = klog_append(log, &record, 1, &conditional, &result, &err);
     if (status == KLOG_ERR_LOG_END_MISMATCH) {
         printf("conditional append rejected: the end offset is %" PRId64 ", not %" PRId64 "\n", err.offset, offset);

@@ -27,8 +27,12 @@ int main(int argc, char **argv) {
         fputs("Usage: retention DIR\nAppends 300 records to sample-readings-0 in DIR, then deletes its oldest segments.\n", stderr);
         return 2;
     }
-    klog_manager_options options = {sizeof options, .flags = KLOG_OPEN_CREATE_DIRS, .dirs = (const char **)&argv[1], .dir_count = 1};
-    klog_log_options create = {sizeof create, .flags = KLOG_LOG_CREATE};
+    klog_manager_options options = KLOG_INIT(klog_manager_options);
+    options.dirs = (const char **)&argv[1];
+    options.dir_count = 1;
+    options.flags = KLOG_OPEN_CREATE_DIRS;
+    klog_log_options create = KLOG_INIT(klog_log_options);
+    create.flags = KLOG_LOG_CREATE;
     klog_manager manager;
     klog_log log;
     must(klog_manager_open(&options, &manager, &err), "open");
