@@ -1,74 +1,55 @@
-//! An ordered map in a list of short sorted chunks.
-//!
-//! A lookup is two binary searches, and a change moves the entries of one chunk. A single sorted vector would be simpler, but filling it
-//! with the partitions of a large broker would take quadratic time.
+//! An ordered map: a vector of entries, and their [`Order`].
 #![allow(missing_docs, reason = "the methods behave as those of `BTreeMap`")]
 
 use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::fmt;
 use std::ops::{Bound, Index, RangeBounds};
 
-/// A chunk is split when it reaches this length.
-const SPLIT_LENGTH: usize = 64;
-/// A shorter chunk is merged with a neighbour, so that memory follows the number of entries.
-const MIN_LENGTH: usize = SPLIT_LENGTH / 4;
+use super::order::{Order, Place, Slots, Target};
+
+/// A map that shrinks keeps the memory for this many entries.
+const KEPT_CAPACITY: usize = 16;
 
 /// A replacement for `BTreeMap` with much less code for each pair of types.
 #[derive(Clone)]
 pub struct SortedMap<K, V> {
-    /// The keys increase through all chunks. Only a sole chunk may be shorter than [`MIN_LENGTH`]. It stays when it is empty, so that a
-    /// map whose entries come and go does not allocate each time.
-    chunks: Vec<Vec<(K, V)>>,
-    len: usize,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
-    chunk: usize,
-    index: usize,
-}
-
-impl Place {
-    const FIRST: Self = Self { chunk: 0, index: 0 };
-
-    fn following(mut self) -> Self {
-        self.index += 1;
-        self
-    }
+    /// In any order. An index here is a slot.
+    entries: Vec<(K, V)>,
+    /// Lists each slot once, by increasing key.
+    order: Order,
 }
 
 impl<K, V> SortedMap<K, V> {
     pub const fn new() -> Self {
         Self {
-            chunks: Vec::new(),
-            len: 0,
+            entries: Vec::new(),
+            order: Order::new(),
         }
     }
 
     pub fn len(&self) -> usize {
-        self.len
+        self.entries.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.len == 0
+        self.entries.is_empty()
     }
 
-    /// Keeps the memory of one chunk.
     pub fn clear(&mut self) {
-        self.len = 0;
-        self.chunks.truncate(1);
-        if let Some(chunk) = self.chunks.first_mut() {
-            chunk.clear();
-        }
+        self.order.clear();
+        self.entries.clear();
+        self.entries.shrink_to(KEPT_CAPACITY);
     }
 
     pub fn iter(&self) -> Iter<'_, K, V> {
-        self.between(Place::FIRST, self.end())
+        self.between(Place::FIRST, self.order.end())
     }
 
+    /// Takes linear time, even if the caller stops early.
     pub fn iter_mut(&mut self) -> impl DoubleEndedIterator<Item = (&K, &mut V)> {
-        let entries = self.chunks.iter_mut().flatten();
-        entries.map(|(key, value)| (&*key, value))
+        self.arrange();
+        self.entries.iter_mut().map(|(key, value)| (&*key, value))
     }
 
     pub fn keys(&self) -> Keys<'_, K, V> {
@@ -99,76 +80,27 @@ impl<K, V> SortedMap<K, V> {
         self.iter().next_back()
     }
 
-    pub fn pop_first(&mut self) -> Option<(K, V)> {
-        (!self.is_empty()).then(|| self.remove_at(Place::FIRST))
-    }
-
-    fn end(&self) -> Place {
-        Place {
-            chunk: self.chunks.len(),
-            index: 0,
-        }
-    }
-
-    /// Carries an index beyond its chunk over to the following chunks. The result is the place of an entry, or the end.
-    fn normalized(&self, mut place: Place) -> Place {
-        while let Some(chunk) = self.chunks.get(place.chunk)
-            && place.index >= chunk.len()
-        {
-            place.index -= chunk.len();
-            place.chunk += 1;
-        }
-        place
-    }
-
     fn between(&self, front: Place, back: Place) -> Iter<'_, K, V> {
         Iter {
-            map: self,
-            front: self.normalized(front),
-            back: self.normalized(back),
+            entries: &self.entries,
+            slots: self.order.between(front, back),
         }
+    }
+
+    /// Sorts the vector of entries.
+    fn arrange(&mut self) {
+        self.order.arrange(&mut |a, b| self.entries.swap(a, b));
     }
 
     fn value_at(&mut self, place: Place) -> &mut V {
-        &mut self.chunks[place.chunk][place.index].1
+        &mut self.entries[self.order.slot(place)].1
     }
 
     fn insert_at(&mut self, place: Place, key: K, value: V) -> &mut V {
-        if self.chunks.is_empty() {
-            self.chunks.push(Vec::new());
-        }
-        self.chunks[place.chunk].insert(place.index, (key, value));
-        self.len += 1;
-        self.split_if_long(place.chunk);
-        self.value_at(self.normalized(place))
-    }
-
-    fn remove_at(&mut self, place: Place) -> (K, V) {
-        let entry = self.chunks[place.chunk].remove(place.index);
-        self.len -= 1;
-        if self.chunks.len() > 1 && self.chunks[place.chunk].len() < MIN_LENGTH {
-            let left = place.chunk.saturating_sub(1);
-            let mut right = self.chunks.remove(left + 1);
-            self.chunks[left].append(&mut right);
-            self.split_if_long(left);
-        }
-        entry
-    }
-
-    fn split_if_long(&mut self, chunk: usize) {
-        let length = self.chunks[chunk].len();
-        if length >= SPLIT_LENGTH {
-            let right = self.chunks[chunk].split_off(length / 2);
-            self.chunks.insert(chunk + 1, right);
-        }
-    }
-
-    #[cfg(test)]
-    pub(super) fn assert_balanced(&self) {
-        let least = if self.chunks.len() > 1 { MIN_LENGTH } else { 0 };
-        for chunk in &self.chunks {
-            assert!((least..SPLIT_LENGTH).contains(&chunk.len()));
-        }
+        let slot = self.entries.len();
+        self.entries.push((key, value));
+        self.order.insert(place, slot);
+        &mut self.entries[slot].1
     }
 }
 
@@ -178,7 +110,7 @@ impl<K: Ord, V> SortedMap<K, V> {
         K: Borrow<Q>,
     {
         let place = self.search(key).ok()?;
-        Some(&self.chunks[place.chunk][place.index].1)
+        Some(&self.entries[self.order.slot(place)].1)
     }
 
     pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
@@ -215,7 +147,12 @@ impl<K: Ord, V> SortedMap<K, V> {
         K: Borrow<Q>,
     {
         let place = self.search(key).ok()?;
-        Some(self.remove_at(place).1)
+        let ((_, value), _) = self.remove_at(place);
+        Some(value)
+    }
+
+    pub fn pop_first(&mut self) -> Option<(K, V)> {
+        (!self.is_empty()).then(|| self.remove_at(Place::FIRST).0)
     }
 
     /// A range whose start is beyond its end is empty.
@@ -224,14 +161,14 @@ impl<K: Ord, V> SortedMap<K, V> {
         K: Borrow<Q>,
     {
         let front = match range.start_bound() {
-            Bound::Included(key) => self.place_before(key),
-            Bound::Excluded(key) => self.place_after(key),
+            Bound::Included(key) => self.order.before(&self.target(key)),
+            Bound::Excluded(key) => self.order.after(&self.target(key)),
             Bound::Unbounded => Place::FIRST,
         };
         let back = match range.end_bound() {
-            Bound::Included(key) => self.place_after(key),
-            Bound::Excluded(key) => self.place_before(key),
-            Bound::Unbounded => self.end(),
+            Bound::Included(key) => self.order.after(&self.target(key)),
+            Bound::Excluded(key) => self.order.before(&self.target(key)),
+            Bound::Unbounded => self.order.end(),
         };
         self.between(front, back)
     }
@@ -242,23 +179,18 @@ impl<K: Ord, V> SortedMap<K, V> {
         range: impl RangeBounds<K>,
         mut is_wanted: impl FnMut(&K, &mut V) -> bool,
     ) -> std::vec::IntoIter<(K, V)> {
-        let candidates = self.range(range);
+        let candidates = self.range(range).slots;
         let mut place = candidates.front;
         let mut extracted = Vec::new();
         for _ in 0..candidates.count() {
-            let (key, value) = &mut self.chunks[place.chunk][place.index];
+            let (key, value) = &mut self.entries[self.order.slot(place)];
             if is_wanted(key, value) {
-                let removed = place;
-                // A merge can move entries into the previous chunk, so the next place is counted from the start of that.
-                if place.chunk > 0 {
-                    place.chunk -= 1;
-                    place.index += self.chunks[place.chunk].len();
-                }
-                extracted.push(self.remove_at(removed));
+                let (entry, following) = self.remove_at(place);
+                extracted.push(entry);
+                place = following;
             } else {
-                place = place.following();
+                place = self.order.next(place);
             }
-            place = self.normalized(place);
         }
         extracted.into_iter()
     }
@@ -272,36 +204,46 @@ impl<K: Ord, V> SortedMap<K, V> {
         self.extract_if(from.., |_, _| true).collect()
     }
 
-    fn place_before<Q: Ord + ?Sized>(&self, key: &Q) -> Place
-    where
-        K: Borrow<Q>,
-    {
-        self.search(key).unwrap_or_else(|place| place)
-    }
-
-    fn place_after<Q: Ord + ?Sized>(&self, key: &Q) -> Place
-    where
-        K: Borrow<Q>,
-    {
-        match self.search(key) {
-            Ok(place) => place.following(),
-            Err(place) => place,
+    /// Returns the entry, and the place of the following one. The vector's last entry moves into the free slot.
+    fn remove_at(&mut self, place: Place) -> ((K, V), Place) {
+        let slot = self.order.slot(place);
+        let last = self.entries.len() - 1;
+        if slot != last {
+            let moved = self.order.before(&self.target(&self.entries[last].0));
+            debug_assert_eq!(self.order.slot(moved), last);
+            self.order.set_slot(moved, slot);
         }
+        let following = self.order.remove(place);
+        let entry = self.entries.swap_remove(slot);
+        if self.len() < self.entries.capacity() / 4 {
+            self.entries.shrink_to(KEPT_CAPACITY.max(2 * self.len()));
+        }
+        (entry, following)
     }
 
-    /// Returns the place of a key, or as the error the place at which to insert it.
     fn search<Q: Ord + ?Sized>(&self, key: &Q) -> Result<Place, Place>
     where
         K: Borrow<Q>,
     {
-        let [_, later @ ..] = &self.chunks[..] else {
-            return Err(Place::FIRST);
-        };
-        let chunk = later.partition_point(|chunk| chunk[0].0.borrow().cmp(key).is_le());
-        match self.chunks[chunk].binary_search_by(|(other, _)| other.borrow().cmp(key)) {
-            Ok(index) => Ok(Place { chunk, index }),
-            Err(index) => Err(Place { chunk, index }),
+        self.order.search(&self.target(key))
+    }
+
+    fn target<'a, Q: ?Sized>(&'a self, key: &'a Q) -> KeyTarget<'a, K, V, Q> {
+        KeyTarget {
+            entries: &self.entries,
+            key,
         }
+    }
+}
+
+struct KeyTarget<'a, K, V, Q: ?Sized> {
+    entries: &'a [(K, V)],
+    key: &'a Q,
+}
+
+impl<K: Borrow<Q>, V, Q: Ord + ?Sized> Target for KeyTarget<'_, K, V, Q> {
+    fn compare(&self, slot: usize) -> Ordering {
+        self.entries[slot].0.borrow().cmp(self.key)
     }
 }
 
@@ -348,11 +290,9 @@ impl<'a, K: Ord, V> Entry<'a, K, V> {
     }
 }
 
-/// The entries from `front` up to, but not including, `back`. Both places are normalized.
 pub struct Iter<'a, K, V> {
-    map: &'a SortedMap<K, V>,
-    front: Place,
-    back: Place,
+    entries: &'a [(K, V)],
+    slots: Slots<'a>,
 }
 
 pub(super) type Keys<'a, K, V> = std::iter::Map<Iter<'a, K, V>, fn((&'a K, &'a V)) -> &'a K>;
@@ -361,7 +301,10 @@ pub(super) type IntoKeys<K, V> = std::iter::Map<std::vec::IntoIter<(K, V)>, fn((
 
 impl<K, V> Clone for Iter<'_, K, V> {
     fn clone(&self) -> Self {
-        Self { ..*self }
+        Self {
+            entries: self.entries,
+            slots: self.slots.clone(),
+        }
     }
 }
 
@@ -369,26 +312,14 @@ impl<'a, K, V> Iterator for Iter<'a, K, V> {
     type Item = (&'a K, &'a V);
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.front >= self.back {
-            return None;
-        }
-        let (key, value) = &self.map.chunks[self.front.chunk][self.front.index];
-        self.front = self.map.normalized(self.front.following());
+        let (key, value) = &self.entries[self.slots.next()?];
         Some((key, value))
     }
 }
 
 impl<K, V> DoubleEndedIterator for Iter<'_, K, V> {
     fn next_back(&mut self) -> Option<Self::Item> {
-        if self.front >= self.back {
-            return None;
-        }
-        if self.back.index == 0 {
-            self.back.chunk -= 1;
-            self.back.index = self.map.chunks[self.back.chunk].len();
-        }
-        self.back.index -= 1;
-        let (key, value) = &self.map.chunks[self.back.chunk][self.back.index];
+        let (key, value) = &self.entries[self.slots.next_back()?];
         Some((key, value))
     }
 }
@@ -406,13 +337,9 @@ impl<K, V> IntoIterator for SortedMap<K, V> {
     type Item = (K, V);
     type IntoIter = std::vec::IntoIter<(K, V)>;
 
-    fn into_iter(self) -> Self::IntoIter {
-        let mut chunks = self.chunks.into_iter();
-        let mut entries = chunks.next().unwrap_or_default();
-        for mut chunk in chunks {
-            entries.append(&mut chunk);
-        }
-        entries.into_iter()
+    fn into_iter(mut self) -> Self::IntoIter {
+        self.arrange();
+        self.entries.into_iter()
     }
 }
 
@@ -454,7 +381,7 @@ impl<K, V> Default for SortedMap<K, V> {
 
 impl<K: PartialEq, V: PartialEq> PartialEq for SortedMap<K, V> {
     fn eq(&self, other: &Self) -> bool {
-        self.len == other.len && self.iter().eq(other)
+        self.len() == other.len() && self.iter().eq(other)
     }
 }
 

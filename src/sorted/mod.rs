@@ -5,6 +5,7 @@
 //! can have millions of entries, and on the path of every record or job.
 
 mod map;
+mod order;
 mod set;
 mod sort;
 #[cfg(test)]

@@ -39,10 +39,6 @@ impl<T> SortedSet<T> {
     pub fn last(&self) -> Option<&T> {
         self.iter().next_back()
     }
-
-    pub fn pop_first(&mut self) -> Option<T> {
-        Some(self.0.pop_first()?.0)
-    }
 }
 
 impl<T: Ord> SortedSet<T> {
@@ -62,6 +58,10 @@ impl<T: Ord> SortedSet<T> {
         T: Borrow<Q>,
     {
         self.0.remove(item).is_some()
+    }
+
+    pub fn pop_first(&mut self) -> Option<T> {
+        Some(self.0.pop_first()?.0)
     }
 
     pub fn retain(&mut self, mut keep: impl FnMut(&T) -> bool) {

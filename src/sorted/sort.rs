@@ -39,7 +39,7 @@ fn sorted_indexes(count: usize, compare: &mut dyn FnMut(usize, usize) -> Orderin
 
 /// Moves the item at `sources[i]` to `i`, one cycle of the permutation at a time. A place that is done becomes its own source.
 #[inline(never)]
-fn permute(mut sources: Vec<usize>, swap: &mut dyn FnMut(usize, usize)) {
+pub(super) fn permute(mut sources: Vec<usize>, swap: &mut dyn FnMut(usize, usize)) {
     for start in 0..sources.len() {
         let mut place = start;
         loop {

@@ -48,7 +48,7 @@ fn a_map_agrees_with_the_standard_one_while_it_grows_and_shrinks() {
     for seed in 0..24 {
         println!("seed {seed}");
         let mut random = Random(seed);
-        let keys = [3, 100, 2000][seed as usize % 3];
+        let keys = [3, 250, 2000][seed as usize % 3];
         let (mut map, mut model) = (SortedMap::new(), BTreeMap::new());
         for step in 0..4000 {
             let key = random.below(keys);
@@ -69,7 +69,8 @@ fn a_map_agrees_with_the_standard_one_while_it_grows_and_shrinks() {
                     let expected = model.extract_if(key..key + 150, is_wanted);
                     assert!(map.extract_if(key..key + 150, is_wanted).eq(expected));
                 }
-                4..15 => compare_reads(&map, &model, key, &mut random),
+                4 => assert!(map.iter_mut().eq(&mut model)),
+                5..15 => compare_reads(&map, &model, key, &mut random),
                 15..250 if is_growing => assert_eq!(map.insert(key, step), model.insert(key, step)),
                 250..450 if is_growing => {
                     *map.entry(key)
@@ -83,14 +84,12 @@ fn a_map_agrees_with_the_standard_one_while_it_grows_and_shrinks() {
                 15..150 => assert_eq!(map.pop_first(), model.pop_first()),
                 _ => assert_eq!(map.remove(&key), model.remove(&key)),
             }
-            map.assert_balanced();
             assert_eq!(map.len(), model.len());
             assert_eq!(map.get(&key), model.get(&key));
             assert_eq!(map.first_key_value(), model.first_key_value());
             assert_eq!(map.last_key_value(), model.last_key_value());
             longest = longest.max(map.len());
         }
-        assert!(map.iter_mut().eq(&mut model));
         map.clear();
         assert_eq!(map.entry(1).or_try_insert_with(|| Err(())), Err(()));
         compare_reads(&map, &BTreeMap::new(), 0, &mut random);
