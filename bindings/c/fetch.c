@@ -40,7 +40,7 @@ static void fetch_batches(klog_log log) {
     size_t capacity = 65536;
     void *buffer = malloc(capacity);
     int64_t offset = info.log_start_offset;
-    for (;;) {
+    while (offset < info.log_end_offset) {
         klog_read_result result = KLOG_INIT(klog_read_result);
         klog_status status = klog_read(log, offset, NULL, buffer, capacity, &result, &err);
         if (status == KLOG_ERR_BUFFER_TOO_SMALL) {

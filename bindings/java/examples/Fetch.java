@@ -51,7 +51,7 @@ public final class Fetch {
         long offset = info.logStartOffset();
         long batches = 0;
         long bytes = 0;
-        for (boolean more = true; more;) {
+        for (boolean more = true; more && offset < info.logEndOffset();) {
             try {
                 buffer.clear();
                 ReadResult result = log.read(offset, buffer);

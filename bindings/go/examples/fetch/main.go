@@ -87,7 +87,7 @@ func fetchBatches(ctx context.Context, log *klog.Log) error {
 		return err
 	}
 	var batches, bytes int64
-	for offset, more := info.LogStartOffset, true; more; {
+	for offset, more := info.LogStartOffset, true; more && offset < info.LogEndOffset; {
 		// Fetch needs no buffer. A broker would send the batches with fetched.WriteTo(connection).
 		fetched, err := log.Fetch(ctx, offset, nil)
 		if err != nil {
