@@ -16,7 +16,7 @@ ORIGIN := $$ORIGIN
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help quickstart install dist go-lib go-bench check test gates test-more ci-all test-long header config-docs bench bench-all bench-long growth peers jobs-bench interop java java-install java-bench python-bench tools clean
+.PHONY: help quickstart install install-lib dist go-lib go-bench check test gates test-more ci-all test-long header config-docs bench bench-all bench-long growth peers jobs-bench interop java java-install java-bench python-bench tools clean
 
 help: ## List these commands.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
@@ -33,13 +33,17 @@ quickstart: ## Build the library, and run the C example on a directory that a Ka
 
 PROFILE := release
 BUILT := $(TARGET)/$(PROFILE:dev=debug)
-install dist: export KLOG_PROFILE := $(PROFILE)
+install install-lib dist: export KLOG_PROFILE := $(PROFILE)
 
 install: ## Build and install libraries, headers, pkg-config and CMake files, command and its manual: PREFIX=, DESTDIR=.
 	@packaging/build --both --features cluster || { packaging/build --both && \
 		echo 'Installing without `klog push` and `klog pull`, which need a C++ compiler, pkg-config, and the OpenSSL and zlib headers.'; }
 	ARCHIVE=$(BUILT)/libklog.a COMMAND=$(BUILT)/klog VERSION=$(VERSION) \
 		PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) packaging/install
+
+install-lib: ## Build and install only the libraries, headers, pkg-config and CMake files: PREFIX=, DESTDIR=.
+	@packaging/build
+	ARCHIVE=$(BUILT)/libklog.a COMMAND= VERSION=$(VERSION) PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) packaging/install
 
 dist: ## Build release archives, jars, wheels and a Go module in target/dist: TARGETS=, GO_MODULE=, PROFILE=.
 	@packaging/dist $(TARGETS)

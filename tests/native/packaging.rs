@@ -345,6 +345,20 @@ fn two_rust_libraries_are_linked_into_one_program() {
 
 /// A page for the whole and one for each command; what is in them is tested beside the command.
 #[test]
+fn without_a_command_only_the_libraries_and_headers_are_installed() {
+    let installed = Installed::under("/usr", &[("COMMAND", "")]);
+    for file in [
+        "lib/libklog.so",
+        "lib/libklog.a",
+        "lib/pkgconfig/klog.pc",
+        "include/klog.h",
+    ] {
+        assert!(installed.path(file).exists(), "{file}");
+    }
+    assert!(!installed.path("bin").exists() && !installed.path("share").exists());
+}
+
+#[test]
 fn every_command_has_its_page_of_the_manual() {
     let installed = Installed::new();
     let of_command = installed.scratch.path().join("pages");
