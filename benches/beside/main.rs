@@ -51,14 +51,13 @@ mod compacted;
 mod directories;
 #[path = "../support/held.rs"]
 mod held;
-#[path = "../../tests/support/jvm.rs"]
-mod jvm;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use data::Data;
 use kafka::Kafka;
+use klog_test_support::jvm;
 use rounds::{Contest, Row};
 
 /// How much is measured.

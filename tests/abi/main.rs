@@ -9,8 +9,8 @@
     clippy::cast_possible_wrap
 )]
 
-#[path = "../support/asleep.rs"]
-mod asleep;
+use klog_test_support::asleep;
+
 #[macro_use]
 mod calls;
 mod arguments;

@@ -6,10 +6,7 @@
     reason = "a failure fails the test"
 )]
 
-#[path = "../support/native.rs"]
-mod native;
-#[path = "../support/skip.rs"]
-mod skip;
+use klog_test_support::{native, skip};
 
 mod c_matrix;
 mod c_programs;

@@ -3,13 +3,13 @@
 use std::sync::mpsc;
 
 /// A path in `/proc`. tests/run/like-macos hides that from klog, and mounts it at `KLOG_TEST_PROC` for the tests' measurements.
-pub(crate) fn in_proc(path: &str) -> String {
+pub fn in_proc(path: &str) -> String {
     let root = std::env::var("KLOG_TEST_PROC");
     format!("{}/{path}", root.as_deref().unwrap_or("/proc"))
 }
 
 /// The id by which [`sleeps`] knows the calling thread.
-pub(crate) fn thread_id() -> i32 {
+pub fn thread_id() -> i32 {
     // SAFETY: the calls take nothing but the calling thread, and never fail.
     unsafe {
         #[cfg(target_os = "macos")]
@@ -21,7 +21,7 @@ pub(crate) fn thread_id() -> i32 {
 
 /// Whether a thread of this process sleeps.
 #[cfg(target_os = "macos")]
-pub(crate) fn sleeps(thread: i32) -> bool {
+pub fn sleeps(thread: i32) -> bool {
     let (flavor, mut count) = (libc::THREAD_BASIC_INFO as _, libc::THREAD_BASIC_INFO_COUNT);
     // SAFETY: the struct has only integers, and is the one that this flavor fills.
     unsafe {
@@ -33,7 +33,7 @@ pub(crate) fn sleeps(thread: i32) -> bool {
 
 /// Whether a thread of this process sleeps.
 #[cfg(not(target_os = "macos"))]
-pub(crate) fn sleeps(thread: i32) -> bool {
+pub fn sleeps(thread: i32) -> bool {
     let Ok(stat) = std::fs::read_to_string(in_proc(&format!("self/task/{thread}/stat"))) else {
         return false;
     };
@@ -45,15 +45,12 @@ pub(crate) fn sleeps(thread: i32) -> bool {
 }
 
 /// Runs `wake` when another thread sleeps in `call`; what that one was answered.
-pub(crate) fn woken<T: Send>(call: impl FnOnce() -> T + Send, wake: impl FnOnce()) -> T {
+pub fn woken<T: Send>(call: impl FnOnce() -> T + Send, wake: impl FnOnce()) -> T {
     all_woken(vec![call], wake).pop().unwrap()
 }
 
 /// As [`woken`], with a thread for each call, and `wake` when all of them sleep.
-pub(crate) fn all_woken<T: Send, C: FnOnce() -> T + Send>(
-    calls: Vec<C>,
-    wake: impl FnOnce(),
-) -> Vec<T> {
+pub fn all_woken<T: Send, C: FnOnce() -> T + Send>(calls: Vec<C>, wake: impl FnOnce()) -> Vec<T> {
     std::thread::scope(|scope| {
         let (tell, told) = mpsc::channel();
         let threads: Vec<_> = calls

@@ -34,21 +34,21 @@ const ABOUT_LOGS: [&str; 10] = [
 
 /// A record as a client has it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Seen {
-    pub(crate) offset: i64,
-    pub(crate) key: String,
-    pub(crate) value: String,
+pub struct Seen {
+    pub offset: i64,
+    pub key: String,
+    pub value: String,
 }
 
 /// Which records a consumer gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wants {
+pub enum Wants {
     Everything,
     Committed,
 }
 
 /// A broker that runs.
-pub(crate) struct Broker {
+pub struct Broker {
     jvm: Jvm,
     dir: PathBuf,
     log: PathBuf,
@@ -62,12 +62,12 @@ impl Broker {
     ///
     /// # Panics
     /// If it does not start.
-    pub(crate) fn start(dir: &Path) -> Self {
+    pub fn start(dir: &Path) -> Self {
         Self::start_with(dir, &[])
     }
 
     /// Starts a broker with additional `KEY=VALUE` properties.
-    pub(crate) fn start_with(dir: &Path, properties: &[&str]) -> Self {
+    pub fn start_with(dir: &Path, properties: &[&str]) -> Self {
         let mut arguments = vec![dir.as_os_str()];
         arguments.extend(properties.iter().map(std::ffi::OsStr::new));
         let log = dir.with_extension("broker-log");
@@ -85,18 +85,18 @@ impl Broker {
     }
 
     /// What it said at its start about logs that are not as they should be: errors, repairs, warnings.
-    pub(crate) fn remarks_at_start(&self) -> &[String] {
+    pub fn remarks_at_start(&self) -> &[String] {
         &self.at_start
     }
 
     /// The same since the last call.
-    pub(crate) fn remarks(&mut self) -> Vec<String> {
+    pub fn remarks(&mut self) -> Vec<String> {
         let said = self.lines(&["logs"]);
         said.into_iter().filter(|line| is_remark(line)).collect()
     }
 
     /// Makes a topic.
-    pub(crate) fn create(&mut self, topic: &str, partitions: u32, settings: &[(&str, &str)]) {
+    pub fn create(&mut self, topic: &str, partitions: u32, settings: &[(&str, &str)]) {
         let settings: Vec<String> = settings.iter().map(|(k, v)| format!("{k}={v}")).collect();
         let partitions = partitions.to_string();
         let mut fields = vec!["create", topic, &partitions];
@@ -105,7 +105,7 @@ impl Broker {
     }
 
     /// A producer without transactions: `kind` is `plain` or `idempotent`. What was acknowledged.
-    pub(crate) fn produce(
+    pub fn produce(
         &mut self,
         partition: &str,
         codec: &str,
@@ -118,7 +118,7 @@ impl Broker {
     }
 
     /// One transaction: `end` is `commit` or `abort`.
-    pub(crate) fn transact(
+    pub fn transact(
         &mut self,
         partition: &str,
         id: &str,
@@ -131,34 +131,34 @@ impl Broker {
     }
 
     /// Produces in the background, from now on; with an id in transactions.
-    pub(crate) fn flood(&mut self, partition: &str, id: Option<&str>) {
+    pub fn flood(&mut self, partition: &str, id: Option<&str>) {
         let mut fields = vec!["flood", partition];
         fields.extend(id);
         self.lines(&fields);
     }
 
     /// Ends the producers in the background; all that they sent is acknowledged.
-    pub(crate) fn calm(&mut self) {
+    pub fn calm(&mut self) {
         self.lines(&["calm"]);
     }
 
     /// Waits until the producers in the background have so many acknowledged records; all that a partition has.
-    pub(crate) fn acknowledged(&mut self, partition: &str, count: u32) -> Vec<Seen> {
+    pub fn acknowledged(&mut self, partition: &str, count: u32) -> Vec<Seen> {
         self.records(&["acknowledged", partition, &count.to_string()])
     }
 
     /// All records of a partition, from its beginning.
-    pub(crate) fn consume(&mut self, partition: &str, wants: Wants) -> Vec<Seen> {
+    pub fn consume(&mut self, partition: &str, wants: Wants) -> Vec<Seen> {
         self.records(&["consume", partition, isolation(wants)])
     }
 
     /// Reads as a member of a group, which has read the partition then.
-    pub(crate) fn consume_as(&mut self, group: &str, partition: &str) -> Vec<Seen> {
+    pub fn consume_as(&mut self, group: &str, partition: &str) -> Vec<Seen> {
         self.records(&["consume", partition, isolation(Wants::Committed), group])
     }
 
     /// Where a group goes on.
-    pub(crate) fn position(&mut self, group: &str, partition: &str) -> i64 {
+    pub fn position(&mut self, group: &str, partition: &str) -> i64 {
         let answer = self.lines(&["position", group, partition]);
         answer[0]
             .parse()
@@ -166,7 +166,7 @@ impl Broker {
     }
 
     /// Waits until the cleaner has cleaned a log up to an offset.
-    pub(crate) fn wait_until_cleaned(&mut self, partition: &str, offset: i64) {
+    pub fn wait_until_cleaned(&mut self, partition: &str, offset: i64) {
         self.lines(&["cleaned", partition, &offset.to_string()]);
     }
 
@@ -174,7 +174,7 @@ impl Broker {
     ///
     /// # Panics
     /// If it said so, or has renamed a log to be a stray one.
-    pub(crate) fn stop(mut self) {
+    pub fn stop(mut self) {
         self.lines(&["stop"]);
         let remarks = self.remarks();
         assert!(remarks.is_empty(), "while it ran: {remarks:#?}");
@@ -182,14 +182,14 @@ impl Broker {
     }
 
     /// Kills it.
-    pub(crate) fn kill(mut self) {
+    pub fn kill(mut self) {
         self.jvm.kill();
         self.ensure_no_strays();
     }
 
     /// # Panics
     /// If a log was renamed to be a stray one.
-    pub(crate) fn ensure_no_strays(&self) {
+    pub fn ensure_no_strays(&self) {
         let strays: Vec<_> = tree::partitions(&self.dir)
             .into_iter()
             .filter(|name| name.ends_with("-stray"))
@@ -216,7 +216,7 @@ impl Broker {
     }
 
     /// Sends any request and returns the lines of its answer.
-    pub(crate) fn lines(&mut self, fields: &[&str]) -> Vec<String> {
+    pub fn lines(&mut self, fields: &[&str]) -> Vec<String> {
         let answer = self
             .jvm
             .exchange(fields)

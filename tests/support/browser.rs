@@ -5,15 +5,15 @@ use std::process::Command;
 
 /// What was heard while a page was opened.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Loaded {
+pub struct Loaded {
     /// What went to the console: errors, and what a policy forbade.
-    pub(crate) console: Vec<String>,
+    pub console: Vec<String>,
     /// What was asked of the network.
-    pub(crate) requests: Vec<String>,
+    pub requests: Vec<String>,
 }
 
 /// Opens a page in headless Chromium, with no network behind it.
-pub(crate) fn load(page: &str) -> Loaded {
+pub fn load(page: &str) -> Loaded {
     if super::skip::is_skipped("chromium") {
         return Loaded::default();
     }

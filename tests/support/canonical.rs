@@ -6,18 +6,18 @@ use super::engine::Rec;
 
 /// A text: lines before the first log, then the logs in order.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Text {
-    pub(crate) head: Vec<String>,
+pub struct Text {
+    pub head: Vec<String>,
     /// Partition and lines, in the order of the text.
-    pub(crate) logs: Vec<(String, LogLines)>,
+    pub logs: Vec<(String, LogLines)>,
 }
 
 /// The lines of one log, the `log` line first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct LogLines(pub(crate) Vec<String>);
+pub struct LogLines(pub Vec<String>);
 
 impl Text {
-    pub(crate) fn parse(text: &str) -> Self {
+    pub fn parse(text: &str) -> Self {
         let mut parsed = Self::default();
         // Kafka neither writes klog's own files nor completes their renaming.
         for line in text.lines().filter(|line| !line.starts_with("file klog.")) {
@@ -36,19 +36,19 @@ impl Text {
         parsed
     }
 
-    pub(crate) fn partitions(&self) -> Vec<&str> {
+    pub fn partitions(&self) -> Vec<&str> {
         self.logs
             .iter()
             .map(|(partition, _)| partition.as_str())
             .collect()
     }
 
-    pub(crate) fn log(&self, partition: &str) -> &LogLines {
+    pub fn log(&self, partition: &str) -> &LogLines {
         self.get(partition)
             .unwrap_or_else(|| panic!("no log {partition} in the text"))
     }
 
-    pub(crate) fn get(&self, partition: &str) -> Option<&LogLines> {
+    pub fn get(&self, partition: &str) -> Option<&LogLines> {
         self.logs
             .iter()
             .find(|(name, _)| name == partition)
@@ -58,16 +58,16 @@ impl Text {
 
 /// A batch line of the text.
 #[derive(Clone, Debug)]
-pub(crate) struct BatchLine(BTreeMap<String, String>);
+pub struct BatchLine(BTreeMap<String, String>);
 
 impl BatchLine {
-    pub(crate) fn number(&self, key: &str) -> i64 {
+    pub fn number(&self, key: &str) -> i64 {
         self.text(key)
             .parse()
             .unwrap_or_else(|_| panic!("{key} is no number in {:?}", self.0))
     }
 
-    pub(crate) fn text(&self, key: &str) -> &str {
+    pub fn text(&self, key: &str) -> &str {
         self.0
             .get(key)
             .unwrap_or_else(|| panic!("no {key} in {:?}", self.0))
@@ -76,17 +76,17 @@ impl BatchLine {
 
 /// A segment of a log's text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SegmentLines {
-    pub(crate) base: i64,
-    pub(crate) size: u64,
+pub struct SegmentLines {
+    pub base: i64,
+    pub size: u64,
     /// `oi` and `ti` lines.
-    pub(crate) index: Vec<String>,
+    pub index: Vec<String>,
     /// `batch` lines and all that follows.
-    pub(crate) content: Vec<String>,
+    pub content: Vec<String>,
 }
 
 impl SegmentLines {
-    pub(crate) fn batches(&self) -> Vec<BatchLine> {
+    pub fn batches(&self) -> Vec<BatchLine> {
         self.content
             .iter()
             .filter_map(|line| line.strip_prefix("batch "))
@@ -104,23 +104,23 @@ fn fields(line: &str) -> BTreeMap<String, String> {
 }
 
 impl LogLines {
-    pub(crate) fn is_error(&self) -> bool {
+    pub fn is_error(&self) -> bool {
         self.0[0].ends_with(" error")
     }
 
     /// A field of the `log` line.
-    pub(crate) fn field(&self, key: &str) -> String {
+    pub fn field(&self, key: &str) -> String {
         let found = fields(&self.0[0]).remove(key);
         found.unwrap_or_else(|| panic!("no {key} in {}", self.0[0]))
     }
 
-    pub(crate) fn number(&self, key: &str) -> i64 {
+    pub fn number(&self, key: &str) -> i64 {
         self.field(key).parse().unwrap()
     }
 
     /// The same lines with another value in the `log` line.
     #[must_use]
-    pub(crate) fn with_field(&self, key: &str, value: impl ToString) -> Self {
+    pub fn with_field(&self, key: &str, value: impl ToString) -> Self {
         let mut changed = self.clone();
         let old = format!(" {key}={}", self.field(key));
         changed.0[0] = self.0[0].replace(&old, &format!(" {key}={}", value.to_string()));
@@ -128,7 +128,7 @@ impl LogLines {
     }
 
     /// Lines that begin with this word.
-    pub(crate) fn starting(&self, word: &str) -> Vec<&str> {
+    pub fn starting(&self, word: &str) -> Vec<&str> {
         let front = format!("{word} ");
         self.0
             .iter()
@@ -139,14 +139,14 @@ impl LogLines {
 
     /// The same lines without those that begin with one of these words.
     #[must_use]
-    pub(crate) fn without(&self, words: &[&str]) -> Self {
+    pub fn without(&self, words: &[&str]) -> Self {
         let keep = |line: &&String| !words.contains(&line.split(' ').next().unwrap_or_default());
         Self(self.0.iter().filter(keep).cloned().collect())
     }
 
     /// The same lines without the `file` lines of producer snapshots.
     #[must_use]
-    pub(crate) fn without_snapshot_files(&self) -> Self {
+    pub fn without_snapshot_files(&self) -> Self {
         Self(
             self.0
                 .iter()
@@ -158,7 +158,7 @@ impl LogLines {
 
     /// The same lines with what a snapshot keeps of a producer's batches: the last one, and not its own time.
     #[must_use]
-    pub(crate) fn with_last_producer_batches(&self) -> Self {
+    pub fn with_last_producer_batches(&self) -> Self {
         let mut kept: Vec<String> = Vec::new();
         let producer = |line: &str| {
             line.strip_prefix("pbatch ")
@@ -178,7 +178,7 @@ impl LogLines {
         Self(kept)
     }
 
-    pub(crate) fn segments(&self) -> Vec<SegmentLines> {
+    pub fn segments(&self) -> Vec<SegmentLines> {
         let mut found: Vec<SegmentLines> = Vec::new();
         for line in &self.0 {
             match line.split(' ').next().unwrap_or_default() {
@@ -204,7 +204,7 @@ impl LogLines {
 
     /// The same lines with other segments.
     #[must_use]
-    pub(crate) fn with_segments(&self, segments: &[SegmentLines]) -> Self {
+    pub fn with_segments(&self, segments: &[SegmentLines]) -> Self {
         let mut lines = vec![self.0[0].clone()];
         for segment in segments {
             lines.push(format!("seg {} size={}", segment.base, segment.size));
@@ -220,7 +220,7 @@ impl LogLines {
 }
 
 /// Where two texts of a log differ: a few lines to read when a test fails.
-pub(crate) fn difference(expected: &LogLines, found: &LogLines) -> Option<String> {
+pub fn difference(expected: &LogLines, found: &LogLines) -> Option<String> {
     if expected == found {
         return None;
     }
@@ -248,7 +248,7 @@ pub(crate) fn difference(expected: &LogLines, found: &LogLines) -> Option<String
 }
 
 /// The `rec` line of a record.
-pub(crate) fn record_line(offset: i64, timestamp: i64, record: &Rec) -> String {
+pub fn record_line(offset: i64, timestamp: i64, record: &Rec) -> String {
     let mut line = format!(
         "rec {offset} ts={timestamp} key={} value={}",
         bytes_text(record.key.as_deref()),
@@ -279,11 +279,11 @@ fn bytes_text(bytes: Option<&[u8]>) -> String {
 }
 
 /// Bytes as lower case hex.
-pub(crate) fn hex(bytes: &[u8]) -> String {
+pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-pub(crate) fn unhex(text: &str) -> Vec<u8> {
+pub fn unhex(text: &str) -> Vec<u8> {
     let digits = text.trim().as_bytes();
     digits
         .chunks(2)

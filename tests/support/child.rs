@@ -12,37 +12,37 @@ use std::sync::mpsc::{Receiver, channel};
 const DIR: &str = "KLOG_TEST_CHILD_DIR";
 
 /// A running child. It hears of its end by the end of its standard input.
-pub(crate) struct Worker {
+pub struct Worker {
     child: Child,
     said: Receiver<String>,
 }
 
 /// In the child: the directory to work in. Nothing in the parent.
-pub(crate) fn work_dir() -> Option<PathBuf> {
+pub fn work_dir() -> Option<PathBuf> {
     env::var_os(DIR).map(PathBuf::from)
 }
 
 /// The running test binary.
-pub(crate) fn own_program() -> std::path::PathBuf {
+pub fn own_program() -> std::path::PathBuf {
     env::current_exe()
         .or_else(|_| std::fs::read_link(super::asleep::in_proc("self/exe")))
         .unwrap()
 }
 
 /// In the child: waits until the parent closes the standard input.
-pub(crate) fn wait_for_the_end() {
+pub fn wait_for_the_end() {
     let _ = std::io::stdin().read(&mut [0]);
 }
 
 impl Worker {
     /// Runs the test of this name, the caller's own, in a child.
-    pub(crate) fn start(test: &str, dir: &Path, settings: &[(&str, String)]) -> Self {
+    pub fn start(test: &str, dir: &Path, settings: &[(&str, String)]) -> Self {
         let program = Command::new(own_program());
         Self::start_by(program, test, dir, settings)
     }
 
     /// The same with file systems of its own to mount. `None`, and why, if this process may not give that.
-    pub(crate) fn start_with_mounts(test: &str, dir: &Path) -> Result<Self, String> {
+    pub fn start_with_mounts(test: &str, dir: &Path) -> Result<Self, String> {
         let unshare = || {
             let mut unshare = Command::new("unshare");
             unshare.args(["--map-root-user", "--mount"]);
@@ -84,32 +84,32 @@ impl Worker {
     }
 
     /// Waits for a line that the child says from now on; lines from before are passed over.
-    pub(crate) fn wait_for_more(&mut self) -> String {
+    pub fn wait_for_more(&mut self) -> String {
         let _ = self.said.try_iter().count();
         self.next_line()
     }
 
     /// The child's process id.
-    pub(crate) fn id(&self) -> u32 {
+    pub fn id(&self) -> u32 {
         self.child.id()
     }
 
     /// The next line that the child says for its parent.
-    pub(crate) fn next_line(&mut self) -> String {
+    pub fn next_line(&mut self) -> String {
         self.said
             .recv()
             .unwrap_or_else(|_| panic!("the child ended by itself"))
     }
 
     /// Tells the child to end and waits for it.
-    pub(crate) fn end(mut self) {
+    pub fn end(mut self) {
         drop(self.child.stdin.take());
         let status = self.child.wait().unwrap();
         assert!(status.success(), "the child failed: {status}");
     }
 
     /// Kills the child and gives the lines that it said until then.
-    pub(crate) fn kill(mut self) -> Vec<String> {
+    pub fn kill(mut self) -> Vec<String> {
         self.child.kill().unwrap();
         let status = self.child.wait().unwrap();
         assert!(!status.success(), "the child ended before it was killed");
@@ -118,7 +118,7 @@ impl Worker {
 }
 
 /// In the child: says a line to the parent, at once.
-pub(crate) fn say(line: &str) {
+pub fn say(line: &str) {
     use std::io::Write;
     let mut out = std::io::stdout().lock();
     // Nobody may be left to hear it.

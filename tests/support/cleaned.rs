@@ -6,22 +6,22 @@ use super::fixture;
 
 /// One log cleaned under one set of settings.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Case {
-    pub(crate) partition: String,
-    pub(crate) letter: String,
+pub struct Case {
+    pub partition: String,
+    pub letter: String,
     settings: BTreeMap<String, String>,
-    pub(crate) passes: Vec<Pass>,
+    pub passes: Vec<Pass>,
     /// The log's text after the last pass.
-    pub(crate) text: Vec<String>,
+    pub text: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Pass {
+pub struct Pass {
     settings: BTreeMap<String, String>,
     /// The `cleaned` line.
-    pub(crate) cleaned: String,
+    pub cleaned: String,
     /// The `after` line.
-    pub(crate) after: String,
+    pub after: String,
 }
 
 fn settings(words: &str) -> BTreeMap<String, String> {
@@ -30,20 +30,20 @@ fn settings(words: &str) -> BTreeMap<String, String> {
 }
 
 impl Case {
-    pub(crate) fn get(&self, key: &str) -> &str {
+    pub fn get(&self, key: &str) -> &str {
         &self.settings[key]
     }
 
-    pub(crate) fn rolls(&self) -> bool {
+    pub fn rolls(&self) -> bool {
         self.get("roll") == "1"
     }
 
-    pub(crate) fn topic(&self) -> &str {
+    pub fn topic(&self) -> &str {
         self.partition.rsplit_once('-').unwrap().0
     }
 
     /// The topic keys that the log has.
-    pub(crate) fn config(&self) -> Vec<(&'static str, String)> {
+    pub fn config(&self) -> Vec<(&'static str, String)> {
         let mut config = vec![("cleanup.policy", "compact".to_owned())];
         for (key, name) in [
             ("internal.segment.bytes", "segment_bytes"),
@@ -59,12 +59,12 @@ impl Case {
 }
 
 impl Pass {
-    pub(crate) fn number(&self, key: &str) -> i64 {
+    pub fn number(&self, key: &str) -> i64 {
         self.settings[key].parse().unwrap()
     }
 }
 
-pub(crate) fn cases() -> Vec<Case> {
+pub fn cases() -> Vec<Case> {
     let text = fixture::text("kafka-4.4.0-mixed.cleaned.txt");
     let mut lines = text.lines();
     assert_eq!(lines.next(), Some("cleaned 1"));
@@ -96,7 +96,7 @@ pub(crate) fn cases() -> Vec<Case> {
 }
 
 /// A line without what depends on how well a compressor does; nothing is left of one that is all about it.
-pub(crate) fn without_sizes(line: &str) -> Option<String> {
+pub fn without_sizes(line: &str) -> Option<String> {
     let first = line.split(' ').next().unwrap();
     // Where entries are due depends on the bytes of the batches before.
     if first == "oi" || first == "ti" {

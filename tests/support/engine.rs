@@ -22,21 +22,22 @@ use super::canonical::{LogLines, Text};
 use super::tree;
 
 /// The clock of a new [`Home`].
-pub(crate) const NOW: i64 = 1_767_000_000_000;
-pub(crate) const CLEAN_MARKER: &str = ".kafka_cleanshutdown";
+pub const NOW: i64 = 1_767_000_000_000;
+pub const CLEAN_MARKER: &str = ".kafka_cleanshutdown";
 
 /// A log directory with the configuration that it is opened with. The log of most tests is `t-0`.
-pub(crate) struct Home {
-    pub(crate) dir: PathBuf,
-    pub(crate) clock: Arc<ManualClock>,
+pub struct Home {
+    pub dir: PathBuf,
+    pub clock: Arc<ManualClock>,
     settings: Vec<(String, String, String)>,
     broker: Vec<(String, String)>,
+    #[allow(dead_code, reason = "its drop deletes the directory")]
     root: Option<TempDir>,
 }
 
 impl Home {
     /// An empty directory.
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         let root = tree::scratch();
         let dir = root.path().join("logs");
         fs::create_dir(&dir).unwrap();
@@ -47,7 +48,7 @@ impl Home {
     }
 
     /// A directory that is there already.
-    pub(crate) fn at(dir: &Path) -> Self {
+    pub fn at(dir: &Path) -> Self {
         Self {
             dir: dir.to_path_buf(),
             clock: Arc::new(ManualClock::new(TimestampMs(NOW))),
@@ -59,12 +60,12 @@ impl Home {
 
     /// With a topic key for `t`.
     #[must_use]
-    pub(crate) fn set(self, key: &str, value: impl ToString) -> Self {
+    pub fn set(self, key: &str, value: impl ToString) -> Self {
         self.set_for("t", key, value)
     }
 
     #[must_use]
-    pub(crate) fn set_for(mut self, topic: &str, key: &str, value: impl ToString) -> Self {
+    pub fn set_for(mut self, topic: &str, key: &str, value: impl ToString) -> Self {
         self.settings
             .push((topic.to_owned(), key.to_owned(), value.to_string()));
         self
@@ -72,13 +73,13 @@ impl Home {
 
     /// With a broker key.
     #[must_use]
-    pub(crate) fn set_broker(mut self, key: &str, value: impl ToString) -> Self {
+    pub fn set_broker(mut self, key: &str, value: impl ToString) -> Self {
         self.broker.push((key.to_owned(), value.to_string()));
         self
     }
 
     /// An independent copy of the directory, with the same configuration.
-    pub(crate) fn copied(&self) -> Self {
+    pub fn copied(&self) -> Self {
         let mut copy = Self::new();
         tree::copy(&self.dir, &copy.dir);
         copy.settings.clone_from(&self.settings);
@@ -86,7 +87,7 @@ impl Home {
         copy
     }
 
-    pub(crate) fn config(&self) -> Arc<Resolved> {
+    pub fn config(&self) -> Arc<Resolved> {
         let mut set = ConfigSet::broker();
         for (key, value) in &self.broker {
             set.set(key, value).unwrap();
@@ -97,16 +98,16 @@ impl Home {
         Arc::new(set.resolve().unwrap())
     }
 
-    pub(crate) fn open(&self) -> Manager {
+    pub fn open(&self) -> Manager {
         self.try_open().unwrap()
     }
 
-    pub(crate) fn try_open(&self) -> Result<Manager, Error> {
+    pub fn try_open(&self) -> Result<Manager, Error> {
         Manager::open(self.options())
     }
 
     /// A manager that only reads, whoever owns the directory.
-    pub(crate) fn follow(&self) -> Manager {
+    pub fn follow(&self) -> Manager {
         Manager::open(ManagerOptions {
             access: Access::ReadOnly,
             ..self.options()
@@ -114,7 +115,7 @@ impl Home {
         .unwrap()
     }
 
-    pub(crate) fn options(&self) -> ManagerOptions {
+    pub fn options(&self) -> ManagerOptions {
         ManagerOptions {
             dirs: vec![self.dir.clone()],
             missing_dir: MissingDir::Refuse,
@@ -130,80 +131,80 @@ impl Home {
     }
 
     /// Opens as after a crash: without the marker, with this recovery point of `t-0`.
-    pub(crate) fn open_unclean(&self, recovery_point: i64) -> Manager {
+    pub fn open_unclean(&self, recovery_point: i64) -> Manager {
         self.forget_marker();
         self.checkpoint("recovery-point-offset-checkpoint", recovery_point);
         self.open()
     }
 
     /// What a crash leaves: no clean-shutdown marker.
-    pub(crate) fn forget_marker(&self) {
+    pub fn forget_marker(&self) {
         let _ = fs::remove_file(self.dir.join(CLEAN_MARKER));
     }
 
-    pub(crate) fn is_clean(&self) -> bool {
+    pub fn is_clean(&self) -> bool {
         self.dir.join(CLEAN_MARKER).exists()
     }
 
     /// Writes a checkpoint file with one entry, that of `t-0`.
-    pub(crate) fn checkpoint(&self, file: &str, offset: i64) {
+    pub fn checkpoint(&self, file: &str, offset: i64) {
         fs::write(self.dir.join(file), format!("0\n1\nt 0 {offset}\n")).unwrap();
     }
 
     /// The checkpointed log start of `t-0`.
-    pub(crate) fn start_checkpoint(&self, offset: i64) {
+    pub fn start_checkpoint(&self, offset: i64) {
         self.checkpoint("log-start-offset-checkpoint", offset);
     }
 
     /// A path in the directory of `t-0`; a name that begins with an offset and a dot gets its 20 digits.
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.dir.join("t-0").join(file_name(name))
     }
 
-    pub(crate) fn read(&self, name: &str) -> Vec<u8> {
+    pub fn read(&self, name: &str) -> Vec<u8> {
         fs::read(self.path(name)).unwrap()
     }
 
-    pub(crate) fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+    pub fn write(&self, name: &str, content: impl AsRef<[u8]>) {
         fs::write(self.path(name), content).unwrap();
     }
 
     /// Adds bytes to the end of a file.
-    pub(crate) fn extend(&self, name: &str, bytes: &[u8]) {
+    pub fn extend(&self, name: &str, bytes: &[u8]) {
         let mut content = self.read(name);
         content.extend_from_slice(bytes);
         self.write(name, content);
     }
 
-    pub(crate) fn cut(&self, name: &str, len: usize) {
+    pub fn cut(&self, name: &str, len: usize) {
         let content = self.read(name);
         self.write(name, &content[..len]);
     }
 
     /// Flips the lowest bit of a byte.
-    pub(crate) fn flip(&self, name: &str, at: usize) {
+    pub fn flip(&self, name: &str, at: usize) {
         let mut content = self.read(name);
         content[at] ^= 1;
         self.write(name, content);
     }
 
-    pub(crate) fn remove(&self, name: &str) {
+    pub fn remove(&self, name: &str) {
         fs::remove_file(self.path(name)).unwrap();
     }
 
-    pub(crate) fn has(&self, name: &str) -> bool {
+    pub fn has(&self, name: &str) -> bool {
         self.path(name).exists()
     }
 
     /// The names in the directory of `t-0` with short numbers, those that wait for their removal apart.
-    pub(crate) fn files(&self) -> Vec<String> {
+    pub fn files(&self) -> Vec<String> {
         self.names()
             .into_iter()
             .filter(|name| !name.ends_with(".deleted"))
             .collect()
     }
 
-    pub(crate) fn retired_files(&self) -> Vec<String> {
+    pub fn retired_files(&self) -> Vec<String> {
         self.names()
             .into_iter()
             .filter(|name| name.ends_with(".deleted"))
@@ -220,7 +221,7 @@ impl Home {
     }
 
     /// The files of one segment kind or state, such as `.log`: bases and sizes.
-    pub(crate) fn sizes(&self, ending: &str) -> Vec<(i64, u64)> {
+    pub fn sizes(&self, ending: &str) -> Vec<(i64, u64)> {
         self.names()
             .into_iter()
             .filter_map(|name| {
@@ -231,11 +232,11 @@ impl Home {
     }
 
     /// The canonical text of `t-0` as a load would leave it.
-    pub(crate) fn dump(&self) -> LogLines {
+    pub fn dump(&self) -> LogLines {
         Text::parse(&self.dump_all()).log("t-0").clone()
     }
 
-    pub(crate) fn dump_all(&self) -> String {
+    pub fn dump_all(&self) -> String {
         let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
         let mut out = Vec::new();
         let options = DumpOptions {
@@ -270,11 +271,11 @@ fn file_name(name: &str) -> String {
 }
 
 /// The log `t-0`, made if need be.
-pub(crate) fn t0(manager: &Manager) -> Arc<Log> {
+pub fn t0(manager: &Manager) -> Arc<Log> {
     log(manager, "t-0")
 }
 
-pub(crate) fn log(manager: &Manager, partition: &str) -> Arc<Log> {
+pub fn log(manager: &Manager, partition: &str) -> Arc<Log> {
     manager
         .get_or_create_log(
             &parse_topic_partition(partition).unwrap(),
@@ -285,15 +286,15 @@ pub(crate) fn log(manager: &Manager, partition: &str) -> Arc<Log> {
 
 /// A record as the tests write it down.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rec {
-    pub(crate) ts: i64,
-    pub(crate) key: Option<Vec<u8>>,
-    pub(crate) value: Option<Vec<u8>>,
-    pub(crate) headers: Vec<(String, Option<Vec<u8>>)>,
+pub struct Rec {
+    pub ts: i64,
+    pub key: Option<Vec<u8>>,
+    pub value: Option<Vec<u8>>,
+    pub headers: Vec<(String, Option<Vec<u8>>)>,
 }
 
 /// A record with a time, a key and a value.
-pub(crate) fn rec(ts: i64, key: &str, value: &str) -> Rec {
+pub fn rec(ts: i64, key: &str, value: &str) -> Rec {
     Rec {
         ts,
         key: Some(key.into()),
@@ -303,7 +304,7 @@ pub(crate) fn rec(ts: i64, key: &str, value: &str) -> Rec {
 }
 
 impl Rec {
-    pub(crate) fn push_to(&self, builder: &mut BatchBuilder) {
+    pub fn push_to(&self, builder: &mut BatchBuilder) {
         let headers: Vec<Header<'_>> = self
             .headers
             .iter()
@@ -319,7 +320,7 @@ impl Rec {
     }
 }
 
-pub(crate) fn builder(records: &[Rec]) -> BatchBuilder {
+pub fn builder(records: &[Rec]) -> BatchBuilder {
     let mut builder = BatchBuilder::new();
     for record in records {
         record.push_to(&mut builder);
@@ -328,12 +329,12 @@ pub(crate) fn builder(records: &[Rec]) -> BatchBuilder {
 }
 
 /// One batch with these records and settings, ready to lie in a file.
-pub(crate) fn batch(records: &[Rec], options: &BatchOptions) -> Vec<u8> {
+pub fn batch(records: &[Rec], options: &BatchOptions) -> Vec<u8> {
     builder(records).finish(options).unwrap().to_vec()
 }
 
 /// `v2@o{a=1,b=2}`: one uncompressed batch of leader epoch 0 at base offset `o`.
-pub(crate) fn v2(base: i64, pairs: &[(&str, &str)]) -> Vec<u8> {
+pub fn v2(base: i64, pairs: &[(&str, &str)]) -> Vec<u8> {
     let records: Vec<Rec> = pairs
         .iter()
         .map(|(key, value)| rec(NOW, key, value))
@@ -347,18 +348,18 @@ pub(crate) fn v2(base: i64, pairs: &[(&str, &str)]) -> Vec<u8> {
 }
 
 /// The batch of log.md 14: five records of 2-byte keys and values, 116 bytes, the last record with `max`.
-pub(crate) fn five(max: i64) -> Vec<Rec> {
+pub fn five(max: i64) -> Vec<Rec> {
     (0..5)
         .map(|i| rec(max, &format!("k{i}"), &format!("v{i}")))
         .collect()
 }
 
 /// Appends records as one batch with leader epoch 0.
-pub(crate) fn append(log: &Log, records: &[Rec]) -> AppendResult {
+pub fn append(log: &Log, records: &[Rec]) -> AppendResult {
     append_in_epoch(log, records, 0)
 }
 
-pub(crate) fn append_in_epoch(log: &Log, records: &[Rec], epoch: i32) -> AppendResult {
+pub fn append_in_epoch(log: &Log, records: &[Rec], epoch: i32) -> AppendResult {
     let options = AppendOptions {
         leader_epoch: Some(LeaderEpoch(epoch)),
         ..AppendOptions::default()
@@ -367,7 +368,7 @@ pub(crate) fn append_in_epoch(log: &Log, records: &[Rec], epoch: i32) -> AppendR
 }
 
 /// `fill(n)`: n appends, each a batch of one record of key `k<i>` and value `v<i>`: 72 bytes while `i` has one digit.
-pub(crate) fn fill(log: &Log, n: i64) {
+pub fn fill(log: &Log, n: i64) {
     let from = log.end_offset().0;
     for i in from..from + n {
         append(log, &[rec(NOW + i, &format!("k{i}"), &format!("v{i}"))]);
@@ -375,11 +376,7 @@ pub(crate) fn fill(log: &Log, n: i64) {
 }
 
 /// Reads whole batches from `start` on, as many as fit `max_bytes`, one at least.
-pub(crate) fn read(
-    log: &Log,
-    start: i64,
-    max_bytes: usize,
-) -> Result<(ReadResult, Vec<u8>), Error> {
+pub fn read(log: &Log, start: i64, max_bytes: usize) -> Result<(ReadResult, Vec<u8>), Error> {
     let mut buffer = vec![0; 1 << 20];
     let options = ReadOptions {
         max_bytes,
@@ -392,7 +389,7 @@ pub(crate) fn read(
 }
 
 /// What a cursor gives from `start` to the end of the log: offset, key and value of each record, or the error of a batch.
-pub(crate) fn scan(log: &Arc<Log>, start: i64) -> Vec<Result<(i64, String, String), Error>> {
+pub fn scan(log: &Arc<Log>, start: i64) -> Vec<Result<(i64, String, String), Error>> {
     let mut cursor = log.cursor(Offset(start), CursorOptions::default());
     let mut found = Vec::new();
     loop {
@@ -415,7 +412,7 @@ fn step(cursor: &mut Cursor) -> Result<Vec<(i64, String, String)>, Error> {
 }
 
 /// Offsets of all records that a cursor gives; each must be good.
-pub(crate) fn offsets(log: &Arc<Log>, start: i64) -> Vec<i64> {
+pub fn offsets(log: &Arc<Log>, start: i64) -> Vec<i64> {
     scan(log, start)
         .into_iter()
         .map(|record| record.unwrap().0)
@@ -423,7 +420,7 @@ pub(crate) fn offsets(log: &Arc<Log>, start: i64) -> Vec<i64> {
 }
 
 /// Bases and sizes of the segments.
-pub(crate) fn segments(log: &Log) -> Vec<(i64, u64)> {
+pub fn segments(log: &Log) -> Vec<(i64, u64)> {
     log.segment_list()
         .iter()
         .map(|s| (s.base_offset().0, s.size_bytes()))
@@ -431,7 +428,7 @@ pub(crate) fn segments(log: &Log) -> Vec<(i64, u64)> {
 }
 
 /// Leader epochs and where they begin.
-pub(crate) fn epochs(log: &Log) -> Vec<(i32, i64)> {
+pub fn epochs(log: &Log) -> Vec<(i32, i64)> {
     log.epochs()
         .iter()
         .map(|e| (e.epoch.0, e.start_offset.0))
@@ -439,7 +436,7 @@ pub(crate) fn epochs(log: &Log) -> Vec<(i32, i64)> {
 }
 
 /// The load report without the findings about configuration, such as the list of unmanaged logs.
-pub(crate) fn repairs(manager: &Manager) -> Vec<klog::log::Finding> {
+pub fn repairs(manager: &Manager) -> Vec<klog::log::Finding> {
     let mut findings = manager.report().to_vec();
     findings.retain(|finding| finding.kind != klog::log::FindingKind::Config);
     findings

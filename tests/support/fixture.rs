@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::tree;
 
 /// Every archive.
-pub(crate) const NAMES: [&str; 8] = [
+pub const NAMES: [&str; 8] = [
     "kafka-3.9.1-clean",
     "kafka-4.4.0-broker",
     "kafka-4.4.0-crash",
@@ -22,18 +22,18 @@ pub(crate) const NAMES: [&str; 8] = [
 ];
 
 /// A log directory from an archive, unpacked with its times; gone when dropped.
-pub(crate) struct Fixture {
-    pub(crate) dir: PathBuf,
+pub struct Fixture {
+    pub dir: PathBuf,
     _root: TempDir,
 }
 
 /// The folder of the archives.
-pub(crate) fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures")
+pub fn folder() -> PathBuf {
+    Path::new(crate::ROOT).join("tests/fixtures")
 }
 
 /// A file in `tests/data`, or else in the folder of the archives.
-pub(crate) fn path(name: &str) -> PathBuf {
+pub fn path(name: &str) -> PathBuf {
     let data = folder().with_file_name("data").join(name);
     if data.is_file() {
         data
@@ -42,7 +42,7 @@ pub(crate) fn path(name: &str) -> PathBuf {
     }
 }
 
-pub(crate) fn extract(name: &str) -> Fixture {
+pub fn extract(name: &str) -> Fixture {
     let root = tree::scratch();
     let archive = fs::File::open(path(&format!("{name}.tar.gz"))).unwrap();
     tar::Archive::new(GzDecoder::new(archive))
@@ -55,12 +55,12 @@ pub(crate) fn extract(name: &str) -> Fixture {
 }
 
 /// Kafka's canonical text of an archive.
-pub(crate) fn expected(name: &str) -> String {
+pub fn expected(name: &str) -> String {
     text(&format!("{name}.expected.txt"))
 }
 
 /// A text of the folder, plain or packed.
-pub(crate) fn text(name: &str) -> String {
+pub fn text(name: &str) -> String {
     let plain = path(name);
     if plain.is_file() {
         return fs::read_to_string(plain).unwrap();
@@ -73,29 +73,29 @@ pub(crate) fn text(name: &str) -> String {
 
 /// A line of `deviating.txt`: partitions whose text klog does not share with Kafka.
 #[derive(Clone, Debug)]
-pub(crate) struct Deviating {
+pub struct Deviating {
     /// `torn` or `torn-clean`.
-    pub(crate) archive: String,
+    pub archive: String,
     /// The name without `t-` and `-0`; `*` stands for anything.
-    pub(crate) pattern: String,
+    pub pattern: String,
     /// Rows of compatibility.md.
-    pub(crate) rules: Vec<String>,
+    pub rules: Vec<String>,
 }
 
 impl Deviating {
     /// Whether it is about this partition of this archive.
-    pub(crate) fn covers(&self, archive: &str, partition: &str) -> bool {
+    pub fn covers(&self, archive: &str, partition: &str) -> bool {
         archive == format!("kafka-4.4.0-{}", self.archive)
             && damage_of(partition).is_some_and(|name| matches(&self.pattern, name))
     }
 }
 
 /// The name of the damage of a torn partition: `t-NAME-0`.
-pub(crate) fn damage_of(partition: &str) -> Option<&str> {
+pub fn damage_of(partition: &str) -> Option<&str> {
     partition.strip_prefix("t-")?.strip_suffix("-0")
 }
 
-pub(crate) fn deviating() -> Vec<Deviating> {
+pub fn deviating() -> Vec<Deviating> {
     let list = fs::read_to_string(folder().join("deviating.txt")).unwrap();
     let lines = list
         .lines()

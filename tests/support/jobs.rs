@@ -7,7 +7,7 @@ use klog::store::{
 };
 use klog::{Patience, Store, TopicKind};
 
-pub(crate) fn worker(store: &Store, topic: &str) -> Subscription {
+pub fn worker(store: &Store, topic: &str) -> Subscription {
     let mut options = SubscribeOptions::default();
     options.work = Some(Retries::default());
     let queue = store.topic(topic, TopicKind::Queue).unwrap();
@@ -16,14 +16,14 @@ pub(crate) fn worker(store: &Store, topic: &str) -> Subscription {
         .unwrap()
 }
 
-pub(crate) fn next(subscription: &Subscription) -> Delivery {
+pub fn next(subscription: &Subscription) -> Delivery {
     subscription
         .receive(&Patience::of(Duration::from_mins(1)))
         .unwrap()
 }
 
 /// Sends `v0` to `v6`. For group `mail`, 0 and 4 are then done, 1 is dead, 2 is delayed, 3 is held by the result, and 5 and 6 wait.
-pub(crate) fn half_done(store: &Store, topic: &str) -> Subscription {
+pub fn half_done(store: &Store, topic: &str) -> Subscription {
     let (worker, endless) = (worker(store, topic), &Patience::ENDLESS);
     for n in 0..7 {
         store
@@ -45,7 +45,7 @@ pub(crate) fn half_done(store: &Store, topic: &str) -> Subscription {
 
 /// Passes several times its limit through a queue, so that it is compacted. For group `mail`, the two jobs `stuck` stay delayed,
 /// the first at the offset after the present ones. Returns the values that are left.
-pub(crate) fn pass_stuck_jobs(store: &Store, topic: &str) -> Vec<String> {
+pub fn pass_stuck_jobs(store: &Store, topic: &str) -> Vec<String> {
     let endless = &Patience::ENDLESS;
     let mut options = TopicOptions::default();
     options.max_bytes = Setting::Limit(64 << 10);

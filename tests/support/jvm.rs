@@ -16,7 +16,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 const FLAGS: [&str; 2] = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
 
 /// A running program. It answers one request after the other and ends with its input.
-pub(crate) struct Jvm {
+pub struct Jvm {
     child: Child,
     /// Gone once the program is told to end.
     requests: Option<ChildStdin>,
@@ -28,24 +28,19 @@ impl Jvm {
     ///
     /// # Panics
     /// If the programs were not built, or there is no Java.
-    pub(crate) fn start(
-        main_class: &str,
-        heap_mib: u32,
-        arguments: &[&OsStr],
-        errors: Stdio,
-    ) -> Self {
+    pub fn start(main_class: &str, heap_mib: u32, arguments: &[&OsStr], errors: Stdio) -> Self {
         Self::start_with(&FLAGS, main_class, heap_mib, arguments, errors)
     }
 
     /// The same with other flags of the JVM.
-    pub(crate) fn start_with(
+    pub fn start_with(
         flags: &[&str],
         main_class: &str,
         heap_mib: u32,
         arguments: &[&OsStr],
         errors: Stdio,
     ) -> Self {
-        let target = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop/target");
+        let target = Path::new(crate::ROOT).join("tests/interop/target");
         let jar = target.join("klog-interop.jar");
         assert!(
             jar.is_file(),
@@ -55,10 +50,12 @@ impl Jvm {
         let mut class_path = OsString::from(&jar);
         class_path.push(":");
         class_path.push(target.join("lib").join("*"));
+        let temporary = target.join("tmp");
+        std::fs::create_dir_all(&temporary).unwrap();
         let mut child = Command::new(java())
             .arg(format!("-Xmx{heap_mib}m"))
             // A killed JVM leaves the native libraries of its codecs in the temporary directory.
-            .arg(concat!("-Djava.io.tmpdir=", env!("CARGO_TARGET_TMPDIR")))
+            .arg(format!("-Djava.io.tmpdir={}", temporary.display()))
             .args(flags)
             .arg("-cp")
             .arg(class_path)
@@ -90,10 +87,7 @@ impl Jvm {
     ///
     /// # Panics
     /// If a field holds a tab or a line end.
-    pub(crate) fn exchange(
-        &mut self,
-        fields: &[&str],
-    ) -> Result<std::result::Result<String, String>> {
+    pub fn exchange(&mut self, fields: &[&str]) -> Result<std::result::Result<String, String>> {
         for field in fields {
             assert!(
                 !field.contains(['\t', '\n', '\r']),
@@ -123,7 +117,7 @@ impl Jvm {
     }
 
     /// Ends the process at once, as a crash does.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -139,14 +133,14 @@ impl Drop for Jvm {
 }
 
 /// A JVM with Kafka's own jars, as a user of its tools starts one; what it runs is to be added.
-pub(crate) fn java_with_kafka() -> Command {
-    let lib = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop/target/lib");
+pub fn java_with_kafka() -> Command {
+    let lib = Path::new(crate::ROOT).join("tests/interop/target/lib");
     let mut command = Command::new(java());
     command.arg("-cp").arg(lib.join("*"));
     command
 }
 
-pub(crate) fn java() -> PathBuf {
+pub fn java() -> PathBuf {
     env::var_os("JAVA_HOME").map_or_else(
         || PathBuf::from("java"),
         |home| Path::new(&home).join("bin/java"),

@@ -23,7 +23,7 @@ struct LastBatch {
 }
 
 /// `epoch`, `producer`, `pbatch` (the last one of each), `aborted` and `lso` lines of a log that ends at `end`.
-pub(crate) fn state_lines(segments: &[SegmentLines], end: i64) -> Vec<String> {
+pub fn state_lines(segments: &[SegmentLines], end: i64) -> Vec<String> {
     let mut epochs: Vec<(i64, i64)> = Vec::new();
     let mut producers: BTreeMap<i64, Producer> = BTreeMap::new();
     let mut aborted = Vec::new();
@@ -179,7 +179,7 @@ fn end_of_txn(
 }
 
 /// The lines that [`state_lines`] tells, as a text has them.
-pub(crate) fn state_of(lines: &LogLines) -> Vec<String> {
+pub fn state_of(lines: &LogLines) -> Vec<String> {
     const TOLD: [&str; 5] = ["epoch", "producer", "pbatch", "aborted", "lso"];
     let is_told = |line: &&String| TOLD.contains(&line.split(' ').next().unwrap_or_default());
     lines

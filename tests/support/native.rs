@@ -3,17 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-pub(crate) const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+pub use crate::ROOT;
 
 /// What the static library needs besides.
-pub(crate) const STATIC_NEEDS: [&str; 4] = ["-lgcc_s", "-lpthread", "-ldl", "-lm"];
+pub const STATIC_NEEDS: [&str; 4] = ["-lgcc_s", "-lpthread", "-ldl", "-lm"];
 
 /// What the sanitizers are asked for.
-pub(crate) const SANITIZERS: [&str; 2] =
-    ["-fsanitize=address,undefined", "-fno-sanitize-recover=all"];
+pub const SANITIZERS: [&str; 2] = ["-fsanitize=address,undefined", "-fno-sanitize-recover=all"];
 
 /// Runs a command that must succeed.
-pub(crate) fn run(command: &mut Command) -> Output {
+pub fn run(command: &mut Command) -> Output {
     let output = command
         .output()
         .unwrap_or_else(|e| panic!("{command:?}: {e}; `make test` installs what it needs"));
@@ -28,17 +27,17 @@ pub(crate) fn run(command: &mut Command) -> Output {
 }
 
 /// What a command that must succeed prints.
-pub(crate) fn printed(command: &mut Command) -> String {
+pub fn printed(command: &mut Command) -> String {
     String::from_utf8(run(command).stdout).unwrap()
 }
 
 /// Runs a program under valgrind: no error, nothing lost.
-pub(crate) fn run_watched(program: &Path, args: &[&Path]) {
+pub fn run_watched(program: &Path, args: &[&Path]) {
     run_watched_with(&[], program, args);
 }
 
 /// As above, with more options for valgrind.
-pub(crate) fn run_watched_with(options: &[&str], program: &Path, args: &[&Path]) {
+pub fn run_watched_with(options: &[&str], program: &Path, args: &[&Path]) {
     let mut valgrind = Command::new("valgrind");
     valgrind.args([
         "--quiet",
@@ -51,7 +50,7 @@ pub(crate) fn run_watched_with(options: &[&str], program: &Path, args: &[&Path])
 }
 
 /// Where cargo builds the libraries beside the tests: cargo copies them one directory up only for `cargo build`.
-pub(crate) fn library_dir() -> PathBuf {
+pub fn library_dir() -> PathBuf {
     let mut dir = std::env::current_exe().unwrap();
     dir.pop();
     assert!(
@@ -63,7 +62,7 @@ pub(crate) fn library_dir() -> PathBuf {
 }
 
 /// A scratch directory with the soname that programs look for.
-pub(crate) fn scratch() -> tempfile::TempDir {
+pub fn scratch() -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(
         library_dir().join("libklog.so"),
@@ -74,7 +73,7 @@ pub(crate) fn scratch() -> tempfile::TempDir {
 }
 
 /// An empty directory for a program to work in.
-pub(crate) fn data_dir(scratch: &Path, name: &str) -> PathBuf {
+pub fn data_dir(scratch: &Path, name: &str) -> PathBuf {
     let dir = scratch.join(name);
     std::fs::create_dir(&dir).unwrap();
     dir
@@ -82,14 +81,14 @@ pub(crate) fn data_dir(scratch: &Path, name: &str) -> PathBuf {
 
 /// Which of the two libraries a program gets.
 #[derive(Clone, Copy)]
-pub(crate) enum Linking {
+pub enum Linking {
     Shared,
     Static,
 }
 
 impl Linking {
     /// Adds the library to a command that links.
-    pub(crate) fn add_to(self, compiler: &mut Command, scratch: &Path) {
+    pub fn add_to(self, compiler: &mut Command, scratch: &Path) {
         match self {
             Self::Shared => {
                 compiler
@@ -107,7 +106,7 @@ impl Linking {
 }
 
 /// Compiles a C program of one file, strictly.
-pub(crate) fn compile_c(
+pub fn compile_c(
     scratch: &Path,
     source: &Path,
     name: &str,
@@ -136,15 +135,15 @@ pub(crate) fn compile_c(
 }
 
 /// The scenarios of many threads.
-pub(crate) const CONCURRENT: &str = "tests/scenarios/concurrent/S6.scn";
+pub const CONCURRENT: &str = "tests/scenarios/concurrent/S6.scn";
 
 /// Which part of a scenario's close races is run: a tenth, or as the environment says.
-pub(crate) fn part_of_rounds() -> String {
+pub fn part_of_rounds() -> String {
     std::env::var("KLOG_PART_OF_ROUNDS").unwrap_or_else(|_| "10".to_owned())
 }
 
 /// The scenarios of one thread.
-pub(crate) fn scenarios() -> Vec<PathBuf> {
+pub fn scenarios() -> Vec<PathBuf> {
     let mut scenarios: Vec<PathBuf> = std::fs::read_dir(format!("{ROOT}/tests/scenarios"))
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -156,7 +155,7 @@ pub(crate) fn scenarios() -> Vec<PathBuf> {
 }
 
 /// Runs one scenario by a program in a directory of its own: no step may be wrong.
-pub(crate) fn play(program: &Path, scratch: &Path, scenario: &Path, parts: &[&str]) {
+pub fn play(program: &Path, scratch: &Path, scenario: &Path, parts: &[&str]) {
     let dir = tempfile::tempdir_in(scratch).unwrap();
     let told = printed(
         Command::new(program)
@@ -172,7 +171,7 @@ pub(crate) fn play(program: &Path, scratch: &Path, scenario: &Path, parts: &[&st
 }
 
 /// Those of these compilers that are on this machine; the first must be.
-pub(crate) fn compilers(names: &[&'static str]) -> Vec<&'static str> {
+pub fn compilers(names: &[&'static str]) -> Vec<&'static str> {
     let is_here = |name: &&str| Command::new(name).arg("--version").output().is_ok();
     let found: Vec<_> = names.iter().copied().filter(|name| is_here(name)).collect();
     assert_eq!(

@@ -12,7 +12,7 @@ use super::engine::{NOW, Rec, batch, rec};
 
 /// A batch to be appended, in state.md's words.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Step<'s> {
+pub struct Step<'s> {
     text: &'s str,
     origin: Origin,
     epoch: i32,
@@ -21,7 +21,7 @@ pub(crate) struct Step<'s> {
 }
 
 /// `I 1/0 0+2` and the like, from a client under leader epoch 0. Markers come from a coordinator.
-pub(crate) fn step(text: &str) -> Step<'_> {
+pub fn step(text: &str) -> Step<'_> {
     let is_marker = text.starts_with(['A', 'C']);
     Step {
         text,
@@ -37,24 +37,24 @@ pub(crate) fn step(text: &str) -> Step<'_> {
 }
 
 impl Step<'_> {
-    pub(crate) fn epoch(self, epoch: i32) -> Self {
+    pub fn epoch(self, epoch: i32) -> Self {
         Self { epoch, ..self }
     }
 
-    pub(crate) fn origin(self, origin: Origin) -> Self {
+    pub fn origin(self, origin: Origin) -> Self {
         Self { origin, ..self }
     }
 
-    pub(crate) fn version(self, version: i16) -> Self {
+    pub fn version(self, version: i16) -> Self {
         Self { version, ..self }
     }
 
-    pub(crate) fn at(self, timestamp: i64) -> Self {
+    pub fn at(self, timestamp: i64) -> Self {
         Self { timestamp, ..self }
     }
 
     /// The bytes of the batch, with offset 0.
-    pub(crate) fn bytes(self) -> Vec<u8> {
+    pub fn bytes(self) -> Vec<u8> {
         let words: Vec<&str> = self.text.split(' ').collect();
         let [kind, rest @ ..] = &words[..] else {
             panic!("{}", self.text)
@@ -100,7 +100,7 @@ impl Step<'_> {
     }
 
     /// Appends it. A follower's batch gets the log end for its offset.
-    pub(crate) fn append(self, log: &Log) -> Result<AppendResult, Error> {
+    pub fn append(self, log: &Log) -> Result<AppendResult, Error> {
         let mut bytes = self.bytes();
         let options = AppendOptions {
             origin: self.origin,
@@ -116,7 +116,7 @@ impl Step<'_> {
     }
 
     /// Appends it; it must land at these offsets.
-    pub(crate) fn at_offsets(self, log: &Log, first: i64, last: i64) -> AppendResult {
+    pub fn at_offsets(self, log: &Log, first: i64, last: i64) -> AppendResult {
         let result = self
             .append(log)
             .unwrap_or_else(|e| panic!("{}: {e}", self.text));
@@ -130,7 +130,7 @@ impl Step<'_> {
     }
 
     /// Appends it; it must be refused so, and change nothing.
-    pub(crate) fn refused(self, log: &Arc<Log>, kind: ErrorKind) -> Error {
+    pub fn refused(self, log: &Arc<Log>, kind: ErrorKind) -> Error {
         let before = state_of(log);
         let error = self.append(log).expect_err(self.text);
         assert_eq!(error.kind(), kind, "{}: {error}", self.text);
@@ -140,7 +140,7 @@ impl Step<'_> {
 }
 
 /// Two transactions that are aborted, at the offsets 0 to 5.
-pub(crate) fn two_aborted(log: &Log) {
+pub fn two_aborted(log: &Log) {
     step("T 1/0 0+2").at_offsets(log, 0, 1);
     step("A 1/0 0").at_offsets(log, 2, 2);
     step("T 2/0 0+2").at_offsets(log, 3, 4);
@@ -148,13 +148,13 @@ pub(crate) fn two_aborted(log: &Log) {
 }
 
 /// All that an append may change.
-pub(crate) fn state_of(log: &Log) -> String {
+pub fn state_of(log: &Log) -> String {
     let info = log.info();
     format!("{info:?} {:?} {:?}", log.epochs(), log.producers())
 }
 
 /// `q[..]` of a producer: `2..3@2..3 4..5@4..5`.
-pub(crate) fn queue(log: &Log, producer_id: i64) -> String {
+pub fn queue(log: &Log, producer_id: i64) -> String {
     let producers = log.producers();
     let Some((_, producer)) = producers.iter().find(|(id, _)| id.0 == producer_id) else {
         return "none".to_owned();
@@ -176,7 +176,7 @@ pub(crate) fn queue(log: &Log, producer_id: i64) -> String {
 }
 
 /// The entries of the transaction indexes: `pid:first..marker lso`.
-pub(crate) fn aborted(log: &Log) -> Vec<(i64, String)> {
+pub fn aborted(log: &Log) -> Vec<(i64, String)> {
     let mut found = Vec::new();
     for segment in log.segment_list() {
         for txn in segment.aborted_txns().unwrap().iter() {

@@ -4,20 +4,20 @@
 
 /// A batch as it lies in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RawBatch {
-    pub(crate) position: u64,
-    pub(crate) size: u64,
+pub struct RawBatch {
+    pub position: u64,
+    pub size: u64,
     /// Of magic 0 and 1 the offset field, which of a wrapper is the last offset.
-    pub(crate) base: i64,
-    pub(crate) last: i64,
-    pub(crate) magic: i8,
-    pub(crate) max_timestamp: i64,
-    pub(crate) leader_epoch: i32,
-    pub(crate) crc_ok: bool,
+    pub base: i64,
+    pub last: i64,
+    pub magic: i8,
+    pub max_timestamp: i64,
+    pub leader_epoch: i32,
+    pub crc_ok: bool,
 }
 
 impl RawBatch {
-    pub(crate) fn end(&self) -> u64 {
+    pub fn end(&self) -> u64 {
         self.position + self.size
     }
 }
@@ -27,7 +27,7 @@ fn number<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
 }
 
 /// The batch at `position`, if a whole one is there.
-pub(crate) fn batch_at(log: &[u8], position: u64) -> Option<RawBatch> {
+pub fn batch_at(log: &[u8], position: u64) -> Option<RawBatch> {
     let bytes = log.get(position as usize..)?;
     if bytes.len() < 18 {
         return None;
@@ -72,7 +72,7 @@ pub(crate) fn batch_at(log: &[u8], position: u64) -> Option<RawBatch> {
 }
 
 /// The batches of a file from `position` on, as long as they are whole, good, and their offsets rise.
-pub(crate) fn intact_from(log: &[u8], position: u64, expected: i64) -> Vec<RawBatch> {
+pub fn intact_from(log: &[u8], position: u64, expected: i64) -> Vec<RawBatch> {
     let mut found: Vec<RawBatch> = Vec::new();
     let mut next = (position, expected);
     while let Some(batch) =
@@ -85,12 +85,12 @@ pub(crate) fn intact_from(log: &[u8], position: u64, expected: i64) -> Vec<RawBa
 }
 
 /// The intact beginning of a file.
-pub(crate) fn intact(log: &[u8]) -> Vec<RawBatch> {
+pub fn intact(log: &[u8]) -> Vec<RawBatch> {
     intact_from(log, 0, i64::MIN)
 }
 
 /// `oi` and `ti` lines of the index that recovery makes of these batches.
-pub(crate) fn recovered_index(batches: &[RawBatch], interval: u64) -> Vec<String> {
+pub fn recovered_index(batches: &[RawBatch], interval: u64) -> Vec<String> {
     let (mut offsets, mut times) = (Vec::new(), Vec::new());
     let mut max = (-1, -1);
     let mut last_time = -1;
@@ -117,7 +117,7 @@ pub(crate) fn recovered_index(batches: &[RawBatch], interval: u64) -> Vec<String
 
 /// Whether an offset index may be believed (hard-cases.md HC11): whole entries that rise, positions inside the log, and
 /// the last one leads to a batch that ends with its offset.
-pub(crate) fn is_sane_offset_index(index: &[u8], log: &[u8], base: i64) -> bool {
+pub fn is_sane_offset_index(index: &[u8], log: &[u8], base: i64) -> bool {
     let entries: Vec<(i64, i64)> = index
         .chunks_exact(8)
         .map(|e| {
@@ -141,7 +141,7 @@ pub(crate) fn is_sane_offset_index(index: &[u8], log: &[u8], base: i64) -> bool 
 
 /// Whether a time index may be believed (log.md W8): whole entries, times rising and offsets not falling, none only
 /// where the first batch has no time, and the last one tells a batch of the log.
-pub(crate) fn is_sane_time_index(index: &[u8], log: &[u8], base: i64) -> bool {
+pub fn is_sane_time_index(index: &[u8], log: &[u8], base: i64) -> bool {
     let entries: Vec<(i64, i64)> = index
         .chunks_exact(12)
         .map(|e| {

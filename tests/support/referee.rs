@@ -15,17 +15,17 @@ const MAIN_CLASS: &str = "io.klog.interop.Referee";
 const HEAP_MIB: u32 = 512;
 
 /// A running referee. It answers one request after the other and ends when dropped.
-pub(crate) struct Referee(Jvm);
+pub struct Referee(Jvm);
 
 /// What Kafka's log manager found in a data directory, and what it said while it loaded and closed it.
 #[derive(Debug, Default)]
-pub(crate) struct ManagerReport {
+pub struct ManagerReport {
     /// `TOPIC-PARTITION start=S end=E` for each log, sorted.
-    pub(crate) logs: Vec<String>,
+    pub logs: Vec<String>,
     /// `warn TEXT`, `error TEXT` and `recovered TEXT`. Empty when Kafka took the directory as it was.
-    pub(crate) remarks: Vec<String>,
+    pub remarks: Vec<String>,
     /// Whether the marker of a clean shutdown is there afterwards.
-    pub(crate) clean: bool,
+    pub clean: bool,
 }
 
 impl Referee {
@@ -33,7 +33,7 @@ impl Referee {
     ///
     /// # Panics
     /// If the referee was not built, or there is no Java.
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         Self(Jvm::start(MAIN_CLASS, HEAP_MIB, &[], Stdio::inherit()))
     }
 
@@ -41,7 +41,7 @@ impl Referee {
     ///
     /// # Panics
     /// As [`Referee::start`].
-    pub(crate) fn start_fast() -> Self {
+    pub fn start_fast() -> Self {
         Self(Jvm::start_with(
             &[],
             MAIN_CLASS,
@@ -55,7 +55,7 @@ impl Referee {
     ///
     /// # Panics
     /// If a field holds a tab or a line end, or the referee is gone.
-    pub(crate) fn call(&mut self, fields: &[&str]) -> Result<String, String> {
+    pub fn call(&mut self, fields: &[&str]) -> Result<String, String> {
         self.0
             .exchange(fields)
             .unwrap_or_else(|error| panic!("the referee is gone at {fields:?}: {error}"))
@@ -65,7 +65,7 @@ impl Referee {
     ///
     /// # Panics
     /// If the referee answers with an error.
-    pub(crate) fn dump(&mut self, dir: &Path) -> String {
+    pub fn dump(&mut self, dir: &Path) -> String {
         self.expect(&["dump", text(dir)])
     }
 
@@ -74,7 +74,7 @@ impl Referee {
     ///
     /// # Panics
     /// If the answer is not of the agreed form.
-    pub(crate) fn manager(&mut self, dir: &Path) -> Result<ManagerReport, String> {
+    pub fn manager(&mut self, dir: &Path) -> Result<ManagerReport, String> {
         let answer = self.call(&["manager", text(dir)])?;
         let mut report = ManagerReport::default();
         for line in answer.lines() {
@@ -92,7 +92,7 @@ impl Referee {
     ///
     /// # Panics
     /// If the referee answers with an error.
-    pub(crate) fn line(&mut self, fields: &[&str]) -> String {
+    pub fn line(&mut self, fields: &[&str]) -> String {
         let mut answer = self.expect(fields);
         if answer.ends_with('\n') {
             answer.pop();
@@ -108,7 +108,7 @@ impl Referee {
 
 /// The name of the protocol error in an error's text, such as `OFFSET_OUT_OF_RANGE`. `UNKNOWN_SERVER_ERROR` stands for
 /// exceptions that have none; `-` for a mistake in the request.
-pub(crate) fn error_name(error: &str) -> &str {
+pub fn error_name(error: &str) -> &str {
     error
         .lines()
         .find_map(|line| line.strip_prefix("errors "))

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Compiles it into a directory.
-pub(crate) fn build(root: &Path) -> PathBuf {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/c/shim.c");
+pub fn build(root: &Path) -> PathBuf {
+    let source = Path::new(crate::ROOT).join("tests/c/shim.c");
     let library = root.join("shim.so");
     let mut cc = Command::new("cc");
     cc.args([

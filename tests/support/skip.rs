@@ -2,7 +2,7 @@
 //! parts by name, and `make test` says so at its end.
 
 /// Whether the part `name` is to be skipped.
-pub(crate) fn is_skipped(name: &str) -> bool {
+pub fn is_skipped(name: &str) -> bool {
     let skipped = std::env::var("KLOG_SKIP").unwrap_or_default();
     let is_skipped = skipped.split(',').any(|part| part.trim() == name);
     if is_skipped {

@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use tempfile::TempDir;
 
 /// A place for a test's directories, in memory if the machine has one: fewer seconds go into fsync.
-pub(crate) fn scratch() -> TempDir {
+pub fn scratch() -> TempDir {
     let shm = Path::new("/dev/shm");
     let builder = tempfile::Builder::new().prefix("klog-test-").to_owned();
     if shm.is_dir() {
@@ -20,9 +20,9 @@ pub(crate) fn scratch() -> TempDir {
 }
 
 /// What is below a directory: relative path to content; `None` for a directory.
-pub(crate) type Content = BTreeMap<PathBuf, Option<Vec<u8>>>;
+pub type Content = BTreeMap<PathBuf, Option<Vec<u8>>>;
 
-pub(crate) fn content(root: &Path) -> Content {
+pub fn content(root: &Path) -> Content {
     let mut found = BTreeMap::new();
     walk(root, &mut |path, is_dir| {
         let relative = path.strip_prefix(root).unwrap().to_path_buf();
@@ -32,7 +32,7 @@ pub(crate) fn content(root: &Path) -> Content {
 }
 
 /// Modification times of everything at and below a directory.
-pub(crate) fn times(root: &Path) -> BTreeMap<PathBuf, SystemTime> {
+pub fn times(root: &Path) -> BTreeMap<PathBuf, SystemTime> {
     let mut found = BTreeMap::new();
     found.insert(
         root.to_path_buf(),
@@ -59,7 +59,7 @@ fn walk(dir: &Path, visit: &mut dyn FnMut(&Path, bool)) {
 }
 
 /// Copies a directory with the modification times of its files.
-pub(crate) fn copy(from: &Path, to: &Path) {
+pub fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let path = entry.unwrap().path();
@@ -80,7 +80,7 @@ pub(crate) fn copy(from: &Path, to: &Path) {
 }
 
 /// The partition directories of a log directory, by name.
-pub(crate) fn partitions(dir: &Path) -> Vec<String> {
+pub fn partitions(dir: &Path) -> Vec<String> {
     let mut names: Vec<String> = fs::read_dir(dir)
         .unwrap()
         .map(|entry| entry.unwrap())
@@ -92,7 +92,7 @@ pub(crate) fn partitions(dir: &Path) -> Vec<String> {
 }
 
 /// Where two trees differ, a line for each path; empty if they are alike.
-pub(crate) fn differences(left: &Content, right: &Content) -> Vec<String> {
+pub fn differences(left: &Content, right: &Content) -> Vec<String> {
     let mut found = Vec::new();
     for path in left
         .keys()

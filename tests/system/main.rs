@@ -6,9 +6,8 @@
     reason = "a failure fails the test"
 )]
 
-#[path = "../support/native.rs"]
-#[allow(dead_code, reason = "only the C compiler is needed")]
-mod native;
+use klog_test_support::native;
+
 #[path = "../support/mod.rs"]
 mod support;
 
