@@ -3,8 +3,9 @@
 //! worker may be idle beside a due job. Lookups of [`keys`] must agree with sorted maps, and no wake-up of [`key_waits`] may be lost.
 //! Two thirds of the runs also have [`timers`]. After the faults, the same processes must finish all work.
 //!
-//! `KLOG_SEED` is the first seed, and `KLOG_SEEDS` their number. `KLOG_SECONDS` runs seeds for that long instead. The test stops
-//! at the fifth failing seed, unless `KLOG_KEEP_GOING` is set. The tests in [`space`], [`clocks`] and [`suspects`] obey the same variables.
+//! `KLOG_SEED` is the first seed, and `KLOG_SEEDS` their number. `KLOG_SEED_PERCENT` runs a share of the usual number, and
+//! `KLOG_SECONDS` runs seeds for that long instead. The test stops at the fifth failing seed, unless `KLOG_KEEP_GOING` is set.
+//! The tests in [`space`], [`clocks`] and [`suspects`] obey the same variables.
 
 mod backlog;
 mod calls;
@@ -409,6 +410,8 @@ impl Seeds {
     /// Runs the seeds that the environment selects, or the first `default_count`. A seed fails by a panic.
     fn run(default_count: u64, test: impl Fn(u64) + RefUnwindSafe) -> Self {
         let (first, seconds) = (setting("KLOG_SEED").unwrap_or(0), setting("KLOG_SECONDS"));
+        let percent = setting("KLOG_SEED_PERCENT").unwrap_or(100);
+        let default_count = (default_count * percent).div_ceil(100);
         let count_max =
             setting("KLOG_SEEDS").unwrap_or(seconds.map_or(default_count, |_| u32::MAX.into()));
         let failures_max = std::env::var_os("KLOG_KEEP_GOING").map_or(5, |_| usize::MAX);
