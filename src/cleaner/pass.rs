@@ -159,6 +159,7 @@ pub(crate) fn clean_and_release(
         .watch
         .begin(dirty.first_dirty, dirty.first_uncleanable, options.now);
     let done = pass.run();
+    pass.stats.throttled_ms = u64::try_from(pass.steps.waited.as_millis()).unwrap_or(u64::MAX);
     surroundings.watch.enter(Phase::Idle, 0);
     done.map(|end| Cleaned {
         end,
@@ -186,6 +187,8 @@ struct Pass<'a> {
 
 impl Pass<'_> {
     fn run(&mut self) -> Result<Offset> {
+        // The debt of a stopped pass comes first, or each new attempt would add to it.
+        self.steps.throttled(0)?;
         // An aborted record that passed for committed would replace the last committed value of its key.
         let unindexed = self
             .log
@@ -405,7 +408,7 @@ impl Pass<'_> {
         }
         if let Output::Files(files) = &mut output {
             let written = files.finish()?;
-            self.steps.throttled(written);
+            self.steps.throttled(written)?;
             let new = files.hand_over();
             self.steps.watch.go_on_to(Phase::Swapping);
             self.log.replace_segments(new, group, self.shape)?;
@@ -486,7 +489,7 @@ impl Pass<'_> {
                 .map_err(|e| source.name.put_on(e, &scanned))?;
             if let (Output::Files(files), Some(bytes)) = (&mut *output, written) {
                 let written = files.add(bytes, marker.aborted)?;
-                self.steps.throttled(written);
+                self.steps.throttled(written)?;
             }
             self.steps.read(u64::from(header.size_bytes))?;
         }

@@ -1,107 +1,131 @@
-//! Keeps the cleaner's reads and writes below a rate. Implements cleaner.md 3.12.
+//! Keeps the cleaner's reads and writes below a rate.
+//!
+//! The throttle is a schedule: each byte books the time that it takes at the rate, and its thread sleeps until that time has
+//! passed. No lock is held meanwhile, so each pass can stop on its own. What a stopped pass has booked delays the next one.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 
-use crate::io::Clock;
-use crate::types::TimestampMs;
+use crate::error::Result;
+use crate::io::{Clock, Stopwatch, thread};
 
-/// How often the rate is looked at.
-const CHECK_INTERVAL_MS: i64 = 300;
+/// A pass that was slower than the rate may catch up by this much, which is Kafka's check interval.
+const CATCH_UP_MAX: Duration = Duration::from_millis(300);
+/// A cancellation is a function that must be polled, so a long pause is divided.
+const SLEEP_MAX: Duration = Duration::from_millis(20);
 
-/// Holds threads up, as long as the bytes that they report passed faster than a rate. All threads share one.
+/// Delays threads so that together they stay below a rate.
 #[derive(Debug)]
 pub struct Throttle {
-    clock: Arc<dyn Clock>,
     bytes_per_second: f64,
-    period: Mutex<Period>,
-}
-
-#[derive(Debug)]
-struct Period {
-    since: TimestampMs,
-    bytes: f64,
-    waited: Duration,
+    /// The schedule's times count from here.
+    origin: Stopwatch,
+    booked_until: Mutex<Duration>,
+    waited: Mutex<Duration>,
 }
 
 impl Throttle {
-    /// At most so many bytes a second; `None` without a limit that could be felt.
+    /// Returns `None` for a rate that limits nothing. The rate protects a real disk, so it ignores the manager's clock.
     #[must_use]
-    pub fn new(bytes_per_second: f64, clock: &Arc<dyn Clock>) -> Option<Self> {
-        // Beyond this no machine comes; Kafka's default is the largest number there is.
-        let is_felt = bytes_per_second > 0.0 && bytes_per_second < 1e15;
-        is_felt.then(|| Self {
-            clock: Arc::clone(clock),
+    pub fn new(bytes_per_second: f64, _clock: &Arc<dyn Clock>) -> Option<Self> {
+        // Kafka's default is the largest double.
+        let is_limit = bytes_per_second > 0.0 && bytes_per_second < 1e15;
+        is_limit.then(|| Self {
             bytes_per_second,
-            period: Mutex::new(Period {
-                since: clock.monotonic(),
-                bytes: 0.0,
-                waited: Duration::ZERO,
-            }),
+            origin: Stopwatch::start(),
+            booked_until: Mutex::default(),
+            waited: Mutex::default(),
         })
     }
 
-    /// How long threads were made to wait, all together.
+    /// How long all threads together have waited.
     #[must_use]
     pub fn waited(&self) -> Duration {
-        self.period.lock().waited
+        *self.waited.lock()
     }
 
-    /// So many bytes were read or written. Waits if they passed too fast; others wait with this one.
-    #[allow(
-        clippy::cast_precision_loss,
-        reason = "counts of bytes far below 2^52, in a rate"
-    )]
+    /// Counts bytes that were read or written, and waits until the rate allows them.
     pub fn passed(&self, bytes: u64) {
-        let mut period = self.period.lock();
-        period.bytes += bytes as f64;
-        let elapsed_ms = self.clock.monotonic().0.saturating_sub(period.since.0);
-        // A clock that was set back begins a new period.
-        if (0..=CHECK_INTERVAL_MS).contains(&elapsed_ms) {
-            return;
-        }
-        let elapsed = Duration::from_millis(u64::try_from(elapsed_ms).unwrap_or(u64::MAX));
-        if let Some(pause) = pause_after(period.bytes, elapsed, self.bytes_per_second) {
-            // Nobody signals: only time ends this.
-            Condvar::new().wait_for(&mut Mutex::new(()).lock(), pause);
-            period.waited += pause;
-        }
-        period.since = self.clock.monotonic();
-        period.bytes = 0.0;
+        let _ = self.pause(bytes, self.origin.elapsed(), &|| Ok(true));
     }
-}
 
-/// How long to wait so that so many bytes in that time are no faster than the rate.
-fn pause_after(bytes: f64, elapsed: Duration, bytes_per_second: f64) -> Option<Duration> {
-    let due = bytes / bytes_per_second;
-    let pause = due - elapsed.as_secs_f64();
-    // Kafka rounds to whole milliseconds, and does not sleep for less.
-    (pause >= 0.0005)
-        .then(|| Duration::try_from_secs_f64(pause).ok())
-        .flatten()
+    /// As [`Self::passed`], for a pass that has run for `age`, and only while `keeps_waiting` says so. Returns the time waited.
+    pub(super) fn pause(
+        &self,
+        bytes: u64,
+        age: Duration,
+        keeps_waiting: &dyn Fn() -> Result<bool>,
+    ) -> Result<Duration> {
+        let began = self.origin.elapsed();
+        let due = self.book(bytes, began, age);
+        let mut now = began;
+        while now < due && keeps_waiting()? {
+            thread::sleep(due.saturating_sub(now).min(SLEEP_MAX));
+            now = self.origin.elapsed();
+        }
+        let waited = now.saturating_sub(began);
+        *self.waited.lock() += waited;
+        Ok(waited)
+    }
+
+    /// Returns when the rate allows these bytes. The time before a pass began earns nothing, or short passes would never wait.
+    #[allow(clippy::cast_precision_loss, reason = "bytes are far below 2^52")]
+    fn book(&self, bytes: u64, now: Duration, age: Duration) -> Duration {
+        let seconds = bytes as f64 / self.bytes_per_second;
+        let cost = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
+        let earliest = now.saturating_sub(age.min(CATCH_UP_MAX));
+        let mut booked_until = self.booked_until.lock();
+        *booked_until = earliest.max(*booked_until).saturating_add(cost);
+        *booked_until
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn throttle(rate: f64) -> Option<Throttle> {
+        let clock: Arc<dyn Clock> = Arc::new(crate::io::SystemClock);
+        Throttle::new(rate, &clock)
+    }
+
+    fn pause_ms(throttle: &Throttle, bytes: u64, now_ms: u64, age_ms: u64) -> u128 {
+        let now = Duration::from_millis(now_ms);
+        let due = throttle.book(bytes, now, Duration::from_millis(age_ms));
+        due.saturating_sub(now).as_millis()
+    }
+
     #[test]
     fn cleaner_md_3_12_it_waits_as_long_as_the_bytes_were_early() {
-        let pause = |bytes, ms| {
-            pause_after(bytes, Duration::from_millis(ms), 1000.0).map(|p| p.as_millis())
-        };
-        assert_eq!(pause(500.0, 400), Some(100));
-        assert_eq!(pause(500.0, 500), None);
-        assert_eq!(pause(500.0, 900), None);
+        let pause = |bytes, ms| pause_ms(&throttle(1000.0).unwrap(), bytes, ms, ms);
+        assert_eq!(pause(250, 150), 100);
+        assert_eq!(pause(250, 250), 0);
+        assert_eq!(pause(250, 900), 0);
+        assert_eq!(pause(500, 900), 200);
+    }
+
+    #[test]
+    fn idle_time_earns_nothing_and_a_stopped_pass_leaves_its_debt() {
+        let throttle = throttle(1000.0).unwrap();
+        assert_eq!(pause_ms(&throttle, 125, 60_000, 0), 125);
+        assert_eq!(pause_ms(&throttle, 5000, 70_000, 0), 5000);
+        assert_eq!(pause_ms(&throttle, 0, 71_000, 0), 4000);
+    }
+
+    #[test]
+    fn the_lowest_rate_does_not_overflow() {
+        let throttle = throttle(f64::MIN_POSITIVE).unwrap();
+        for _ in 0..2 {
+            assert_eq!(pause_ms(&throttle, 1, 0, 0), Duration::MAX.as_millis());
+        }
     }
 
     #[test]
     fn kafkas_default_is_no_limit() {
-        let clock: Arc<dyn Clock> = Arc::new(crate::io::SystemClock);
-        assert!(Throttle::new(f64::MAX, &clock).is_none());
-        assert!(Throttle::new(0.0, &clock).is_none());
-        assert!(Throttle::new(1e6, &clock).is_some());
+        assert!(throttle(f64::MAX).is_none());
+        assert!(throttle(0.0).is_none());
+        assert!(throttle(1e6).is_some());
     }
 }

@@ -1,9 +1,11 @@
 //! What others see of a pass while it runs, and how they end it. Implements cleaner.md 3.7, 3.12.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
+use std::time::Duration;
 
 use super::throttle::Throttle;
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::Stopwatch;
 use crate::types::{Offset, TimestampMs};
 
 /// What a pass is at.
@@ -136,6 +138,9 @@ pub(super) struct Steps<'a> {
     pub(super) throttle: Option<&'a Throttle>,
     pub(super) cancel: Option<CancelCheck<'a>>,
     pending_bytes: u64,
+    age: Stopwatch,
+    /// How long the throttle has delayed this pass.
+    pub(super) waited: Duration,
 }
 
 /// After so many bytes others are heard and told.
@@ -152,6 +157,8 @@ impl<'a> Steps<'a> {
             throttle,
             cancel,
             pending_bytes: 0,
+            age: Stopwatch::start(),
+            waited: Duration::ZERO,
         }
     }
 
@@ -168,18 +175,21 @@ impl<'a> Steps<'a> {
     pub(super) fn settle(&mut self) -> Result<()> {
         let bytes = std::mem::take(&mut self.pending_bytes);
         self.watch.did(bytes);
-        self.throttled(bytes);
+        self.throttled(bytes)?;
         self.check()
     }
 
-    /// So many bytes were written.
-    pub(super) fn throttled(&self, bytes: u64) {
+    /// Waits until the rate allows these bytes, or the pass is stopped or hurried.
+    pub(super) fn throttled(&mut self, bytes: u64) -> Result<()> {
+        let is_awaited = || self.watch.is_awaited.load(Ordering::SeqCst);
         if let Some(throttle) = self.throttle
-            && bytes > 0
-            && !self.watch.is_awaited.load(Ordering::SeqCst)
+            && !is_awaited()
         {
-            throttle.passed(bytes);
+            let keeps_waiting = || self.check().map(|()| !is_awaited());
+            let waited = throttle.pause(bytes, self.age.elapsed(), &keeps_waiting)?;
+            self.waited += waited;
         }
+        Ok(())
     }
 
     pub(super) fn check(&self) -> Result<()> {

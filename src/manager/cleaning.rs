@@ -107,9 +107,13 @@ impl Cleaning {
         (thread != ThreadId::current()).then_some(watch)
     }
 
-    /// Waits for a change, unless the work on all of these logs has ended.
+    /// Waits for a change, unless the work on all of these logs has ended. Their passes lose the throttle, which must not
+    /// delay a writer.
     pub(super) fn wait_for_any(&self, logs: &[TopicPartition]) {
         let mut states = self.states.lock();
+        for watch in logs.iter().filter_map(|log| states.running(log)) {
+            watch.hurry();
+        }
         if logs.iter().any(|log| !states.is_free(log)) {
             self.changed.wait_for(&mut states, WAIT);
         }

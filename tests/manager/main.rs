@@ -31,6 +31,7 @@ mod released_files;
 mod resting_files;
 mod retention;
 mod tables;
+mod throttle;
 mod topic_config;
 mod writer_history;
 mod zero_fill;

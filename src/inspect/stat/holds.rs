@@ -135,6 +135,8 @@ pub(super) fn cleaning(
     };
     let options = CleanOptions {
         pass: Some(Pass::DryRun),
+        // The rate is for the cleaner, not for a report about it.
+        io_bytes_per_second: Some(f64::INFINITY),
         ..CleanOptions::default()
     };
     match manager.clean(log, &options) {

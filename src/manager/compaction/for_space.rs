@@ -16,7 +16,7 @@ use crate::types::{Offset, TimestampMs};
 
 fn unthrottled() -> CleanOptions<'static> {
     CleanOptions {
-        io_bytes_per_second: Some(1e14),
+        io_bytes_per_second: Some(f64::INFINITY),
         ..CleanOptions::default()
     }
 }

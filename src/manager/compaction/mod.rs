@@ -308,9 +308,10 @@ impl Compaction {
         let map_bytes = options
             .map_bytes
             .unwrap_or_else(|| u64::from(cleaner.map_bytes_per_thread()));
-        let own_throttle = options
-            .io_bytes_per_second
-            .and_then(|rate| Throttle::new(rate, clock));
+        let throttle = match options.io_bytes_per_second {
+            Some(rate) if rate > 0.0 => Throttle::new(rate, clock).map(Arc::new),
+            _ => self.cleaning.throttle(),
+        };
         let pass_options = PassOptions {
             now: clock.now(),
             map_bytes,
@@ -328,25 +329,20 @@ impl Compaction {
                 Purpose::Clean
             },
         };
-        let shared_throttle = self.cleaning.throttle();
         let surroundings = Surroundings {
             watch: work.watch(),
-            throttle: own_throttle.as_ref().or(shared_throttle.as_deref()),
+            throttle: throttle.as_deref(),
             cancel: options.cancel,
         };
-        let waited = |throttle: Option<&Throttle>| throttle.map_or(0, |t| t.waited().as_millis());
-        let waited_before = waited(surroundings.throttle);
         let stopwatch = Stopwatch::start();
         let cleanable = examined.cleanable;
-        let mut outcome = pass::clean_and_release(log, examined, &pass_options, surroundings);
-        if let Ok(cleaned) = &mut outcome {
-            let waited = waited(surroundings.throttle) - waited_before;
-            cleaned.stats.throttled_ms = u64::try_from(waited).unwrap_or(u64::MAX);
-            if !options.is_dry() {
-                let elapsed_ns = stopwatch.elapsed_ns();
-                let mut last_runs = self.last_runs.lock();
-                last_runs.record_pass(elapsed_ns, cleanable.delay_ms, &cleaned.stats);
-            }
+        let outcome = pass::clean_and_release(log, examined, &pass_options, surroundings);
+        if let Ok(cleaned) = &outcome
+            && !options.is_dry()
+        {
+            let elapsed_ns = stopwatch.elapsed_ns();
+            let mut last_runs = self.last_runs.lock();
+            last_runs.record_pass(elapsed_ns, cleanable.delay_ms, &cleaned.stats);
         }
         let outcome = outcome.map_err(|e| match self.dirs.of(log) {
             Some(dir) => dir.record_error(e),
