@@ -14,7 +14,7 @@ use crate::log::{
     WriteDurability,
 };
 use crate::state::append_rules::TxnVersion;
-use crate::types::{LeaderEpoch, Offset, TimestampMs};
+use crate::types::{Offset, TimestampMs};
 
 /// What an append leaves to its caller.
 #[derive(Clone, Copy, Default)]
@@ -247,13 +247,8 @@ impl Log {
         check_expected_end(&self.local, self.end_offset(), options)?;
         let (origin, epoch) = (options.origin, options.leader_epoch);
         let size_bytes = bytes.len() as u64;
-        let analysis = validation::analyze(
-            bytes,
-            origin,
-            epoch.unwrap_or(LeaderEpoch(i32::MAX)),
-            config.max_message_bytes,
-        )
-        .inspect_err(|e| self.counters.refused(e, size_bytes))?;
+        let analysis = validation::analyze(bytes, origin, epoch, config.max_message_bytes)
+            .inspect_err(|e| self.counters.refused(e, size_bytes))?;
         if analysis.batches.is_empty() {
             return Ok(self.nothing_appended());
         }

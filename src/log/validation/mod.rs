@@ -23,4 +23,4 @@ mod tests;
 pub(super) use leader::{target_codec, validate_leader};
 pub use origin::Origin;
 pub(super) use records::check_built;
-pub(super) use shallow::{analyze, ensure_batch_size};
+pub(super) use shallow::{analyze, ensure_batch_size, ensure_leader_epoch};

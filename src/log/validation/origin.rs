@@ -6,11 +6,12 @@ pub enum Origin {
     /// A producer, through the leader: offsets are assigned, and nothing is taken on trust.
     #[default]
     Client,
-    /// A follower, which copies what its leader has.
+    /// A follower, which copies what its leader has. As in Kafka, a batch of an older epoch removes the later epochs.
     Replication,
     /// The coordinator on the leader itself: transaction markers, and records of its own.
     Coordinator,
-    /// The leader of a Raft log, which has assigned the offsets.
+    /// The leader of a Raft log, which has assigned the offsets. Each batch must have the epoch of the append, which is fenced like
+    /// a client's.
     RaftLeader,
 }
 

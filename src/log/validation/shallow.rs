@@ -51,7 +51,7 @@ impl Analysis {
 pub(in crate::log) fn analyze(
     bytes: &[u8],
     origin: Origin,
-    leader_epoch: LeaderEpoch,
+    leader_epoch: Option<LeaderEpoch>,
     max_message_bytes: u32,
 ) -> Result<Analysis> {
     let mut found = Analysis::NOTHING;
@@ -73,7 +73,8 @@ pub(in crate::log) fn analyze(
         }
         let header = parse(one)?;
         let epoch = header.leader_epoch;
-        if origin == Origin::Replication && epoch != LeaderEpoch::NONE && epoch > leader_epoch {
+        let is_later = leader_epoch.is_some_and(|leader_epoch| epoch > leader_epoch);
+        if origin == Origin::Replication && epoch != LeaderEpoch::NONE && is_later {
             is_skipping = true;
             continue;
         }
@@ -125,15 +126,13 @@ fn check(
     one: &[u8],
     header: &BatchHeader,
     origin: Origin,
-    leader_epoch: LeaderEpoch,
+    leader_epoch: Option<LeaderEpoch>,
     max_message_bytes: u32,
 ) -> Result<()> {
-    if origin == Origin::RaftLeader && header.leader_epoch != leader_epoch {
-        return Err(Error::invalid_record(format!(
-            "a batch has the leader epoch {}, that of the leader is {leader_epoch}",
-            header.leader_epoch
-        ))
-        .at_offset(header.base_offset));
+    if origin == Origin::RaftLeader
+        && let Some(leader_epoch) = leader_epoch
+    {
+        ensure_leader_epoch(header, leader_epoch)?;
     }
     if origin == Origin::Client && header.is_v2() && header.base_offset != Offset::ZERO {
         return Err(Error::invalid_record(format!(
@@ -158,6 +157,21 @@ fn check(
     Batch::new(one)?
         .ensure_valid()
         .map_err(|e| e.with_flaws(WRONG_CHECKSUM))
+}
+
+/// INVALID_RECORD unless a Raft leader's batch has that leader's epoch.
+pub(in crate::log) fn ensure_leader_epoch(
+    header: &BatchHeader,
+    leader_epoch: LeaderEpoch,
+) -> Result<()> {
+    if header.leader_epoch == leader_epoch {
+        return Ok(());
+    }
+    Err(Error::invalid_record(format!(
+        "a batch has the leader epoch {}, that of the leader is {leader_epoch}; state the same epoch for the batch and its append",
+        header.leader_epoch
+    ))
+    .at_offset(header.base_offset))
 }
 
 /// Kafka counts a batch that is too short among those with a wrong checksum.

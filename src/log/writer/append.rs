@@ -17,6 +17,7 @@ use crate::log::append_options::{
 };
 use crate::log::epoch_file::FIRST_EPOCH;
 use crate::log::local::LocalLog;
+use crate::log::validation::{Origin, ensure_leader_epoch};
 use crate::log::writer_history::{add_writer, add_writer_early};
 use crate::state::append_rules::TxnVersion;
 use crate::types::{LeaderEpoch, MAX_RELATIVE_OFFSET, Offset, TimestampMs};
@@ -139,6 +140,12 @@ impl WriterGuard<'_> {
             }
             Incoming::Kept { bytes, batches } => {
                 kept = batches.iter().map(|(_, header)| *header).collect();
+                if options.origin == Origin::RaftLeader {
+                    let epoch = leader_epoch(self.epochs().latest(), options)?;
+                    for header in &kept {
+                        ensure_leader_epoch(header, epoch)?;
+                    }
+                }
                 check_kept(&kept, end)?;
                 Stamped {
                     bytes,

@@ -132,7 +132,12 @@ fn append_as(
     config: &LogConfig,
     now: TimestampMs,
 ) -> Result<Validated> {
-    let analysis = analyze(bytes, origin, LeaderEpoch(0), config.max_message_bytes)?;
+    let analysis = analyze(
+        bytes,
+        origin,
+        Some(LeaderEpoch(0)),
+        config.max_message_bytes,
+    )?;
     let validated = validate_leader(bytes, &analysis, origin, config, now)?;
     let batch = Batch::new(&validated.bytes).unwrap();
     batch.ensure_valid().unwrap();

@@ -60,7 +60,12 @@ fn sent() -> impl Strategy<Value = Vec<u8>> {
 
 fn check(bytes: &[u8], origin: Origin, config: &LogConfig) {
     let before = bytes.to_vec();
-    let Ok(found) = analyze(bytes, origin, LeaderEpoch(0), config.max_message_bytes) else {
+    let Ok(found) = analyze(
+        bytes,
+        origin,
+        Some(LeaderEpoch(0)),
+        config.max_message_bytes,
+    ) else {
         return;
     };
     assert!(found.valid_bytes <= bytes.len());

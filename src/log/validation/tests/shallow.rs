@@ -3,7 +3,12 @@
 use super::*;
 
 fn look(bytes: &[u8], origin: Origin) -> Result<crate::log::validation::shallow::Analysis> {
-    analyze(bytes, origin, LeaderEpoch(5), config().max_message_bytes)
+    analyze(
+        bytes,
+        origin,
+        Some(LeaderEpoch(5)),
+        config().max_message_bytes,
+    )
 }
 
 /// A batch as a leader has stored it.
@@ -97,7 +102,7 @@ fn rule_2_3_2_the_base_offset_of_a_client_is_zero_and_comes_first() {
     look(&bytes, Origin::Coordinator).unwrap();
     // Before size and checksum.
     bytes[70] ^= 1;
-    let error = analyze(&bytes, Origin::Client, LeaderEpoch(5), 20);
+    let error = analyze(&bytes, Origin::Client, Some(LeaderEpoch(5)), 20);
     assert_eq!(kind(error), ErrorKind::InvalidRecord);
 }
 
@@ -163,15 +168,15 @@ fn rule_2_3_7_sizes_are_checked_but_for_followers_equality_passes() {
     assert_eq!(batch.len(), 94);
     for origin in [Origin::Client, Origin::Coordinator, Origin::RaftLeader] {
         let batch = stored(0, 5, 3);
-        let of = |max| analyze(&batch, origin, LeaderEpoch(5), max);
+        let of = |max| analyze(&batch, origin, Some(LeaderEpoch(5)), max);
         assert_eq!(kind(of(93)), ErrorKind::MessageTooLarge, "{origin:?}");
         of(94).unwrap();
     }
-    analyze(&batch, Origin::Replication, LeaderEpoch(5), 93).unwrap();
+    analyze(&batch, Origin::Replication, Some(LeaderEpoch(5)), 93).unwrap();
     // Size beats checksum.
     let mut broken = batch;
     broken[80] ^= 1;
-    let of = |max| kind(analyze(&broken, Origin::Client, LeaderEpoch(5), max));
+    let of = |max| kind(analyze(&broken, Origin::Client, Some(LeaderEpoch(5)), max));
     assert_eq!(of(93), ErrorKind::MessageTooLarge);
     assert_eq!(of(94), ErrorKind::CorruptMessage);
 }
@@ -180,7 +185,7 @@ fn rule_2_3_7_sizes_are_checked_but_for_followers_equality_passes() {
 fn rule_2_3_8_a_header_that_is_not_whole_is_refused_behind_its_first_fields() {
     let mut short = p(1)[..50].to_vec();
     short[8..12].copy_from_slice(&38i32.to_be_bytes());
-    let of = |bytes: &[u8], origin, max| kind(analyze(bytes, origin, LeaderEpoch(-1), max));
+    let of = |bytes: &[u8], origin, max| kind(analyze(bytes, origin, Some(LeaderEpoch(-1)), max));
     assert_eq!(of(&short, Origin::Client, 100), ErrorKind::CorruptMessage);
     assert_eq!(of(&short, Origin::Client, 49), ErrorKind::MessageTooLarge);
     assert_eq!(
@@ -270,7 +275,7 @@ fn hc33_c_a_follower_batch_whose_range_goes_back_is_corrupt() {
     let back = stored(5, 0, 1);
     bytes.extend(patched(back, LAST_OFFSET_DELTA_AT, (-3i32).to_be_bytes()));
     for origin in [Origin::Replication, Origin::RaftLeader] {
-        let found = analyze(&bytes, origin, LeaderEpoch(0), u32::MAX);
+        let found = analyze(&bytes, origin, Some(LeaderEpoch(0)), u32::MAX);
         assert_eq!(kind(found), ErrorKind::CorruptMessage, "{origin:?}");
     }
     // A range that passes the largest offset goes back too.
