@@ -1036,7 +1036,10 @@ klog_status klog_log_open(klog_manager manager,
 #define KLOG_LOG_HAS_TOPIC_ID 2
 
 /**
- * In klog_log_options.flags: the caller moves the log's high watermark, with klog_high_watermark_set.
+ * In klog_log_options.flags: the caller moves the log's high watermark, with klog_high_watermark_set. It resumes at its
+ * last checkpoint, or else at the log start offset. Opening a log with neither this flag nor
+ * KLOG_OPEN_HW_FROM_CHECKPOINT raises it to the log end offset for good. Prefer that flag for a replica: without it,
+ * retention and compaction treat all records as committed until the log is opened.
  */
 #define KLOG_LOG_MANUAL_HW 4
 
@@ -1448,6 +1451,8 @@ typedef struct {
  * Reads complete batches from one segment, as a broker's fetch does, starting with the batch that contains
  * start_offset. Returns up to min(max_bytes, cap) bytes, but the first batch may exceed max_bytes. At the end of the
  * log, returns KLOG_OK with 0 bytes. Continue at out->next_offset.
+ *
+ * start_offset may be KLOG_OFFSET_EARLIEST. The first batch can hold records below start_offset, even deleted ones.
  *
  * With a nonzero opts->timeout_ms, first waits until opts->min_bytes are available or the timeout expires. The result
  * may still be smaller at the end of a segment. If there is no data, returns KLOG_ERR_TIMED_OUT (out still has the
@@ -3052,14 +3057,19 @@ klog_status klog_append_packed(klog_log log,
                                klog_error *err);
 
 /**
- * Appends encoded record batches. The input is not modified, and bytes after the last complete batch are ignored.
+ * Appends encoded record batches. The input is not modified, and bytes after the last complete batch are ignored, as
+ * in Kafka. Without a complete batch the call appends nothing, and returns KLOG_OK with the offsets -1.
  *
  * With KLOG_ORIGIN_CLIENT, pass one batch as a producer sends it, or messages of magic 0 or 1, which are converted to
  * one batch. Every record is validated, and offsets and the leader epoch are assigned. The topic's timestamp type and
  * codec apply. A duplicate of one of the producer's last five batches returns KLOG_OK with the original offsets.
  *
  * With KLOG_ORIGIN_REPLICATION, pass any number of batches; they keep their offsets and epochs. With
- * KLOG_APPEND_HAS_EPOCH, batches with an epoch above opts->leader_epoch are skipped.
+ * KLOG_APPEND_HAS_EPOCH, batches with an epoch above opts->leader_epoch are skipped. A follower is not fenced: a
+ * batch of an older epoch removes the log's later epochs.
+ *
+ * With KLOG_ORIGIN_RAFT_LEADER, the batches keep their offsets too, and each must have the epoch of the append
+ * (default: the log's latest, or 0). An older epoch returns KLOG_ERR_FENCED_LEADER_EPOCH, as for a client.
  *
  * Errors: those of klog_append, KLOG_ERR_CORRUPT_MESSAGE, KLOG_ERR_UNSUPPORTED_COMPRESSION_TYPE and
  * KLOG_ERR_TRANSACTION_COORDINATOR_FENCED; for a follower also KLOG_ERR_UNEXPECTED_APPEND_OFFSET and
@@ -3530,7 +3540,7 @@ klog_status klog_cursor_open(klog_log log,
                              klog_error *err);
 
 /**
- * As a cursor's offset: the log start offset.
+ * As the offset of a cursor, klog_read, klog_view_open or klog_aborted_txns: the log start offset.
  */
 #define KLOG_OFFSET_EARLIEST -101
 
@@ -4421,7 +4431,8 @@ klog_status klog_offset_for_epoch(klog_log log,
                                   klog_error *err);
 
 /**
- * Durably records that a leader epoch starts at an offset, and removes the entries that conflict with it.
+ * Records that a leader epoch starts at an offset, and removes the entries that conflict with it. As in Kafka, a restart
+ * forgets an epoch without records, so store an election elsewhere, or append a record in the new epoch and flush it.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
  */
@@ -4434,6 +4445,9 @@ klog_status klog_epoch_assign(klog_log log,
 /**
  * Sets the high watermark, which may move backwards. hw is clamped to the valid range, and the result is written to
  * *out. Returns KLOG_ERR_INVALID_ARGUMENT unless KLOG_LOG_MANUAL_HW or KLOG_OPEN_HW_FROM_CHECKPOINT is in effect.
+ *
+ * The value is stored by a close, by klog_checkpoint, and by background work every
+ * replica.high.watermark.checkpoint.interval.ms. After a crash the log has the last stored value.
  *
  * Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out and err are
  * nullable.
@@ -4519,9 +4533,12 @@ klog_status klog_delete_records(klog_log log,
                                 klog_error *err);
 
 /**
- * Durably truncates the log, so that offset is the next one assigned. The whole batch that contains offset is removed,
- * which may leave a gap below it. The high watermark, recovery point and log start offset are lowered if necessary.
- * *truncated is 1 if anything was removed, otherwise 0.
+ * Durably truncates the log, so that offset is the next one assigned. The high watermark, recovery point and log start
+ * offset are lowered if necessary. *truncated is 1 if anything was removed, otherwise 0.
+ *
+ * As in Kafka, the whole batch that contains offset is removed, even its records before offset; klog_truncate_exactly
+ * refuses to do that. Until the next append, a restart then moves the log end offset back to the end of the last
+ * remaining batch.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). truncated and err are nullable.
  */
@@ -4532,8 +4549,26 @@ klog_status klog_truncate_to(klog_log log,
                              klog_error *err);
 
 /**
+ * As klog_truncate_to, but never removes a record before offset. If the batch that contains offset has one, changes
+ * nothing and returns KLOG_ERR_OFFSET_OUT_OF_RANGE, with the first offset that would be removed in err->offset.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). truncated and err are nullable.
+ *
+ * # Safety
+ *
+ * truncated and err must be null or writable.
+ */
+KLOG_NODISCARD
+klog_status klog_truncate_exactly(klog_log log,
+                                  int64_t offset,
+                                  uint32_t *truncated,
+                                  klog_error *err);
+
+/**
  * Durably deletes all records and restarts the log at new_offset. The log start offset becomes log_start_offset, or
- * new_offset if that is -1.
+ * new_offset if that is -1. A follower passes a higher one if its leader's log starts inside a batch.
+ *
+ * As in Kafka, a restart raises a lower start to new_offset, and a log end offset that is still below the start to that.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
  */

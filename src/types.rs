@@ -54,6 +54,8 @@ impl Offset {
     pub const ZERO: Self = Self(0);
     /// "No offset", as Kafka writes it.
     pub const NONE: Self = Self(-1);
+    /// As the start of a read or a view: the log start offset at that moment, so that retention cannot overtake it.
+    pub const EARLIEST: Self = Self(-101);
     /// The largest representable offset.
     pub const MAX: Self = Self(i64::MAX);
 

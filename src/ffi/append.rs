@@ -125,14 +125,19 @@ pub extern "C" fn klog_append_packed(
     })
 }
 
-/// Appends encoded record batches. The input is not modified, and bytes after the last complete batch are ignored.
+/// Appends encoded record batches. The input is not modified, and bytes after the last complete batch are ignored, as
+/// in Kafka. Without a complete batch the call appends nothing, and returns KLOG_OK with the offsets -1.
 ///
 /// With KLOG_ORIGIN_CLIENT, pass one batch as a producer sends it, or messages of magic 0 or 1, which are converted to
 /// one batch. Every record is validated, and offsets and the leader epoch are assigned. The topic's timestamp type and
 /// codec apply. A duplicate of one of the producer's last five batches returns KLOG_OK with the original offsets.
 ///
 /// With KLOG_ORIGIN_REPLICATION, pass any number of batches; they keep their offsets and epochs. With
-/// KLOG_APPEND_HAS_EPOCH, batches with an epoch above opts->leader_epoch are skipped.
+/// KLOG_APPEND_HAS_EPOCH, batches with an epoch above opts->leader_epoch are skipped. A follower is not fenced: a
+/// batch of an older epoch removes the log's later epochs.
+///
+/// With KLOG_ORIGIN_RAFT_LEADER, the batches keep their offsets too, and each must have the epoch of the append
+/// (default: the log's latest, or 0). An older epoch returns KLOG_ERR_FENCED_LEADER_EPOCH, as for a client.
 ///
 /// Errors: those of klog_append, KLOG_ERR_CORRUPT_MESSAGE, KLOG_ERR_UNSUPPORTED_COMPRESSION_TYPE and
 /// KLOG_ERR_TRANSACTION_COORDINATOR_FENCED; for a follower also KLOG_ERR_UNEXPECTED_APPEND_OFFSET and

@@ -50,7 +50,10 @@ pub const KLOG_BACKUP_PRUNE: u32 = 2;
 pub const KLOG_LOG_CREATE: u32 = 1;
 /// klog_log_open: use klog_log_options.topic_id.
 pub const KLOG_LOG_HAS_TOPIC_ID: u32 = 2;
-/// In klog_log_options.flags: the caller moves the log's high watermark, with klog_high_watermark_set.
+/// In klog_log_options.flags: the caller moves the log's high watermark, with klog_high_watermark_set. It resumes at its
+/// last checkpoint, or else at the log start offset. Opening a log with neither this flag nor
+/// KLOG_OPEN_HW_FROM_CHECKPOINT raises it to the log end offset for good. Prefer that flag for a replica: without it,
+/// retention and compaction treat all records as committed until the log is opened.
 pub const KLOG_LOG_MANUAL_HW: u32 = 4;
 
 /// klog_retain, klog_clean: report what would be removed, and change nothing.
@@ -145,7 +148,7 @@ pub const KLOG_READ_BATCH_INFO: u32 = 8;
 /// one KLOG_ERR_UNKNOWN_LEADER_EPOCH.
 pub const KLOG_READ_HAS_EPOCH: u32 = 16;
 
-/// As a cursor's offset: the log start offset.
+/// As the offset of a cursor, klog_read, klog_view_open or klog_aborted_txns: the log start offset.
 pub const KLOG_OFFSET_EARLIEST: i64 = -101;
 /// As a cursor's offset: the end of what its isolation can read, so that it returns only new records.
 pub const KLOG_OFFSET_LATEST: i64 = -102;

@@ -130,9 +130,7 @@ fn open_log(
         if let Some(id) = topic_id {
             log.assign_topic_id(id)?;
         }
-        if is_manual {
-            log.leave_high_watermark_to_caller()?;
-        }
+        log.choose_watermark(is_manual)?;
         log
     } else {
         let dir = if options.dir.is_null() && options.dir_len == 0 {

@@ -49,7 +49,8 @@ pub extern "C" fn klog_offset_for_epoch(
     })
 }
 
-/// Durably records that a leader epoch starts at an offset, and removes the entries that conflict with it.
+/// Records that a leader epoch starts at an offset, and removes the entries that conflict with it. As in Kafka, a restart
+/// forgets an epoch without records, so store an election elsewhere, or append a record in the new epoch and flush it.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
 #[unsafe(no_mangle)]
@@ -70,6 +71,9 @@ pub extern "C" fn klog_epoch_assign(
 
 /// Sets the high watermark, which may move backwards. hw is clamped to the valid range, and the result is written to
 /// *out. Returns KLOG_ERR_INVALID_ARGUMENT unless KLOG_LOG_MANUAL_HW or KLOG_OPEN_HW_FROM_CHECKPOINT is in effect.
+///
+/// The value is stored by a close, by klog_checkpoint, and by background work every
+/// replica.high.watermark.checkpoint.interval.ms. After a crash the log has the last stored value.
 ///
 /// Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out and err are
 /// nullable.

@@ -22,6 +22,8 @@ use crate::types::{LeaderEpoch, Offset, to_usize};
 /// start_offset. Returns up to min(max_bytes, cap) bytes, but the first batch may exceed max_bytes. At the end of the
 /// log, returns KLOG_OK with 0 bytes. Continue at out->next_offset.
 ///
+/// start_offset may be KLOG_OFFSET_EARLIEST. The first batch can hold records below start_offset, even deleted ones.
+///
 /// With a nonzero opts->timeout_ms, first waits until opts->min_bytes are available or the timeout expires. The result
 /// may still be smaller at the end of a segment. If there is no data, returns KLOG_ERR_TIMED_OUT (out still has the
 /// offsets), KLOG_ERR_CANCELLED, KLOG_ERR_CLOSED or KLOG_ERR_DIR_OFFLINE.
@@ -67,7 +69,7 @@ pub extern "C" fn klog_read(
                         .read_with_aborted(Offset(start_offset), buffer, &wanted)
                 },
             );
-            let mut answer = offsets_of(&open.log, start_offset);
+            let mut answer = offsets_of(&open.log, open.log.resolve_start(Offset(start_offset)).0);
             match read {
                 Ok((read, aborted)) => {
                     answer.bytes = read.bytes as u64;

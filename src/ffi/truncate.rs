@@ -6,9 +6,12 @@ use super::maintain::manager_of;
 use super::types::{klog_error, klog_log, klog_status};
 use crate::types::Offset;
 
-/// Durably truncates the log, so that offset is the next one assigned. The whole batch that contains offset is removed,
-/// which may leave a gap below it. The high watermark, recovery point and log start offset are lowered if necessary.
-/// *truncated is 1 if anything was removed, otherwise 0.
+/// Durably truncates the log, so that offset is the next one assigned. The high watermark, recovery point and log start
+/// offset are lowered if necessary. *truncated is 1 if anything was removed, otherwise 0.
+///
+/// As in Kafka, the whole batch that contains offset is removed, even its records before offset; klog_truncate_exactly
+/// refuses to do that. Until the next append, a restart then moves the log end offset back to the end of the last
+/// remaining batch.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). truncated and err are nullable.
 #[unsafe(no_mangle)]
@@ -31,8 +34,38 @@ pub extern "C" fn klog_truncate_to(
     })
 }
 
+/// As klog_truncate_to, but never removes a record before offset. If the batch that contains offset has one, changes
+/// nothing and returns KLOG_ERR_OFFSET_OUT_OF_RANGE, with the first offset that would be removed in err->offset.
+///
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). truncated and err are nullable.
+///
+/// # Safety
+///
+/// truncated and err must be null or writable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub unsafe extern "C" fn klog_truncate_exactly(
+    log: klog_log,
+    offset: i64,
+    truncated: *mut u32,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_truncate_exactly", err, |call| {
+        handles::with_log(call, log, Access::Change, |open| {
+            let has_removed = manager_of(open)?.truncate_exactly(&open.log, Offset(offset))?;
+            if !truncated.is_null() {
+                // SAFETY: not null, and the header requires a uint32_t there.
+                unsafe { truncated.write_unaligned(u32::from(has_removed)) };
+            }
+            Ok(())
+        })
+    })
+}
+
 /// Durably deletes all records and restarts the log at new_offset. The log start offset becomes log_start_offset, or
-/// new_offset if that is -1.
+/// new_offset if that is -1. A follower passes a higher one if its leader's log starts inside a batch.
+///
+/// As in Kafka, a restart raises a lower start to new_offset, and a log end offset that is still below the start to that.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
 #[unsafe(no_mangle)]

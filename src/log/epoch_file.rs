@@ -113,6 +113,11 @@ impl EpochFile {
         Ok(())
     }
 
+    /// As [`Self::store_as`], but power loss may restore the old file until the directory is synced.
+    pub(super) fn store_unnamed(&mut self, next: EpochCache) -> Result<()> {
+        self.store_by(next, replace_file_unnamed)
+    }
+
     /// As [`Self::store_as`], but nothing of it is durable until [`Self::settle`].
     pub(super) fn store_loosely(&mut self, next: EpochCache) -> Result<()> {
         // What the file says counts as loose from the moment it may be the new one.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::compaction::Store;
 use super::dirs::LogDir;
 use super::registry::contains;
+use super::retention::PartialBatch;
 use super::{
     Access, Adopted, CleanOptions, CleanedLog, CleanerGauges, CreateOptions, DirInfo, DirStats,
     Erased, FailedLog, GroupOffset, Manager, OffsetReset, OpenCounts, Pass, Retained, Snapshot,
@@ -338,13 +339,30 @@ impl Manager {
             .after_pass(pass, Ok(self.retention.retain_named(logs, pass)))
     }
 
-    /// Durably truncates a log to `target`: see [`Log::truncate_to`]. Returns whether any record was removed.
+    /// Durably truncates a log to `target`: the next append gets that offset. Returns whether any record was removed.
+    ///
+    /// As in Kafka, the whole batch that holds `target` is removed, even its records before that offset. Until the next append, a
+    /// restart then moves the log end offset back to the end of the last remaining batch.
     pub fn truncate_to(&self, log: &Arc<Log>, target: Offset) -> Result<bool> {
-        let truncate = || self.retention.truncate_to(log, target);
+        let truncate = || {
+            self.retention
+                .truncate_to(log, target, PartialBatch::Remove)
+        };
         self.sweep().after(self.context.essential(truncate))
     }
 
-    /// Durably removes all records of a log, which continues at `target`: see [`Log::truncate_fully`].
+    /// As [`Self::truncate_to`], but never removes a record before `target`. If its batch has one, nothing changes, and the error is
+    /// OFFSET_OUT_OF_RANGE with the first offset that would be removed.
+    pub fn truncate_exactly(&self, log: &Arc<Log>, target: Offset) -> Result<bool> {
+        let truncate = || {
+            self.retention
+                .truncate_to(log, target, PartialBatch::Refuse)
+        };
+        self.sweep().after(self.context.essential(truncate))
+    }
+
+    /// Durably removes all records of a log, which continues at `target` and starts at `start` (default: `target`). As in Kafka,
+    /// a restart raises a lower start to `target`, and an end that is still below the start to `start`.
     pub fn truncate_fully(
         &self,
         log: &Arc<Log>,

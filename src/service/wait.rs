@@ -199,6 +199,7 @@ fn take_waiting<T>(
     let mut waited = Waited::ItIsThere;
     // Out of its range there is nothing to wait for.
     let truncations = log.cut_count();
+    let (asked, start) = (start, log.resolve_start(start));
     if start >= log.start_offset() && start <= log.end_offset() {
         waited = wait_to_read(
             log,
@@ -214,6 +215,10 @@ fn take_waiting<T>(
         let truncations = log.cut_count();
         let taken = take()?;
         let came = came_to(&taken);
+        if asked == Offset::EARLIEST {
+            // A deletion or a truncation may have moved the start during the wait.
+            from = log.resolve_start(asked);
+        }
         // Without bytes it may be there, and not to be given: larger than what was asked for.
         if came.bytes > 0 || (came.next_offset <= from && came.readable_upto > from) {
             return Ok(taken);

@@ -193,6 +193,8 @@ fn call_by_name(name: &str, owner: klog_manager, t: klog_log) -> (klog_status, S
         "klog_producers" => klog_producers(t, null_mut(), 0, null_mut(), e),
         "klog_aborted_txns" => klog_aborted_txns(t, 0, 0, null_mut(), 0, null_mut(), e),
         "klog_truncate_to" => klog_truncate_to(t, 0, null_mut(), e),
+        // SAFETY: `e` is writable.
+        "klog_truncate_exactly" => unsafe { klog_truncate_exactly(t, 0, null_mut(), e) },
         "klog_truncate_fully" => klog_truncate_fully(t, 0, -1, e),
         "klog_retain" => klog_retain(owner, klog_log { id: 0 }, 0, null_mut(), e),
         "klog_log_delete" => klog_log_delete(t, 0, e),

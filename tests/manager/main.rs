@@ -28,6 +28,7 @@ mod races;
 mod read_only;
 #[cfg(target_os = "linux")]
 mod released_files;
+mod replication;
 mod resting_files;
 mod retention;
 mod tables;

@@ -179,14 +179,25 @@ impl Log {
         isolation.limit(end, watermarks)
     }
 
-    /// Leaves the high watermark to the caller from now on, as a broker needs. It keeps its value.
+    /// Leaves the high watermark to the caller from now on, as a broker needs. It resumes at its last checkpoint, or else at the
+    /// log start offset. It stays at the log end if the log was appended to, truncated or passed to `get_or_create_log` without this.
     pub fn leave_high_watermark_to_caller(&self) -> Result<()> {
         self.local.check_changeable()?;
         self.writer.lock().make_watermark_manual();
         Ok(())
     }
 
+    /// Applies what a program's open says about the high watermark. A manual one stays manual.
+    pub(crate) fn choose_watermark(&self, is_manual: bool) -> Result<()> {
+        if is_manual {
+            return self.leave_high_watermark_to_caller();
+        }
+        self.published.forget_loaded_watermark();
+        Ok(())
+    }
+
     /// Sets the high watermark to `to`, clamped to the log, and returns it. INVALID_ARGUMENT if it follows the log end.
+    /// After a crash it has the value of the last checkpoint.
     pub fn set_high_watermark(&self, to: Offset) -> Result<Offset> {
         Ok(self.lock_manual_watermark()?.set_high_watermark(to))
     }
@@ -252,7 +263,8 @@ impl Log {
         Err(self.local.error(kind, text))
     }
 
-    /// Durably records that a leader epoch starts at an offset, and removes the entries that contradict it (state.md 7.2).
+    /// Records that a leader epoch starts at an offset, and removes the entries that contradict it (state.md 7.2). As in Kafka,
+    /// a restart forgets an epoch without records.
     pub fn assign_epoch(&self, epoch: LeaderEpoch, start_offset: Offset) -> Result<()> {
         if epoch.0 < 0 || start_offset.0 < 0 {
             return Err(Error::invalid_argument(format!(

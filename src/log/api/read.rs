@@ -10,7 +10,8 @@ use crate::segment::RecordTime;
 use crate::types::{Offset, TimestampMs};
 
 impl Log {
-    /// Reads whole batches of one segment into `buffer`, from the one that holds `start`. The result may be empty.
+    /// Reads whole batches of one segment into `buffer`, from the one that holds `start`, which may be [`Offset::EARLIEST`].
+    /// The result may be empty.
     ///
     /// Fails with OFFSET_OUT_OF_RANGE outside the log, and with BUFFER_TOO_SMALL, whose position is the size needed, if the first
     /// batch does not fit. CRCs are left to the decoder, but the batches end before one whose length or offsets are corrupt. A
@@ -21,7 +22,9 @@ impl Log {
         buffer: &mut [u8],
         options: &ReadOptions,
     ) -> Result<ReadResult> {
-        let read = self.consistently(|| self.reader.read(start, buffer, options, None))?;
+        let read = self.read_from(start, |start| {
+            self.reader.read(start, buffer, options, None)
+        })?;
         self.counters.gave(read.bytes);
         Ok(read)
     }
@@ -34,7 +37,7 @@ impl Log {
         options: &ReadOptions,
     ) -> Result<(ReadResult, Vec<AbortedTxn>)> {
         let mut aborted = Vec::new();
-        let read = self.consistently(|| {
+        let read = self.read_from(start, |start| {
             aborted.clear();
             self.reader.read(start, buffer, options, Some(&mut aborted))
         })?;
@@ -45,7 +48,7 @@ impl Log {
     /// Returns the batches that [`Log::read`] would with a buffer of any size, without a copy. For a committed read, call
     /// [`Log::aborted_txns`] from `start` to [`View::next_offset`].
     pub fn view(&self, start: Offset, options: &ReadOptions) -> Result<View> {
-        let view = self.consistently(|| self.reader.view(start, options))?;
+        let view = self.read_from(start, |start| self.reader.view(start, options))?;
         self.counters.gave(view.bytes().len());
         Ok(view)
     }
@@ -58,7 +61,7 @@ impl Log {
     /// The aborted transactions that overlap `[from, upto)`, in index order; see [`ReadResult::aborted_upto`]. Fails with
     /// OFFSET_OUT_OF_RANGE if the segment that held `from` was deleted, which cannot happen to [`Log::read_with_aborted`].
     pub fn aborted_txns(&self, from: Offset, upto: Offset) -> Result<Vec<AbortedTxn>> {
-        self.consistently(|| self.reader.aborted_txns(from, upto))
+        self.read_from(from, |from| self.reader.aborted_txns(from, upto))
     }
 
     /// The aborted transactions that overlap `offsets` and are missing from the transaction indexes.
@@ -103,6 +106,30 @@ impl Log {
         }))
     }
 
+    /// Returns `start`, or the offset that [`Offset::EARLIEST`] stands for now.
+    #[inline]
+    pub(crate) fn resolve_start(&self, start: Offset) -> Offset {
+        if start != Offset::EARLIEST {
+            return start;
+        }
+        // A full truncation can leave the log start offset below the first segment.
+        let first = self.segments().first().map(|first| first.base_offset());
+        self.start_offset().max(first.unwrap_or_default())
+    }
+
+    /// Runs `read` at the resolved `start`, and again if a deletion has moved that meanwhile.
+    fn read_from<T>(&self, start: Offset, mut read: impl FnMut(Offset) -> Result<T>) -> Result<T> {
+        loop {
+            let resolved = self.resolve_start(start);
+            match self.consistently(|| read(resolved)) {
+                Err(e)
+                    if e.kind() == ErrorKind::OffsetOutOfRange
+                        && resolved != self.resolve_start(start) => {}
+                result => return result,
+            }
+        }
+    }
+
     /// Whether a read may have failed because it saw an outdated state of the log.
     #[cold]
     fn may_be_stale(&self, error: &Error) -> bool {
@@ -114,7 +141,7 @@ impl Log {
 
     /// Repeats `read` until no truncation has overlapped it, and no file that it missed was deleted meanwhile. A read-only
     /// log is refreshed before an offset beyond its end is rejected.
-    fn consistently<T>(&self, mut read: impl FnMut() -> Result<T>) -> Result<T> {
+    pub(super) fn consistently<T>(&self, mut read: impl FnMut() -> Result<T>) -> Result<T> {
         let mut refreshes = 0;
         loop {
             let truncations = self.published.truncations();

@@ -75,6 +75,28 @@ impl Log {
         self.remover.truncate_to(target)
     }
 
+    /// As [`Self::truncate_to`] if that removes no record, and so needs no checkpoint. Otherwise returns false.
+    pub(crate) fn truncate_beyond_end(&self, target: Offset) -> Result<bool> {
+        self.remover.truncate_beyond_end(target)
+    }
+
+    /// Fails if a truncation to `target` would remove records before it, other than deleted ones.
+    pub(crate) fn check_batch_boundary(&self, target: Offset) -> Result<()> {
+        let first = self.consistently(|| self.reader.start_of_batch(target))?;
+        if first >= target {
+            return Ok(());
+        }
+        let text = format!(
+            "cannot truncate {} exactly at offset {target}, because its batch also holds the records from {first} on; \
+             truncate at {first}, or append each record that may be truncated as its own batch",
+            self.partition()
+        );
+        Err(self
+            .local
+            .error(ErrorKind::OffsetOutOfRange, text)
+            .at_offset(first))
+    }
+
     /// Removes the batches from `target` on, which is below the log start offset. The log is then empty, and keeps its start.
     pub(crate) fn truncate_deleted(&self, target: Offset) -> Result<bool> {
         self.remover.truncate_deleted(target)

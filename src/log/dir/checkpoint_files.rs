@@ -3,6 +3,7 @@
 //! A stale checkpoint is harmless until records are appended or a log is created, which it would then describe wrongly. So
 //! both write the postponed files first.
 
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
@@ -36,12 +37,45 @@ pub(super) struct CheckpointFiles {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The durable content by file name; `None` if the file is missing or its last write failed.
-    stored: SortedMap<&'static str, Option<Vec<u8>>>,
+    stored: SortedMap<&'static str, Durable>,
     postponed: SortedMap<&'static str, Vec<u8>>,
 }
 
+/// What a checkpoint file holds after power loss.
+#[derive(Debug)]
+enum Durable {
+    Content(Vec<u8>),
+    Missing,
+    /// Its last write has failed.
+    Unknown,
+}
+
+impl State {
+    /// Reads a file that this process has not written. Startup has synced the directory, so what is found is durable.
+    fn durable(&mut self, fs: &dyn FileSystem, dir: &Path, name: &'static str) -> Result<&Durable> {
+        if !self.stored.contains_key(name) {
+            let content = read_file(fs, &dir.join(name))?;
+            self.stored
+                .insert(name, content.map_or(Durable::Missing, Durable::Content));
+        }
+        Ok(&self.stored[name])
+    }
+}
+
 impl DirHealth {
+    /// The durable entries of the checkpoint file `name`, if they are known.
+    pub(crate) fn stored_offsets(
+        &self,
+        fs: &dyn FileSystem,
+        name: &'static str,
+    ) -> Option<Offsets> {
+        match self.checkpoints.state.lock().durable(fs, self.path(), name) {
+            Ok(Durable::Content(content)) => checkpoint::parse(content).ok(),
+            Ok(Durable::Missing) => Some(Offsets::default()),
+            Ok(Durable::Unknown) | Err(_) => None,
+        }
+    }
+
     /// Replaces the checkpoint file `name` durably.
     pub(crate) fn write_checkpoint(
         &self,
@@ -52,14 +86,6 @@ impl DirHealth {
     ) -> Result<()> {
         let mut state = self.checkpoints.state.lock();
         if matches!(urgency, Urgency::IfChanged | Urgency::AtClose) {
-            if !state.stored.contains_key(name) {
-                let stored = match read_file(fs, &self.path().join(name)) {
-                    Err(e) if urgency == Urgency::AtClose => return Err(e),
-                    // An unreadable file is replaced.
-                    read => read.unwrap_or_default(),
-                };
-                state.stored.insert(name, stored);
-            }
             // An empty file also means no entries. Outside a store it is replaced, so that the bytes are those of Kafka.
             let is_equal = |stored: &Vec<u8>| {
                 *stored == content
@@ -67,8 +93,11 @@ impl DirHealth {
                         && self.space().is_store()
                         && content == checkpoint::write(&Offsets::default())
             };
-            if state.stored[name].as_ref().is_some_and(is_equal) {
-                return Ok(());
+            match state.durable(fs, self.path(), name) {
+                Ok(Durable::Content(stored)) if is_equal(stored) => return Ok(()),
+                Err(e) if urgency == Urgency::AtClose => return Err(e),
+                // An unreadable file is replaced too.
+                _ => {}
             }
         }
         match self.replace(fs, &mut state, name, &content, urgency) {
@@ -116,14 +145,16 @@ impl DirHealth {
         content: &[u8],
         urgency: Urgency,
     ) -> Result<()> {
-        state.stored.insert(name, None);
+        state.stored.insert(name, Durable::Unknown);
         let replace = if urgency == Urgency::AtClose {
             replace_file_unnamed
         } else {
             replace_file
         };
         replace(fs, &self.path().join(name), content).map_err(|e| self.judge(e))?;
-        state.stored.insert(name, Some(content.to_vec()));
+        state
+            .stored
+            .insert(name, Durable::Content(content.to_vec()));
         state.postponed.remove(name);
         self.checkpoints
             .has_postponed

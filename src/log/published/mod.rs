@@ -60,9 +60,18 @@ pub(crate) struct Published {
     recovered_below: AtomicI64,
     /// The highest recovery point that may be checkpointed while files are spilled.
     checkpoint_limit: AtomicI64,
+    /// Present from the load until the program says who moves the high watermark.
+    loaded_watermark: Mutex<Option<LoadedWatermark>>,
     /// The corruption at which a read-only log ends early.
     blocked: Mutex<Option<Error>>,
     waits: Arc<WaitList>,
+}
+
+/// The checkpointed high watermark of a log that was loaded with its high watermark at the end.
+#[derive(Clone, Copy, Debug)]
+struct LoadedWatermark {
+    checkpointed: Offset,
+    log_end: Offset,
 }
 
 impl Published {
@@ -83,6 +92,7 @@ impl Published {
             journaled_below: AtomicI64::new(0),
             recovered_below: AtomicI64::new(loaded.recovered_below.0),
             checkpoint_limit: AtomicI64::new(options.recovery_point.0),
+            loaded_watermark: Mutex::default(),
             blocked: Mutex::default(),
             waits: Arc::default(),
         }
@@ -212,6 +222,37 @@ impl Published {
     pub(super) fn limit_checkpoint(&self) {
         self.checkpoint_limit
             .store(self.stored_recovery_point().0, SeqCst);
+    }
+
+    /// Keeps the checkpoint's entry after a load, in case the program opens the log with a manual high watermark.
+    pub(crate) fn keep_loaded_watermark(&self, checkpointed: Option<Offset>) {
+        let (end, watermarks) = self.ends();
+        let checkpointed = checkpointed
+            .unwrap_or(Offset::ZERO)
+            .max(self.start_offset());
+        if checkpointed < watermarks.high_watermark {
+            *self.loaded_watermark.lock() = Some(LoadedWatermark {
+                checkpointed,
+                log_end: end.offset,
+            });
+        }
+    }
+
+    pub(crate) fn forget_loaded_watermark(&self) {
+        *self.loaded_watermark.lock() = None;
+    }
+
+    /// The high watermark for the checkpoint file. That is the loaded one until the program opens, extends or truncates the log.
+    pub(crate) fn stored_high_watermark(&self) -> Offset {
+        // Read first: a manual high watermark is published before the loaded one is forgotten.
+        let loaded = *self.loaded_watermark.lock();
+        let (end, watermarks) = self.ends();
+        match loaded {
+            Some(loaded) if loaded.log_end == end.offset && self.truncations() == 0 => {
+                loaded.checkpointed.max(self.start_offset())
+            }
+            _ => watermarks.high_watermark,
+        }
     }
 
     /// Sets or clears the corruption at which a read-only log ends.

@@ -91,6 +91,19 @@ impl Reader {
         }
     }
 
+    /// The first offset of the batch that holds or follows `offset`, but not below the log start offset. Without one, `offset`.
+    pub(super) fn start_of_batch(&self, offset: Offset) -> Result<Offset> {
+        let options = ReadOptions {
+            isolation: Isolation::LogEnd,
+            ..ReadOptions::default()
+        };
+        match self.locate(offset, &options, &mut []) {
+            Ok((found, Some(place))) => Ok(place.first.base_offset.max(found.log_start_offset)),
+            Err(e) if e.kind() != ErrorKind::OffsetOutOfRange => Err(e),
+            _ => Ok(offset),
+        }
+    }
+
     /// Returns an empty result, and the place of the first batch if there is one. The search may leave the first bytes of
     /// that batch in `buffer`.
     fn locate(

@@ -70,6 +70,10 @@ impl Remover {
         };
         remove().map_err(|e| self.local.record_error(e))?;
         writer.trim_epochs(next.base_offset())?;
+        // No checkpoint has this start offset, so a load would not trim the epochs again.
+        self.local
+            .sync_dir()
+            .map_err(|e| self.local.record_error(e))?;
         Ok(Some(self.report_deleted(std::slice::from_ref(oldest))))
     }
 }

@@ -28,7 +28,30 @@ enum Step {
     WriterHistory,
 }
 
+fn check_target(target: Offset) -> Result<()> {
+    if target.0 >= 0 {
+        return Ok(());
+    }
+    Err(Error::invalid_argument(format!(
+        "a log cannot be truncated to the offset {target}"
+    )))
+}
+
 impl Remover {
+    /// If no record is at or above `target`, removes the leader epochs without records and returns true.
+    pub(crate) fn truncate_beyond_end(&self, target: Offset) -> Result<bool> {
+        check_target(target)?;
+        if target < self.published.end_offset() {
+            return Ok(false);
+        }
+        let (_flush, mut writer) = self.lock_for_truncation()?;
+        // An append may have passed it meanwhile.
+        if target < writer.end() {
+            return Ok(false);
+        }
+        writer.truncate_epochs().map(|()| true)
+    }
+
     /// Returns whether any record was deleted.
     pub(crate) fn truncate_to(&self, target: Offset) -> Result<bool> {
         self.truncate(target, |_| target)
@@ -41,11 +64,7 @@ impl Remover {
 
     /// Removes the batches from `target` on. `new_end` returns the new log end offset for the old one.
     fn truncate(&self, target: Offset, new_end: impl FnOnce(Offset) -> Offset) -> Result<bool> {
-        if target.0 < 0 {
-            return Err(Error::invalid_argument(format!(
-                "a log cannot be truncated to the offset {target}"
-            )));
-        }
+        check_target(target)?;
         let (_flush, mut writer) = self.lock_for_truncation()?;
         if target >= writer.end() {
             return writer.truncate_epochs().map(|()| false);

@@ -67,21 +67,22 @@ impl WriterGuard<'_> {
         Ok(())
     }
 
-    /// Removes the leader epochs below `start`, durably. The log start offset must be stored first, or a crash would leave
-    /// records without an epoch.
+    /// Removes the leader epochs below `start`. The log start offset must be stored first, or a crash would leave records
+    /// without an epoch. A load trims the epochs by that offset too, so the directory needs no sync.
     pub(crate) fn trim_epochs(&mut self, start: Offset) -> Result<()> {
-        self.change_epochs(|epochs| epochs.truncate_from_start(start).is_change())
-            .map_err(|error| {
-                let error = self.local.record_error(error);
-                if self.local.health().check().is_ok() {
-                    // The new file may be in place although the call failed, so the old content is written again.
-                    let _ = self
-                        .state
-                        .epochs
-                        .store()
-                        .map_err(|e| self.local.record_error(e));
-                }
-                error
-            })
+        let mut epochs = self.epochs().clone();
+        if !epochs.truncate_from_start(start).is_change() {
+            return Ok(());
+        }
+        let Err(error) = self.state.epochs.store_unnamed(epochs) else {
+            return Ok(());
+        };
+        let error = self.local.record_error(error);
+        if self.local.health().check().is_ok() {
+            // The new file may be in place although the call failed, so the old content is written again.
+            let restored = self.state.epochs.store();
+            let _ = restored.map_err(|e| self.local.record_error(e));
+        }
+        Err(error)
     }
 }

@@ -364,7 +364,10 @@ impl WriterGuard<'_> {
     }
 
     pub(super) fn make_watermark_manual(&mut self) {
-        self.state.is_watermark_manual = true;
+        if !std::mem::replace(&mut self.state.is_watermark_manual, true) {
+            self.set_high_watermark(self.published.stored_high_watermark());
+            self.published.forget_loaded_watermark();
+        }
     }
 
     /// Publishes the valid high watermark that is nearest to `wanted`, and returns it.

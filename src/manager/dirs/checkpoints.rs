@@ -15,7 +15,7 @@ use crate::log::{FindingKind, HighWatermark, LoadOptions, Log, Shutdown, Stored,
 use crate::manager::HighWatermarks;
 use crate::manager::registry::{Logs, Registry};
 use crate::manager::report::Report;
-use crate::sorted::{OrderBy, SortedMap};
+use crate::sorted::SortedMap;
 use crate::types::{Offset, TopicPartition};
 
 /// The entries of the three [`Self::FILES`].
@@ -29,6 +29,8 @@ pub(in crate::manager) enum Limit {
     None,
     /// The log is being truncated to this offset.
     NoneAbove(Offset),
+    /// As `NoneAbove`, and the log may lose all its segments.
+    RestartAt(Offset),
     /// The records below this offset are being deleted.
     StartAtLeast(Offset),
 }
@@ -105,17 +107,16 @@ impl Checkpoints {
     }
 
     /// Whether the files claim more of a log than was loaded: its end was lost, or truncated inside a batch.
-    fn overstates(&self, log: &Log, high_watermarks: HighWatermarks) -> bool {
+    fn overstates(&self, log: &Log) -> bool {
         let stored = self.stored(log.partition());
         stored.recovery_point > log.recovery_point()
-            || high_watermarks == HighWatermarks::FromCheckpoint
-                && stored.high_watermark > Some(log.high_watermark())
+            || stored.high_watermark > Some(log.high_watermark())
     }
 
     /// Adds the present offsets of a log, within a limit.
     fn add(&mut self, log: &Log, limit: Limit) {
         let limited = |offset: Offset| match limit {
-            Limit::NoneAbove(limit) => offset.min(limit),
+            Limit::NoneAbove(limit) | Limit::RestartAt(limit) => offset.min(limit),
             Limit::None | Limit::StartAtLeast(_) => offset,
         };
         let partition = log.partition();
@@ -123,20 +124,42 @@ impl Checkpoints {
         recovery_points.insert(partition.clone(), limited(log.stored_recovery_point()));
         let start = match limit {
             Limit::StartAtLeast(start) => log.start_offset().max(start),
-            Limit::None | Limit::NoneAbove(_) => limited(log.start_offset()),
+            Limit::None | Limit::NoneAbove(_) | Limit::RestartAt(_) => limited(log.start_offset()),
         };
         // A start at the base of the first segment needs no entry (manager.md 7.4), unless truncation may delete that segment.
         let first = log.segments().first().map(|first| first.base_offset());
         if let Some(remote) = log.published().remote_start(start) {
             log_starts.insert(partition.clone(), remote);
-        } else if matches!(limit, Limit::NoneAbove(_)) || first.is_some_and(|first| start > first) {
+        } else if matches!(limit, Limit::RestartAt(_)) || first.is_some_and(|first| start > first) {
             log_starts.insert(partition.clone(), start);
+        } else {
+            log_starts.remove(partition);
         }
-        high_watermarks.insert(partition.clone(), limited(log.high_watermark()));
+        high_watermarks.insert(
+            partition.clone(),
+            limited(log.published().stored_high_watermark()),
+        );
     }
 }
 
 impl LogDir {
+    /// Whether the file `name` may stay as it is although the `changing` logs should have the `wanted` entries. A lower recovery
+    /// point or high watermark is always safe, but a log start offset must be exact.
+    fn has_safe_entries(
+        &self,
+        name: &'static str,
+        wanted: &Offsets,
+        changing: &[(&Arc<Log>, Limit)],
+    ) -> bool {
+        let Some(stored) = self.health.stored_offsets(self.context.fs(), name) else {
+            return false;
+        };
+        changing.iter().all(|(log, _)| {
+            let (stored, wanted) = (stored.get(log.partition()), wanted.get(log.partition()));
+            stored == wanted || name != LOG_START_FILE && stored < wanted
+        })
+    }
+
     /// Includes a log that is about to be registered in all later checkpoints.
     pub(crate) fn keep_checkpointing(&self, log: &Arc<Log>) {
         self.checkpointing.lock().merge(self, [log]);
@@ -167,9 +190,7 @@ impl LogDir {
         let (logs, futures) = (registry.read(), registry.read_futures());
         self.checkpointing.lock().merge(self, logs.values());
         let failed = self.failed_partitions(registry);
-        let source = self.context.high_watermarks();
-        let is_overstated =
-            |log: &Arc<Log>| self.holds(log) && self.checkpoints.overstates(log, source);
+        let is_overstated = |log: &Arc<Log>| self.holds(log) && self.checkpoints.overstates(log);
         // A power cut lost a new log, or interrupted a deletion. A later log of that name must not inherit the entry.
         let is_missing = |partition| {
             let is_here = |logs: &Logs| logs.get(partition).is_some_and(|log| self.holds(log));
@@ -214,10 +235,11 @@ impl Dirs {
     ) -> Result<()> {
         let mut listed = dir.checkpointing.lock();
         let offsets = self.collect(dir, &mut listed, logs)?;
-        self.write(dir, offsets, |_| urgency)
+        self.write(dir, offsets, |_, _| Some(urgency))
     }
 
-    /// Checkpoints the offsets of `log` within `limit`, and then runs `change`, which moves its start or end.
+    /// Checkpoints the offsets of `log` within `limit`, and then runs `change`, which moves its start or end. A file whose
+    /// entry is safe already is left to the next periodic checkpoint, which saves two syncs.
     pub(crate) fn checkpoint_and_change<T>(
         &self,
         dir: &LogDir,
@@ -238,32 +260,42 @@ impl Dirs {
         let logs = self.registry.logs();
         // Held until the logs have changed, so that no other thread checkpoints their old offsets.
         let mut listed = dir.checkpointing.lock();
-        let is_truncation = (limits.iter()).any(|(_, limit)| matches!(limit, Limit::NoneAbove(_)));
-        let mut write = |limits: &[(&Arc<Log>, Limit)]| {
-            let mut offsets = self.collect(dir, &mut listed, &logs)?;
-            for (log, limit) in limits {
-                offsets.add(log, *limit);
-            }
-            let urgency = |name: &str| {
-                if is_truncation || (!limits.is_empty() && name == LOG_START_FILE) {
-                    Urgency::Now
-                } else {
-                    Urgency::BeforeAppend
-                }
-            };
-            self.write(dir, offsets, urgency)
-                .map_err(|e| dir.record_error(e))
-        };
-        let outcome = write(limits).and_then(|()| change());
+        let is_truncation = (limits.iter())
+            .any(|(_, limit)| matches!(limit, Limit::NoneAbove(_) | Limit::RestartAt(_)));
+        let mut offsets = self.collect(dir, &mut listed, &logs)?;
+        for (log, limit) in limits {
+            offsets.add(log, *limit);
+        }
+        let written = self.write(dir, offsets, |name, wanted| {
+            let is_affected = is_truncation || name == LOG_START_FILE;
+            (is_affected && !dir.has_safe_entries(name, wanted, limits)).then_some(Urgency::Now)
+        });
+        let outcome = written
+            .map_err(|e| dir.record_error(e))
+            .and_then(|()| change());
         // A start offset that did not fit on the disk needs no undoing.
         if outcome.as_ref().is_err_and(|e| !e.is_no_space())
             && !is_truncation
             && dir.health.check().is_ok()
         {
             // The change that failed has deleted nothing. If this write fails too, the next checkpoint corrects the file.
-            let _ = write(&[]);
+            let _ = self.write_starts(dir, &mut listed, &logs);
         }
         outcome
+    }
+
+    /// Stores the present log start offsets of a directory, at the latest before its next append.
+    pub(crate) fn checkpoint_starts(&self, dir: &LogDir) -> Result<()> {
+        let logs = self.registry.logs();
+        self.write_starts(dir, &mut dir.checkpointing.lock(), &logs)
+    }
+
+    fn write_starts(&self, dir: &LogDir, listed: &mut Listed, logs: &[Arc<Log>]) -> Result<()> {
+        let offsets = self.collect(dir, listed, logs)?;
+        let written = self.write(dir, offsets, |name, _| {
+            (name == LOG_START_FILE).then_some(Urgency::BeforeAppend)
+        });
+        written.map_err(|e| dir.record_error(e))
     }
 
     /// The present offsets of the current and future logs in a directory.
@@ -287,24 +319,24 @@ impl Dirs {
         Ok(offsets)
     }
 
-    /// Writes all three files: `offsets`, and the entries that are kept for the logs that failed to load.
+    /// Writes the files for which there is an `urgency`: `offsets`, and the entries that are kept for the logs that failed to load.
     fn write(
         &self,
         dir: &LogDir,
         offsets: Checkpoints,
-        urgency: impl Fn(&str) -> Urgency,
+        urgency: impl Fn(&'static str, &Offsets) -> Option<Urgency>,
     ) -> Result<()> {
         let (fs, failed) = (dir.context.fs(), dir.failed_partitions(&self.registry));
         let kept = Checkpoints::FILES.into_iter().zip(&dir.checkpoints.0);
-        let mut files: Vec<_> = kept.zip(offsets.0).collect();
-        // A file that can wait must not take the last free block.
-        files.order_by_key(|((name, _), _)| urgency(name) == Urgency::BeforeAppend);
         let mut outcome = Ok(());
-        for ((name, kept), offsets) in files {
+        for ((name, kept), offsets) in kept.zip(offsets.0) {
+            let Some(urgency) = urgency(name, &offsets) else {
+                continue;
+            };
             let mut all = kept.clone();
             all.retain(|partition, _| failed.contains(partition));
             all.extend(offsets);
-            let (content, urgency) = (checkpoint::write(&all), urgency(name));
+            let content = checkpoint::write(&all);
             match dir.health.write_checkpoint(fs, name, content, urgency) {
                 // The other files must be postponed too.
                 Err(e) if e.kind() == ErrorKind::NoFiles && urgency == Urgency::BeforeAppend => {

@@ -52,7 +52,7 @@ impl Dirs {
         future.resume()?;
         while end < future.end_offset() {
             let keeps_records = end > future.start_offset();
-            self.checkpoint_and_change(dir, future, Limit::NoneAbove(end), || {
+            self.checkpoint_and_change(dir, future, Limit::RestartAt(end), || {
                 if keeps_records {
                     future.truncate_to(end).map(drop)
                 } else {

@@ -165,7 +165,7 @@ impl Lifecycle {
             Truncation::Fully { first, start } => future.truncate_fully(first, Some(start)),
         };
         self.dirs
-            .checkpoint_and_change(dir, future, Limit::NoneAbove(end), truncate)?;
+            .checkpoint_and_change(dir, future, Limit::RestartAt(end), truncate)?;
         moving.truncations_seen = compared;
         Ok(())
     }

@@ -29,7 +29,7 @@ pub struct CreateOptions {
     pub dir: Option<PathBuf>,
     /// The `directory.id` of the log directory to create it in, if `dir` is `None`. An id that no directory has is ignored.
     pub directory_id: Option<Uuid>,
-    /// Whether the caller moves its high watermark, even if the log already exists.
+    /// Whether the caller moves its high watermark, even if the log already exists: see [`Log::leave_high_watermark_to_caller`].
     pub is_watermark_manual: bool,
 }
 
@@ -246,8 +246,6 @@ fn existing(log: Arc<Log>, options: &CreateOptions) -> Result<Arc<Log>> {
     if let Some(id) = options.topic_id {
         log.assign_topic_id(id)?;
     }
-    if options.is_watermark_manual {
-        log.leave_high_watermark_to_caller()?;
-    }
+    log.choose_watermark(options.is_watermark_manual)?;
     Ok(log)
 }

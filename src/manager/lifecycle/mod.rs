@@ -108,7 +108,9 @@ impl Lifecycle {
             config: self.topics.read_config(partition, &place.dir)?,
             ..load_options(&self.topics.config(), stored, partition, source)
         };
-        Ok(self.context.open_log(place, &options)?.0)
+        let (log, _) = self.context.open_log(place, &options)?;
+        log.published().keep_loaded_watermark(stored.high_watermark);
+        Ok(log)
     }
 
     /// Closes the logs. Each directory whose logs all closed cleanly gets its checkpoints and its clean-shutdown marker.

@@ -23,6 +23,8 @@ use crate::log::{Deleted, Log, Urgency};
 use crate::sorted::OrderBy;
 use crate::types::{Offset, TopicPartition};
 
+pub(super) use truncate::PartialBatch;
+
 /// Whether a retention pass changes the logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pass {

@@ -14,27 +14,52 @@ use crate::manager::dirs::{Limit, LogDir};
 use crate::manager::registry::contains;
 use crate::types::Offset;
 
+/// What a truncation does if its offset is inside a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::manager) enum PartialBatch {
+    /// It removes the whole batch, as Kafka does.
+    Remove,
+    Refuse,
+}
+
 impl Retention {
-    pub(crate) fn truncate_to(&self, log: &Arc<Log>, target: Offset) -> Result<bool> {
-        if target.0 < 0 || target >= log.end_offset() {
-            return log.truncate_to(target);
+    pub(crate) fn truncate_to(
+        &self,
+        log: &Arc<Log>,
+        target: Offset,
+        partial: PartialBatch,
+    ) -> Result<bool> {
+        if log.truncate_beyond_end(target)? {
+            return Ok(false);
         }
-        self.with_future(log, target, || self.remove_tail(log, target))
+        if partial == PartialBatch::Refuse {
+            log.check_batch_boundary(target)?;
+        }
+        self.with_future(log, target, || self.remove_tail(log, target, partial))
     }
 
-    fn remove_tail(&self, log: &Arc<Log>, target: Offset) -> Result<bool> {
+    fn remove_tail(&self, log: &Arc<Log>, target: Offset, partial: PartialBatch) -> Result<bool> {
         let _paused = self.cleaning.hold(log.partition())?;
         // The last remaining segment receives new records, so the cleaner must treat all of it as dirty.
         let segments = log.segments();
         let left = segments.floor(target).map_or(target, |s| s.base_offset());
         self.lower_cleaner_offset(log, left)?;
+        let mut limit = Limit::NoneAbove(target);
         if segments.floor(target).is_none() {
+            limit = Limit::RestartAt(target);
             self.empty_above(log, target)?;
         } else if target < log.start_offset() {
             // Otherwise a crash after the stored start offset is lowered would bring the deleted records back.
-            self.truncate(log, log.start_offset(), || log.truncate_deleted(target))?;
+            self.restart(log, log.start_offset(), || log.truncate_deleted(target))?;
         }
-        self.truncate(log, target, || log.truncate_to(target))
+        self.change(&[(log, limit)], || {
+            // Again under the checkpoint lock, which excludes other truncations. One may have replaced the batch.
+            if partial == PartialBatch::Refuse {
+                log.check_batch_boundary(target)?;
+            }
+            self.groups
+                .rewinding(log, target, || log.truncate_to(target))
+        })
     }
 
     pub(crate) fn truncate_fully(
@@ -43,14 +68,19 @@ impl Retention {
         target: Offset,
         start: Option<Offset>,
     ) -> Result<()> {
-        if target.0 < 0 {
+        if target.0 < 0 || start.is_some_and(|start| start.0 < 0) {
             return log.truncate_fully(target, start);
         }
         self.with_future(log, Offset::ZERO, || {
             let _paused = self.cleaning.hold(log.partition())?;
             self.lower_cleaner_offset(log, target)?;
             self.empty_above(log, start.map_or(target, |start| start.min(target)))?;
-            self.truncate(log, target, || log.truncate_fully(target, start))
+            self.restart(log, target, || log.truncate_fully(target, start))?;
+            // A start above the new segment's base needs an entry. Any earlier, that would have hidden some of the old records.
+            match self.dirs.of(log) {
+                Some(dir) if start > Some(target) => self.dirs.checkpoint_starts(dir),
+                _ => Ok(()),
+            }
         })
     }
 
@@ -137,7 +167,7 @@ impl Retention {
         if target >= start || !has_deleted {
             return Ok(());
         }
-        self.truncate(log, start, || log.truncate_fully(start, None))
+        self.restart(log, start, || log.truncate_fully(start, None))
     }
 
     fn lower_cleaner_offset(&self, log: &Log, offset: Offset) -> Result<()> {
@@ -146,14 +176,14 @@ impl Retention {
         self.dirs.lower_cleaner_offset(log, offset)
     }
 
-    /// Lowers the checkpoints and the committed offsets to `target`, and then calls `run`.
-    fn truncate<T>(
+    /// Lowers the checkpoints and the committed offsets to `target`, and then calls `run`, which empties the log.
+    fn restart<T>(
         &self,
         log: &Arc<Log>,
         target: Offset,
         run: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
-        self.change(&[(log, Limit::NoneAbove(target))], || {
+        self.change(&[(log, Limit::RestartAt(target))], || {
             self.groups.rewinding(log, target, run)
         })
     }

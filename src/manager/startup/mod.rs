@@ -103,6 +103,8 @@ pub(super) fn load(
         match outcome {
             Ok((log, notes)) => {
                 report.add_loaded(subject, notes);
+                let stored = dirs[job.dir].checkpoints().stored(&job.partition);
+                log.published().keep_loaded_watermark(stored.high_watermark);
                 match job.role {
                     Role::Current => registry.update().add(&Arc::new(log)),
                     Role::Future => registry.add_future(&Arc::new(log)),

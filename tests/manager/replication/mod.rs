@@ -1,0 +1,193 @@
+//! What docs/replication.md promises to a leader and a follower.
+
+mod model;
+mod replica;
+
+use std::sync::Arc;
+
+use klog::format::builder::BatchOptions;
+use klog::{
+    AppendOptions, ConfigSet, CreateOptions, ErrorKind, HighWatermarks, LeaderEpoch,
+    LeaderEpochRule, Log, Manager, ManagerOptions, MissingDir, Offset, Origin, Patience,
+    ReadOptions, SimFs, TopicPartition, view_waiting,
+};
+
+use crate::support::engine::{
+    NOW, append, append_in_epoch, batch, epochs, five, offsets, read, t0,
+};
+
+fn open_with(fs: &SimFs, high_watermarks: HighWatermarks) -> Manager {
+    let mut config = ConfigSet::broker();
+    config.set("log.retention.ms", "-1").unwrap();
+    Manager::open(ManagerOptions {
+        missing_dir: MissingDir::Create,
+        fs: Arc::new(fs.clone()),
+        recovery_threads: Some(1),
+        high_watermarks,
+        ..ManagerOptions::new(vec!["/data".into()], Arc::new(config.resolve().unwrap()))
+    })
+    .unwrap()
+}
+
+fn open(fs: &SimFs) -> Manager {
+    open_with(fs, HighWatermarks::FollowEnd)
+}
+
+fn manual_log(manager: &Manager) -> Arc<Log> {
+    let options = CreateOptions {
+        is_watermark_manual: true,
+        ..CreateOptions::default()
+    };
+    manager
+        .get_or_create_log(&TopicPartition::new("t", 0), &options)
+        .unwrap()
+}
+
+fn at(base: i64, epoch: i32) -> BatchOptions {
+    BatchOptions {
+        base_offset: Offset(base),
+        leader_epoch: LeaderEpoch(epoch),
+        ..BatchOptions::default()
+    }
+}
+
+fn as_origin(origin: Origin, epoch: Option<i32>) -> AppendOptions {
+    AppendOptions {
+        origin,
+        leader_epoch: epoch.map(LeaderEpoch),
+        ..AppendOptions::default()
+    }
+}
+
+/// Appends batches of five records.
+fn fill(log: &Log, batches: usize) {
+    for _ in 0..batches {
+        append(log, &five(NOW));
+    }
+}
+
+fn syncs_of(fs: &SimFs, call: impl FnOnce()) -> u64 {
+    let total = || fs.counts().syncs + fs.counts().dir_syncs;
+    let before = total();
+    call();
+    total() - before
+}
+
+#[test]
+fn a_deletion_and_a_truncation_write_only_the_checkpoints_that_they_need() {
+    let fs = SimFs::new();
+    let manager = open(&fs);
+    let log = manual_log(&manager);
+    fill(&log, 10);
+    log.flush().unwrap();
+    log.set_high_watermark(Offset(30)).unwrap();
+    let replace_from = |offset| {
+        syncs_of(&fs, || {
+            manager.truncate_exactly(&log, Offset(offset)).unwrap();
+            append(&log, &five(NOW));
+            log.flush().unwrap();
+        })
+    };
+    let delete = || _ = manager.delete_records(&log, Offset(7)).unwrap();
+    assert_eq!(syncs_of(&fs, delete), 3);
+    assert_eq!(replace_from(45), 6);
+    // Each checkpoint that covers the removed records must be lowered.
+    manager.checkpoint().unwrap();
+    assert_eq!(replace_from(40), 8);
+    assert_eq!(replace_from(25), 10);
+}
+
+#[test]
+fn an_exact_truncation_inside_a_batch_changes_no_file_and_no_committed_offset() {
+    let fs = SimFs::new();
+    let manager = open(&fs);
+    let log = t0(&manager);
+    fill(&log, 3);
+    manager
+        .commit_offset(&log, "g", Offset(15), klog::WriteDurability::Synced)
+        .unwrap();
+    manager.delete_records(&log, Offset(2)).unwrap();
+    manager.checkpoint().unwrap();
+    let changes = fs.counts().changes;
+    for (target, first) in [(14, 10), (6, 5), (3, 2)] {
+        let error = manager.truncate_exactly(&log, Offset(target)).unwrap_err();
+        assert_eq!(
+            (error.kind(), error.offset()),
+            (ErrorKind::OffsetOutOfRange, Some(first))
+        );
+    }
+    assert_eq!(fs.counts().changes, changes);
+    assert_eq!(
+        manager.committed_offset(&log, "g").unwrap(),
+        Some(Offset(15))
+    );
+    assert!(!manager.truncate_exactly(&log, Offset(99)).unwrap());
+    assert!(manager.truncate_exactly(&log, Offset(5)).unwrap());
+    assert_eq!(offsets(&log, 2), [2, 3, 4]);
+    // The earlier records of this batch are deleted already.
+    assert!(manager.truncate_exactly(&log, Offset(2)).unwrap());
+}
+
+#[test]
+fn a_raft_leader_is_fenced_and_defaults_to_the_latest_epoch() {
+    let manager = open(&SimFs::new());
+    let log = t0(&manager);
+    append_in_epoch(&log, &five(NOW), 5);
+    let append = |epoch, options: &AppendOptions| {
+        log.append_batches(&batch(&five(NOW), &at(log.end_offset().0, epoch)), options)
+    };
+    let (old, unstated) = (
+        as_origin(Origin::RaftLeader, Some(2)),
+        as_origin(Origin::RaftLeader, None),
+    );
+    assert_eq!(
+        append(2, &old).unwrap_err().kind(),
+        ErrorKind::FencedLeaderEpoch
+    );
+    for epoch in [2, 6] {
+        let error = append(epoch, &unstated).unwrap_err();
+        assert!(
+            error.to_string().contains("that of the leader is 5"),
+            "{error}"
+        );
+    }
+    append(5, &unstated).unwrap();
+    assert_eq!(epochs(&log), [(5, 0)]);
+    let epoch_rule = LeaderEpochRule::TakeAny;
+    append(2, &AppendOptions { epoch_rule, ..old }).unwrap();
+    assert_eq!(epochs(&log), [(2, 10)]);
+}
+
+#[test]
+fn a_read_at_the_earliest_offset_is_never_overtaken_by_a_deletion() {
+    let manager = open(&SimFs::new());
+    let log = t0(&manager);
+    fill(&log, 100);
+    std::thread::scope(|scope| {
+        let deleting = scope.spawn(|| {
+            for start in 1..498 {
+                manager.delete_records(&log, Offset(start)).unwrap();
+            }
+        });
+        while !deleting.is_finished() {
+            let (found, _) = read(&log, Offset::EARLIEST.0, 1).unwrap();
+            assert_eq!(found.first_offset.0, found.log_start_offset.0 / 5 * 5);
+        }
+    });
+    assert_eq!(log.aborted_txns(Offset::EARLIEST, Offset(500)).unwrap(), []);
+
+    manager
+        .truncate_fully(&log, Offset(900), Some(Offset(800)))
+        .unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| append(&log, &five(NOW)));
+        let view = view_waiting(
+            &log,
+            Offset::EARLIEST,
+            &ReadOptions::default(),
+            1,
+            &Patience::ENDLESS,
+        );
+        assert_eq!(view.unwrap().first_offset(), Offset(900));
+    });
+}
