@@ -108,18 +108,112 @@ public:
     }
 };
 
+namespace detail {
+
+/** The Kafka code that the library gives an error with this status. */
+constexpr std::int32_t kafka_code_of(klog_status status) noexcept {
+    switch (status) {
+    case KLOG_ERR_INVALID_ARGUMENT:
+    case KLOG_ERR_OFFSETS_OUT_OF_ORDER:
+    case KLOG_ERR_UNEXPECTED_APPEND_OFFSET:
+    case KLOG_ERR_SEGMENT_OVERFLOW:
+    case KLOG_ERR_DUPLICATE_LOG:
+    case KLOG_ERR_DIR_LOCKED:
+    case KLOG_ERR_CORRUPT_INDEX:
+    case KLOG_ERR_CORRUPT_STATE:
+    case KLOG_ERR_CLEAN_ABORTED:
+    case KLOG_ERR_CLEAN_PAUSED:
+    case KLOG_ERR_NO_MEMORY:
+    case KLOG_ERR_LIMIT:
+    case KLOG_ERR_PANIC:
+    case KLOG_ERR_POISONED:
+    case KLOG_ERR_BUG: return -1;
+    case KLOG_ERR_OFFSET_OUT_OF_RANGE: return 1;
+    case KLOG_ERR_CORRUPT_MESSAGE: return 2;
+    case KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION: return 3;
+    case KLOG_ERR_TIMED_OUT: return 7;
+    case KLOG_ERR_MESSAGE_TOO_LARGE: return 10;
+    case KLOG_ERR_INVALID_TOPIC_EXCEPTION: return 17;
+    case KLOG_ERR_RECORD_LIST_TOO_LARGE: return 18;
+    case KLOG_ERR_INVALID_TIMESTAMP: return 32;
+    case KLOG_ERR_UNSUPPORTED: return 35;
+    case KLOG_ERR_INVALID_PARTITIONS: return 37;
+    case KLOG_ERR_INVALID_CONFIG:
+    case KLOG_ERR_UNKNOWN_CONFIG: return 40;
+    case KLOG_ERR_UNSUPPORTED_FOR_MESSAGE_FORMAT: return 43;
+    case KLOG_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER: return 45;
+    case KLOG_ERR_INVALID_PRODUCER_EPOCH: return 47;
+    case KLOG_ERR_INVALID_TXN_STATE: return 48;
+    case KLOG_ERR_TRANSACTION_COORDINATOR_FENCED: return 52;
+    case KLOG_ERR_CLOSED:
+    case KLOG_ERR_KAFKA_STORAGE_ERROR:
+    case KLOG_ERR_NO_SPACE:
+    case KLOG_ERR_DIR_OFFLINE:
+    case KLOG_ERR_NO_FILES:
+    case KLOG_ERR_LOG_FULL: return 56;
+    case KLOG_ERR_LOG_DIR_NOT_FOUND: return 57;
+    case KLOG_ERR_FENCED_LEADER_EPOCH: return 74;
+    case KLOG_ERR_UNKNOWN_LEADER_EPOCH: return 75;
+    case KLOG_ERR_UNSUPPORTED_COMPRESSION_TYPE: return 76;
+    case KLOG_ERR_INVALID_RECORD: return 87;
+    case KLOG_ERR_INCONSISTENT_TOPIC_ID: return 103;
+    case KLOG_ERR_OFFSET_MOVED_TO_TIERED_STORAGE: return 109;
+    default: return 0;
+    }
+}
+
+/** The flags that the library gives an error with this status. */
+constexpr std::uint32_t error_flags_of(klog_status status) noexcept {
+    switch (status) {
+    case KLOG_ERR_NULL_ARGUMENT:
+    case KLOG_ERR_INVALID_ARGUMENT:
+    case KLOG_ERR_STRUCT_SIZE:
+    case KLOG_ERR_ABI:
+    case KLOG_ERR_UNSUPPORTED:
+    case KLOG_ERR_NULL_HANDLE:
+    case KLOG_ERR_WRONG_KIND:
+    case KLOG_ERR_STALE_HANDLE:
+    case KLOG_ERR_FORKED:
+    case KLOG_ERR_TOO_LARGE: return KLOG_ERRF_CALLER_BUG;
+    case KLOG_ERR_PANIC:
+    case KLOG_ERR_POISONED:
+    case KLOG_ERR_BUG: return KLOG_ERRF_FATAL;
+    case KLOG_ERR_BUSY:
+    case KLOG_ERR_TIMED_OUT:
+    case KLOG_ERR_CANCELLED:
+    case KLOG_ERR_WOULD_BLOCK:
+    case KLOG_ERR_QUEUE_FULL:
+    case KLOG_ERR_NO_SPACE:
+    case KLOG_ERR_NO_FILES:
+    case KLOG_ERR_LOG_FULL:
+    case KLOG_ERR_CLEAN_ABORTED:
+    case KLOG_ERR_CLEAN_PAUSED:
+    case KLOG_ERR_NO_MEMORY:
+    case KLOG_ERR_LIMIT: return KLOG_ERRF_RETRIABLE;
+    default: return 0;
+    }
+}
+
+} // namespace detail
+
 /** The error of a failed call. */
 class Error : public std::exception {
 public:
     /** Wraps a klog_error. */
     explicit Error(const klog_error &raw) noexcept : raw_(raw) {}
-    /** Wraps a status without details. */
-    explicit Error(klog_status status) noexcept : raw_(klog_init<klog_error>()) { raw_.status = status; }
+    /** Wraps a status, with the Kafka code and the flags that the library would give it. */
+    explicit Error(klog_status status) noexcept : raw_(klog_init<klog_error>()) {
+        raw_.status = status;
+        raw_.kafka_code = detail::kafka_code_of(status);
+        raw_.flags = detail::error_flags_of(status);
+        raw_.partition = raw_.record_index = -1;
+        raw_.offset = raw_.position = -1;
+    }
 
     /** A KLOG_ERR_ constant. */
     klog_status status() const noexcept { return raw_.status; }
     const char *status_name() const noexcept { return klog_status_name(raw_.status); }
-    /** Kafka's error code for the same failure. */
+    /** Kafka's error code for the same failure; 0 if it has none, which a broker must replace because it means success. */
     std::int32_t kafka_code() const noexcept { return raw_.kafka_code; }
     const char *kafka_name() const noexcept { return klog_kafka_error_name(raw_.kafka_code); }
     /** The errno of the system, 0 for none. */

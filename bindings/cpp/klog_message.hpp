@@ -38,17 +38,14 @@ Result<void> call_with(const CallOptions &options, F &&f) {
 /** The pointer of a required text, which is not null even if the text is empty. */
 inline const char *chars(std::string_view string) noexcept { return string.empty() ? "" : string.data(); }
 
-inline Error error_of(klog_status status, std::uint32_t flags, std::string_view message) {
+inline Error error_of(klog_status status, std::string_view message) {
     klog_error raw = Error(status).raw();
-    raw.flags = flags;
-    raw.partition = raw.record_index = -1;
-    raw.offset = raw.position = -1;
     raw.message_len = static_cast<decltype(raw.message_len)>(message.copy(raw.message, sizeof raw.message - 1));
     return Error(raw);
 }
 
 inline Error invalid_argument(std::string_view message) {
-    return error_of(KLOG_ERR_INVALID_ARGUMENT, KLOG_ERRF_CALLER_BUG, message);
+    return error_of(KLOG_ERR_INVALID_ARGUMENT, message);
 }
 
 /** Refuses a text that the C API takes NUL-terminated, and would therefore cut short. */

@@ -300,7 +300,7 @@ private:
                                  log_.place(last.partition, last.offset);
         // The caller gets the error only once the handlers have returned.
         pending_warning_ = text;
-        return error_of(KLOG_ERR_TIMED_OUT, 0, text);
+        return error_of(KLOG_ERR_TIMED_OUT, text);
     }
 
     /** Takes a copy, because the handler may move from its argument. */

@@ -35,7 +35,8 @@ func cancellable(ctx context.Context, call func(C.klog_cancel, *C.klog_error) C.
 
 // cancelled is the answer of a call whose context was done before it began.
 func cancelled(ctx context.Context) error {
-	e := &Error{Status: ErrCancelled, Partition: -1, Offset: -1, ResumeOffset: -1, Position: -1, RecordIndex: -1, cause: ctx.Err()}
+	e := statusError(C.KLOG_ERR_CANCELLED).(*Error)
+	e.cause = ctx.Err()
 	e.Msg = e.cause.Error()
 	if cause := context.Cause(ctx); cause != e.cause {
 		e.cause = withCause{e.cause, cause}

@@ -177,8 +177,7 @@ func (d *decoder) name(bytes []byte) string {
 
 // malformed is the error for a packed buffer that breaks its rules.
 func malformed(at int, what string) error {
-	return &Error{
-		Status: ErrInvalidArgument, Partition: -1, Offset: -1, ResumeOffset: -1, Position: int64(at), RecordIndex: -1,
-		Msg: fmt.Sprintf("the packed buffer is damaged at %d: %s", at, what),
-	}
+	e := invalidArgument(fmt.Sprintf("the packed buffer is damaged at %d: %s", at, what)).(*Error)
+	e.Position = int64(at)
+	return e
 }

@@ -19,7 +19,8 @@ import (
 type Error struct {
 	// Status is the kind of error.
 	Status Status
-	// Kafka is Kafka's error code for the same failure, or 0.
+	// Kafka is Kafka's error code for the same failure. It is 0 if Kafka has none, as for ErrCancelled. To a Kafka
+	// client 0 means success, so a broker must send another code then.
 	Kafka KafkaCode
 	// Errno is the operating system's error number, 0 without one.
 	Errno syscall.Errno
@@ -127,14 +128,15 @@ func newError(status C.klog_status, err *C.klog_error) error {
 	}
 	// This package holds the handles, so one that the library no longer knows was closed.
 	if status == C.KLOG_ERR_STALE_HANDLE {
-		e.Status = ErrClosed
+		e.Status, e.Kafka = ErrClosed, ErrClosed.kafkaCode()
 	}
 	return e
 }
 
-// statusError is for the few calls that tell nothing but a status.
+// statusError creates an error from a status alone, with the Kafka code and the flags that the library would give it.
 func statusError(status C.klog_status) error {
 	err := C.klog_error{partition: -1, offset: -1, position: -1, record_index: -1}
+	err.kafka_code, err.flags = C.int32_t(Status(status).kafkaCode()), Status(status).flags()
 	return newError(status, &err)
 }
 

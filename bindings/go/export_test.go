@@ -6,6 +6,8 @@ var (
 	LibraryScan   = libraryScan
 	LibraryAppend = libraryAppend
 	WarningAttrs  = warningAttrs
+	Malformed     = malformed
+	StatusError   = statusError
 )
 
 // Waiting is how many goroutines wait for logs of the manager.

@@ -77,7 +77,9 @@ func (item *AppendItem) answer(c *C.klog_packed_item) {
 	item.LogAppendTime, item.Err = time.UnixMilli(int64(c.log_append_time_ms)), nil
 	if c.status != C.KLOG_OK {
 		err := item.Log.named(statusError(c.status)).(*Error)
-		err.Kafka = KafkaCode(c.kafka_code)
+		if c.kafka_code != 0 {
+			err.Kafka = KafkaCode(c.kafka_code)
+		}
 		item.Err = err
 	}
 }

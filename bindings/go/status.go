@@ -88,3 +88,77 @@ type KafkaCode int32
 func (k KafkaCode) String() string {
 	return C.GoString(C.klog_kafka_error_name(C.int32_t(k)))
 }
+
+// kafkaCode returns the code that the library gives an error with this status.
+func (s Status) kafkaCode() KafkaCode {
+	switch s {
+	case ErrInvalidArgument, ErrOffsetsOutOfOrder, ErrUnexpectedAppendOffset, ErrSegmentOverflow, ErrDuplicateLog,
+		ErrDirLocked, ErrCorruptIndex, ErrCorruptState, ErrCleanAborted, ErrCleanPaused, ErrNoMemory, ErrLimit, ErrPanic,
+		ErrPoisoned, ErrBug:
+		return -1
+	case ErrOffsetOutOfRange:
+		return 1
+	case ErrCorruptMessage:
+		return 2
+	case ErrUnknownTopicOrPartition:
+		return 3
+	case ErrTimedOut:
+		return 7
+	case ErrMessageTooLarge:
+		return 10
+	case ErrInvalidTopic:
+		return 17
+	case ErrRecordListTooLarge:
+		return 18
+	case ErrInvalidTimestamp:
+		return 32
+	case ErrUnsupported:
+		return 35
+	case ErrInvalidPartitions:
+		return 37
+	case ErrInvalidConfig, ErrUnknownConfig:
+		return 40
+	case ErrUnsupportedForMessageFormat:
+		return 43
+	case ErrOutOfOrderSequenceNumber:
+		return 45
+	case ErrInvalidProducerEpoch:
+		return 47
+	case ErrInvalidTxnState:
+		return 48
+	case ErrTransactionCoordinatorFenced:
+		return 52
+	case ErrClosed, ErrKafkaStorage, ErrNoSpace, ErrDirOffline, ErrNoFiles, ErrLogFull:
+		return 56
+	case ErrLogDirNotFound:
+		return 57
+	case ErrFencedLeaderEpoch:
+		return 74
+	case ErrUnknownLeaderEpoch:
+		return 75
+	case ErrUnsupportedCompressionType:
+		return 76
+	case ErrInvalidRecord:
+		return 87
+	case ErrInconsistentTopicID:
+		return 103
+	case ErrOffsetMovedToTieredStorage:
+		return 109
+	}
+	return 0
+}
+
+// flags returns the flags that the library gives an error with this status.
+func (s Status) flags() C.uint32_t {
+	switch s {
+	case ErrNullArgument, ErrInvalidArgument, ErrStructSize, ErrABI, ErrUnsupported, ErrNullHandle, ErrWrongKind,
+		C.KLOG_ERR_STALE_HANDLE, ErrForked, ErrTooLarge:
+		return C.KLOG_ERRF_CALLER_BUG
+	case ErrPanic, ErrPoisoned, ErrBug:
+		return C.KLOG_ERRF_FATAL
+	case ErrBusy, ErrTimedOut, ErrCancelled, C.KLOG_ERR_WOULD_BLOCK, ErrQueueFull, ErrNoSpace, ErrNoFiles, ErrLogFull,
+		ErrCleanAborted, ErrCleanPaused, ErrNoMemory, ErrLimit:
+		return C.KLOG_ERRF_RETRIABLE
+	}
+	return 0
+}

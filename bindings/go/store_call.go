@@ -67,6 +67,6 @@ func orZero[T any](opts *T) (value T) {
 // invalidArgument is the error for a value that cannot be passed to the library.
 func invalidArgument(msg string) error {
 	e := statusError(C.KLOG_ERR_INVALID_ARGUMENT).(*Error)
-	e.Msg, e.Misuse = msg, true
+	e.Msg = msg
 	return e
 }

@@ -161,5 +161,6 @@ func (e *storeEvents) write(ctx context.Context, call storeCall) error {
 	if full.Errno == syscall.ENOSPC || full.Errno == syscall.EDQUOT {
 		full.Status = ErrNoSpace
 	}
+	full.Kafka = full.Status.kafkaCode()
 	return full
 }

@@ -2,6 +2,9 @@
 
 package klog
 
+// #include "shim.h"
+import "C"
+
 import (
 	"context"
 	"errors"
@@ -156,11 +159,11 @@ func (c *crew) replace(running *runningJob, isRevoked bool) {
 		c.start()
 		c.workers.Done()
 	} else {
-		c.end(&Error{
-			Status: ErrTimedOut, Partition: job.Partition, Offset: job.Offset, ResumeOffset: -1, Position: -1, RecordIndex: -1,
-			Msg: fmt.Sprintf("the work ends, because %d handlers have not returned after their time limit; the last runs the job at offset %d of %s-%d",
-				hung, job.Offset, c.jobs.topic.name, job.Partition),
-		})
+		failed := statusError(C.KLOG_ERR_TIMED_OUT).(*Error)
+		failed.Partition, failed.Offset = job.Partition, job.Offset
+		failed.Msg = fmt.Sprintf("the work ends, because %d handlers have not returned after their time limit; the last runs the job at offset %d of %s-%d",
+			hung, job.Offset, c.jobs.topic.name, job.Partition)
+		c.end(failed)
 	}
 	<-running.ended
 }

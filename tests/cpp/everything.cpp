@@ -8,6 +8,7 @@
 
 #include <cstdio>
 #include <cstdlib>
+#include <fstream>
 #include <string>
 #include <thread>
 #include <type_traits>
@@ -44,6 +45,22 @@ static_assert(sizeof(klog::Log) == sizeof(klog_log), "a handle and nothing more"
 static_assert(std::is_same_v<klog::result<int>, klog::Result<int>>);
 
 constexpr std::int64_t base_time = 1700000000000;
+
+void statuses() {
+    std::ifstream table(std::filesystem::path(__FILE__).parent_path() / "../data/statuses.txt");
+    std::string heading, name, flag;
+    std::getline(table, heading);
+    klog_status status = KLOG_OK;
+    std::int32_t kafka_code = 0;
+    while (table >> name >> status >> kafka_code >> flag) {
+        for (const klog::Error &error : {klog::Error(status), klog::detail::error_of(status, "a message")}) {
+            CHECK(error.kafka_code() == kafka_code && error.is_retriable() == (flag == "retriable"));
+            CHECK(error.is_fatal() == (flag == "fatal") && error.is_caller_bug() == (flag == "caller_bug"));
+            CHECK(error.partition() == -1 && error.offset() == -1);
+        }
+    }
+    CHECK(table.eof());
+}
 
 void tables(const std::filesystem::path &dir) {
     klog::Manager manager = MUST(klog::Manager::open(dir / "tables", {KLOG_OPEN_CREATE_DIRS}));
@@ -561,6 +578,7 @@ int main(int argc, char **argv) {
     klog::Log found = MUST(again.log("orders", 0));
     CHECK(MUST(found.end_offset()) == 102);
     MUST(found.delete_log());
+    statuses();
     tables(dir);
     queue(dir);
     jobs(dir);

@@ -70,15 +70,12 @@ final class Failure {
 
     /** Of a call that says nothing but its status. */
     static KlogException of(int status) {
-        KlogException.Details details = new KlogException.Details();
-        details.status = Status.of(status);
-        return make(name(details, status));
+        return make(name(defaults(Status.of(status)), status));
     }
 
     /** Of a read whose buffer does not hold the first batch. */
     static KlogException tooSmall(long bytesNeeded) {
-        KlogException.Details details = new KlogException.Details();
-        details.status = Status.BUFFER_TOO_SMALL;
+        KlogException.Details details = defaults(Status.BUFFER_TOO_SMALL);
         details.position = bytesNeeded;
         details.message = "the first batch does not fit the buffer, which must hold " + bytesNeeded + " bytes";
         return make(name(details, Status.BUFFER_TOO_SMALL.code()));
@@ -86,18 +83,28 @@ final class Failure {
 
     /** Of a write that gave up waiting for space. */
     static KlogException full(String message) {
-        return retriable(Status.LOG_FULL, message);
+        return of(Status.LOG_FULL, message);
     }
 
-    static KlogException retriable(Status status, String message) {
-        KlogException.Details details = new KlogException.Details();
-        details.status = status;
-        details.flags = Layout.ERRF_RETRIABLE;
+    static KlogException of(Status status, String message) {
+        KlogException.Details details = defaults(status);
         details.message = message;
         return make(name(details, status.code()));
     }
 
+    private static KlogException.Details defaults(Status status) {
+        KlogException.Details details = new KlogException.Details();
+        details.status = status;
+        details.kafkaCode = StatusDefaults.kafkaCode(status);
+        details.flags = StatusDefaults.flags(status);
+        return details;
+    }
+
     private static KlogException.Details name(KlogException.Details details, int status) {
+        // The binding owns the handles, so a stale one was closed.
+        if (details.status == Status.STALE_HANDLE) {
+            details.kafkaCode = StatusDefaults.kafkaCode(Status.CLOSED);
+        }
         details.statusName = Library.calls().statusName(status);
         details.kafkaName = details.kafkaCode == 0 ? "NONE" : Library.calls().kafkaErrorName(details.kafkaCode);
         return details;

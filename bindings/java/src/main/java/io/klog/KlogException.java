@@ -68,7 +68,7 @@ public class KlogException extends RuntimeException {
     /**
      * Kafka's error code for the same failure.
      *
-     * @return the code of Kafka's protocol; 0 where it has none
+     * @return the code of Kafka's protocol; 0 where it has none, which a broker must replace because it means success
      */
     public int kafkaCode() {
         return details().kafkaCode;

@@ -175,7 +175,7 @@ final class Workers {
         }
         hung.removeIf(other -> !other.thread.isAlive());
         if (hung.size() - EXTRA_HUNG_MAX >= count) {
-            failure.compareAndSet(null, Failure.retriable(Status.TIMED_OUT, "the work ends, because " + hung.size()
+            failure.compareAndSet(null, Failure.of(Status.TIMED_OUT, "the work ends, because " + hung.size()
                     + " handlers have not returned after their time limit; the last runs the job at offset " + running.job.offset() + " of "
                     + jobs.topicName + "-" + running.job.partition()));
             stop.cancel();
