@@ -1,5 +1,6 @@
 package io.klog;
 
+import io.klog.errors.KlogTimeoutException;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.locks.ReadWriteLock;
@@ -19,6 +20,8 @@ public final class Appender implements AutoCloseable {
     /** Only platform threads take the closing lock. A parked virtual thread could hold it while its waiters pin all carriers. */
     private static final CallLane APPENDS = new CallLane(VirtualThreadCalls.WIDTH);
     private static final CallLane SHUTS = new CallLane(VirtualThreadCalls.WIDTH);
+    /** How long a thread waits in the library, where an interrupt cannot reach it. */
+    private static final long INTERRUPT_CHECK_MS = 100;
 
     private final KlogManager manager;
     private final long id;
@@ -72,9 +75,23 @@ public final class Appender implements AutoCloseable {
      * @param timeout how long to wait for another thread; null is no limit
      * @return the assigned offsets
      * @throws io.klog.errors.KlogTimeoutException if the records are still queued
+     * @throws io.klog.errors.KlogCancelledException if an interrupt ends the wait; the records stay queued, and the interrupt
+     *     status stays set
      */
     public AppendResult await(long ticket, Duration timeout) {
-        return Tickets.await(id, ticket, Deadline.in(timeout).leftMs());
+        Deadline deadline = Deadline.in(timeout);
+        for (;;) {
+            try {
+                return Tickets.await(id, ticket, deadline.leftMs(INTERRUPT_CHECK_MS));
+            } catch (KlogTimeoutException stillQueued) {
+                if (deadline.passed()) {
+                    throw stillQueued;
+                }
+                if (Thread.currentThread().isInterrupted()) {
+                    throw Failure.of(Status.CANCELLED.code());
+                }
+            }
+        }
     }
 
     /**
@@ -83,6 +100,8 @@ public final class Appender implements AutoCloseable {
      *
      * @param batch the records; it may be cleared and filled again at once
      * @return a future of the assigned offsets, completed once the records are appended and, if requested, synced
+     * @throws io.klog.errors.KlogCancelledException if the thread is interrupted while too many futures are pending; nothing was
+     *     queued, and the interrupt status stays set
      */
     public CompletableFuture<AppendResult> append(RecordBatchBuilder batch) {
         tickets.reserve();
@@ -125,8 +144,13 @@ public final class Appender implements AutoCloseable {
     @Override
     public void close() {
         closeOnce(() -> {
-            tickets.finish();
-            end(0);
+            try {
+                // Ends the linger, which the pending futures would otherwise wait out.
+                flush();
+            } finally {
+                tickets.finish();
+                end(0);
+            }
         });
     }
 

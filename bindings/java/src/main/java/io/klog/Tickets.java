@@ -67,13 +67,18 @@ final class Tickets implements Runnable {
         }
     }
 
-    /** Waits for a place among those that are not told yet. */
+    /** Waits for a place among those that are not told yet. An interrupt cancels only a call that has to wait. */
     void reserve() {
-        if (Thread.currentThread() != thread) {
-            untold.acquireUninterruptibly();
-        } else {
+        if (Thread.currentThread() == thread) {
             // It would wait for itself.
             untold.takeAnyway();
+        } else if (!untold.tryAcquire()) {
+            try {
+                untold.acquire();
+            } catch (InterruptedException interrupted) {
+                Thread.currentThread().interrupt();
+                throw Failure.of(Status.CANCELLED.code());
+            }
         }
     }
 
