@@ -245,7 +245,8 @@ public:
 
     /**
      * Reads complete batches into a buffer. bytes is 0 at the log end or after a timeout. Returns
-     * KLOG_ERR_BUFFER_TOO_SMALL if the first batch does not fit; view() has no such limit.
+     * KLOG_ERR_BUFFER_TOO_SMALL if the first batch does not fit; view() has no such limit. offset may be
+     * KLOG_OFFSET_EARLIEST; the first batch can still hold records below the log start offset.
      */
     Result<klog_read_result> read(std::int64_t offset, span<std::byte> buffer, const ReadOptions &options = {}) const {
         const klog_read_options opts = options.raw();
@@ -286,7 +287,7 @@ public:
     Result<void> delete_offset(std::string_view group) {
         return detail::call([&](klog_error *err) { return klog_group_delete(raw(), group.data(), group.size(), err); });
     }
-    /** Opens a zero-copy view; empty() at the log end or after a timeout. */
+    /** Opens a zero-copy view; empty() at the log end or after a timeout. from may be KLOG_OFFSET_EARLIEST, as in read(). */
     Result<View> view(std::int64_t from, const ReadOptions &options = {}) const {
         const klog_read_options opts = options.raw();
         klog_view view{};
@@ -294,6 +295,11 @@ public:
         detail::ErrorPlace err;
         const klog_status status = klog_view_open(raw(), from, &opts, &view, &info, &err.raw);
         if (detail::is_nothing(status)) {
+            if (from == KLOG_OFFSET_EARLIEST) {
+                const auto now = this->info();
+                if (!now) return now.error();
+                from = now->log_start_offset;
+            }
             info.fd = -1;
             info.first_offset = info.next_offset = from;
         } else if (status != KLOG_OK) {
@@ -349,6 +355,7 @@ public:
             return klog_high_watermark_set(raw(), offset, out, err);
         });
     }
+    /** Returns the transactions that a read_committed reader of raw batches must skip. from may be KLOG_OFFSET_EARLIEST. */
     Result<std::vector<klog_aborted_txn>> aborted_txns(std::int64_t from, std::int64_t upto) const {
         std::vector<klog_aborted_txn> found;
         for (;;) {

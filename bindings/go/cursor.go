@@ -18,7 +18,7 @@ const bufferAtFirst = 256 << 10
 
 // Offsets at which a cursor, or an iteration over records, can start.
 const (
-	// FromEarliest is the log start offset.
+	// FromEarliest is the log start offset. ReadRaw, Batches, Fetch and AbortedTransactions accept it too.
 	FromEarliest int64 = C.KLOG_OFFSET_EARLIEST
 	// FromLatest is the end of what the isolation can read, so only new records follow.
 	FromLatest int64 = C.KLOG_OFFSET_LATEST
@@ -37,6 +37,8 @@ type Cursor struct {
 	follow *ReadOptions
 	// Closed with the cursor, for a Next that waits.
 	gone chan struct{}
+	// The end of the readable data after the last wait. The records below it are returned without another wait.
+	awaited int64
 
 	buf    []byte
 	packed decoder
@@ -139,6 +141,11 @@ func (c *Cursor) fill(ctx context.Context) error {
 		if c.closed.Load() {
 			return c.log.named(statusError(C.KLOG_ERR_CLOSED))
 		}
+		if c.mustAwaitMinBytes() {
+			if err := c.await(ctx); err != nil {
+				return err
+			}
+		}
 		c.prepareRead()
 		status := C.klog_cursor_next_packed(c.c, unsafe.Pointer(unsafe.SliceData(c.buf)), C.size_t(len(c.buf)), &c.result, &c.err)
 		switch status {
@@ -153,7 +160,7 @@ func (c *Cursor) fill(ctx context.Context) error {
 			if c.follow == nil {
 				return io.EOF
 			}
-			if err := c.follow.await(ctx, c.log, c.next, c.follow.MinBytes, c); err != nil {
+			if err := c.await(ctx); err != nil {
 				return err
 			}
 		case C.KLOG_ERR_BUFFER_TOO_SMALL:
@@ -167,6 +174,24 @@ func (c *Cursor) fill(ctx context.Context) error {
 			}
 		}
 	}
+}
+
+// mustAwaitMinBytes reports whether there are records that no wait for MinBytes has covered. Without records the read
+// comes first, because it reports an offset that is out of range.
+func (c *Cursor) mustAwaitMinBytes() bool {
+	if c.follow == nil || c.follow.MinBytes <= 1 || c.next < c.awaited {
+		return false
+	}
+	_, status, _ := c.log.look(wanted{kind: c.follow.waitKind(), offset: c.next})
+	return status == C.KLOG_OK
+}
+
+func (c *Cursor) await(ctx context.Context) error {
+	end, err := c.follow.await(ctx, c.log, c.next, c.follow.MinBytes, c)
+	if err == nil {
+		c.awaited = end
+	}
+	return err
 }
 
 func (c *Cursor) prepareRead() {
@@ -193,6 +218,7 @@ func (c *Cursor) checkTruncation() error {
 // one fails only if it has passed the removed offset too.
 func (c *Cursor) resume() error {
 	removed, resume := int64(c.err.offset), int64(c.result.next_offset)
+	c.awaited = min(c.awaited, removed)
 	if c.next <= removed && resume == removed {
 		c.packed.dropFrom(removed)
 		return nil
@@ -216,7 +242,7 @@ func (c *Cursor) SeekTo(offset int64) error {
 	if status := C.klog_cursor_seek(c.c, C.int64_t(offset), &err); status != C.KLOG_OK {
 		return c.log.failed(status, &err)
 	}
-	c.packed.left = 0
+	c.packed.left, c.awaited = 0, 0
 	c.next = position(c.c, offset)
 	return nil
 }

@@ -40,19 +40,38 @@ type Fetch struct {
 }
 
 // Fetch returns stored batches, from the one that contains the offset to opts.MaxBytes or the end of the segment. At
-// the log end it returns an empty Fetch, or waits if ReadOptions.Follow is set.
+// the log end it returns an empty Fetch. With ReadOptions.Follow it waits for MinBytes instead, until ctx is done.
+// from may be FromEarliest; the first batch can still hold records below the log start offset.
 func (l *Log) Fetch(ctx context.Context, from int64, opts *ReadOptions) (*Fetch, error) {
 	if ctx.Err() != nil {
 		return nil, l.named(cancelled(ctx))
 	}
-	for {
+	for waited := false; ; waited = true {
 		f, err := l.fetch(from, opts)
-		if err != nil || len(f.data) > 0 || opts == nil || !opts.Follow || f.segmentBaseOffset >= 0 {
+		if err != nil || opts == nil || !opts.Follow {
 			return f, err
 		}
-		at := f.nextOffset
+		at, minBytes := from, opts.rawMinBytes()
+		switch {
+		case f.Len() > 0:
+			if waited || uint64(f.Len()) >= minBytes {
+				return f, nil
+			}
+		case waited && f.segmentBaseOffset >= 0:
+			// The first batch exceeds MaxBytes, or the isolation's limit is inside it.
+			return f, nil
+		default:
+			at = max(at, f.nextOffset)
+		}
 		f.Close()
-		if err := opts.await(ctx, l, max(from, at), opts.MinBytes, nil); err != nil {
+		if at == FromEarliest {
+			info, err := l.Info()
+			if err != nil {
+				return nil, err
+			}
+			at = info.LogStartOffset
+		}
+		if _, err := opts.await(ctx, l, at, minBytes, nil); err != nil {
 			return nil, err
 		}
 	}

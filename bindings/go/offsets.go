@@ -78,7 +78,7 @@ type AbortedTransaction struct {
 }
 
 // AbortedTransactions returns the transactions that a read_committed reader of raw batches must skip: those that start
-// below upto and whose marker is at or above from.
+// below upto and whose marker is at or above from, which may be FromEarliest.
 func (l *Log) AbortedTransactions(from, upto int64) ([]AbortedTransaction, error) {
 	defer runtime.KeepAlive(l)
 	buf := make([]C.klog_aborted_txn, 16)

@@ -44,31 +44,54 @@ type ReadOptions struct {
 	LeaderEpoch *int32
 	// Follow waits for new records at the end of the readable data.
 	Follow bool
-	// MinBytes is the number of bytes that Follow waits for. The default is any data.
+	// MinBytes is the number of stored bytes that Follow waits for, even if some are there. The default is any data. A
+	// raw read waits for no more than it can return, and may return less at the end of a segment.
 	MinBytes uint64
 	// MaxWait limits the wait for MinBytes. With no data by then, the read returns ErrTimedOut. By default only the
 	// context limits it.
 	MaxWait time.Duration
 }
 
-// await waits until there is more to be read from an offset on, in the way that the options say.
-func (o *ReadOptions) await(ctx context.Context, l *Log, offset int64, minBytes uint64, cursor *Cursor) error {
-	kind := [...]WaitKind{LogEnd: WaitLogEnd, HighWatermark: WaitHighWatermark, Committed: WaitLastStable}[o.Isolation]
+// waitKind selects the offset at which the isolation ends a read.
+func (o *ReadOptions) waitKind() WaitKind {
+	switch o.Isolation {
+	case HighWatermark:
+		return WaitHighWatermark
+	case Committed:
+		return WaitLastStable
+	}
+	return WaitLogEnd
+}
+
+// rawMinBytes returns MinBytes, limited to what a raw read may return.
+func (o *ReadOptions) rawMinBytes() uint64 {
+	if o.MaxBytes > 0 || o.Slice {
+		return min(o.MinBytes, o.MaxBytes)
+	}
+	return o.MinBytes
+}
+
+// await waits until there is more to be read from an offset on, in the way that the options say. It returns the end of
+// the readable data, or 0 after a truncation.
+func (o *ReadOptions) await(ctx context.Context, l *Log, offset int64, minBytes uint64, cursor *Cursor) (int64, error) {
+	kind := o.waitKind()
 	within, cancel := ctx, func() {}
 	if o.MaxWait > 0 {
 		within, cancel = context.WithTimeout(ctx, o.MaxWait)
 	}
 	defer cancel()
-	_, err := l.wait(within, wanted{kind, offset, minBytes}, cursor)
+	end, err := l.wait(within, wanted{kind, offset, minBytes}, cursor)
 	switch e, _ := err.(*Error); {
-	case err == nil || e.Status == ErrOffsetOutOfRange && e.ResumeOffset < 0:
+	case err == nil:
+		return end, nil
+	case e.Status == ErrOffsetOutOfRange && e.ResumeOffset < 0:
 		// The next read reports the truncation.
-		return nil
+		return 0, nil
 	case e.Status == ErrCancelled && ctx.Err() == nil:
 		// The time is up: what there is will do.
-		_, _, err = l.look(wanted{kind, offset, 0})
+		end, _, err = l.look(wanted{kind, offset, 0})
 	}
-	return err
+	return end, err
 }
 
 func (o *ReadOptions) c() C.klog_read_options {
@@ -114,9 +137,13 @@ type ReadResult struct {
 	firstIncomplete bool
 }
 
+func (r *ReadResult) readableEnd(isolation Isolation) int64 {
+	return [...]int64{LogEnd: r.LogEndOffset, HighWatermark: r.HighWatermark, Committed: r.LastStableOffset}[isolation]
+}
+
 // ReadRaw reads as many complete batches as fit into dst, starting with the one that contains the offset. At the log
 // end it returns no bytes and no error. If the first batch does not fit, it returns ErrBufferTooSmall and sets
-// BytesNeeded.
+// BytesNeeded. from may be FromEarliest; the first batch can still hold records below the log start offset.
 //
 // With ReadOptions.Follow it waits for records until ctx is done.
 func (l *Log) ReadRaw(ctx context.Context, from int64, dst []byte, opts *ReadOptions) (ReadResult, error) {
@@ -128,22 +155,19 @@ func (l *Log) ReadRaw(ctx context.Context, from int64, dst []byte, opts *ReadOpt
 		if err != nil || opts == nil || !opts.Follow {
 			return result, err
 		}
-		at, minBytes := from, uint64(0)
+		at, minBytes := max(from, result.LogStartOffset), min(opts.rawMinBytes(), uint64(len(dst)))
 		switch {
 		case result.Bytes > 0:
-			minBytes = min(opts.MinBytes, uint64(len(dst)))
-			if opts.MaxBytes > 0 {
-				minBytes = min(minBytes, opts.MaxBytes)
-			}
 			if waited || uint64(result.Bytes) >= minBytes {
 				return result, nil
 			}
-		case result.firstIncomplete:
+		case result.firstIncomplete, waited && opts.Slice && opts.MaxBytes == 0:
 			return result, nil
 		default:
-			at, minBytes = max(from, result.NextOffset), opts.MinBytes
+			// The isolation's limit may be inside the first batch, and then has to move.
+			at = max(at, result.NextOffset, result.readableEnd(opts.Isolation))
 		}
-		if err := opts.await(ctx, l, at, minBytes, nil); err != nil {
+		if _, err := opts.await(ctx, l, at, minBytes, nil); err != nil {
 			return result, err
 		}
 	}
@@ -208,7 +232,8 @@ func NextBatch(raw []byte) (batch RawBatch, rest []byte) {
 }
 
 // Batches yields batches from the one that contains the offset to the log end or, with ReadOptions.Follow, until ctx
-// is done. A batch is valid until the next iteration. An error ends the iteration.
+// is done. A batch is valid until the next iteration. An error ends the iteration. from may be FromEarliest, as in
+// ReadRaw.
 func (l *Log) Batches(ctx context.Context, from int64, opts *ReadOptions) iter.Seq2[RawBatch, error] {
 	return func(yield func(RawBatch, error) bool) {
 		buf := make([]byte, bufferAtFirst)

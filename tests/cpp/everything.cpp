@@ -62,6 +62,22 @@ void statuses() {
     CHECK(table.eof());
 }
 
+void earliest(const std::filesystem::path &dir) {
+    klog::Manager manager = MUST(klog::Manager::open(dir / "earliest", {KLOG_OPEN_CREATE_DIRS}));
+    klog::Log log = MUST(manager.log("t", 0, {KLOG_LOG_CREATE}));
+    MUST(log.truncate_fully(7));
+    std::byte buffer[1000];
+    klog::ReadOptions brief;
+    brief.timeout = std::chrono::milliseconds(1);
+    brief.min_bytes = sizeof buffer;
+    CHECK(MUST(log.read(KLOG_OFFSET_EARLIEST, buffer, brief)).next_offset == 7);
+    CHECK(MUST(log.view(KLOG_OFFSET_EARLIEST, brief)).next_offset() == 7);
+    MUST(log.append("k", "v"));
+    CHECK(MUST(log.read(KLOG_OFFSET_EARLIEST, buffer, brief)).next_offset == 8);
+    CHECK(MUST(log.view(KLOG_OFFSET_EARLIEST, brief)).next_offset() == 8);
+    CHECK(MUST(log.aborted_txns(KLOG_OFFSET_EARLIEST, 8)).empty());
+}
+
 void tables(const std::filesystem::path &dir) {
     klog::Manager manager = MUST(klog::Manager::open(dir / "tables", {KLOG_OPEN_CREATE_DIRS}));
     klog::Log log = MUST(manager.log("t", 3, {KLOG_LOG_CREATE}));
@@ -579,6 +595,7 @@ int main(int argc, char **argv) {
     CHECK(MUST(found.end_offset()) == 102);
     MUST(found.delete_log());
     statuses();
+    earliest(dir);
     tables(dir);
     queue(dir);
     jobs(dir);

@@ -21,7 +21,7 @@ import java.util.function.Function;
  * #close()}.
  */
 public final class Cursor implements Iterable<RecordView>, AutoCloseable {
-    /** As a cursor's offset: the log start offset. */
+    /** As the offset of a cursor or a raw read: the log start offset. */
     public static final long FROM_EARLIEST = Layout.OFFSET_EARLIEST;
     /** As a cursor's offset: the end of what its isolation can read, so only new records follow. */
     public static final long FROM_LATEST = Layout.OFFSET_LATEST;
@@ -37,6 +37,9 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     private final Handle handle;
     /** What {@link #next(Duration)} waits for. */
     private final OffsetKind endKind;
+    private final long minBytes;
+    /** The end of the readable data after the last wait for {@link #minBytes}. The records below it need no other wait. */
+    private long awaited;
     private volatile Wait waiting;
     private final AtomicBoolean busy = new AtomicBoolean();
     private final RecordView view = new RecordView();
@@ -49,12 +52,13 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     /** The value of {@link #truncations} when the buffer was last known to be valid. */
     private long truncationsSeen;
 
-    Cursor(KlogManager manager, KlogLog log, long id, OffsetKind endKind, long offset) {
+    Cursor(KlogManager manager, KlogLog log, long id, ReadOptions options, long offset) {
         waits = manager.waits;
         truncations = manager.truncations;
         this.log = log;
         handle = new Handle(this, id, manager.children, cursor -> Library.calls().cursorClose(cursor));
-        this.endKind = endKind;
+        endKind = options.end();
+        minBytes = options.minBytes();
         this.position = resolve(offset);
         lend(new RecordBuffer(FIRST_BYTES));
     }
@@ -116,14 +120,37 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
 
     /**
      * Returns the next record, waiting at the log end. The log handle that opened the cursor must still be open.
+     * With {@link ReadOptions#minBytes} it first waits for that many bytes or the timeout, and later calls return those records
+     * without waiting.
      *
      * @param wait the maximum wait; null for no limit
-     * @return the same as {@link #next()}; null on timeout
+     * @return the same as {@link #next()}; null if there is no record at the timeout
      * @throws InterruptedException if the thread was interrupted while it waited; the cursor keeps its place
      */
     public RecordView next(Duration wait) throws InterruptedException {
+        if (minBytes > 1 && at >= end && position >= awaited) {
+            Deadline deadline = Deadline.in(wait);
+            awaitMinBytes(deadline);
+            return nextBefore(deadline);
+        }
         RecordView ready = next();
-        Deadline deadline = ready == null ? Deadline.in(wait) : null;
+        return ready != null ? ready : nextBefore(Deadline.in(wait));
+    }
+
+    private void awaitMinBytes(Deadline deadline) throws InterruptedException {
+        if (position < 0 || position > log.endOffset()) {
+            // The read reports an offset that is out of range.
+            return;
+        }
+        await(new Wait(log, endKind, position, minBytes, deadline));
+        Wait anyRecord = new Wait(log, endKind, position, 0, deadline);
+        if (anyRecord.look()) {
+            awaited = anyRecord.reached();
+        }
+    }
+
+    private RecordView nextBefore(Deadline deadline) throws InterruptedException {
+        RecordView ready = next();
         while (ready == null) {
             if (!await(new Wait(log, endKind, position, 0, deadline))) {
                 return null;
@@ -217,6 +244,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
         }
         long removed = frame.errorLong(Layout.ERROR_OFFSET);
         long resume = frame.outLong(Layout.READ_RESULT_NEXT_OFFSET);
+        awaited = Math.min(awaited, removed);
         if (position > removed || resume != removed) {
             end = at;
             position = resume;
@@ -258,6 +286,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
             frame.check(Library.calls().cursorSeek(handle.id, target, frame.error()));
             at = 0;
             end = 0;
+            awaited = 0;
             position = resolve(target);
         } finally {
             frame.give();

@@ -18,7 +18,7 @@ import java.util.concurrent.Executor;
 public final class KlogLog implements AutoCloseable {
     /** For {@link #offsetForTime}: the log end. A cursor takes it as {@link Cursor#FROM_LATEST}. */
     public static final long LATEST = -1;
-    /** For {@link #offsetForTime}: the log start. A cursor takes it as {@link Cursor#FROM_EARLIEST}. */
+    /** For {@link #offsetForTime}: the log start. Cursors and raw reads take it as {@link Cursor#FROM_EARLIEST}. */
     public static final long EARLIEST = -2;
     /** For {@link #offsetForTime} and cursors: the first record with the largest timestamp. */
     public static final long MAX_TIMESTAMP = -3;
@@ -139,9 +139,10 @@ public final class KlogLog implements AutoCloseable {
 
     /**
      * Reads complete batches from one segment, starting with the one that contains the offset. They are written at the
-     * buffer's position, which advances. At the log end the result is empty.
+     * buffer's position, which advances. At the log end the result is empty. The first batch can hold records below the
+     * log start offset.
      *
-     * @param offset the start offset; continue at {@link ReadResult#nextOffset()}
+     * @param offset the start offset, or {@link Cursor#FROM_EARLIEST}; continue at {@link ReadResult#nextOffset()}
      * @param to the destination; a direct buffer avoids a copy
      * @param options the options; null for the defaults
      * @return the size and offsets of the data
@@ -157,8 +158,8 @@ public final class KlogLog implements AutoCloseable {
             DirectBuffer own = direct ? null : frame.bulk(room);
             long in = ReadOptions.in(frame, options);
             long out = frame.out(Layout.READ_RESULT_SIZE);
-            int status = direct ? Library.calls().readInto(id(frame), offset, in, to, out, frame.error())
-                    : Library.calls().read(id(frame), offset, in, own.address, room, out, frame.error());
+            int status = direct ? Library.calls().readInto(id(frame), rawOffset(offset), in, to, out, frame.error())
+                    : Library.calls().read(id(frame), rawOffset(offset), in, own.address, room, out, frame.error());
             if (status == Status.BUFFER_TOO_SMALL.code()) {
                 throw Failure.tooSmall(frame.outLong(Layout.READ_RESULT_BYTES_NEEDED));
             }
@@ -182,7 +183,7 @@ public final class KlogLog implements AutoCloseable {
     /**
      * Fetches with all defaults.
      *
-     * @param offset the start offset
+     * @param offset the start offset, or {@link Cursor#FROM_EARLIEST}
      * @param to the destination
      * @return the size and offsets of the data
      */
@@ -194,7 +195,7 @@ public final class KlogLog implements AutoCloseable {
      * Waits for {@link ReadOptions#minBytes}, or at least one record, then reads. On timeout it returns the available
      * data, which may be empty.
      *
-     * @param offset the start offset
+     * @param offset the start offset, or {@link Cursor#FROM_EARLIEST}
      * @param to the destination
      * @param options the options; null for the defaults
      * @param wait the maximum wait; null for no limit
@@ -203,21 +204,27 @@ public final class KlogLog implements AutoCloseable {
      */
     public ReadResult read(long offset, ByteBuffer to, ReadOptions options, Duration wait) throws InterruptedException {
         ReadOptions o = options == null ? ReadOptions.DEFAULT : options;
-        manager.waits.await(new Wait(this, o.end(), offset, o.minBytes(), Deadline.in(wait)));
+        long start = rawOffset(offset) == Cursor.FROM_EARLIEST ? info().logStartOffset() : offset;
+        manager.waits.await(new Wait(this, o.end(), start, Math.min(o.rawMinBytes(), to.remaining()), Deadline.in(wait)));
         return read(offset, to, options);
+    }
+
+    /** Translates {@link #EARLIEST}, which the library accepts only as a timestamp. */
+    private static long rawOffset(long offset) {
+        return offset == EARLIEST ? Cursor.FROM_EARLIEST : offset;
     }
 
     /**
      * Opens a zero-copy view of the batches that {@link #read(long, ByteBuffer, ReadOptions)} would return, up to
      * {@link ReadOptions#maxBytes} or the end of the segment. Requires Java 22 or later.
      *
-     * @param offset the start offset
+     * @param offset the start offset, or {@link Cursor#FROM_EARLIEST}
      * @param options the options; null for the defaults
      * @return the view, which the same thread must close
      * @throws UnsupportedOperationException over JNI
      */
     public View view(long offset, ReadOptions options) {
-        return View.open(this, offset, options);
+        return View.open(this, rawOffset(offset), options);
     }
 
     /**
@@ -311,7 +318,7 @@ public final class KlogLog implements AutoCloseable {
     }
 
     Cursor newCursor(long cursor, ReadOptions options, long offset) {
-        return new Cursor(manager, this, cursor, (options == null ? ReadOptions.DEFAULT : options).end(), offset);
+        return new Cursor(manager, this, cursor, options == null ? ReadOptions.DEFAULT : options, offset);
     }
 
     /**
@@ -673,12 +680,12 @@ public final class KlogLog implements AutoCloseable {
     /**
      * Returns the aborted transactions that a read_committed reader of raw batches must skip.
      *
-     * @param from the offset that was read from
+     * @param from the offset that was read from, or {@link Cursor#FROM_EARLIEST}
      * @param upto {@link ReadResult#abortedUpto()}
      * @return in the order of the index
      */
     public List<AbortedTransaction> abortedTransactions(long from, long upto) {
-        return AbortedTransaction.list(this, from, upto);
+        return AbortedTransaction.list(this, rawOffset(from), upto);
     }
 
     /**

@@ -57,7 +57,8 @@ public final class ReadOptions {
     }
 
     /**
-     * Sets the number of bytes that a waiting read waits for.
+     * Sets the number of stored bytes that a waiting read or cursor waits for, even if some are there. A raw read waits for no
+     * more than it can return, and may return less at the end of a segment.
      *
      * @param bytes 0 is any
      * @return this
@@ -116,6 +117,11 @@ public final class ReadOptions {
 
     long minBytes() {
         return minBytes;
+    }
+
+    /** The minimum size, limited to what a raw read may return. */
+    long rawMinBytes() {
+        return maxBytes > 0 || (flags & Layout.READ_SLICE) != 0 ? Math.min(minBytes, maxBytes) : minBytes;
     }
 
     /** Lays the options out in a frame. Waiting is not the library's, which would hold a thread. */

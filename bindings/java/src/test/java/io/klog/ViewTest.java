@@ -96,4 +96,19 @@ class ViewTest {
         Here.Ended ended = Here.java("-cp", Here.jar().toString(), program.toString(), dir.toString());
         assertEquals("ok\n", ended.output());
     }
+
+    @Test
+    void aViewStartsAtTheEarliestOffset() {
+        Assumptions.assumeTrue(overFfm());
+        try (KlogManager manager = KlogManager.open(dir); KlogLog log = manager.logOrCreate("a", 0)) {
+            log.truncateFully(7);
+            log.append(null, bytes("x"));
+            for (long earliest : new long[] {Cursor.FROM_EARLIEST, KlogLog.EARLIEST}) {
+                try (View view = log.view(earliest, null)) {
+                    assertEquals(7, view.firstOffset());
+                    assertEquals(8, view.nextOffset());
+                }
+            }
+        }
+    }
 }

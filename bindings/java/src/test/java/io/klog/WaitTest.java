@@ -278,4 +278,44 @@ class WaitTest {
         assertTrue(refused.get());
         assertEquals(2, log.whenReached(OffsetKind.LOG_END, 0).thenApplyAsync(end -> log.append(null, bytes("y")) + 1).get());
     }
+
+    @Test
+    void aFetchFromTheEarliestOffsetWaitsForItsBytes() throws Exception {
+        for (long earliest : new long[] {Cursor.FROM_EARLIEST, KlogLog.EARLIEST}) {
+            long start = log.append(new RecordBatchBuilder().add(null, new byte[1]).add(null, new byte[1])).lastOffset();
+            log.deleteRecords(start);
+            ByteBuffer buffer = ByteBuffer.allocate(1 << 16);
+            Waiting<ReadResult> fetch = new Waiting<>(() -> log.read(earliest, buffer, new ReadOptions().minBytes(1000), null)).parked();
+            log.append(null, new byte[1000]);
+            assertEquals(start - 1, fetch.result().firstOffset());
+            assertEquals(start + 2, fetch.result().nextOffset());
+            assertEquals(2, log.read(earliest, ByteBuffer.allocateDirect(1 << 16)).batches());
+            assertEquals(0, log.abortedTransactions(earliest, start + 2).size());
+        }
+    }
+
+    @Test
+    void aFetchWaitsForNoMoreThanItCanReturn() throws Exception {
+        log.append(null, new byte[100]);
+        log.append(null, new byte[100]);
+        ReadOptions options = new ReadOptions().minBytes(5000);
+        assertEquals(1, log.read(0, ByteBuffer.allocate(200), options, null).batches());
+        assertEquals(1, log.read(0, ByteBuffer.allocate(1 << 16), options.maxBytes(200), null).batches());
+    }
+
+    @Test
+    void aCursorWaitsForItsBytesOnce() throws Exception {
+        log.append(null, new byte[1]);
+        try (Cursor cursor = log.cursor(0, new ReadOptions().minBytes(1100).maxRecords(1))) {
+            Waiting<Long> first = new Waiting<>(() -> cursor.next(null).offset()).parked();
+            log.append(null, new byte[1000]);
+            assertEquals(0, first.result());
+            // The rest is smaller than the minimum.
+            assertEquals(1, cursor.next(null).offset());
+            log.append(null, new byte[1]);
+            assertEquals(2, cursor.next(Duration.ofMillis(2)).offset());
+            cursor.seek(9);
+            assertThrows(OffsetOutOfRangeException.class, () -> cursor.next(null));
+        }
+    }
 }
