@@ -383,13 +383,35 @@ public:
         return detail::call_for(std::int64_t{-1},
                                 [&](std::int64_t *base, klog_error *err) { return klog_roll(raw(), base, err); });
     }
-    /** Truncates the log. Returns whether anything was removed. */
+    /**
+     * Durably truncates the log. Returns whether anything was removed.
+     *
+     * It removes the whole batch that contains the offset, including the records before the offset; truncate_exactly()
+     * refuses to. As in Kafka, a restart forgets a log end offset inside the removed batch: the log then ends after its
+     * last remaining batch.
+     */
     Result<bool> truncate_to(std::int64_t offset) {
         std::uint32_t truncated = 0;
         auto done = detail::call([&](klog_error *err) { return klog_truncate_to(raw(), offset, &truncated, err); });
         if (!done) return done.error();
         return truncated != 0;
     }
+    /**
+     * Like truncate_to(), but never removes a record between the log start and the offset. If the batch that contains
+     * the offset has one, it changes nothing and returns KLOG_ERR_OFFSET_OUT_OF_RANGE, and Error::offset() is the
+     * first offset that would be removed.
+     */
+    Result<bool> truncate_exactly(std::int64_t offset) {
+        std::uint32_t truncated = 0;
+        auto done = detail::call([&](klog_error *err) { return klog_truncate_exactly(raw(), offset, &truncated, err); });
+        if (!done) return done.error();
+        return truncated != 0;
+    }
+    /**
+     * Deletes all records, continues the log at new_offset and sets its start offset (-1: new_offset), all durably. As
+     * in Kafka, a restart raises a log end that is still below the start to the start, and a start below new_offset to
+     * new_offset.
+     */
     Result<void> truncate_fully(std::int64_t new_offset, std::int64_t log_start_offset = -1) {
         return detail::call(
             [&](klog_error *err) { return klog_truncate_fully(raw(), new_offset, log_start_offset, err); });

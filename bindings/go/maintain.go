@@ -5,8 +5,12 @@ import "C"
 
 import "runtime"
 
-// TruncateTo durably truncates the log, so that the offset is the next one assigned. It removes the whole batch that
-// contains the offset, and reports whether anything was removed.
+// TruncateTo durably truncates the log, so that the offset is the next one assigned, and reports whether anything was
+// removed.
+//
+// It removes the whole batch that contains the offset, including the records before the offset; TruncateExactly refuses
+// to. As in Kafka, a restart forgets a log end offset inside the removed batch: the log then ends after its last
+// remaining batch.
 func (l *Log) TruncateTo(offset int64) (bool, error) {
 	defer runtime.KeepAlive(l)
 	defer l.manager.truncations.Add(1)
@@ -16,8 +20,21 @@ func (l *Log) TruncateTo(offset int64) (bool, error) {
 	return cut != 0, l.failed(status, &err)
 }
 
-// TruncateFully durably deletes all records and restarts the log at next. The log start offset becomes start, or next
-// if start is -1.
+// TruncateExactly is like TruncateTo, but never removes a record between the log start and the offset. If the batch
+// that contains the offset has one, it changes nothing and returns ErrOffsetOutOfRange, and Error.Offset is the first
+// offset that would be removed.
+func (l *Log) TruncateExactly(offset int64) (bool, error) {
+	defer runtime.KeepAlive(l)
+	defer l.manager.truncations.Add(1)
+	var truncated C.uint32_t
+	err := cError()
+	status := C.klog_truncate_exactly(l.c, C.int64_t(offset), &truncated, &err)
+	return truncated != 0, l.failed(status, &err)
+}
+
+// TruncateFully deletes all records and continues the log at next. The log start offset becomes start, or next if start
+// is -1. Both changes are durable. As in Kafka, a restart raises a log end that is still below the start to the start,
+// and a start below next to next.
 func (l *Log) TruncateFully(next, start int64) error {
 	defer runtime.KeepAlive(l)
 	defer l.manager.truncations.Add(1)

@@ -71,3 +71,22 @@ func TestFollowContinuesAfterATruncation(t *testing.T) {
 	}
 	expectEqual(t, seen, "c!xy")
 }
+
+func TestTruncateExactlyRefusesAnOffsetInsideABatch(t *testing.T) {
+	log := appendValues(t, created(t, nil), "a")
+	must[klog.AppendResult](t)(log.Append([]klog.Record{record("k", "b"), record("k", "c")}, nil))
+	cursor := must[*klog.Cursor](t)(log.Cursor(0, nil))
+	defer cursor.Close()
+	expectEqual(t, drained(t, cursor, 1), "a")
+
+	truncated, err := log.TruncateExactly(2)
+	expectError(t, err, klog.ErrOffsetOutOfRange)
+	expectEqual(t, truncated, false)
+	expectEqual(t, err.(*klog.Error).Offset, 1)
+	expectEqual(t, must[int64](t)(log.EndOffset()), 3)
+
+	expectEqual(t, must[bool](t)(log.TruncateExactly(3)), false)
+	expectEqual(t, must[bool](t)(log.TruncateExactly(1)), true)
+	appendValues(t, log, "x")
+	expectEqual(t, drained(t, cursor, 99), "x")
+}

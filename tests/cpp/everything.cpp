@@ -78,6 +78,20 @@ void earliest(const std::filesystem::path &dir) {
     CHECK(MUST(log.aborted_txns(KLOG_OFFSET_EARLIEST, 8)).empty());
 }
 
+void exact_truncation(const std::filesystem::path &dir) {
+    klog::Manager manager = MUST(klog::Manager::open(dir / "exact", {KLOG_OPEN_CREATE_DIRS}));
+    klog::Log log = MUST(manager.log("t", 0, {KLOG_LOG_CREATE}));
+    klog::Batch pair;
+    pair.add("k", "a");
+    pair.add("k", "b");
+    MUST(log.append(pair));
+    MUST(log.append(pair));
+    const auto refused = log.truncate_exactly(3);
+    CHECK(refused.status() == KLOG_ERR_OFFSET_OUT_OF_RANGE && refused.error().offset() == 2);
+    CHECK(!MUST(log.truncate_exactly(4)) && MUST(log.end_offset()) == 4);
+    CHECK(MUST(log.truncate_exactly(2)) && MUST(log.end_offset()) == 2);
+}
+
 void tables(const std::filesystem::path &dir) {
     klog::Manager manager = MUST(klog::Manager::open(dir / "tables", {KLOG_OPEN_CREATE_DIRS}));
     klog::Log log = MUST(manager.log("t", 3, {KLOG_LOG_CREATE}));
@@ -596,6 +610,7 @@ int main(int argc, char **argv) {
     MUST(found.delete_log());
     statuses();
     earliest(dir);
+    exact_truncation(dir);
     tables(dir);
     queue(dir);
     jobs(dir);

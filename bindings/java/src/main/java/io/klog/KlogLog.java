@@ -468,7 +468,11 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Durably truncates the log. The whole batch that contains the offset is removed.
+     * Durably truncates the log.
+     *
+     * <p>It removes the whole batch that contains the offset, including the records before the offset;
+     * {@link #truncateExactly} refuses to. As in Kafka, a restart forgets a log end offset inside the removed batch:
+     * the log then ends after its last remaining batch.
      *
      * @param offset the next offset to assign
      * @return whether anything was removed
@@ -482,13 +486,41 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
+     * Like {@link #truncateTo}, but never removes a record between the log start and the offset.
+     *
+     * @param offset the next offset to assign
+     * @return whether anything was removed
+     * @throws io.klog.errors.OffsetOutOfRangeException if the batch that contains the offset has such a record; the log is
+     *     unchanged, and {@link KlogException#offset()} is the first offset that would be removed
+     */
+    public boolean truncateExactly(long offset) {
+        try {
+            return Call.number((calls, frame) -> calls.truncateExactly(id(frame), offset, frame.number(), frame.error())) != 0;
+        } finally {
+            manager.truncations.incrementAndGet();
+        }
+    }
+
+    /**
      * Drops all records, durably.
      *
      * @param newOffset the offset at which the log restarts
      */
     public void truncateFully(long newOffset) {
+        truncateFully(newOffset, -1);
+    }
+
+    /**
+     * Deletes all records and sets the log start offset, both durably. A follower needs this form if its leader's log
+     * starts inside a batch. As in Kafka, a restart raises a log end that is still below the start to the start, and a
+     * start below {@code newOffset} to {@code newOffset}.
+     *
+     * @param newOffset the offset at which the log continues
+     * @param logStartOffset the new log start offset; -1 for {@code newOffset}
+     */
+    public void truncateFully(long newOffset, long logStartOffset) {
         try {
-            Call.run((calls, frame) -> calls.truncateFully(id(frame), newOffset, -1, frame.error()));
+            Call.run((calls, frame) -> calls.truncateFully(id(frame), newOffset, logStartOffset, frame.error()));
         } finally {
             manager.truncations.incrementAndGet();
         }

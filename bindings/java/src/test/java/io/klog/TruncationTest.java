@@ -1,7 +1,9 @@
 package io.klog;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.klog.errors.OffsetOutOfRangeException;
 import java.nio.file.Path;
@@ -11,7 +13,7 @@ import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 
-/** Cursors whose log is truncated. */
+/** Truncations, and cursors whose log is truncated. */
 class TruncationTest {
     private static void append(KlogLog log, String values) {
         values.chars().forEach(value -> log.append(1000, null, new byte[] {(byte) value}));
@@ -62,6 +64,33 @@ class TruncationTest {
                 assertEquals(1, assertThrows(OffsetOutOfRangeException.class, () -> cursor.next(Duration.ofMinutes(1))).resumeOffset());
                 assertEquals("xy", drain(cursor, 99));
             }
+        }
+    }
+
+    @Test
+    void anExactTruncationRefusesAnOffsetInsideABatch(@TempDir Path dir) {
+        try (KlogManager manager = KlogManager.open(dir)) {
+            KlogLog log = manager.logOrCreate("t", 0);
+            append(log, "a");
+            log.append(new RecordBatchBuilder().add(null, new byte[] {'b'}).add(null, new byte[] {'c'}));
+            Cursor cursor = log.cursor(0);
+            assertEquals("a", drain(cursor, 1));
+            assertEquals(1, assertThrows(OffsetOutOfRangeException.class, () -> log.truncateExactly(2)).offset());
+            assertEquals(3, log.endOffset());
+            assertFalse(log.truncateExactly(3));
+            assertTrue(log.truncateExactly(1));
+            append(log, "x");
+            assertEquals("x", drain(cursor, 99));
+        }
+    }
+
+    @Test
+    void aFullTruncationSetsTheLogStart(@TempDir Path dir) {
+        try (KlogManager manager = KlogManager.open(dir)) {
+            KlogLog log = manager.logOrCreate("t", 0);
+            log.truncateFully(100, 103);
+            assertEquals(100, log.endOffset());
+            assertEquals(103, log.info().logStartOffset());
         }
     }
 }
