@@ -324,7 +324,7 @@ public:
             return klog_tick(raw(), now_ms, budget.count(), out, err);
         });
     }
-    /** Writes checkpoint files now: KLOG_CHECKPOINT_ bits. */
+    /** Writes checkpoint files now: KLOG_CHECKPOINT_ bits. The high watermarks are always included. */
     Result<void> checkpoint(std::uint32_t which) {
         return detail::call([&](klog_error *err) { return klog_checkpoint(raw(), which, err); });
     }

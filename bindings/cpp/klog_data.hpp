@@ -36,6 +36,11 @@ inline klog_cancel cancel_of(const Cancel *cancel) noexcept { return cancel != n
 /** Append options. See klog_append_options. */
 struct AppendOptions {
     std::uint32_t flags = 0;
+    /**
+     * KLOG_ORIGIN_RAFT_LEADER is fenced like a client, unless KLOG_APPEND_ANY_EPOCH is set. Its batches must all carry
+     * leader_epoch, which defaults to the log's latest, or 0 if it has none. As in Kafka, KLOG_ORIGIN_REPLICATION is
+     * not fenced: a batch with an older epoch removes the later epochs.
+     */
     std::uint32_t origin = KLOG_ORIGIN_CLIENT;
     std::int32_t compression = KLOG_COMPRESSION_CONFIG;
     std::int32_t compression_level = 0;

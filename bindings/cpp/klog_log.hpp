@@ -60,6 +60,12 @@ private:
 
 /** Options of Manager::log. See klog_log_options. */
 struct LogOptions {
+    /**
+     * KLOG_LOG_MANUAL_HW lets the caller move the high watermark with Log::set_high_watermark(). It resumes from its
+     * checkpoint, clamped to the log, or from the log start if it has none. Opening the log with neither this nor
+     * KLOG_OPEN_HW_FROM_CHECKPOINT raises it to the log end for good. A replica should prefer the manager's option:
+     * without it, retention and compaction treat all records as committed until the log is opened.
+     */
     std::uint32_t flags = 0;
     /** Replaces the topic's overrides. This turns on the default retention of 7 days; see Config::topic(). */
     const Config *config = nullptr;
@@ -197,7 +203,10 @@ public:
             return klog_append(raw(), records.data(), records.size(), &opts, out, err);
         });
     }
-    /** Appends encoded record batches. */
+    /**
+     * Appends encoded record batches. As in Kafka, an incomplete batch at the end is ignored. Without a complete one,
+     * the call succeeds with offsets of -1.
+     */
     Result<klog_append_result> append_raw(bytes_view batches, const AppendOptions &options = {}) {
         const klog_append_options opts = options.raw();
         return detail::call_for(klog_init<klog_append_result>(), [&](klog_append_result *out, klog_error *err) {
@@ -346,10 +355,18 @@ public:
             return klog_offset_for_epoch(raw(), epoch, out, err);
         });
     }
+    /**
+     * Records that a leader epoch starts at an offset. As in Kafka, a restart forgets an epoch that has no records, so
+     * store the current epoch elsewhere too.
+     */
     Result<void> assign_epoch(std::int32_t epoch, std::int64_t start_offset) {
         return detail::call([&](klog_error *err) { return klog_epoch_assign(raw(), epoch, start_offset, err); });
     }
-    /** Sets the high watermark and returns the resulting value. */
+    /**
+     * Sets the high watermark and returns the resulting value. Requires KLOG_LOG_MANUAL_HW or
+     * KLOG_OPEN_HW_FROM_CHECKPOINT. The value is checkpointed at a close, by Manager::checkpoint() and every 5 seconds
+     * by background work, so a crash may restore an earlier one.
+     */
     Result<std::int64_t> set_high_watermark(std::int64_t offset) {
         return detail::call_for(std::int64_t{-1}, [&](std::int64_t *out, klog_error *err) {
             return klog_high_watermark_set(raw(), offset, out, err);

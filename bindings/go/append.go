@@ -49,11 +49,13 @@ type Origin uint32
 const (
 	// Client: offsets are assigned.
 	Client Origin = C.KLOG_ORIGIN_CLIENT
-	// Replication: offsets are kept.
+	// Replication: a follower; offsets are kept. As in Kafka, it is not fenced: a batch with an older epoch removes the
+	// later epochs.
 	Replication Origin = C.KLOG_ORIGIN_REPLICATION
 	// Coordinator: a transaction or group coordinator.
 	Coordinator Origin = C.KLOG_ORIGIN_COORDINATOR
-	// RaftLeader: the leader of a Raft log.
+	// RaftLeader: the leader of a Raft log. It is fenced like a client, and every batch must carry the append's leader
+	// epoch.
 	RaftLeader Origin = C.KLOG_ORIGIN_RAFT_LEADER
 )
 
@@ -74,8 +76,9 @@ type AppendOptions struct {
 	CompressionLevel int32
 	// Producer, if not nil, makes the batch idempotent.
 	Producer *Producer
-	// LeaderEpoch is the batch's epoch; nil selects the log's latest. An older epoch returns ErrFencedLeaderEpoch
-	// unless AnyLeaderEpoch is set.
+	// LeaderEpoch is the batch's epoch; nil selects the log's latest, or 0 if it has none. An older epoch returns
+	// ErrFencedLeaderEpoch unless AnyLeaderEpoch is set. With Origin Replication it is the epoch of the follower's fetch,
+	// has no default, and is not fenced.
 	LeaderEpoch *int32
 	// AnyLeaderEpoch accepts an epoch below the log's latest and drops the later epochs, as Kafka does.
 	AnyLeaderEpoch bool
@@ -191,7 +194,8 @@ func (l *Log) AppendBatch(b *Batch, opts *AppendOptions) (AppendResult, error) {
 }
 
 // AppendRaw appends encoded batches: one from a client, or any number with Origin Replication, which keep their
-// offsets. It does not modify the input.
+// offsets. It does not modify the input. As in Kafka, an incomplete batch at the end is ignored. Without a complete
+// one, the call succeeds with offsets of -1.
 func (l *Log) AppendRaw(batches []byte, opts *AppendOptions) (AppendResult, error) {
 	defer runtime.KeepAlive(l)
 	with := opts.c()

@@ -27,8 +27,10 @@ type LogOptions struct {
 	Config Config
 	// TopicID is the topic's id. A log with a different id returns ErrInconsistentTopicID.
 	TopicID *[16]byte
-	// ManualHighWatermark lets the caller move the high watermark with SetHighWatermark. By default it follows the log
-	// end.
+	// ManualHighWatermark lets the caller move the high watermark with SetHighWatermark. It resumes from its checkpoint,
+	// clamped to the log, or from the log start if it has none. Opening the log with neither this nor
+	// Options.HighWatermarkFromCheckpoint raises it to the log end for good. A replica should prefer the manager's option:
+	// without it, retention and compaction treat all records as committed until the log is opened.
 	ManualHighWatermark bool
 	// Dir is the directory in which to create the log. The default is the one with the fewest logs.
 	Dir string

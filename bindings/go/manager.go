@@ -34,7 +34,7 @@ type Options struct {
 	// num.recovery.threads.per.data.dir.
 	RecoveryThreads int
 	// HighWatermarkFromCheckpoint loads high watermarks from replication-offset-checkpoint; the caller moves them with
-	// Log.SetHighWatermark. By default they follow the log end.
+	// Log.SetHighWatermark. By default they follow the log end, so a replica should set this at every Open.
 	HighWatermarkFromCheckpoint bool
 	// NoMmap disables memory mapping, so a Fetch holds a copy. Use it on network file systems, or if another process
 	// may truncate the files, which would raise SIGBUS.
@@ -336,7 +336,7 @@ func (m *Manager) Flush() error {
 	return newError(C.klog_flush_all(m.c, 0, &err), &err)
 }
 
-// Checkpoint writes the recovery points and log starts of all directories now.
+// Checkpoint writes the recovery points, log starts and high watermarks of all directories now.
 func (m *Manager) Checkpoint() error {
 	err := cError()
 	return newError(C.klog_checkpoint(m.c, C.KLOG_CHECKPOINT_RECOVERY_POINT|C.KLOG_CHECKPOINT_LOG_START, &err), &err)

@@ -52,7 +52,8 @@ func (l *Log) OffsetForEpoch(epoch int32) (found int32, end int64, failed error)
 	return int32(c.leader_epoch), int64(c.end_offset), nil
 }
 
-// AssignEpoch durably records that a leader epoch starts at an offset.
+// AssignEpoch records that a leader epoch starts at an offset. As in Kafka, a restart forgets an epoch that has no
+// records, so store the current epoch elsewhere too.
 func (l *Log) AssignEpoch(epoch int32, start int64) error {
 	defer runtime.KeepAlive(l)
 	err := cError()
@@ -60,7 +61,8 @@ func (l *Log) AssignEpoch(epoch int32, start int64) error {
 }
 
 // SetHighWatermark sets the high watermark, clamped to the valid range, and returns it. It requires
-// LogOptions.ManualHighWatermark or Options.HighWatermarkFromCheckpoint.
+// LogOptions.ManualHighWatermark or Options.HighWatermarkFromCheckpoint. The value is checkpointed at a close, by
+// Manager.Checkpoint and every 5 seconds by background work, so a crash may restore an earlier one.
 func (l *Log) SetHighWatermark(offset int64) (int64, error) {
 	defer runtime.KeepAlive(l)
 	var now C.int64_t

@@ -68,9 +68,10 @@ public final class AppendOptions {
     }
 
     /**
-     * Sets the batch's leader epoch or, for a follower, the epoch of its fetch. The default is the log's latest.
+     * Sets the batch's leader epoch. The default is the log's latest, or 0 if it has none. For a follower it is the
+     * epoch of its fetch, and has no default.
      *
-     * @param epoch an epoch below the log's latest is refused
+     * @param epoch an epoch below the log's latest is refused, except with {@link #anyLeaderEpoch} or {@link Origin#REPLICATION}
      * @return this
      */
     public AppendOptions leaderEpoch(int epoch) {

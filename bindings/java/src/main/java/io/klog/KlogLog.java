@@ -72,8 +72,8 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Appends encoded batches: one from a client, or any number as a follower. Bytes after the last complete batch are
-     * ignored.
+     * Appends encoded batches: one from a client, or any number as a follower. As in Kafka, an incomplete batch at the
+     * end is ignored. Without a complete one, the call succeeds with offsets of -1.
      *
      * @param batches the buffer whose remaining bytes are appended; it is not modified
      * @param options the options; null for the defaults
@@ -415,7 +415,8 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Durably records the start of a leader epoch.
+     * Records that a leader epoch starts at an offset. As in Kafka, a restart forgets an epoch that has no records, so
+     * store the current epoch elsewhere too.
      *
      * @param epoch the epoch
      * @param startOffset where it begins
@@ -425,7 +426,8 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Sets the high watermark, if the caller manages it.
+     * Sets the high watermark, if the caller manages it. The value is checkpointed at a close, by
+     * {@link KlogManager#checkpoint} and every 5 seconds by background work, so a crash may restore an earlier one.
      *
      * @param offset the new value; may be lower than the current one
      * @return the value after clamping to the valid range

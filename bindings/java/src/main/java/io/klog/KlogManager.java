@@ -375,7 +375,7 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Writes checkpoints of all directories now.
+     * Writes checkpoints of all directories now, always including the high watermarks.
      *
      * @param which the checkpoint files to write
      */

@@ -79,7 +79,7 @@ public final class KlogManagerOptions {
 
     /**
      * Loads high watermarks from the checkpoints; {@link KlogLog#setHighWatermark} moves them. By default they follow
-     * the log end.
+     * the log end, so a replica should set this at every open.
      *
      * @param on true to enable
      * @return this
