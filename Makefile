@@ -16,7 +16,7 @@ ORIGIN := $$ORIGIN
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help quickstart install install-lib dist go-lib go-bench check test gates test-more ci-all test-long header config-docs bench bench-all bench-long growth peers jobs-bench interop java java-install java-bench python-bench tools clean
+.PHONY: help quickstart install install-lib dist go-lib raft-sample go-bench check test gates test-more ci-all test-long header config-docs bench bench-all bench-long growth peers jobs-bench raft-bench interop java java-install java-bench python-bench tools clean
 
 help: ## List these commands.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
@@ -50,6 +50,10 @@ dist: ## Build release archives, jars, wheels and a Go module in target/dist: TA
 
 go-lib: ## Build the static library, and put it where bindings/go looks for it. GO_LIBRARY=FILE takes a built one.
 	@tests/run/go-lib "$(GO_LIBRARY)"
+
+raft-sample: go-lib ## Run three hashicorp/raft nodes on loopback, with their logs in klog.
+	@rm -rf target/raft-sample
+	@go run -C examples/raft . "$(CURDIR)/target/raft-sample"
 
 # tests/run/parts.txt lists the parts and their groups.
 check: ## Check formatting, run clippy, the unit tests and the quick engine tests.
@@ -119,6 +123,9 @@ peers: ## Benchmark against other embeddable queues and logs; writes target/benc
 
 jobs-bench: ## Benchmark jobs against NATS and honker; writes target/bench-jobs.txt. KLOG_ARCHIVE=FILE takes a built library.
 	benches/peers/run jobs
+
+raft-bench: ## Benchmark the raft sample against raft-wal and raft-boltdb; writes target/bench-raft.txt.
+	benches/peers/raft/run
 
 interop: tests/interop/target/klog-interop.jar ## Build the test driver for Kafka's storage classes.
 
