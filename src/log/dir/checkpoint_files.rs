@@ -68,12 +68,14 @@ impl DirHealth {
         &self,
         fs: &dyn FileSystem,
         name: &'static str,
-    ) -> Option<Offsets> {
-        match self.checkpoints.state.lock().durable(fs, self.path(), name) {
+    ) -> Result<Option<Offsets>> {
+        let mut state = self.checkpoints.state.lock();
+        Ok(match state.durable(fs, self.path(), name) {
             Ok(Durable::Content(content)) => checkpoint::parse(content).ok(),
             Ok(Durable::Missing) => Some(Offsets::default()),
+            Err(e) if e.is_io() => return Err(e),
             Ok(Durable::Unknown) | Err(_) => None,
-        }
+        })
     }
 
     /// Replaces the checkpoint file `name` durably.

@@ -150,14 +150,14 @@ impl LogDir {
         name: &'static str,
         wanted: &Offsets,
         changing: &[(&Arc<Log>, Limit)],
-    ) -> bool {
-        let Some(stored) = self.health.stored_offsets(self.context.fs(), name) else {
-            return false;
+    ) -> Result<bool> {
+        let Some(stored) = self.health.stored_offsets(self.context.fs(), name)? else {
+            return Ok(false);
         };
-        changing.iter().all(|(log, _)| {
+        Ok(changing.iter().all(|(log, _)| {
             let (stored, wanted) = (stored.get(log.partition()), wanted.get(log.partition()));
             stored == wanted || name != LOG_START_FILE && stored < wanted
-        })
+        }))
     }
 
     /// Includes a log that is about to be registered in all later checkpoints.
@@ -235,7 +235,7 @@ impl Dirs {
     ) -> Result<()> {
         let mut listed = dir.checkpointing.lock();
         let offsets = self.collect(dir, &mut listed, logs)?;
-        self.write(dir, offsets, |_, _| Some(urgency))
+        self.write(dir, offsets, |_, _| Ok(Some(urgency)))
     }
 
     /// Checkpoints the offsets of `log` within `limit`, and then runs `change`, which moves its start or end. A file whose
@@ -268,7 +268,8 @@ impl Dirs {
         }
         let written = self.write(dir, offsets, |name, wanted| {
             let is_affected = is_truncation || name == LOG_START_FILE;
-            (is_affected && !dir.has_safe_entries(name, wanted, limits)).then_some(Urgency::Now)
+            let is_needed = is_affected && !dir.has_safe_entries(name, wanted, limits)?;
+            Ok(is_needed.then_some(Urgency::Now))
         });
         let outcome = written
             .map_err(|e| dir.record_error(e))
@@ -293,7 +294,7 @@ impl Dirs {
     fn write_starts(&self, dir: &LogDir, listed: &mut Listed, logs: &[Arc<Log>]) -> Result<()> {
         let offsets = self.collect(dir, listed, logs)?;
         let written = self.write(dir, offsets, |name, _| {
-            (name == LOG_START_FILE).then_some(Urgency::BeforeAppend)
+            Ok((name == LOG_START_FILE).then_some(Urgency::BeforeAppend))
         });
         written.map_err(|e| dir.record_error(e))
     }
@@ -324,13 +325,13 @@ impl Dirs {
         &self,
         dir: &LogDir,
         offsets: Checkpoints,
-        urgency: impl Fn(&'static str, &Offsets) -> Option<Urgency>,
+        urgency: impl Fn(&'static str, &Offsets) -> Result<Option<Urgency>>,
     ) -> Result<()> {
         let (fs, failed) = (dir.context.fs(), dir.failed_partitions(&self.registry));
         let kept = Checkpoints::FILES.into_iter().zip(&dir.checkpoints.0);
         let mut outcome = Ok(());
         for ((name, kept), offsets) in kept.zip(offsets.0) {
-            let Some(urgency) = urgency(name, &offsets) else {
+            let Some(urgency) = urgency(name, &offsets)? else {
                 continue;
             };
             let mut all = kept.clone();
