@@ -75,6 +75,8 @@ pub extern "C" fn klog_epoch_assign(
 /// The value is stored by a close, by klog_checkpoint, and by background work every
 /// replica.high.watermark.checkpoint.interval.ms. After a crash the log has the last stored value.
 ///
+/// If hw is inside a batch, cursors return the records below it, and raw reads stop before that batch.
+///
 /// Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out and err are
 /// nullable.
 #[unsafe(no_mangle)]

@@ -151,6 +151,7 @@ pub fn read_waiting<T>(
 ) -> Result<(ReadResult, T)> {
     let came_to = |(found, _): &(ReadResult, T)| Came {
         bytes: found.bytes,
+        is_first_larger: found.is_first_larger,
         next_offset: found.next_offset,
         readable_upto: found.readable_upto(options.isolation),
     };
@@ -168,6 +169,7 @@ pub fn view_waiting(
     let take = || log.view(start, options);
     let came_to = |view: &View| Came {
         bytes: view.bytes().len(),
+        is_first_larger: view.is_first_larger(),
         next_offset: view.next_offset(),
         readable_upto: view.readable_upto(),
     };
@@ -179,6 +181,7 @@ struct Came {
     bytes: usize,
     next_offset: Offset,
     readable_upto: Offset,
+    is_first_larger: bool,
 }
 
 fn take_waiting<T>(
@@ -199,7 +202,7 @@ fn take_waiting<T>(
     let mut waited = Waited::ItIsThere;
     // Out of its range there is nothing to wait for.
     let truncations = log.cut_count();
-    let (asked, start) = (start, log.resolve_start(start));
+    let start = log.resolve_start(start);
     if start >= log.start_offset() && start <= log.end_offset() {
         waited = wait_to_read(
             log,
@@ -210,24 +213,20 @@ fn take_waiting<T>(
             patience,
         )?;
     }
-    let mut from = start;
     loop {
         let truncations = log.cut_count();
         let taken = take()?;
         let came = came_to(&taken);
-        if asked == Offset::EARLIEST {
-            // A deletion or a truncation may have moved the start during the wait.
-            from = log.resolve_start(asked);
-        }
-        // Without bytes it may be there, and not to be given: larger than what was asked for.
-        if came.bytes > 0 || (came.next_offset <= from && came.readable_upto > from) {
+        let is_left_out =
+            came.is_first_larger || options.max_bytes == 0 && came.next_offset < came.readable_upto;
+        if came.bytes > 0 || is_left_out {
             return Ok(taken);
         }
         if waited == Waited::InVain {
             return Err(nothing_came(start));
         }
         // What is there was cleaned away, or left out by the bound: something must come behind it.
-        from = from.max(came.next_offset);
+        let from = came.next_offset.max(came.readable_upto);
         waited = wait_to_read(log, truncations, from, options.isolation, 0, patience)?;
     }
 }

@@ -74,6 +74,8 @@ pub struct Cursor {
     aborted: Aborted,
     /// The batch that is half given.
     current: Option<Current>,
+    /// The end of what the isolation allows, if that is inside the batch in `buffer`.
+    inner_bound: Option<Offset>,
     /// What the last call gave.
     given: Vec<Given>,
     groups: Vec<Group>,
@@ -236,6 +238,7 @@ impl Log {
             decoder,
             aborted: Aborted::default(),
             current: None,
+            inner_bound: None,
             given: Vec::new(),
             groups: Vec::new(),
             given_again: 0,
@@ -321,6 +324,7 @@ impl Cursor {
         self.last_read_bytes = 0;
         self.batch_at = 0;
         self.current = None;
+        self.inner_bound = None;
         self.pending = None;
         self.has_reported_end = false;
         self.given.clear();
@@ -410,6 +414,9 @@ impl Cursor {
                 break;
             }
         }
+        if let Some(bound) = self.inner_bound.take() {
+            self.stop_at(bound);
+        }
         self.given_again = self.given.len();
         Ok(RecordSlice {
             given: &self.given,
@@ -417,6 +424,16 @@ impl Cursor {
             buffer: &self.buffer,
             inflated: self.decoder.inflated(),
         })
+    }
+
+    /// Drops what was read from `bound` on. The next call reads that batch again.
+    #[cold]
+    fn stop_at(&mut self, bound: Offset) {
+        self.given.retain(|given| given.parts.offset < bound);
+        self.next = self.next.min(bound);
+        self.wanted_from = self.next;
+        self.current = None;
+        self.batch_at = self.filled;
     }
 
     /// Fills the buffer from the next offset on. Whether there was anything.
@@ -430,7 +447,7 @@ impl Cursor {
         };
         self.last_read_bytes = wanted;
         self.grow_buffer(wanted)?;
-        let options = ReadOptions {
+        let mut options = ReadOptions {
             max_bytes: wanted,
             first_batch: FirstBatch::Always,
             isolation: self.options.isolation,
@@ -467,11 +484,24 @@ impl Cursor {
                     let is_known = std::mem::replace(&mut self.has_reported_end, true);
                     return if is_known { Ok(false) } else { Err(e) };
                 }
+                // A raw read omits the batch that holds the high watermark, but a cursor can return its committed records.
+                Ok((read, _))
+                    if read.bytes == 0
+                        && self.inner_bound.is_none()
+                        && read.next_offset < read.readable_upto(options.isolation) =>
+                {
+                    self.inner_bound = Some(read.readable_upto(options.isolation));
+                    options.isolation = Isolation::LogEnd;
+                    options.max_bytes = 1;
+                }
                 other => break other.map_err(|e| self.resume_after(e))?,
             }
         };
         if self.options.isolation == Isolation::TxnCommitted {
-            self.aborted = Aborted::new(aborted);
+            self.aborted = Aborted::new(match self.inner_bound {
+                Some(_) => self.log.aborted_txns(from, read.next_offset)?,
+                None => aborted,
+            });
         }
         self.origin = (read.segment_base_offset, read.position);
         self.has_reported_end = false;

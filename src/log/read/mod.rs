@@ -159,6 +159,7 @@ impl Reader {
         let ahead = buffer.len().min(AHEAD_BYTES_MAX);
         let ahead = buffer.get_mut(..ahead).unwrap_or_default();
         let from_floor = segments.from_floor(start);
+        let mut next_offset = upper;
         for (i, segment) in from_floor.iter().enumerate() {
             let is_above = segment.base_offset() >= upper;
             if is_above && options.cut == ReadCut::BehindBatch {
@@ -178,12 +179,14 @@ impl Reader {
                 ReadCut::AtMaxBytes => complete,
                 ReadCut::BehindBatch => readable,
             };
-            let found = segment
-                .locate(start, extent, ahead)?
-                .filter(|(first, _)| first.position < searched);
-            let Some((first, held_bytes)) = found else {
+            let Some((first, held_bytes)) = segment.locate(start, extent, ahead)? else {
                 continue;
             };
+            if first.position >= searched {
+                // A high watermark inside this batch must not make a reader pass its first records.
+                next_offset = next_offset.min(first.base_offset.max(start));
+                continue;
+            }
             let place = Place {
                 segment: Arc::clone(segment),
                 first,
@@ -195,9 +198,9 @@ impl Reader {
             };
             return Ok((nothing, Some(place)));
         }
-        // Everything from here to the bound was compacted away.
+        // Everything before that offset was compacted away.
         let nothing = ReadResult {
-            next_offset: upper,
+            next_offset,
             ..nothing
         };
         Ok((

@@ -4,17 +4,19 @@ mod model;
 mod replica;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use klog::format::builder::BatchOptions;
 use klog::{
-    AppendOptions, ConfigSet, CreateOptions, ErrorKind, HighWatermarks, LeaderEpoch,
-    LeaderEpochRule, Log, Manager, ManagerOptions, MissingDir, Offset, Origin, Patience,
-    ReadOptions, SimFs, TopicPartition, view_waiting,
+    AppendOptions, ConfigSet, CreateOptions, CursorOptions, ErrorKind, HighWatermarks, Isolation,
+    LeaderEpoch, LeaderEpochRule, Log, Manager, ManagerOptions, MissingDir, Offset, Origin,
+    Patience, ReadOptions, SimFs, TopicPartition, view_waiting,
 };
 
 use crate::support::engine::{
     NOW, append, append_in_epoch, batch, epochs, five, offsets, read, t0,
 };
+use crate::support::random::Random;
 
 fn open_with(fs: &SimFs, high_watermarks: HighWatermarks) -> Manager {
     let mut config = ConfigSet::broker();
@@ -190,4 +192,53 @@ fn a_read_at_the_earliest_offset_is_never_overtaken_by_a_deletion() {
         );
         assert_eq!(view.unwrap().first_offset(), Offset(900));
     });
+}
+
+#[test]
+fn a_high_watermark_inside_a_batch_makes_no_reader_skip_a_record() {
+    let mut random = Random::from_env("watermarks");
+    for isolation in [Isolation::HighWatermark, Isolation::TxnCommitted] {
+        let manager = open(&SimFs::new());
+        let log = manual_log(&manager);
+        for _ in 0..10 {
+            fill(&log, 4);
+            log.roll().unwrap();
+        }
+        let mut cursor = log.cursor(
+            Offset(0),
+            CursorOptions {
+                isolation,
+                ..CursorOptions::default()
+            },
+        );
+        let options = ReadOptions {
+            isolation,
+            ..ReadOptions::default()
+        };
+        let (mut seen, mut raw, mut watermark) = (Vec::new(), Offset(0), 0);
+        while watermark < 200 {
+            watermark = log
+                .set_high_watermark(Offset(watermark + random.between(1, 9)))
+                .unwrap()
+                .0;
+            while let records = cursor.next_records(1 + random.below(7)).unwrap()
+                && !records.is_empty()
+            {
+                seen.extend(records.iter().map(|record| record.offset.0));
+            }
+            assert_eq!(seen, Vec::from_iter(0..watermark));
+            for _ in 0..3 {
+                raw = log.view(raw, &options).unwrap().next_offset();
+            }
+            assert_eq!(raw.0, watermark / 5 * 5);
+            let waited = view_waiting(
+                &log,
+                raw,
+                &options,
+                0,
+                &Patience::of(Duration::from_millis(1)),
+            );
+            assert_eq!(waited.err().map(|e| e.kind()), Some(ErrorKind::TimedOut));
+        }
+    }
 }
