@@ -2205,6 +2205,20 @@ klog_status klog_store_ack_many(klog_store store,
                                 klog_error *err);
 
 /**
+ * A call that stores the output of a received record. Pass the address of its first member.
+ */
+typedef struct {
+    /**
+     * Its flags must have KLOG_CALL_FOR_JOB.
+     */
+    klog_call call;
+    /**
+     * The delivery of that record.
+     */
+    klog_delivery job;
+} klog_job_call;
+
+/**
  * Asks whether a job was taken from its worker, as by klog_store_retry_jobs or klog_store_discard_jobs, so that a long
  * handler can stop. revoked receives 1 or 0. It is 0 once the worker has answered the job, from a second before its time
  * limit on, and if the owner runs klog 0.5.0 or earlier.
@@ -2416,8 +2430,8 @@ klog_status klog_store_delete_group(klog_store store,
 #define KLOG_CALL_NOTIFY 1
 
 /**
- * Call: the caller is running a job. Its send may use half of the space that a queue leaves to its consumers. If only the waiting
- * jobs could free space, it fails with KLOG_ERR_LOG_FULL after 5 seconds; postpone the job then. Other calls ignore it.
+ * Call: the caller is running a job, so its write may use the handlers' share of a full store. If only the waiting jobs could free
+ * space, it fails with KLOG_ERR_LOG_FULL after 5 seconds; postpone the job then. Prefer KLOG_CALL_FOR_JOB. Other calls ignore it.
  */
 #define KLOG_CALL_IN_HANDLER 2
 
@@ -2432,6 +2446,12 @@ klog_status klog_store_delete_group(klog_store store,
  * klog_store_read_key. Other calls ignore it.
  */
 #define KLOG_CALL_REVERSE 8
+
+/**
+ * Call: as KLOG_CALL_IN_HANDLER, and the klog_call is the first member of a klog_job_call, which names the job. If the job's time
+ * limit passes while a write waits for space, that costs no attempt, and the write fails with KLOG_ERR_NOT_HELD.
+ */
+#define KLOG_CALL_FOR_JOB 16
 
 /**
  * Returns a descriptor that is readable while klog_store_events has an event. Only poll it; the store closes it.
@@ -4449,6 +4469,8 @@ klog_status klog_epoch_assign(klog_log log,
  * The value is stored by a close, by klog_checkpoint, and by background work every
  * replica.high.watermark.checkpoint.interval.ms. After a crash the log has the last stored value.
  *
+ * If hw is inside a batch, cursors return the records below it, and raw reads stop before that batch.
+ *
  * Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out and err are
  * nullable.
  */
@@ -5623,7 +5645,7 @@ klog_status klog_abi_check(uint32_t abi,
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 4389158747758929361
+#define KLOG_LAYOUT_HASH 7593671324997486937
 
 /* ==============================================================================================================
  * 26. Statuses and error flags

@@ -288,6 +288,16 @@ struct Context {
     dir_offline: bool,
     cut_meanwhile: bool,
     is_disk_failure: bool,
+    bound: Option<SpaceBound>,
+}
+
+/// What has refused a write before it began. A write that the disk has failed has none.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum SpaceBound {
+    /// `klog.dir.max.bytes`, or the disk of a store.
+    Directory,
+    /// The limit of this topic, or of one of its logs.
+    Topic(std::sync::Arc<str>),
 }
 
 /// What is wrong with one record of an append that was refused for its records.
@@ -337,6 +347,7 @@ impl Error {
             dir_offline: false,
             cut_meanwhile: false,
             is_disk_failure: false,
+            bound: None,
         }))
     }
 
@@ -480,6 +491,19 @@ impl Error {
     pub(crate) fn because(mut self, why: impl fmt::Display) -> Self {
         self.0.message = format!("{}: {why}", self.0.message);
         self
+    }
+
+    pub(crate) fn at_bound(mut self, bound: SpaceBound) -> Self {
+        self.0.bound = Some(bound);
+        self
+    }
+
+    pub(crate) fn bound(&self) -> Option<&SpaceBound> {
+        self.0.bound.as_ref()
+    }
+
+    pub(crate) fn is_directory_full(&self) -> bool {
+        self.0.bound == Some(SpaceBound::Directory)
     }
 
     pub(crate) fn with_os_errno(mut self, errno: Option<i32>) -> Self {

@@ -195,8 +195,8 @@ pub const KLOG_STORE_EVENTS: u32 = 16;
 /// Call: instead of waiting for records or space, return KLOG_ERR_WOULD_BLOCK, and emit an event when the call should be repeated.
 /// It needs KLOG_STORE_EVENTS, and has no effect with a timeout of 0.
 pub const KLOG_CALL_NOTIFY: u32 = 1;
-/// Call: the caller is running a job. Its send may use half of the space that a queue leaves to its consumers. If only the waiting
-/// jobs could free space, it fails with KLOG_ERR_LOG_FULL after 5 seconds; postpone the job then. Other calls ignore it.
+/// Call: the caller is running a job, so its write may use the handlers' share of a full store. If only the waiting jobs could free
+/// space, it fails with KLOG_ERR_LOG_FULL after 5 seconds; postpone the job then. Prefer KLOG_CALL_FOR_JOB. Other calls ignore it.
 pub const KLOG_CALL_IN_HANDLER: u32 = 2;
 /// Call: the caller keeps the records of klog_subscription_receive for later. It gets one at a time from a topic with a maximum
 /// age, so that none expires in its buffer. Other calls ignore it.
@@ -204,6 +204,9 @@ pub const KLOG_CALL_READ_AHEAD: u32 = 4;
 /// Call: a scan starts at the highest key, and a read of one key at its latest record. See klog_store_scan and
 /// klog_store_read_key. Other calls ignore it.
 pub const KLOG_CALL_REVERSE: u32 = 8;
+/// Call: as KLOG_CALL_IN_HANDLER, and the klog_call is the first member of a klog_job_call, which names the job. If the job's time
+/// limit passes while a write waits for space, that costs no attempt, and the write fails with KLOG_ERR_NOT_HELD.
+pub const KLOG_CALL_FOR_JOB: u32 = 16;
 /// Topic: whatever kind it has.
 pub const KLOG_TOPIC_EXISTING: u32 = 0;
 /// Topic: keeps a record until every group has acknowledged it.

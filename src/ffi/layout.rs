@@ -128,6 +128,7 @@ layout! {
     klog_subscription { id }
     klog_txn { id }
     klog_call { timeout_ms, cancel, flags, reserved }
+    klog_job_call { call, job }
     klog_store_options { struct_size, flags, max_bytes, reserved }
     klog_topic_options { struct_size, partitions, max_bytes, max_age_ms, groups, config, reserved }
     klog_subscribe_options { struct_size, flags, start, attempts, start_at, time_limit_ms, delays_ms, delay_count, reserved }

@@ -29,6 +29,8 @@ pub(crate) const FIRST_ERROR: u32 = 2 << 16;
 pub(crate) const MARKS: u32 = 3 << 16;
 /// The number of a group's [`Membership`], in its first partition. A reset keeps this note too.
 pub(crate) const MEMBERSHIP: u32 = MARKS + 1;
+/// The number of a group's [`Moves`], in its first partition.
+pub(crate) const MOVES: u32 = MARKS + 2;
 /// The most jobs in one page.
 pub(crate) const PAGE_JOBS: usize = 16;
 
@@ -312,6 +314,46 @@ impl Extras {
             died,
             provisional,
         })
+    }
+}
+
+/// The queues to which a group's transactions have moved jobs in a full store, the latest first.
+#[derive(Debug, Default)]
+pub(crate) struct Moves {
+    pub(crate) queues: Vec<String>,
+}
+
+impl Moves {
+    /// It must fit in the headroom for commits.
+    const QUEUES_MAX: usize = 16;
+
+    /// A missing or invalid note is empty.
+    pub(crate) fn read(notes: &SortedMap<u32, Vec<u8>>) -> Self {
+        let fields = notes.get(&MOVES).and_then(|value| Reader::new(value));
+        let text = fields.and_then(|fields| str::from_utf8(fields.0).ok());
+        let queues = text
+            .unwrap_or_default()
+            .split_terminator(',')
+            .map(str::to_owned)
+            .collect();
+        Self { queues }
+    }
+
+    /// Returns whether any is new.
+    pub(crate) fn add(&mut self, queues: Vec<&String>) -> bool {
+        let known = self.queues.len();
+        for queue in queues {
+            if !self.queues.contains(queue) {
+                self.queues.insert(0, queue.clone());
+            }
+        }
+        let has_grown = self.queues.len() > known;
+        self.queues.truncate(Self::QUEUES_MAX);
+        has_grown
+    }
+
+    pub(crate) fn write(&self) -> Vec<u8> {
+        [&[VERSION], self.queues.join(",").as_bytes()].concat()
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::Result;
-use crate::io::{FileSystem, Margin, Rank};
+use crate::io::{FileSystem, Rank};
 use crate::log::Log;
 use crate::manager::{Manager, count_files, keeper_of};
 
@@ -27,9 +27,7 @@ pub fn limit_use(
     let space = count_files(fs, dir, limit)?;
     Ok(space.usage().map(|usage| LimitUse {
         used_bytes: usage.taken,
-        append_bytes: usage
-            .ceiling(Rank::Plain, Margin::default())
-            .saturating_sub(usage.taken),
+        append_bytes: usage.ceiling(Rank::Plain, 0).saturating_sub(usage.taken),
     }))
 }
 

@@ -1,11 +1,21 @@
-//! Checks in debug builds that no thread takes a flush lock while it holds an append lock, or two locks of one level.
+//! Checks in debug builds that each thread takes the locks of a store's owner, and then those of a log, in their order.
 
 #[cfg(debug_assertions)]
 use std::cell::RefCell;
 
 /// A lock's place in the order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Level {
+pub(crate) enum Level {
+    Gate,
+    FiringRound,
+    /// On timers, and then on keys.
+    Claims,
+    /// A transaction takes several, in the order of their names.
+    Groups,
+    /// It is reentrant.
+    Catalog,
+    /// A topic's quota, or the index of the timers.
+    TopicState,
     Flush,
     Append,
 }
@@ -17,21 +27,23 @@ thread_local! {
 
 /// Records that this thread holds a lock. Create it before taking the lock.
 #[derive(Debug)]
-pub(super) struct Held(#[cfg(debug_assertions)] Level);
+pub(crate) struct Held(#[cfg(debug_assertions)] Level);
 
 impl Held {
     #[cfg(not(debug_assertions))]
-    pub(super) fn enter(_: Level) -> Self {
+    pub(crate) fn enter(_: Level) -> Self {
         Self()
     }
 
     #[cfg(debug_assertions)]
-    pub(super) fn enter(level: Level) -> Self {
+    pub(crate) fn enter(level: Level) -> Self {
         // A thread that is ending has no list, and goes unchecked.
         let _ = HELD.try_with(|held| {
             let mut held = held.borrow_mut();
             assert!(
-                held.iter().all(|&h| h < level),
+                held.iter().all(|&h| h < level
+                    || h == level
+                        && matches!(level, Level::Claims | Level::Groups | Level::Catalog)),
                 "lock order: {level:?} while holding {held:?}"
             );
             held.push(level);
@@ -43,7 +55,11 @@ impl Held {
 #[cfg(debug_assertions)]
 impl Drop for Held {
     fn drop(&mut self) {
-        let _ = HELD.try_with(|held| held.borrow_mut().retain(|&h| h != self.0));
+        let _ = HELD.try_with(|held| {
+            let mut held = held.borrow_mut();
+            let own = held.iter().rposition(|&h| h == self.0);
+            own.map(|own| held.remove(own))
+        });
     }
 }
 

@@ -20,7 +20,7 @@ mod identity;
 pub(crate) mod key_files;
 mod load;
 mod local;
-mod lock_order;
+pub(crate) mod lock_order;
 mod marker_file;
 mod producer_log;
 mod properties;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::dirs::LogDir;
 use super::write_batch::{Item, QueuedItems, WriteBatch};
 use super::{CreateOptions, Manager};
+use crate::error::SpaceBound;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Rank, Request};
 use crate::log::{Log, LogListener, Losses, Need, Outcome, Refusal, Refused, write_atomically};
@@ -131,7 +132,7 @@ impl Manager {
                 return Ok(next);
             }
         }
-        let own_bytes = if error.path().is_none() {
+        let own_bytes = if matches!(error.bound(), Some(SpaceBound::Topic(_))) {
             request.bytes
         } else {
             0

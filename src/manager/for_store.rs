@@ -79,6 +79,14 @@ impl Manager {
         self.groups.needed_by_others(log, group)
     }
 
+    /// The size of a log without the records that every group of a queue has finished, as far as they can be read.
+    pub(crate) fn unfinished_bytes(&self, log: &Log) -> u64 {
+        self.reclaim
+            .queues()
+            .unfinished_bytes(log)
+            .unwrap_or_else(|_| log.size_bytes())
+    }
+
     /// The file system below the manager's own layers.
     pub(crate) fn disk(&self) -> &Arc<dyn FileSystem> {
         self.context.disk()
@@ -86,6 +94,12 @@ impl Manager {
 
     pub(crate) fn noted(&self, log: &Log, group: &str) -> Result<Noted> {
         self.groups.noted(log, group)
+    }
+
+    /// As [`Self::noted`], without I/O or corrections, for assertions.
+    #[cfg(debug_assertions)]
+    pub(crate) fn last_noted(&self, log: &Log, group: &str) -> Option<Noted> {
+        self.groups.last_noted(log, group)
     }
 
     /// Whether a consumer of the log API has the group in this log, or was the last to have it.

@@ -209,6 +209,26 @@ impl Queues {
         Ok(found)
     }
 
+    /// The size of a log without the records that every group of a queue has finished.
+    pub(super) fn unfinished_bytes(&self, log: &Log) -> Result<u64> {
+        if !is_compacted(log) {
+            return Ok(log.size_bytes());
+        }
+        let first = log
+            .holding_group()
+            .map_or(log.start_offset(), |(position, _)| position);
+        let mut bytes = 0_u64;
+        for (segment, next) in with_limits(log.segments().as_slice(), log.end_offset()) {
+            bytes += u64::from(next > first) * segment.size_bytes();
+        }
+        if bytes > 0 {
+            for sparse in self.survey(log)? {
+                bytes = bytes.saturating_sub(sparse.finished + sparse.spent);
+            }
+        }
+        Ok(bytes)
+    }
+
     /// Compacts one segment, together with small ones before it. Returns whether the log has shrunk.
     pub(super) fn compact(&self, log: &Log, work: &Work<'_>, chosen: Sparse) -> Result<bool> {
         Compaction::take_headroom(log, work, None)?;

@@ -29,6 +29,8 @@ pub struct Patience<'t> {
     /// Whether a call of a store returns WOULD_BLOCK and emits an event, instead of sleeping.
     notifies: bool,
     is_in_handler: bool,
+    /// The token of the job that the caller is running.
+    job: Option<[u64; 4]>,
 }
 
 impl Patience<'static> {
@@ -52,6 +54,7 @@ impl Patience<'static> {
             ending: None,
             notifies: false,
             is_in_handler: false,
+            job: None,
         }
     }
 }
@@ -81,8 +84,7 @@ impl<'t> Patience<'t> {
         }
     }
 
-    /// Whether the caller is running a job, which `Topic::work` states by itself. Its send may then use half of the space that a
-    /// queue leaves to its consumers, and fails with LOG_FULL after 5 seconds if only the waiting jobs could free space.
+    /// Marks a write as a handler's without naming its job. Prefer [`Self::for_job`].
     #[must_use]
     pub fn in_handler(self, is_in_handler: bool) -> Self {
         Self {
@@ -93,6 +95,14 @@ impl<'t> Patience<'t> {
 
     pub(crate) fn is_in_handler(&self) -> bool {
         self.is_in_handler
+    }
+
+    pub(crate) fn with_job(self, job: Option<[u64; 4]>) -> Self {
+        Self { job, ..self }
+    }
+
+    pub(crate) fn job(&self) -> Option<[u64; 4]> {
+        self.job
     }
 
     pub(crate) fn notifying(self, notifies: bool) -> Self {

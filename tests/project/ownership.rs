@@ -119,6 +119,7 @@ const OWNERS: [Owner; 3] = [
                 "Catalog Topic Quota",
                 "context sessions upkeep read space",
             ),
+            ("admission", "", "space topics"),
             ("views", "", "context topics"),
             (
                 "receipts",
@@ -130,12 +131,12 @@ const OWNERS: [Owner; 3] = [
             (
                 "queue",
                 "WorkQueue StoredJobs Jobs SourceState",
-                "context clock sessions read space topics views commits",
+                "context clock sessions read space topics admission views commits",
             ),
             (
                 "groups",
                 "Groups Group Assignment GroupSlot",
-                "context sessions read topics views commits queue",
+                "context sessions read topics admission views commits queue",
             ),
             (
                 "lookup",
@@ -145,7 +146,7 @@ const OWNERS: [Owner; 3] = [
             (
                 "sends",
                 "Sends",
-                "context sessions upkeep space topics receipts",
+                "context sessions upkeep space topics admission receipts",
             ),
             ("claims", "Claims", ""),
             ("unique", "Uniques", "read topics groups claims"),
@@ -157,7 +158,7 @@ const OWNERS: [Owner; 3] = [
             (
                 "write",
                 "Writes",
-                "context sessions upkeep read space topics views receipts commits queue groups lookup sends unique timers",
+                "context sessions upkeep read space topics admission views receipts commits queue groups lookup sends unique timers",
             ),
             (
                 "subscriptions",
@@ -172,7 +173,7 @@ const OWNERS: [Owner; 3] = [
             (
                 "admin",
                 "Administration",
-                "context upkeep read space topics views receipts commits queue groups timers write",
+                "context upkeep read space topics admission views receipts commits queue groups timers write",
             ),
             (
                 "report",

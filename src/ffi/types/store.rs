@@ -47,6 +47,16 @@ pub struct klog_call {
     pub reserved: u32,
 }
 
+/// A call that stores the output of a received record. Pass the address of its first member.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+pub struct klog_job_call {
+    /// Its flags must have KLOG_CALL_FOR_JOB.
+    pub call: klog_call,
+    /// The delivery of that record.
+    pub job: klog_delivery,
+}
+
 /// Options of a store. Every field except struct_size defaults to zero.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]

@@ -6,7 +6,7 @@
 //! | The headroom for commits | Essential writes |
 //! | The headroom for upkeep | The largest rewrite that may be needed, producer snapshots and checkpoints |
 //! | The relief reserve | Writes that free at least what they add |
-//! | The handlers' share | The output of a store's jobs; see [`Margin`] |
+//! | A write's margin | The writes that have a smaller one |
 //! | The rest | All writes |
 //!
 //! No I/O.
@@ -25,14 +25,16 @@ const NEW_LOG_BLOCKS: u64 = 10;
 const EXTENT_BLOCKS_MAX: u64 = 256;
 /// On a disk, a smaller store keeps the headroom of a limit of this size.
 const DISK_SCALE_MIN: u64 = 4 << 20;
-/// The largest share of the handlers on a disk, where it takes real space even while the disk is far from full.
-const DISK_SHARE_MAX: u64 = 64 << 20;
+/// The largest margin on a disk, where it takes real space even while the disk is far from full.
+const DISK_MARGIN_MAX: u64 = 64 << 20;
 
 /// How much of the space a write may use. A `loan` is a part of the headroom for upkeep that the planner has found to be idle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
     #[default]
     Plain,
+    /// It gets no more than a plain write, but is worth any compaction, because consumers cannot continue without it.
+    Urgent,
     /// A store's write that adds no live data, but whose space the next compaction may not return, such as a tombstone that is larger
     /// than its value. It gets only half of the ordinary relief reserve.
     Retained,
@@ -52,7 +54,7 @@ impl Rank {
     pub(crate) fn loan(self) -> Option<u64> {
         match self {
             Self::Settle { loan } | Self::Advance { loan } | Self::Relief { loan } => Some(loan),
-            Self::Plain | Self::Retained | Self::Essential => None,
+            Self::Plain | Self::Urgent | Self::Retained | Self::Essential => None,
         }
     }
 
@@ -61,26 +63,9 @@ impl Rank {
             Self::Settle { .. } => Self::Settle { loan },
             Self::Advance { .. } => Self::Advance { loan },
             Self::Relief { .. } => Self::Relief { loan },
-            Self::Plain | Self::Retained | Self::Essential => self,
+            Self::Plain | Self::Urgent | Self::Retained | Self::Essential => self,
         }
     }
-}
-
-/// What a write must leave of the *handlers' share*, in which jobs store their output before their own records are freed. The share
-/// is an eighth of the bound, and no more than the queues take.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Margin {
-    /// The bytes of the queues whose whole share it leaves.
-    pub(crate) whole: u64,
-    /// The bytes of the queues of whose share it leaves half.
-    pub(crate) half: u64,
-}
-
-impl Margin {
-    pub(crate) const LARGEST: Self = Self {
-        whole: u64::MAX,
-        half: 0,
-    };
 }
 
 /// The space that a write needs.
@@ -98,7 +83,10 @@ pub(crate) struct Request {
     /// What it may turn out to need besides, if `bytes` is an estimate. No record is deleted for it unless this can be freed too.
     pub(crate) unknown: u64,
     pub(crate) rank: Rank,
-    pub(crate) margin: Margin,
+    /// What it must leave free beyond what its rank does, up to [`Budget::margin_max`].
+    pub(crate) margin: u64,
+    /// Whether consumers free space without this write. While they do, it is better refused than served by a costly step.
+    pub(crate) can_wait: bool,
 }
 
 impl Request {
@@ -110,7 +98,7 @@ impl Request {
         }
     }
 
-    pub(crate) fn leaving(self, margin: Margin) -> Self {
+    pub(crate) fn leaving(self, margin: u64) -> Self {
         Self { margin, ..self }
     }
 
@@ -136,7 +124,7 @@ pub(crate) struct Demand {
     pub(crate) partitions: u64,
     /// Those of them that have taken the space for that roll. Their compaction merges the last two segments, and adds none.
     pub(crate) merging: u64,
-    /// What the relief reserve has in addition, for a store's largest timer and the state of its jobs.
+    /// What the relief reserve has in addition, for later writes that must not be refused.
     pub(crate) relief: u64,
 }
 
@@ -247,7 +235,7 @@ impl Budget {
             + demand.merging * self.block;
         let reserve = small + partitions.min(self.limit / 8) + demand.relief;
         match rank {
-            Rank::Plain => headroom + reserve,
+            Rank::Plain | Rank::Urgent => headroom + reserve,
             Rank::Retained => headroom + reserve - small / 2,
             Rank::Settle { loan } => (headroom + small / 4).saturating_sub(loan),
             Rank::Advance { loan } | Rank::Relief { loan } => headroom.saturating_sub(loan),
@@ -255,21 +243,23 @@ impl Budget {
         }
     }
 
-    pub(super) fn margin_bytes(self, margin: Margin) -> u64 {
-        let share = match self.bound {
+    /// The most that any write leaves beside the reserves.
+    pub(crate) fn margin_max(self) -> u64 {
+        match self.bound {
             Bound::Limit => self.limit / 8,
             Bound::Disk { record_bytes } => {
-                (self.scale() / 8).min(record_bytes).min(DISK_SHARE_MAX)
+                (self.scale() / 8).min(record_bytes).min(DISK_MARGIN_MAX)
             }
             Bound::Topic { .. } => 0,
-        };
-        margin.whole.min(share).max(margin.half.min(share) / 2)
+        }
     }
 
     /// What a write takes, including the headroom that it adds.
     pub(super) fn cost(self, demand: Demand, request: &Request) -> u64 {
         let mut after = self;
-        if let (Bound::Disk { record_bytes }, Rank::Plain) = (&mut after.bound, request.rank) {
+        if let (Bound::Disk { record_bytes }, Rank::Plain | Rank::Urgent) =
+            (&mut after.bound, request.rank)
+        {
             *record_bytes += request.bytes;
         }
         let needed = after.rewrite_headroom(request.rewrite.saturating_sub(request.transient));
@@ -324,15 +314,15 @@ impl Usage {
     }
 
     /// How far writes of a rank may fill it, if they leave this margin.
-    pub(crate) fn ceiling(&self, rank: Rank, margin: Margin) -> u64 {
-        let kept = self.budget.kept(self.demand, rank) + self.budget.margin_bytes(margin);
+    pub(crate) fn ceiling(&self, rank: Rank, margin: u64) -> u64 {
+        let kept = self.budget.kept(self.demand, rank) + margin.min(self.budget.margin_max());
         self.capacity.saturating_sub(kept)
     }
 
     /// How many bytes must be freed for a write.
     pub(crate) fn shortfall(&self, request: &Request) -> u64 {
         let excess = match request.rank {
-            Rank::Plain => 0,
+            Rank::Plain | Rank::Urgent => 0,
             Rank::Relief { loan } => {
                 // A loan comes out of the same headroom.
                 let renewed = self.tombstone_excess.saturating_sub(loan);
@@ -345,7 +335,7 @@ impl Usage {
             _ => self.excess,
         };
         let Self { budget, demand, .. } = *self;
-        let kept = budget.kept(demand, request.rank) + budget.margin_bytes(request.margin);
+        let kept = budget.kept(demand, request.rank) + request.margin.min(budget.margin_max());
         (self.taken + budget.cost(demand, request) + kept).saturating_sub(self.capacity + excess)
     }
 }

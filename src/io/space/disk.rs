@@ -5,7 +5,7 @@
 
 use super::ledger::Ledger;
 use super::reserve::{Growth, Reserve};
-use super::{Margin, Rank, Request, Usage, is_essential};
+use super::{Rank, Request, Usage, is_essential};
 use crate::error::Result;
 
 /// The file grows by a sixteenth more than is needed, and at least by this much, so that few writes wait for it.
@@ -22,9 +22,9 @@ fn with_step(bytes: u64) -> u64 {
     bytes + STEP_BYTES_MIN.max(bytes / 16)
 }
 
-/// What the file has when nothing is lacking: enough for any send, with all of the handlers' share.
+/// What the file has when nothing is lacking: enough for a write with any margin.
 fn ordinary() -> Request {
-    Request::default().leaving(Margin::LARGEST)
+    Request::default().leaving(u64::MAX)
 }
 
 impl StoreReserve<'_> {
@@ -91,7 +91,7 @@ impl StoreReserve<'_> {
             return Ok(());
         };
         let kept = peak.budget.kept(peak.demand, Rank::Plain);
-        let needed = with_step(kept + peak.budget.margin_bytes(Margin::LARGEST));
+        let needed = with_step(kept + peak.budget.margin_max());
         match self.ledger.disk_usage() {
             // Running writes were admitted against the file.
             Some(now) if now.capacity > now.taken + with_step(needed) => {

@@ -1,7 +1,7 @@
 //! Keeps space free for a later need: the rewrite of a large segment, the firing of a timer, the state of jobs.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 
 use super::{Demand, Space};
 
@@ -54,5 +54,33 @@ impl Hold {
 impl Drop for Hold {
     fn drop(&mut self) {
         self.set(Demand::default());
+    }
+}
+
+/// The bytes of a write that has been found to keep its margin, until it is stored. Later checks of a margin count them.
+pub(crate) struct Promise<'s> {
+    space: &'s Space,
+    bytes: u64,
+    /// What was promised to other writes at that time.
+    pub(crate) earlier: u64,
+}
+
+impl Drop for Promise<'_> {
+    fn drop(&mut self) {
+        self.space.promised.fetch_sub(self.bytes, SeqCst);
+    }
+}
+
+impl Space {
+    pub(crate) fn promise(&self, bytes: u64) -> Promise<'_> {
+        Promise {
+            space: self,
+            bytes,
+            earlier: self.promised.fetch_add(bytes, SeqCst),
+        }
+    }
+
+    pub(crate) fn promised(&self) -> u64 {
+        self.promised.load(SeqCst)
     }
 }

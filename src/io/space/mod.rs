@@ -26,12 +26,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 
 use super::{DirEntry, FileSystem};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result, SpaceBound};
 
-pub(crate) use budget::{Bound, Budget, Demand, Margin, Rank, Request, Usage};
+pub(crate) use budget::{Bound, Budget, Demand, Rank, Request, Usage};
 use disk::StoreReserve;
 pub(crate) use fs::SpaceFs;
-pub(crate) use hold::Hold;
+pub(crate) use hold::{Hold, Promise};
 use inodes::Inodes;
 pub(crate) use inodes::PREFIX as RESERVE_INODE_PREFIX;
 pub(super) use inodes::return_inode;
@@ -89,6 +89,8 @@ pub(crate) struct Space {
     reserve: OnceLock<Reserve>,
     inodes: OnceLock<Inodes>,
     removals: AtomicU64,
+    /// The sum of each [`Promise`].
+    promised: AtomicU64,
     journal_bytes: AtomicU64,
     /// The size at which logs that are not compacted roll: refusing ones, and deleting ones.
     roll_bytes: [AtomicU64; 2],
@@ -103,6 +105,7 @@ impl Space {
             reserve: OnceLock::new(),
             inodes: OnceLock::new(),
             removals: AtomicU64::new(0),
+            promised: AtomicU64::new(0),
             journal_bytes: AtomicU64::new(JOURNAL_BYTES),
             roll_bytes: [u64::MAX; 2].map(AtomicU64::new),
         }
@@ -254,6 +257,18 @@ impl Space {
         })
     }
 
+    /// The largest margin under the bound that is nearest.
+    pub(crate) fn margin_max(&self) -> u64 {
+        let disk = self
+            .store_reserve()
+            .filter(|reserve| reserve.file.is_short() || self.limit().is_none());
+        let on_disk = disk.and_then(|reserve| reserve.ledger.disk_usage());
+        on_disk
+            .map(|usage| usage.budget)
+            .or(self.budget())
+            .map_or(0, Budget::margin_max)
+    }
+
     /// The usage under the bound that has no space for a write, or `None` if it fits. The reserve of a store first takes what it
     /// can from the disk. The caller is [withholding](Self::withholding) `withheld` bytes for that write.
     pub(crate) fn refusing(&self, request: &Request, withheld: u64) -> Option<Usage> {
@@ -272,7 +287,7 @@ impl Space {
         self.ledger.get().is_none_or(|ledger| {
             ledger.is_ample(bytes)
                 || self
-                    .refusing(&Request::of(bytes).leaving(Margin::LARGEST), 0)
+                    .refusing(&Request::of(bytes).leaving(u64::MAX), 0)
                     .is_none()
         })
     }
@@ -400,7 +415,8 @@ impl Space {
                 Err(reserve
                     .file
                     .disk_full("emptying the store")
-                    .in_file(&self.dir))
+                    .in_file(&self.dir)
+                    .at_bound(SpaceBound::Directory))
             }
             _ => Ok(claimed),
         }
@@ -420,7 +436,7 @@ impl Space {
         }
         let alone = Request {
             rank: Rank::Plain,
-            margin: Margin::default(),
+            margin: 0,
             ..request.with_reused()
         };
         let lacking = ledger
@@ -448,7 +464,9 @@ impl Space {
     pub(crate) fn full(&self) -> Error {
         let (dir, limit) = (self.dir.display(), self.limit().unwrap_or_default());
         let text = format!("the log directory {dir} has reached klog.dir.max.bytes={limit}");
-        Error::new(ErrorKind::LogFull, text).in_file(&self.dir)
+        Error::new(ErrorKind::LogFull, text)
+            .in_file(&self.dir)
+            .at_bound(SpaceBound::Directory)
     }
 
     /// Fails as [`Self::claim`] does, but sets nothing aside.

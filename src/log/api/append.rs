@@ -243,6 +243,33 @@ impl Log {
         witness: Option<&dyn Witness>,
         blocking: Blocking,
     ) -> Result<AppendResult> {
+        self.append_encoded(config, bytes, options, witness, Caller::with(blocking))
+    }
+
+    /// As [`Self::append_batches`], for a write that a store has admitted.
+    pub(crate) fn append_batches_admitted(
+        &self,
+        bytes: &[u8],
+        options: &AppendOptions,
+        witness: Option<&dyn Witness>,
+        admitted: Admitted,
+    ) -> Result<AppendResult> {
+        let caller = Caller {
+            admitted: Some(admitted),
+            ..Caller::default()
+        };
+        self.append_encoded(&self.local.config(), bytes, options, witness, caller)
+    }
+
+    #[inline]
+    fn append_encoded(
+        &self,
+        config: &LogConfig,
+        bytes: &[u8],
+        options: &AppendOptions,
+        witness: Option<&dyn Witness>,
+        caller: Caller,
+    ) -> Result<AppendResult> {
         self.local.check_changeable()?;
         check_expected_end(&self.local, self.end_offset(), options)?;
         let (origin, epoch) = (options.origin, options.leader_epoch);
@@ -262,14 +289,8 @@ impl Log {
                 witness,
             };
             let log_append_time = validated.log_append_time;
-            let done = self.append_incoming(
-                incoming,
-                log_append_time,
-                config,
-                options,
-                Caller::with(blocking),
-                None,
-            )?;
+            let done =
+                self.append_incoming(incoming, log_append_time, config, options, caller, None)?;
             self.counters.appended(&done, size_bytes);
             return Ok(done);
         }
@@ -277,14 +298,7 @@ impl Log {
             bytes: bytes.get(..analysis.valid_bytes).unwrap_or_default(),
             batches: &analysis.batches,
         };
-        self.append_incoming(
-            incoming,
-            TimestampMs::NONE,
-            config,
-            options,
-            Caller::with(blocking),
-            None,
-        )
+        self.append_incoming(incoming, TimestampMs::NONE, config, options, caller, None)
     }
 
     /// Appends the marker that ends a transaction. `options` may set the leader epoch, the durability, the transaction version

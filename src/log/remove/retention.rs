@@ -14,6 +14,9 @@ use crate::types::{Offset, TimestampMs};
 /// A smaller active segment of a queue is not worth a roll when it is consumed.
 const CONSUMED_ACTIVE_BYTES_MIN: u64 = 1 << 20;
 
+/// A record that is less far ahead of the clock is left to expire by itself.
+const CLOCK_ERROR_MS_MIN: i64 = 3_600_000;
+
 /// The facts about a segment that retention needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentAge {
@@ -105,6 +108,44 @@ fn expired_prefix(
     count
 }
 
+/// Reads the largest timestamps up to the first segment that has not expired.
+///
+/// In a store, a segment with a timestamp that no append could have now was written under a wrong clock. It is older than the segments
+/// after it, so it expires with them. The present clock may be the wrong one, so those must hold at least as many bytes, and their files
+/// must be old too: a program can give new records old timestamps.
+fn read_ages(
+    ages: &mut [SegmentAge],
+    segments: &[&Arc<Segment>],
+    config: &LogConfig,
+    now: TimestampMs,
+    age_max_ms: i64,
+) -> Result<()> {
+    let has_expired = |time: TimestampMs| now.0.wrapping_sub(time.0) > age_max_ms;
+    let latest_ms = now
+        .0
+        .saturating_add(config.timestamp_after_max_ms.max(CLOCK_ERROR_MS_MIN));
+    let mut ahead = Vec::new();
+    let mut unmatched_bytes = 0;
+    for (index, segment) in segments.iter().enumerate() {
+        let time = segment.largest_timestamp()?;
+        ages[index].largest_timestamp = time;
+        if config.kind().is_some() && time.0 > latest_ms {
+            ahead.push(index);
+            unmatched_bytes += segment.size_bytes();
+        } else if !has_expired(time) || !ahead.is_empty() && !has_expired(segment.modified()?) {
+            break;
+        } else {
+            unmatched_bytes = unmatched_bytes.saturating_sub(segment.size_bytes());
+            if unmatched_bytes == 0 {
+                for earlier in ahead.drain(..) {
+                    ages[earlier].largest_timestamp = time;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
 /// The segments that retention would delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expired {
@@ -193,12 +234,13 @@ impl Remover {
         if config.forbids_deletion().is_some() {
             count = 0;
         } else if let Some(age_max_ms) = input.age_max_ms {
-            for (age, segment) in ages.iter_mut().zip(&segments).skip(count) {
-                age.largest_timestamp = segment.largest_timestamp()?;
-                if input.now.0.wrapping_sub(age.largest_timestamp.0) <= age_max_ms {
-                    break;
-                }
-            }
+            read_ages(
+                &mut ages[count..],
+                &segments[count..],
+                config,
+                input.now,
+                age_max_ms,
+            )?;
             let by_age = expired_segments(&ages, &input);
             if by_age > count {
                 let kept_from = if config.declared.is_some() {

@@ -2,6 +2,7 @@
 
 use super::WriterGuard;
 use crate::config::{LogConfig, TopicKind};
+use crate::error::SpaceBound;
 use crate::error::{ErrorKind, Result};
 use crate::format::snapshot;
 use crate::io::{Budget, Demand, Hold, Rank, Request, Space, is_essential};
@@ -252,7 +253,8 @@ impl WriterGuard<'_> {
             Err(self.local.error(ErrorKind::RecordListTooLarge, text))
         } else {
             let text = format!("the log {partition} has reached retention.bytes={limit}");
-            Err(self.local.error(ErrorKind::LogFull, text))
+            let bound = SpaceBound::Topic(partition.topic.clone());
+            Err(self.local.error(ErrorKind::LogFull, text).at_bound(bound))
         }
     }
 }

@@ -270,6 +270,11 @@ impl Groups {
         self.store.lock().noted(log, group)
     }
 
+    #[cfg(debug_assertions)]
+    pub(super) fn last_noted(&self, log: &Log, group: &str) -> Option<Noted> {
+        self.store.lock().last_noted(log, group)
+    }
+
     /// Appends notes, after a commit if there is an offset. Returns the offsets log, and whether the caller should compact it.
     pub(super) fn commit_noted(
         &self,

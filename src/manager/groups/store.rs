@@ -250,6 +250,19 @@ impl State {
         })
     }
 
+    /// As [`Self::noted`], but as it was last written. It does no I/O, so that an assertion changes no simulated run.
+    #[cfg(debug_assertions)]
+    pub(super) fn last_noted(&self, log: &Log, group: &str) -> Option<Noted> {
+        self.shards.values().find_map(|(_, shard)| {
+            let entry = shard.get(log.partition(), group)?;
+            let notes = shard.notes().read(log.partition(), group, Some(entry.at));
+            Some(Noted {
+                position: Some(entry.commit.offset),
+                notes,
+            })
+        })
+    }
+
     /// The position in a group's file and its commit, or `None` if `__consumer_offsets` decides.
     pub(super) fn file_position(
         &mut self,

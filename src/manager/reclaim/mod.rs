@@ -27,7 +27,7 @@ use super::queues::Queues;
 use super::registry::Registry;
 use super::topics::Topics;
 use crate::config::TopicKind;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result, SpaceBound};
 use crate::format::key_index;
 use crate::format::names::QUARANTINE_DIR;
 use crate::format::offset_commit::OFFSETS_TOPIC;
@@ -125,17 +125,9 @@ impl Reclaim {
         let dir = error
             .path()
             .and_then(|path| self.dirs.online().find(|dir| path.starts_with(dir.path())));
-        match (error.kind(), dir, need.log) {
-            (ErrorKind::LogFull, Some(dir), _) => Shortage::Limit(dir),
-            // A write that was not admitted names the directory, while one that has failed names its file.
-            (_, Some(dir), _)
-                if error.path() == Some(dir.path()) && dir.health().space().is_store() =>
-            {
-                Shortage::Limit(dir)
-            }
-            (ErrorKind::LogFull, None, Some(log)) if error.path().is_none() => {
-                Shortage::OwnLimit(log)
-            }
+        match (error.bound(), dir, need.log) {
+            (Some(SpaceBound::Directory), Some(dir), _) => Shortage::Limit(dir),
+            (Some(SpaceBound::Topic(_)), _, Some(log)) => Shortage::OwnLimit(log),
             (_, Some(dir), _) if !error.is_io() => Shortage::Headroom(dir),
             _ => Shortage::Disk,
         }

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::state::{FREE_DISK, Keeper, LogState, RAISE_LIMIT, SegmentState, State};
-use crate::io::{Bound, Budget, Margin, Rank, Request, Usage};
+use crate::io::{Bound, Budget, Rank, Request, Usage};
 use crate::manager::cleaning::Availability;
 use crate::manager::queues::{Sparse, choose};
 use crate::sorted::{OrderBy, SortedMap};
@@ -20,6 +20,8 @@ const RESERVED_REWRITE_BYTES: u64 = 256 << 10;
 const JOURNAL_BYTES_MIN: u64 = 16 << 10;
 /// A queue whose consumers have finished nothing for this long is not about to free a whole segment.
 const QUEUE_IDLE_MS: u64 = 200;
+/// The same before a rewrite that may free only a single job.
+const URGENT_IDLE_MS: u64 = 1000;
 /// The same before a pass over a table for few new records, which rewrites all of it: a second for each megabyte, up to this.
 const TABLE_IDLE_MS_MAX: u64 = 10_000;
 
@@ -87,35 +89,12 @@ pub(super) fn at_limit(state: &State, usage: Usage, request: &Request) -> Plan {
         request,
         gap,
     };
-    // A little more than the gap saves a plan for each small segment.
-    free_of_charge(state, gap.max(budget.segment_bytes() / 4))
-        // The files of a running rewrite inflate the gap.
-        .or_else(|| state.is_rewriting.then_some(Plan::Wait))
-        .or_else(|| planner.drop_snapshots(budget.segment_bytes() / 2))
-        .or_else(|| compact_queue(state.sparse(), u64::MAX))
-        .or_else(|| planner.compact_grown())
-        .or_else(|| planner.split_spent(false))
-        .or_else(|| compact_queue(state.sparse(), budget.scale() / 8))
-        .or_else(|| planner.shrink_journal())
-        .or_else(|| planner.delete_oldest())
-        .or_else(|| planner.compact_thin(budget.scale() / 64))
-        // Old data has taken the reserve, so each write would otherwise rewrite a segment for the little that the last one has freed.
-        .or_else(|| planner.lend().filter(|_| planner.may_borrow_all()))
-        // What a write has taken from the reserve may be spread over all segments, and it must get all of that back.
-        .or_else(|| {
-            (request.rank != Rank::Plain)
-                .then(|| planner.compact_thin(0))
-                .flatten()
-        })
-        .or_else(|| planner.split_spent(request.rank != Rank::Plain))
-        // A consumer that writes to a table would otherwise compact it for each record.
-        .or_else(|| planner.lend().filter(|_| planner.has_hardly_changed()))
-        .or_else(|| planner.compact_changed())
-        .or_else(|| planner.split_held())
-        .or_else(|| planner.drop_snapshots(gap.min(budget.segment_bytes() / 8)))
-        .or_else(|| state.has_busy_log().then_some(Plan::Wait))
-        .or_else(|| planner.lend())
-        .unwrap_or_else(|| Plan::Refuse(planner.explain()))
+    for step in Planner::STEPS {
+        if let Some(plan) = step(&planner) {
+            return plan;
+        }
+    }
+    Plan::Refuse(planner.explain())
 }
 
 /// The segment size for `active` logs that are not compacted. The partly consumed segments of all queues then take at most a quarter
@@ -178,7 +157,101 @@ struct Planner<'a> {
     gap: u64,
 }
 
+/// The steps. Each has the reason for its place in the order.
 impl Planner<'_> {
+    /// The first one that has a plan is taken.
+    const STEPS: [fn(&Self) -> Option<Plan>; 19] = [
+        Self::free_of_charge,
+        Self::await_rewrite,
+        Self::drop_many_snapshots,
+        Self::compact_queue_cheaply,
+        Self::compact_grown,
+        Self::split_much_spent,
+        Self::compact_sparse_queues,
+        Self::shrink_journal,
+        Self::delete_oldest,
+        Self::compact_thin_queues,
+        Self::lend_to_crowded,
+        Self::compact_any_queue,
+        Self::split_any_spent,
+        Self::lend_for_few_changes,
+        Self::compact_changed,
+        Self::split_held,
+        Self::drop_few_snapshots,
+        Self::await_other_thread,
+        Self::lend,
+    ];
+
+    /// A little more than the gap saves a plan for each small segment.
+    fn free_of_charge(&self) -> Option<Plan> {
+        free_of_charge(self.state, self.gap.max(self.budget.segment_bytes() / 4))
+    }
+
+    /// The files of a running rewrite inflate the gap.
+    fn await_rewrite(&self) -> Option<Plan> {
+        self.state.is_rewriting.then_some(Plan::Wait)
+    }
+
+    /// Old producer snapshots must not cost a deleting topic its records.
+    fn drop_many_snapshots(&self) -> Option<Plan> {
+        self.drop_snapshots(self.budget.segment_bytes() / 2)
+    }
+
+    /// This writes no more than it frees.
+    fn compact_queue_cheaply(&self) -> Option<Plan> {
+        compact_queue(self.state.sparse(), u64::MAX)
+    }
+
+    /// Consumed records must not take the half of the limit that live ones are promised.
+    fn split_much_spent(&self) -> Option<Plan> {
+        self.split_spent(false)
+    }
+
+    /// Nor may finished jobs cost a ring more than an eighth of the limit.
+    fn compact_sparse_queues(&self) -> Option<Plan> {
+        compact_queue(self.state.sparse(), self.budget.scale() / 8)
+    }
+
+    /// A sender gets back what finished jobs have left, once that is worth several rewrites.
+    fn compact_thin_queues(&self) -> Option<Plan> {
+        self.compact_thin(self.budget.scale() / 64)
+    }
+
+    /// Old data has taken the reserve, so each write would otherwise rewrite a segment for the little that the last one has freed.
+    fn lend_to_crowded(&self) -> Option<Plan> {
+        self.lend().filter(|_| self.may_borrow_all())
+    }
+
+    /// What finished jobs have freed may be spread over all segments, and the next job needs all of that.
+    fn compact_any_queue(&self) -> Option<Plan> {
+        self.compact_thin(0).filter(|_| self.is_urgent())
+    }
+
+    /// The same for a log that is not a store's queue.
+    fn split_any_spent(&self) -> Option<Plan> {
+        self.split_spent(self.is_urgent())
+    }
+
+    /// A consumer that writes to a table would otherwise compact it for each record.
+    fn lend_for_few_changes(&self) -> Option<Plan> {
+        self.lend().filter(|_| self.has_hardly_changed())
+    }
+
+    /// Each drop costs a checkpoint, so a few snapshots go only to avoid a refusal.
+    fn drop_few_snapshots(&self) -> Option<Plan> {
+        self.drop_snapshots(self.gap.min(self.budget.segment_bytes() / 8))
+    }
+
+    /// The other steps have left out a log on which another thread works.
+    fn await_other_thread(&self) -> Option<Plan> {
+        self.state.has_busy_log().then_some(Plan::Wait)
+    }
+
+    /// Whether the write is worth a rewrite for any gain.
+    fn is_urgent(&self) -> bool {
+        self.request.rank != Rank::Plain && !self.waits_for_any(URGENT_IDLE_MS)
+    }
+
     fn explain(&self) -> String {
         let (taken, more) = match self.budget.bound {
             Bound::Limit => (self.usage.taken, RAISE_LIMIT),
@@ -194,10 +267,10 @@ impl Planner<'_> {
         )
     }
 
-    /// Whether the write is a producer's, and the consumers of `log` have finished a record within `idle_ms`. They will soon free a
+    /// Whether the write can wait, and the consumers of `log` have finished a record within `idle_ms`. They will soon free a
     /// whole segment, so it is better refused for now than served by a costly step.
     fn waits_for(&self, log: &LogState, idle_ms: u64) -> bool {
-        self.request.margin.whole > 0 && log.idle_ms.is_some_and(|idle| idle < idle_ms)
+        self.request.can_wait && log.idle_ms.is_some_and(|idle| idle < idle_ms)
     }
 
     fn waits_for_any(&self, idle_ms: u64) -> bool {
@@ -263,6 +336,7 @@ impl Planner<'_> {
         !self.state.has_busy_log() && dirty.is_some_and(|dirty| dirty < self.budget.roll_bytes())
     }
 
+    /// No write is refused while a table holds replaced values, unless consumers are about to free space more cheaply.
     fn compact_changed(&self) -> Option<Plan> {
         let is_worthwhile = |&(_, dirty, clean): &(usize, u64, u64)| {
             dirty > self.budget.scale() / 32
@@ -335,10 +409,7 @@ impl Planner<'_> {
         let (at, (base, bytes)) = parts.max_by_key(|(_, (_, bytes))| *bytes)?;
         let cost = 2 * self.budget.roll_bytes();
         // The split may free nothing, so its files must stay out of the headroom.
-        let fits = self.usage.taken + cost
-            <= self
-                .usage
-                .ceiling(Rank::Relief { loan: 0 }, Margin::default());
+        let fits = self.usage.taken + cost <= self.usage.ceiling(Rank::Relief { loan: 0 }, 0);
         let is_needed = self.is_sparse() || self.request.rank != Rank::Plain;
         run(
             (is_needed && bytes > cost && (fits || bytes >= self.budget.segment_bytes() / 2))

@@ -7,7 +7,7 @@ use crate::error::Result;
 use crate::format::journal;
 use crate::format::names::QUARANTINE_DIR;
 use crate::format::offset_commit::OFFSETS_TOPIC;
-use crate::io::{Budget, Margin};
+use crate::io::Budget;
 use crate::log::Need;
 use crate::manager::dirs::LogDir;
 use crate::sorted::SortedMap;
@@ -15,8 +15,7 @@ use crate::sorted::SortedMap;
 /// Fails with RECORD_LIST_TOO_LARGE if a large write would not fit in `dir` even if its logs had no records.
 pub(super) fn check(dir: &LogDir, state: &State, need: &Need<'_>) -> Result<()> {
     let space = dir.health().space();
-    let is_write =
-        need.request.margin == Margin::default() && need.log.is_some_and(|log| dir.holds(log));
+    let is_write = need.request.margin == 0 && need.log.is_some_and(|log| dir.holds(log));
     // For a small write the other files are at fault, and the refusal names them.
     let is_large = |budget: &Budget| need.request.bytes > budget.segment_bytes();
     let Some(budget) = space.budget().filter(is_large).filter(|_| is_write) else {

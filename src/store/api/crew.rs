@@ -57,9 +57,9 @@ fn current() -> Option<Arc<Worker>> {
     CURRENT.try_with(|current| current.borrow().clone()).ok()?
 }
 
-/// Whether this thread is running a handler.
-pub(super) fn is_in_handler() -> bool {
-    CURRENT.try_with(|current| current.borrow().is_some()) == Ok(true)
+/// The job whose handler this thread is running.
+pub(super) fn current_job() -> Option<Token> {
+    Some(current()?.state.lock().running.as_ref()?.token)
 }
 
 /// Whether this thread is running a handler whose work was told to stop.

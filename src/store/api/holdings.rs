@@ -36,6 +36,7 @@ struct Held {
     since: Option<Stopwatch>,
     /// How many calls are answering it.
     answers: u32,
+    has_waited_for_space: bool,
 }
 
 /// A call that answers a record, until this is dropped.
@@ -98,6 +99,14 @@ impl Holdings {
         self.with(token, is_open) == Some(true)
     }
 
+    pub(super) fn note_wait_for_space(&self, token: Token) {
+        self.with(token, |held| held.has_waited_for_space = true);
+    }
+
+    pub(super) fn has_waited_for_space(&self, token: Token) -> bool {
+        self.with(token, |held| held.has_waited_for_space && held.answers == 0) == Some(true)
+    }
+
     pub(super) fn has_further_attempt(&self, token: Token) -> bool {
         self.with(token, |held| held.attempt < self.attempts) == Some(true)
     }
@@ -119,6 +128,7 @@ impl Holdings {
                 attempt: job.attempt,
                 since: self.time_limit.map(|_| Stopwatch::start()),
                 answers: 0,
+                has_waited_for_space: false,
             };
             ((job.token.log_index, Offset(job.token.offset)), held)
         });

@@ -19,7 +19,7 @@ use crate::service::Patience;
 use crate::sorted::OrderBy;
 use crate::store::node::{Attempt, Node, Sockets};
 use crate::store::owner::Host;
-use crate::store::protocol::{Call, Reply, Request, SPACE, unexpected_reply};
+use crate::store::protocol::{Call, Reply, Request, SPACE, Sender, unexpected_reply};
 use crate::store::{Nack, Position, Status, StoreOptions, Token, TopicOptions};
 
 /// An open store: the topics of one directory. It is thread-safe, and several processes may have the directory open.
@@ -104,14 +104,47 @@ impl Store {
             write.check_size()?;
         }
         let node = self.node();
-        let call = Call {
-            wants_view: node.defers_sync(),
-            is_in_handler: patience.is_in_handler() || super::crew::is_in_handler(),
-            ..call
+        let token = patience
+            .job()
+            .map(Token::from_words)
+            .or_else(super::crew::current_job);
+        // The job of another store handle, or of a closed subscription, cannot be named.
+        let job = token.and_then(|token| Some((node.member(token.member).ok()?, token)));
+        let has_waited = || {
+            job.as_ref()
+                .is_some_and(|(member, token)| member.has_waited_for_space(*token))
+        };
+        let attempt = |sender: &Sender| {
+            let call = Call {
+                wants_view: node.defers_sync(),
+                is_in_handler: patience.is_in_handler() || token.is_some(),
+                sender: Some(sender),
+                ..call
+            };
+            node.call_for(call, None, patience)
         };
         node.inbox.wait(SPACE, None, patience, || {
+            let left = patience.deadline().left();
+            let mut sender = Sender {
+                timeout_ms: left.and_then(|left| left.as_millis().try_into().ok()),
+                job: job
+                    .as_ref()
+                    .map(|(member, token)| (Arc::clone(&member.reader), *token)),
+                has_waited: has_waited(),
+            };
             let link = node.links();
-            let positions = match (node.call_for(call, None, patience)?, call.request) {
+            let mut reply = attempt(&sender);
+            // Its own worker has answered the job meanwhile, so no other attempt will make this write.
+            if sender.has_waited
+                && reply
+                    .as_ref()
+                    .is_err_and(|e| e.kind() == ErrorKind::NotHeld)
+                && !has_waited()
+            {
+                sender.has_waited = false;
+                reply = attempt(&sender);
+            }
+            let positions = match (reply?, call.request) {
                 (Reply::Stored(positions), _) => positions,
                 (Reply::Deferred { positions, stretch }, Request::Write(write)) => {
                     let sent = write.sends.first().zip(positions.last());
@@ -125,6 +158,9 @@ impl Store {
                     vec![Position::NONE]
                 }
                 (Reply::Full(refusal), _) => {
+                    if let Some((member, token)) = job.as_ref().filter(|_| sender.waits()) {
+                        member.note_wait_for_space(*token);
+                    }
                     node.inbox.note_write(Some(&refusal));
                     return Ok(Attempt::Wait(Some(refusal)));
                 }

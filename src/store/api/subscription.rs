@@ -214,6 +214,21 @@ impl Member {
         Some(self.holdings.as_ref()?.answering(token))
     }
 
+    pub(super) fn note_wait_for_space(&self, token: Token) {
+        if let Some(holdings) = &self.holdings {
+            holdings.note_wait_for_space(token);
+        }
+    }
+
+    /// Whether a write for a job has waited for space, and its worker has yet to answer it.
+    pub(super) fn has_waited_for_space(&self, token: Token) -> bool {
+        let holdings = self
+            .holdings
+            .as_ref()
+            .filter(|_| !self.is_closed.load(SeqCst));
+        holdings.is_some_and(|holdings| holdings.has_waited_for_space(token))
+    }
+
     /// A subscription in order has no last attempt.
     pub(super) fn has_further_attempt(&self, token: Token) -> bool {
         self.holdings

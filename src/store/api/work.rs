@@ -8,13 +8,22 @@ use super::Topic;
 use super::crew::{Crew, Shift};
 use crate::error::{Error, ErrorKind, Result};
 use crate::service::{CancelToken, Ending, Patience};
-use crate::store::{Delivery, Nack, SubscribeOptions};
+use crate::store::{Delivery, Nack, SubscribeOptions, Token};
 
 const FULL_DELAY: Duration = Duration::from_millis(100);
 /// A chain of sources can be circular.
 const SOURCES_MAX: usize = 16;
 
 type Handled = std::result::Result<(), Box<dyn std::error::Error>>;
+
+impl Patience<'_> {
+    /// Marks a write as the output of a received record, so that it may use the handlers' share of a full store. [`Topic::work`] does
+    /// this on a handler's own thread. Once a write has waited for space, it fails with NOT_HELD if the job is taken from its worker.
+    #[must_use]
+    pub fn for_job(self, token: Token) -> Self {
+        self.with_job(Some(token.to_words()))
+    }
+}
 
 impl Topic {
     /// Runs `handler` for the records of a group, on `workers` threads. Returning acknowledges the record, unless the handler has

@@ -189,6 +189,7 @@ impl Attempts<'_> {
                 }
                 Call {
                     ticket,
+                    sender: self.call.sender.filter(|_| link.revision() >= 3),
                     ..self.call
                 }
             }

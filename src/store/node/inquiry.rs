@@ -6,8 +6,10 @@ use super::Inbox;
 use super::link::{Limit, Outcome, Sockets, Transport};
 use crate::store::StoreOptions;
 use crate::store::owner::Host;
-use crate::store::protocol::{Call, Hello, REVISION, Reply, Request, VERSION};
+use crate::store::protocol::{Call, Hello, Reply, Request, VERSION};
 
+/// The owner must know every request that is made here.
+const REVISION_MIN: u32 = 2;
 /// A health check must not wait long for an owner that hangs.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -24,7 +26,8 @@ pub(in crate::store) fn ask_owner(host: &Host, request: &Request) -> Option<Repl
     let mut limit = Limit::within(CONNECT_TIMEOUT);
     let link = Sockets.connect(host, &hello, &inbox, &mut limit).ok()??;
     let mut limit = Limit::within(REPLY_TIMEOUT);
-    let outcome = (link.revision() == REVISION).then(|| link.call(Call::of(request), &mut limit));
+    let outcome =
+        (link.revision() >= REVISION_MIN).then(|| link.call(Call::of(request), &mut limit));
     link.close(true).ok()?;
     match outcome? {
         Outcome::Replied(reply) => reply.ok(),

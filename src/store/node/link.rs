@@ -55,6 +55,9 @@ pub(in crate::store) trait Link: Send + Sync {
     fn take_lock_for_salvage(&self) -> Option<Box<dyn FileLock>> {
         None
     }
+    /// See [`SimProcess::recount_space`](super::sim::SimProcess::recount_space).
+    #[cfg(feature = "sim")]
+    fn recount_space(&self, _fs: &dyn crate::io::FileSystem) {}
     /// Does the work of a clean close during which calls may continue.
     fn prepare_close(&self) {}
 

@@ -194,6 +194,11 @@ impl Link for Owner {
         self.engine.maintain(is_forced).or_earlier(inspection)
     }
 
+    #[cfg(feature = "sim")]
+    fn recount_space(&self, fs: &dyn crate::io::FileSystem) {
+        self.engine.recount_space(fs);
+    }
+
     fn take_lock_for_salvage(&self) -> Option<Box<dyn FileLock>> {
         let lock = self
             .sharing

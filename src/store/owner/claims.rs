@@ -7,6 +7,7 @@
 use parking_lot::Mutex;
 
 use crate::io::{Bell, Deadline};
+use crate::log::lock_order::{Held, Level};
 use crate::sorted::SortedSet;
 
 #[derive(Default)]
@@ -20,6 +21,7 @@ pub(crate) struct Claims<H> {
 pub(crate) struct Claim<'a, H: Ord> {
     claims: &'a Claims<H>,
     hashes: SortedSet<H>,
+    _order: Held,
 }
 
 impl<H: Ord + Copy> Claims<H> {
@@ -37,6 +39,7 @@ impl<H: Ord + Copy> Claims<H> {
                 taken.extend(hashes.iter().copied());
                 return Claim {
                     claims: self,
+                    _order: Held::enter(Level::Claims),
                     hashes,
                 };
             }
@@ -50,6 +53,7 @@ impl<H: Ord + Copy> Claims<H> {
         let mut taken = self.taken.lock();
         Claim {
             claims: self,
+            _order: Held::enter(Level::Claims),
             hashes: hashes.filter(|hash| taken.insert(*hash)).collect(),
         }
     }

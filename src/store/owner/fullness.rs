@@ -6,12 +6,11 @@ use std::sync::Arc;
 
 use crate::config::TopicKind;
 use crate::error::Result;
-use crate::format::timer;
-use crate::io::{Demand, Hold, Margin, Rank, Space, Usage, free_bytes};
+use crate::io::{Demand, Hold, Rank, Space, Usage, free_bytes};
 use crate::log::Log;
 use crate::manager::count_files;
 use crate::store::owner::context::Context;
-use crate::store::owner::space::queued_bytes;
+use crate::store::owner::space::{Backlog, WriteKind, queued_bytes};
 
 /// A small store on a large disk is measured against this much of it. Its own size says nothing about when other programs will have
 /// filled the disk, and neither does the size of the volume.
@@ -72,21 +71,17 @@ impl<'a> Fullness<'a> {
     pub(crate) fn ratio(&self) -> Option<f64> {
         let logs = self.context.manager().logs();
         let topics = logs.chunk_by(|a, b| a.partition().topic == b.partition().topic);
-        let share_of = |logs: &[Arc<Log>]| match &*logs[0].partition().topic {
-            timer::TOPIC => logs[0].size_bytes(),
-            _ => queued_bytes(logs),
-        };
-        let margin = Margin {
-            whole: topics.map(share_of).max().unwrap_or(0),
-            half: queued_bytes(&logs),
-        };
+        let largest = Backlog::of(topics.map(queued_bytes).max().unwrap_or(0));
+        let queued = queued_bytes(&logs);
+        let margin =
+            |usage: Usage| WriteKind::Adds.margin(largest, queued.min(usage.budget.margin_max()));
         let limited = self.space.usage().map(|usage| {
             // Under a limit, a ring gives up its records for any send.
             let rings = logs.iter().filter(|log| log.config().deletes_when_full());
             let taken = usage
                 .taken
                 .saturating_sub(rings.map(|log| log.size_bytes()).sum());
-            let ceiling = usage.ceiling(Rank::Plain, margin);
+            let ceiling = usage.ceiling(Rank::Plain, margin(usage));
             ratio(ceiling.saturating_sub(taken), ceiling)
         });
         let fs = self.context.fs();
@@ -96,12 +91,12 @@ impl<'a> Fullness<'a> {
             .flatten();
         let on_disk = free
             .and_then(|free| self.space.whole_disk_usage(free))
-            .map(|usage| disk_ratio(usage, margin));
+            .map(|usage| disk_ratio(usage, margin(usage)));
         limited.into_iter().chain(on_disk).reduce(f64::max)
     }
 }
 
-fn disk_ratio(usage: Usage, margin: Margin) -> f64 {
+fn disk_ratio(usage: Usage, margin: u64) -> f64 {
     let ceiling = usage.ceiling(Rank::Plain, margin);
     let left = ceiling.saturating_sub(usage.taken);
     // The budget of a disk has the size of the volume, or the store's limit if that is lower.

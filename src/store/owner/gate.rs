@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use parking_lot::RwLock;
 
 use crate::error::{Error, Result};
+use crate::log::lock_order::{Held, Level};
 use crate::service::Background;
 use crate::store::owner::context::Context;
 use crate::store::owner::upkeep::Upkeep;
@@ -40,7 +41,7 @@ impl Gate {
 
     /// Keeps the engine from closing until the result is dropped. The caller must then check [`Self::is_retired`].
     pub(crate) fn enter(&self) -> impl Sized {
-        self.running.read()
+        (Held::enter(Level::Gate), self.running.read())
     }
 
     /// Waits for all that have entered. The engine must be retired, so that later ones do nothing.

@@ -10,6 +10,7 @@
 //! index, the manager's locks.
 
 mod admin;
+mod admission;
 mod claims;
 mod clock;
 mod close;
@@ -197,6 +198,14 @@ impl Engine {
             Deadline::AT_ONCE
         } else {
             next
+        }
+    }
+
+    #[cfg(feature = "sim")]
+    pub(super) fn recount_space(&self, fs: &dyn crate::io::FileSystem) {
+        self.context.manager().space().recount(fs);
+        for topic in self.catalog.loaded() {
+            topic.recount_quota();
         }
     }
 

@@ -5,8 +5,8 @@
 //! is the *reserve*, for the writes that *settle*: they free at least what they add. Whatever such a write takes is thus matched by
 //! garbage, and when the reserve runs low, the write compacts and continues.
 //!
-//! For example, a queue of 10 MB under a limit of 16 MB refuses sends once less than 2 MB are free beside the reserve. A transaction that
-//! turns a small job into a large result may use those 2 MB. One that turns a large job into a small result may also use the reserve.
+//! Each write leaves a *margin* of the share free, which is its *line*. A handler leaves no more than the backlog of the queue that it
+//! adds to. So the last stage that has jobs can always write, and each stage then frees space for the one before it.
 
 use std::ops::{Add, Range};
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use crate::config::TopicKind;
 use crate::error::Result;
 use crate::format::batch::{BatchHeader, HEADER_BYTES};
 use crate::format::record::{Header, Record};
-use crate::format::store_file::DEAD_LETTERS;
-use crate::io::{Margin, Rank};
+use crate::format::timer;
+use crate::io::Rank;
 use crate::keys::Found;
 use crate::log::{CursorOptions, Log};
 use crate::manager::Manager;
@@ -49,14 +49,53 @@ impl Add for Effect {
     }
 }
 
+impl Effect {
+    pub(crate) fn adding(added: u64) -> Self {
+        Self {
+            added,
+            ..Self::default()
+        }
+    }
+}
+
+/// Who makes a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Author {
+    /// A producer, the command or a schedule.
+    Sender,
+    /// A consumer, whose record cannot be freed until the write is stored.
+    Handler,
+    /// The store, which ends single timers. Their sends take the place of their records.
+    Timer,
+    /// The store, which moves a dead job to its dead-letter queue.
+    Mover,
+}
+
+/// The jobs ahead of a write in the queue that it adds to.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Backlog {
+    pub(crate) bytes: u64,
+    /// Whether the writer's own job is among them.
+    pub(crate) is_own: bool,
+}
+
+impl Backlog {
+    pub(crate) const LARGEST: Self = Self::of(u64::MAX);
+
+    pub(crate) const fn of(bytes: u64) -> Self {
+        Self {
+            bytes,
+            is_own: false,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WriteKind {
     /// It adds data.
     Adds,
-    /// A handler's plain send that adds data. It leaves half of the share, because its job is not finished yet.
-    HandlerSend,
-    /// A transaction that acknowledges records, and adds more than it frees.
-    HandlerTransaction,
+    /// It adds data for a handler.
+    Handles,
     /// It frees the live data that it adds, but not what it retains: it deletes values that are smaller than their tombstones, or
     /// replaces values by equally large ones.
     SettlesLater,
@@ -64,15 +103,20 @@ pub(crate) enum WriteKind {
 }
 
 impl WriteKind {
-    /// The kind of a write with this `effect`. `self` is what it would be if it freed nothing, which follows from who makes it.
-    pub(crate) fn with(self, effect: Effect) -> Self {
+    pub(crate) fn of(author: Author, effect: Effect) -> Self {
         if effect.freed >= effect.added + effect.retained {
             Self::Settles
         } else if effect.freed >= effect.added {
             Self::SettlesLater
+        } else if author == Author::Handler {
+            Self::Handles
         } else {
-            self
+            Self::Adds
         }
+    }
+
+    pub(crate) fn settles(self) -> bool {
+        matches!(self, Self::Settles | Self::SettlesLater)
     }
 
     /// The rank with which the manager stores the write if it finds no ordinary space.
@@ -81,55 +125,49 @@ impl WriteKind {
             Self::Settles if only_deletes => Rank::Relief { loan: 0 },
             Self::Settles => Rank::Settle { loan: 0 },
             Self::SettlesLater => Rank::Retained,
-            Self::Adds | Self::HandlerSend | Self::HandlerTransaction => Rank::Plain,
+            Self::Handles => Rank::Urgent,
+            Self::Adds => Rank::Plain,
         }
     }
 
-    /// What the write leaves of the handlers' share. `own_bytes` is the size of the queue that it adds to.
-    ///
-    /// A producer leaves the whole share of its queue. Any other plain send leaves half of the share of all queues, because a program
-    /// that receives records in its own loop stores its results that way.
-    pub(crate) fn margin(self, manager: &Manager, own_bytes: u64) -> Margin {
-        let half = || queued_bytes(&manager.logs());
+    /// The three lines: what the write leaves of the handlers' `share`.
+    pub(crate) fn margin(self, backlog: Backlog, share: u64) -> u64 {
         match self {
-            Self::Adds => Margin {
-                whole: own_bytes,
-                half: half(),
-            },
-            Self::HandlerSend => Margin {
-                whole: 0,
-                half: half(),
-            },
-            Self::HandlerTransaction | Self::SettlesLater | Self::Settles => Margin::default(),
+            // Half is open to a topic without jobs, because a receive loop may store its results without a mark.
+            Self::Adds => backlog.bytes.clamp(share / 2, share),
+            // Its own jobs must be able to continue after other handlers have filled its queue.
+            Self::Handles if backlog.is_own => backlog.bytes.min(share / 4) / 2,
+            Self::Handles => backlog.bytes.min(share / 4),
+            Self::SettlesLater | Self::Settles => 0,
         }
     }
 
-    /// How far the write may fill a topic with this `limit`. In a queue the handlers' share is a sixteenth.
-    pub(crate) fn topic_ceiling(self, topic: TopicKind, limit: u64) -> u64 {
-        match (topic, self) {
-            (TopicKind::Queue, Self::Adds) => limit - limit / 16,
-            (TopicKind::Queue, Self::HandlerSend) => limit - limit / 32,
-            _ => limit,
-        }
+    /// Whether the consumers of the `backlog` can free space while the write waits.
+    pub(crate) fn can_wait_for(self, backlog: Backlog) -> bool {
+        !self.settles() && backlog.bytes > 0 && !backlog.is_own
     }
 }
 
-/// Whether a log is a queue's, and has records that its consumers will finish. Nothing consumes a dead-letter queue unless an operator
-/// says so.
+/// The handlers' share of the store: an eighth of its bound, and no more than the queues take.
+pub(crate) fn share(manager: &Manager) -> u64 {
+    queued_bytes(&manager.logs()).min(manager.space().margin_max())
+}
+
+/// Whether a log is a queue's, and has records that some group has not finished.
 pub(crate) fn has_jobs(log: &Log) -> bool {
     // A queue needs its records from the position of its slowest group on.
     let first_needed = || {
         log.holding_group()
             .map_or(log.start_offset(), |(position, _)| position)
     };
-    log.config().kind() == Some(TopicKind::Queue)
-        && !log.partition().topic.contains(DEAD_LETTERS)
-        && first_needed() < log.end_offset()
+    log.config().kind() == Some(TopicKind::Queue) && first_needed() < log.end_offset()
 }
 
-/// The size of those of the `logs` that have jobs.
+/// The size of those of the `logs` that have jobs. Dead letters and timers count, because they can become jobs in a full store.
 pub(crate) fn queued_bytes(logs: &[Arc<Log>]) -> u64 {
-    let queues = logs.iter().filter(|log| has_jobs(log));
+    let queues = logs
+        .iter()
+        .filter(|log| has_jobs(log) || &*log.partition().topic == timer::TOPIC);
     queues.map(|log| log.size_bytes()).sum()
 }
 

@@ -1,7 +1,10 @@
 //! A request with what revision 1 adds to it: the place for its receipt, and what its caller has read.
 
-use super::Request;
+use std::sync::Arc;
+
+use super::{Reader, Request};
 use crate::format::writer_history::WrittenBy;
+use crate::store::Token;
 use crate::types::Offset;
 
 /// A request for the owner. It is valid without the fields after `request`, so they are left out for an owner of revision 0.
@@ -18,6 +21,8 @@ pub(in crate::store) struct Call<'a> {
     pub(in crate::store) is_in_handler: bool,
     /// The transaction that a get or a write belongs to, if that takes turns with others.
     pub(in crate::store) contender: Option<Contender>,
+    /// Revision 3 adds this to a write.
+    pub(in crate::store) sender: Option<&'a Sender>,
 }
 
 /// A [`Call`] as it was decoded.
@@ -29,6 +34,28 @@ pub(in crate::store) struct OwnedCall {
     pub(in crate::store) wants_view: bool,
     pub(in crate::store) is_in_handler: bool,
     pub(in crate::store) contender: Option<Contender>,
+    pub(in crate::store) sender: Option<Sender>,
+}
+
+/// Who makes a write, as far as that matters in a full store.
+#[derive(Clone, Debug)]
+pub(in crate::store) struct Sender {
+    /// How long it still waits for space. `None` has no limit.
+    pub(in crate::store) timeout_ms: Option<i64>,
+    /// The record that it is handling.
+    pub(in crate::store) job: Option<(Arc<Reader>, Token)>,
+    /// Whether a write for that job has waited for space, and the job is not answered yet.
+    pub(in crate::store) has_waited: bool,
+}
+
+impl Sender {
+    pub(in crate::store) fn waits(&self) -> bool {
+        self.timeout_ms.is_none_or(|ms| ms > 0)
+    }
+
+    pub(in crate::store) fn waiting_job(&self) -> Option<&(Arc<Reader>, Token)> {
+        self.job.as_ref().filter(|_| self.has_waited)
+    }
 }
 
 /// A transaction that takes turns with others that want the same key.
@@ -88,6 +115,7 @@ impl<'a> Call<'a> {
             wants_view: false,
             is_in_handler: false,
             contender: None,
+            sender: None,
         }
     }
 
@@ -113,6 +141,7 @@ impl OwnedCall {
             wants_view: self.wants_view,
             is_in_handler: self.is_in_handler,
             contender: self.contender,
+            sender: self.sender.as_ref(),
         }
     }
 }

@@ -25,13 +25,13 @@ use crate::format::uuid::Uuid;
 use crate::keys::{Direction, KeyRange, Page, PageSize};
 use crate::types::Offset;
 
-pub(super) use call::{Call, Contender, DeferredSends, OwnedCall, Stretch, Ticket, View};
+pub(super) use call::{Call, Contender, DeferredSends, OwnedCall, Sender, Stretch, Ticket, View};
 
 /// Processes of two versions refuse each other, so it never changes. Additions raise [`REVISION`].
 pub(super) const VERSION: u32 = 1;
-/// The additions to the protocol that this release knows. klog 0.4.0 has revision 0, 0.5.0 has 1, and 0.6.0 has 2. A connection uses the
-/// lower revision of its two sides, and neither sends anything of a higher one.
-pub(super) const REVISION: u32 = 2;
+/// The additions to the protocol that this release knows. klog 0.4.0 has revision 0, 0.5.0 has 1, 0.6.0 has 2, and 0.7.0 has 3. A connection
+/// uses the lower revision of its two sides, and neither sends anything of a higher one.
+pub(super) const REVISION: u32 = 3;
 /// The most memory that one request may take.
 pub(super) const REQUEST_BYTES_MAX: usize = 32 << 20;
 /// What a session is woken with when space may be free. Otherwise it is woken with the name of a topic.

@@ -315,6 +315,7 @@ fn requests_keep_their_bytes() {
         views: Vec::new(),
         wants_view: false,
         is_in_handler: false,
+        sender: None,
         contender: None,
     };
     let all = requests.into_iter().chain(admin_requests());
@@ -413,6 +414,7 @@ fn the_additions_of_revision_1_keep_their_bytes() {
         views: vec![Some(view.clone()), None],
         wants_view: false,
         is_in_handler: true,
+        sender: None,
         contender: Some(super::Contender {
             number: 92,
             may_wait: true,

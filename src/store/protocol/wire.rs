@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::receipt::{Appended, Intent, Sent};
 use super::{
     Admin, Call, Condition, Contender, DeferredSends, Greeting, Hello, JobsRequest, KeyWait,
-    KeysRequest, OwnedCall, Place, Progress, Reader, RecordIndex, Reply, Request, Response,
+    KeysRequest, OwnedCall, Place, Progress, Reader, RecordIndex, Reply, Request, Response, Sender,
     Stretch, Take, Ticket, TimerAction, TimerChange, View, Write,
 };
 use crate::config::TopicKind;
@@ -28,6 +28,8 @@ use crate::types::{Offset, TimestampMs};
 pub(crate) const HEADER_BYTES: usize = 4;
 /// Stands in place of a request's tag, before the other fields of a [`Call`] and then the request.
 const CALL_TAG: i64 = -1;
+/// As [`CALL_TAG`], which it precedes, for the sender of a write.
+const SENDER_TAG: i64 = -2;
 /// Stands in place of the number of a write's sends, before its timers and then its other fields.
 const TIMERS_TAG: i64 = -1;
 /// As [`TIMERS_TAG`], which it precedes, for the unique sends.
@@ -201,6 +203,10 @@ impl Wire for Error {
 impl Call<'_> {
     /// Writes what [`OwnedCall`] decodes.
     pub(in crate::store) fn put(&self, out: &mut Vec<u8>) {
+        if let Some(sender) = self.sender {
+            SENDER_TAG.put(out);
+            sender.put(out);
+        }
         if !self.is_plain() {
             CALL_TAG.put(out);
             self.ticket.put(out);
@@ -220,9 +226,15 @@ impl Wire for OwnedCall {
     }
 
     fn get(input: &mut Input<'_>) -> Option<Self> {
-        let whole = input.bytes;
-        if i64::get(input)? == CALL_TAG {
+        let (mut whole, mut tag, mut sender) = (input.bytes, i64::get(input)?, None);
+        if tag == SENDER_TAG {
+            sender = Some(Sender::get(input)?);
+            whole = input.bytes;
+            tag = i64::get(input)?;
+        }
+        if tag == CALL_TAG {
             return Some(Self {
+                sender,
                 ticket: Wire::get(input)?,
                 views: Wire::get(input)?,
                 wants_view: Wire::get(input)?,
@@ -238,6 +250,7 @@ impl Wire for OwnedCall {
             wants_view: false,
             is_in_handler: false,
             contender: None,
+            sender,
             request: Wire::get(input)?,
         })
     }
@@ -375,6 +388,7 @@ structs! {
     Ticket { id, inode, position, bytes, is_repeated }
     View { instance, writers }
     Contender { number, may_wait }
+    Sender { timeout_ms, job, has_waited }
     Stretch { instance, log_index, writer }
     DeferredSends { topic, stretch, last }
     Sent { instance, partitions, unkeyed, appended }

@@ -176,6 +176,19 @@ impl SimProcess {
         self.store.node().maintain(true);
     }
 
+    /// If it is the owner, panics unless its count of the space matches the files in `fs`. No call may be running.
+    #[doc(hidden)]
+    pub fn recount_space(&self, fs: &dyn FileSystem) {
+        if let Some(link) = self
+            .store
+            .node()
+            .link()
+            .filter(|link| link.is_up() && !self.is_dead())
+        {
+            link.recount_space(fs);
+        }
+    }
+
     /// Lets it die after so many more file operations and replies. If that happens in a call of its own, [`Self::kill`] must follow.
     pub fn die_after(&self, steps: u64) {
         if !self.is_dead() {

@@ -8,14 +8,14 @@ use crate::config::{ConfigSet, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::Batch;
 use crate::format::decoder::RecordDecoder;
-use crate::io::Request;
-use crate::log::{AppendOptions, Blocking, Log, Losses, WriteDurability};
+use crate::log::{AppendOptions, Log, WriteDurability};
 use crate::manager::CreateOptions;
 use crate::store::Position;
+use crate::store::owner::admission::{Addition, Permit, Proposal, admit, admit_at_once};
 use crate::store::owner::receipts::{self, PlannedSend, Receipt, record_intent};
-use crate::store::owner::space::WriteKind;
-use crate::store::owner::topics::{Topic, TopicWrite, is_internal};
-use crate::store::owner::write::adds_data;
+use crate::store::owner::space::Author;
+use crate::store::owner::topics::{Topic, is_internal};
+use crate::store::owner::write::effect_of_batch;
 use crate::store::protocol::Admin;
 use crate::store::protocol::receipt::Intent;
 use crate::types::{Offset, TopicPartition};
@@ -48,26 +48,25 @@ impl Administration {
                 only_deletes,
             } => {
                 let (manager, log) = (self.context.manager(), self.log_of(name, partition)?);
-                let bytes = batch.len() as u64;
-                let has_tombstones = only_deletes && topic.kind() == Some(TopicKind::Table);
-                let frees_nothing =
-                    has_tombstones && !manager.space().is_ample(bytes) && adds_data(&topic, batch)?;
-                let only_deletes = has_tombstones && !frees_nothing;
-                let write = TopicWrite {
-                    bytes,
-                    kind: if only_deletes {
-                        WriteKind::Settles
-                    } else {
-                        WriteKind::Adds
-                    },
-                    only_deletes,
+                let mut addition = Addition::new(&topic, batch.len() as u64);
+                let permit = if let Some(permit) =
+                    admit_at_once(manager, Author::Sender, std::iter::once(addition))
+                {
+                    permit
+                } else {
+                    if topic.kind() == Some(TopicKind::Table) {
+                        addition.effect = effect_of_batch(&topic, batch)?;
+                        addition.only_deletes = only_deletes;
+                    }
+                    let proposal = Proposal {
+                        author: Author::Sender,
+                        additions: vec![addition],
+                        effect: addition.effect,
+                        is_atomic: false,
+                    };
+                    admit(manager, &proposal)?
                 };
-                let _space = topic.claim_space(manager, write)?;
-                if frees_nothing {
-                    // The log would give any tombstones the reserve, and they would keep out those that free space.
-                    log.free_dir_space(Request::of(bytes), &Losses::default())?;
-                }
-                let offset = append(&topic, &log, batch, receipt);
+                let offset = append(&topic, &log, batch, receipt, &permit);
                 // A failed append may have stored the records too.
                 wake_key_waits(&topic, batch);
                 let offset = offset?;
@@ -171,6 +170,7 @@ fn append(
     log: &Arc<Log>,
     batch: &[u8],
     receipt: Receipt<'_>,
+    permit: &Permit<'_>,
 ) -> Result<Offset> {
     let send = PlannedSend {
         topic: Arc::clone(topic),
@@ -182,13 +182,7 @@ fn append(
         durability: WriteDurability::Synced,
         ..AppendOptions::default()
     };
-    Ok(log
-        .append_batches_under(
-            &log.config(),
-            batch,
-            &options,
-            witness.as_deref(),
-            Blocking::Allowed,
-        )?
-        .first_offset)
+    let appended =
+        log.append_batches_admitted(batch, &options, witness.as_deref(), permit.admitted())?;
+    Ok(appended.first_offset)
 }

@@ -144,7 +144,7 @@ impl Administration {
             let queue = locked.read_stored_queue(old_dead)?;
             let dead = ensure_dead_letters(&self.catalog, new.topic(), new.name())?;
             let log = dead.first_log();
-            let state = queue.copy_letters(log)?;
+            let state = queue.copy_letters(&dead)?;
             self.copy_limits(queue.log(queue.jobs().dead_letter_source()), &dead)?;
             let notes = state.changes(&[], &*identity(log)?).notes;
             batch.commit_noted(log, new.name(), state.first_unfinished(), notes);

@@ -9,7 +9,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::io::{Bell, Clock, FileSystem};
 use crate::log::Log;
 use crate::manager::{Access, Manager};
@@ -101,11 +101,6 @@ impl Context {
     /// The size limit of the whole store.
     pub(crate) fn limit(&self) -> Option<u64> {
         self.manager.config().broker.dir_max_bytes
-    }
-
-    /// Whether an error for lack of space comes from the store's limit and not a topic's. Only the store's errors name the directory.
-    pub(crate) fn is_store_refusal(&self, refusal: &Error) -> bool {
-        refusal.path() == Some(&self.dir)
     }
 
     /// Waits while a transaction is becoming visible, which takes microseconds. Its sync has ended by then.

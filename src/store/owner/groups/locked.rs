@@ -15,6 +15,7 @@ use super::{Assignment, Group, GroupSlot, Groups, Mode, group_of};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{Marks, MemberId};
 use crate::log::Log;
+use crate::log::lock_order::{Held, Level};
 use crate::manager::Noted;
 use crate::store::Position;
 use crate::store::owner::commits::{StoredGroup, marks_in, membership_in};
@@ -28,10 +29,12 @@ pub(crate) struct LockedGroup<'a> {
     stored: StoredGroup<'a>,
     group: MutexGuard<'a, Option<Group>>,
     seen_delays: &'a Mutex<Option<SeenDelays>>,
+    _order: Held,
 }
 
 impl<'a> LockedGroup<'a> {
     pub(super) fn new(groups: &'a Groups, stored: StoredGroup<'a>, slot: &'a GroupSlot) -> Self {
+        let order = Held::enter(Level::Groups);
         let group = slot.group.lock();
         if group.is_none() {
             slot.copy.lock().take();
@@ -41,6 +44,7 @@ impl<'a> LockedGroup<'a> {
             stored,
             group,
             seen_delays: &slot.seen_delays,
+            _order: order,
         }
     }
 

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
+use crate::log::lock_order::{Held, Level};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::store::owner::commits::{Commits, StoredGroup};
 use crate::store::owner::context::Context;
@@ -60,6 +61,7 @@ pub(crate) struct GroupSlot {
 impl GroupSlot {
     /// Runs `then` on the locked group, if it is in memory and has workers.
     pub(crate) fn with_queue<T>(&self, then: impl FnOnce(&mut WorkQueue) -> T) -> Option<T> {
+        let _order = Held::enter(Level::Groups);
         self.group.lock().as_mut()?.queue().map(then)
     }
 }

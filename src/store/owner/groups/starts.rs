@@ -6,6 +6,7 @@ use super::{Group, GroupHandle, Mode};
 use crate::error::Result;
 use crate::format::group_notes::Phase;
 use crate::log::WriteDurability;
+use crate::log::lock_order::{Held, Level};
 use crate::types::Offset;
 
 /// What a group will do with a record.
@@ -32,6 +33,7 @@ impl GroupHandle<'_> {
         if manager.has_group_file(log, name)? {
             return Ok(false);
         }
+        let _order = Held::enter(Level::Groups);
         let mut locked = self.slot.group.lock();
         let prospect = if let Some(group) = &mut *locked {
             let prospect = self.prospect_in(group, log_index, offset);

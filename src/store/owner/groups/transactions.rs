@@ -14,6 +14,7 @@ use crate::error::{ErrorKind, Result};
 use crate::log::Witness;
 use crate::manager::{Queued, WriteBatch, WriteQueue};
 use crate::store::Token;
+use crate::store::owner::admission::Permit;
 use crate::store::owner::commits::StoredGroup;
 use crate::store::owner::queue::{Finishing, TokenState};
 use crate::store::owner::sessions::Session;
@@ -74,6 +75,7 @@ pub(crate) fn store_together(
     write: &Write,
     batch: WriteBatch,
     witness: Option<Arc<dyn Witness>>,
+    _permit: &Permit<'_>,
 ) -> Result<Option<WriteBatch>> {
     let topic = groups.catalog.topic_of(worker)?;
     let handle = groups.of_member(session, &topic, worker)?;

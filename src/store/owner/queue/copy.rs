@@ -7,24 +7,25 @@
 //! The copies get other offsets. So that state is rebuilt letter by letter: a requeued letter stays requeued, a dead one stays dead, and
 //! one that is already a job keeps its attempts.
 
-use std::sync::Arc;
-
 use super::mover::letter_time;
 use super::state::SourceState;
 use super::stored::StoredJobs;
 use crate::error::Result;
-use crate::log::Log;
 use crate::manager::WriteBatch;
 use crate::sorted::SortedMap;
+use crate::store::owner::admission::{Addition, Proposal, admit};
 use crate::store::owner::read::{Cursors, OnCorruption};
+use crate::store::owner::space::{Author, Backlog, added_bytes};
+use crate::store::owner::topics::Topic;
 use crate::types::Offset;
 
 /// Appends the unfinished letters to `target`. Returns the group's state for `target`, which the caller must store.
 pub(super) fn copy_letters(
     cursors: &Cursors,
     stored: &StoredJobs,
-    target: &Arc<Log>,
+    dead_letters: &Topic,
 ) -> Result<SourceState> {
+    let (manager, target) = (stored.context().manager(), dead_letters.first_log());
     let source = stored.jobs().dead_letter_source();
     let log = stored.log(source);
     let state = stored.jobs().state_of(source);
@@ -56,6 +57,20 @@ pub(super) fn copy_letters(
             )?;
             new_offset = new_offset.next();
         }
-        stored.context().manager().write(&mut appends)?;
+        // The originals are deleted once all are copied, as a job is once its output is stored.
+        let addition = Addition {
+            backlog: Some(Backlog::of(0)),
+            ..Addition::new(
+                dead_letters,
+                letters.iter().map(|letter| added_bytes(letter)).sum(),
+            )
+        };
+        let proposal = Proposal {
+            author: Author::Handler,
+            additions: vec![addition],
+            effect: addition.effect,
+            is_atomic: true,
+        };
+        admit(manager, &proposal)?.write(manager, &mut appends)?;
     }
 }

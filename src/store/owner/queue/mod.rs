@@ -81,8 +81,8 @@ pub(crate) use load::Purpose;
 use mover::LetterMover;
 pub(crate) use operator::Action;
 use operator::Operator;
-pub(crate) use progress::finished_ahead;
 pub use progress::{Requeued, backlog_start, requeued_count};
+pub(crate) use progress::{finished_ahead, has_live_jobs};
 use stall::Stall;
 pub(crate) use stall::{STALLED, TRANSACTIONS_WAIT};
 pub(crate) use state::{Jobs, SeenDelays, SourceState};
@@ -388,6 +388,17 @@ impl WorkQueue {
         })
     }
 
+    /// Must follow each refusal of a held job's write that will be repeated.
+    pub(crate) fn note_wait_for_space(&mut self, id: JobId) {
+        let now = self.stored.context().monotonic();
+        self.stall().note_refusal(now);
+        self.stored.set_waiting_for_space(id, true);
+    }
+
+    pub(crate) fn end_wait_for_space(&mut self, id: JobId) {
+        self.stored.set_waiting_for_space(id, false);
+    }
+
     /// Keeps track of how long the group's handlers have waited for space.
     pub(crate) fn stall(&mut self) -> &mut Stall {
         self.stored.waits_mut().stall_mut()
@@ -435,7 +446,7 @@ impl WorkQueue {
 
     /// Appends the dead letters that the group still needs to `target`, the dead-letter queue for its new name. Returns the group's state
     /// for that log, which the caller must store.
-    pub(crate) fn copy_letters(&self, target: &Arc<Log>) -> Result<SourceState> {
+    pub(crate) fn copy_letters(&self, target: &Topic) -> Result<SourceState> {
         copy::copy_letters(&self.cursors, &self.stored, target)
     }
 }

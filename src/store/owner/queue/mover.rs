@@ -17,14 +17,15 @@ use super::letters::dead_letter;
 use super::stored::StoredJobs;
 use super::{JobId, Source};
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::Request;
-use crate::log::{Admitted, Log, Losses};
-use crate::manager::WriteBatch;
+use crate::log::Log;
+use crate::manager::{Manager, WriteBatch};
 use crate::store::Message;
+use crate::store::owner::admission::{Addition, Permit, Proposal, admit, admit_at_once};
 use crate::store::owner::commits::{RECHECK, StoredGroup};
 use crate::store::owner::read::{Cursors, MaxAge, OnCorruption};
 use crate::store::owner::space::{
-    BATCH_OVERHEAD, WriteKind, added_bytes, freed_by_expiry, freed_by_finishing, queued_bytes,
+    Author, BATCH_OVERHEAD, Backlog, Effect, added_bytes, freed_by_expiry, freed_by_finishing,
+    queued_bytes,
 };
 use crate::store::owner::topics::Topic;
 use crate::types::{Offset, TimestampMs};
@@ -169,7 +170,9 @@ impl LetterMover {
         };
         let log = self.dead_letters.first_log();
         let mut batch = WriteBatch::new();
-        batch.set_admitted(admit(group, stored, id, &letter)?);
+        let manager = Arc::clone(stored.context().manager());
+        let addition = Addition::new(&self.dead_letters, BATCH_OVERHEAD + added_bytes(&letter));
+        let permit = permit_for(&manager, group, stored, id, addition)?;
         batch.append(log).push(
             letter_time(&letter, log),
             letter.key.as_deref(),
@@ -177,7 +180,7 @@ impl LetterMover {
             letter.header_refs(),
         )?;
         stored.prepare(group, id.source, &finishing, &mut batch)?;
-        stored.context().manager().write(&mut batch)?;
+        permit.write(&manager, &mut batch)?;
         stored.complete(group, id.source, &finishing);
         self.dead_letters.signal().wake();
         group.note_commit();
@@ -202,19 +205,19 @@ fn holding_back_expiry(stored: &StoredJobs) -> Vec<JobId> {
     jobs.sources().filter_map(first_of).collect()
 }
 
-/// Frees the space for the move of a job. Fails if the move must wait.
-fn admit(
+/// Fails if the move of a job must wait.
+fn permit_for<'t>(
+    manager: &'t Manager,
     group: StoredGroup<'_>,
     stored: &StoredJobs,
     id: JobId,
-    letter: &Message,
-) -> Result<Admitted> {
-    let (manager, log) = (stored.context().manager(), stored.log(id.source));
-    let added = BATCH_OVERHEAD + added_bytes(letter);
-    // The write also has a copy in the journal.
-    if manager.space().is_ample(2 * added) {
-        return Ok(Admitted::default());
+    mut letter: Addition<'t>,
+) -> Result<Permit<'t>> {
+    letter.backlog = Some(Backlog::of(queued_bytes(group.topic().logs())));
+    if let Some(permit) = admit_at_once(manager, Author::Mover, std::iter::once(letter)) {
+        return Ok(permit);
     }
+    let (log, added) = (stored.log(id.source), letter.bytes);
     let record = std::iter::once(id.offset..id.offset.next());
     let mut freed = freed_by_finishing(manager, log, group.name(), record).unwrap_or(0);
     // The first dead job of a log holds back all retention by time. Its move frees the expired records up to the next one.
@@ -231,27 +234,16 @@ fn admit(
             .map_or(Offset::MAX, |next| next.offset);
         freed = freed.max(freed_by_expiry(log, id.offset..end, added).unwrap_or(0));
     }
-    let kind = if freed > 0 {
-        WriteKind::Settles
-    } else {
-        WriteKind::Adds
+    let proposal = Proposal {
+        author: Author::Mover,
+        additions: vec![letter],
+        effect: Effect {
+            freed,
+            ..letter.effect
+        },
+        is_atomic: true,
     };
-    let margin = kind.margin(manager, queued_bytes(group.topic().logs()));
-    let request = if added > freed {
-        Request::of(added - freed).leaving(margin)
-    } else {
-        // Another group may have the same job dead, and then nothing has expired yet. So such moves must return their space one by one.
-        Request {
-            rank: WriteKind::SettlesLater.rank(false),
-            ..Request::default()
-        }
-    };
-    let losses = Losses::default();
-    log.free_dir_space(request, &losses)?;
-    Ok(Admitted {
-        rank: kind.rank(false),
-        has_losses: losses.has_any(),
-    })
+    admit(manager, &proposal)
 }
 
 /// A letter keeps the timestamp of its job, unless that is in the future, which the dead-letter queue might refuse.

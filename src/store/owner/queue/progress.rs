@@ -12,7 +12,7 @@ use crate::log::Log;
 use crate::manager::Manager;
 use crate::sorted::OrderBy;
 use crate::store::owner::queue::SourceState;
-use crate::store::owner::topics::dead_letter_origin;
+use crate::store::owner::topics::{dead_letter_origin, is_own_dead_letters};
 use crate::store::owner::views::identity;
 use crate::types::Offset;
 
@@ -105,4 +105,24 @@ pub(crate) fn finished_ahead(manager: &Manager, log: &Log, group: &str) -> Resul
     let read = manager.count_records(log, start..state.next().max(start))?;
     let unfinished = state.offsets().filter(|offset| *offset >= start).count();
     Ok(read.saturating_sub(unfinished as u64))
+}
+
+/// Whether a group has records in a queue that will run without an operator: unlike dead jobs, and letters that are not requeued.
+pub(crate) fn has_live_jobs(manager: &Manager, log: &Log, group: &str) -> Result<bool> {
+    let noted = manager.noted(log, group)?;
+    let committed = noted.position.unwrap_or_default();
+    let head = noted.notes.get(&HEAD).and_then(|head| Head::parse(head));
+    let (next, requeued) = head.map_or((committed, committed), |head| (head.next, head.requeued));
+    let end = if is_own_dead_letters(&log.partition().topic, group) {
+        requeued
+    } else {
+        log.end_offset()
+    };
+    let mut has_live = next < end;
+    if !has_live {
+        read_jobs(committed, &noted.notes, |_, job| {
+            has_live |= !matches!(job.phase, Phase::Failed | Phase::Letter)
+        });
+    }
+    Ok(has_live)
 }

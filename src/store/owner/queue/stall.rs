@@ -21,6 +21,8 @@ pub(crate) const STALLED: &str = "handlers wait to send, but only their own jobs
 
 pub(crate) const TRANSACTIONS_WAIT: &str = "transactions wait for space, but only the jobs of their own queue can free any; raise the limit, or store less for each job";
 
+const HANDLERS_WAIT: &str = "handlers wait for space that other jobs hold; run the workers of every group, raise the limit, or send in the job's transaction and no more than it frees";
+
 /// The refusals since a job of the group last finished. Times are on the monotonic clock.
 #[derive(Default)]
 pub(crate) struct Stall {
@@ -76,6 +78,8 @@ impl Stall {
 
     /// The reason of the last stall, for as long as writes are still being refused.
     pub(super) fn reason(&self, now: TimestampMs) -> Option<String> {
-        self.reason.filter(|_| self.lasts(now)).map(str::to_owned)
+        let is_long = self.last_ms? - self.first_ms >= STALL_MS;
+        let reason = self.reason.or(is_long.then_some(HANDLERS_WAIT));
+        reason.filter(|_| self.lasts(now)).map(str::to_owned)
     }
 }

@@ -45,6 +45,8 @@ pub(super) struct StoredJobs {
     stored_extras: Extras,
     waits: Waits,
     held_state: HeldState,
+    #[cfg(debug_assertions)]
+    unchecked_writes: usize,
 }
 
 /// The right to change jobs, which are stored afterwards.
@@ -111,6 +113,8 @@ impl StoredJobs {
             missed: extras.missed + erased,
             stored_extras: extras,
             waits: Waits::default(),
+            #[cfg(debug_assertions)]
+            unchecked_writes: 0,
         }
     }
 
@@ -287,9 +291,39 @@ impl StoredJobs {
     /// The second half of [`Self::finish`]: removes the jobs from memory after the write has succeeded.
     pub(super) fn complete(&mut self, group: StoredGroup<'_>, source: Source, offsets: &[Offset]) {
         self.jobs.mark_stored(source, offsets);
+        #[cfg(debug_assertions)]
+        self.recount(group, source);
         self.held_state.update(self.jobs.unfinished());
         if !offsets.is_empty() {
             self.wake_after_finish(group);
+        }
+    }
+
+    /// Compares the jobs with their indexes, and a source with what was just stored. The checks of a large group are spaced out.
+    #[cfg(debug_assertions)]
+    fn recount(&mut self, group: StoredGroup<'_>, source: Source) {
+        use crate::format::group_notes::{HEAD, read_jobs};
+
+        self.unchecked_writes += 1;
+        if self.unchecked_writes * 32 < self.jobs.unfinished() {
+            return;
+        }
+        self.unchecked_writes = 0;
+        self.jobs.recount();
+        let state = self.jobs.state_of(source);
+        if let Some(noted) = self
+            .context
+            .manager()
+            .last_noted(self.log(source), group.name())
+            && let Some(committed) = noted.position
+            && noted.notes.contains_key(&HEAD)
+        {
+            assert_eq!(committed, state.first_unfinished(), "the committed offset");
+            let mut stored = Vec::new();
+            let head = read_jobs(committed, &noted.notes, |_, job| stored.push(job.offset));
+            stored.sort_unstable();
+            assert_eq!(head.map(|head| head.next), Some(state.next()), "the head");
+            assert!(state.offsets().eq(stored), "the stored jobs");
         }
     }
 
@@ -321,6 +355,11 @@ impl StoredJobs {
 
     pub(super) fn restore_seen_delays(&mut self, earlier: SeenDelays) {
         self.jobs.restore_seen_delays(earlier);
+    }
+
+    pub(super) fn set_waiting_for_space(&mut self, id: JobId, is_waiting: bool) {
+        self.set_time();
+        self.jobs.set_waiting_for_space(id, is_waiting);
     }
 
     pub(super) fn run_deadlines(&mut self, policy: &Retries) -> bool {

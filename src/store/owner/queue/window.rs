@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use super::stored::StoredJobs;
 use crate::format::group_notes::PAGE_JOBS;
-use crate::io::{Hold, Margin, Request, Space};
+use crate::io::{Hold, Request, Space};
 use crate::log::Losses;
+use crate::store::owner::space::{Backlog, WriteKind, share};
 
 /// The largest window. It lets a million jobs wait while others run. The stored state of one log can list slightly more jobs than this.
 pub(super) const UNFINISHED_MAX: usize = 1_040_000;
@@ -40,17 +41,21 @@ impl HeldState {
 /// The space for the state of `added` more jobs, or `None` if they need none.
 fn request_for(stored: &StoredJobs, added: usize) -> Option<Request> {
     let unfinished = stored.jobs().unfinished();
+    if unfinished + added <= UNFINISHED_MIN {
+        return None;
+    }
     let budget = stored.context().manager().space().any_budget()?;
     let is_small = (unfinished + added) as u64 <= budget.limit / BOUND_PER_JOB;
     // The state needs its space twice: it is written, and as much stays held.
     let unheld = ((unfinished + added) as u64 * JOB_BYTES)
         .saturating_sub(stored.held_state().0.demand().relief);
-    let margin = if is_small {
-        Margin::default()
+    let manager = stored.context().manager();
+    let margin = if is_small && !manager.space().is_ample(2 * unheld) {
+        WriteKind::Handles.margin(Backlog::LARGEST, share(manager))
     } else {
-        Margin::LARGEST
+        u64::MAX
     };
-    (unfinished + added > UNFINISHED_MIN).then(|| Request::of(2 * unheld).leaving(margin))
+    Some(Request::of(2 * unheld).leaving(margin))
 }
 
 fn fits_now(stored: &StoredJobs, added: usize) -> bool {

@@ -11,6 +11,7 @@ use crate::format::builder::BatchBuilder;
 use crate::log::{Log, WriteDurability};
 use crate::sorted::SortedSet;
 use crate::store::Message;
+use crate::store::owner::admission::Addition;
 use crate::store::owner::receipts::PlannedSend;
 use crate::store::owner::topics::{TABLE_BATCH_BYTES, Topic};
 use crate::types::TimestampMs;
@@ -175,10 +176,13 @@ impl<'w> Target<'w> {
         self.chunks.iter().map(|chunk| chunk.bytes as u64).sum()
     }
 
-    /// How many logs it appends to.
-    pub(super) fn log_count(&self) -> u64 {
-        let logs: SortedSet<_> = self.chunks.iter().map(|chunk| chunk.log_index).collect();
-        logs.len() as u64
+    /// What it adds if it frees nothing.
+    pub(crate) fn addition(&self) -> Addition<'_> {
+        Addition {
+            batches: self.chunks.len(),
+            only_deletes: self.only_deletes,
+            ..Addition::new(&self.topic, self.bytes())
+        }
     }
 }
 

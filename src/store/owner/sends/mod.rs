@@ -5,26 +5,25 @@
 //!
 //! A *session* is the caller's store handle. It may *defer* its syncs, so that its sends return before they are durable.
 
-mod admission;
 mod batches;
 
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result, SpaceBound};
 use crate::format::builder::BatchBuilder;
 use crate::log::{AppendOptions, Witness, WriteDurability};
 use crate::manager::WriteBatch;
 use crate::store::Message;
+use crate::store::owner::admission::{Permit, Proposal, admit};
 use crate::store::owner::context::Context;
 use crate::store::owner::sessions::Session;
-use crate::store::owner::space::WriteKind;
+use crate::store::owner::space::{Author, Effect};
 use crate::store::owner::topics::Topic;
 use crate::store::owner::upkeep::Upkeep;
 use crate::store::protocol::outcome_unknown;
 use crate::types::Offset;
 
-pub(crate) use admission::{Admission, Kinds, admit, admit_at_once};
 pub(crate) use batches::{Chunk, Target, chunks_of};
 
 /// A thread keeps its builder for the next send, unless a large one has made it grow beyond this.
@@ -56,7 +55,7 @@ impl Sends {
         chunk: &Chunk<'_>,
         durability: WriteDurability,
         witness: Option<&dyn Witness>,
-        admission: &Admission<'_>,
+        permit: &Permit<'_>,
     ) -> Result<Offset> {
         let log = &topic.logs()[chunk.log_index];
         let mut builder = BUILDER.try_with(RefCell::take).unwrap_or_default();
@@ -67,7 +66,7 @@ impl Sends {
         builder.clear();
         chunk.fill(&mut builder, log.now())?;
         let done = log
-            .append_witnessed(&mut builder, &options, witness, Some(admission.admitted))
+            .append_witnessed(&mut builder, &options, witness, Some(permit.admitted()))
             .map_err(unless_stored)?;
         if builder.capacity_bytes() <= KEPT_BUILDER_BYTES {
             let _ = BUILDER.try_with(|kept| kept.replace(builder));
@@ -94,12 +93,10 @@ impl Sends {
 
     /// A write that the store makes by itself, for its timers. Durably stores all records or none. It frees space, but does not
     /// wait for any.
-    ///
-    /// `kind` is that in the store. The write always adds data to the topics of its sends.
     pub(crate) fn store_own(
         &self,
         sends: &[(Arc<Topic>, Vec<&Message>)],
-        kind: WriteKind,
+        author: Author,
     ) -> Result<()> {
         let manager = self.context.manager();
         let mut targets = Vec::new();
@@ -111,14 +108,14 @@ impl Sends {
                 WriteDurability::Synced,
             )?);
         }
-        let kinds = Kinds {
-            in_store: kind,
-            in_topics: vec![WriteKind::Adds; targets.len()],
+        let proposal = Proposal {
+            author,
+            additions: targets.iter().map(Target::addition).collect(),
+            effect: Effect::adding(targets.iter().map(Target::bytes).sum()),
+            is_atomic: true,
         };
-        let admission = admit(manager, &targets, &kinds, true)?;
-        let mut batch = self.new_batch(&targets)?;
-        batch.set_admitted(admission.admitted);
-        let stored = manager.write(&mut batch);
+        let permit = admit(manager, &proposal)?;
+        let stored = permit.write(manager, &mut self.new_batch(&targets)?);
         stored.map_err(|error| self.at_limit(unless_stored(error)))?;
         self.note_stored(&targets);
         Ok(())
@@ -156,7 +153,9 @@ impl Sends {
     /// Corrects the kind of a refusal. NO_SPACE is for a full disk, but a manager also returns it for an index file at the limit.
     pub(crate) fn at_limit(&self, error: Error) -> Error {
         if error.is_no_space() && !error.is_io() {
-            Error::new(ErrorKind::LogFull, error.message()).in_file(self.context.dir())
+            Error::new(ErrorKind::LogFull, error.message())
+                .in_file(self.context.dir())
+                .at_bound(SpaceBound::Directory)
         } else {
             error
         }

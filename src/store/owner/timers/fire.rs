@@ -14,9 +14,10 @@ use super::pending::PendingTimer;
 use super::{TimerLog, Timers};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Stopwatch;
+use crate::log::lock_order::{Held, Level};
 use crate::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::store::owner::clock::Now;
-use crate::store::owner::space::WriteKind;
+use crate::store::owner::space::Author;
 use crate::types::to_usize;
 
 /// One round fires about so many timers, which bounds how long it holds their claims.
@@ -74,6 +75,7 @@ impl TimerLog<'_> {
     /// Fires some of the timers that are due at `now_ms`.
     pub(super) fn fire_round(&self, only: Option<&str>, now_ms: i64) -> Result<Round> {
         let timers = self.timers;
+        let _order = Held::enter(Level::FiringRound);
         let mut backoffs = timers.backoffs.lock();
         let monotonic_ms = self.timers.context.monotonic().0;
         backoffs
@@ -173,13 +175,13 @@ impl TimerLog<'_> {
         // A timer that is stored again adds data.
         let (ending, staying): (Vec<_>, Vec<_>) =
             timers.iter().partition(|timer| timer.ends_by(now));
-        let kind = if staying.is_empty() {
-            WriteKind::Settles
+        let author = if staying.is_empty() {
+            Author::Timer
         } else {
-            WriteKind::Adds
+            Author::Sender
         };
         let stopwatch = Stopwatch::start();
-        let Err(error) = self.store_fired(timers, kind, now) else {
+        let Err(error) = self.store_fired(timers, author, now) else {
             return Ok(());
         };
         self.timers.context.manager().health().check()?;
@@ -189,9 +191,9 @@ impl TimerLog<'_> {
             BACKOFF_MS.max(stopwatch.elapsed().as_millis().try_into().unwrap_or(0) * 4);
         // Such an error concerns the whole topic. Any other is caused by one timer, which halving the write finds.
         let is_about_topic = error.lacks_space()
-            && !self.may_fit_in_halves(timers.len(), kind, &error)
+            && !Self::may_fit_in_halves(timers.len(), author, &error)
             || error.kind() == ErrorKind::UnknownTopicOrPartition;
-        let is_store_full = error.lacks_space() && self.timers.context.is_store_refusal(&error);
+        let is_store_full = error.is_directory_full();
         if by_topic().nth(1).is_some() {
             return by_topic().try_for_each(|own| self.fire(own, backoffs));
         } else if is_store_full && !ending.is_empty() && !staying.is_empty() {
@@ -200,7 +202,7 @@ impl TimerLog<'_> {
             self.fire(&staying, backoffs)?;
         } else if is_about_topic
             && (!is_store_full
-                || kind == WriteKind::Settles && first.record.bytes() as u64 <= self.write_bytes())
+                || author == Author::Timer && first.record.bytes() as u64 <= self.write_bytes())
         {
             self.back_off(&first.topic, &error, backoff_ms, backoffs);
         } else if is_about_topic || timers.len() == 1 {
@@ -215,14 +217,11 @@ impl TimerLog<'_> {
     }
 
     /// Whether a write of `count` timers was refused because it is larger than the store's reserve, which covers any single one.
-    pub(super) fn may_fit_in_halves(&self, count: usize, kind: WriteKind, error: &Error) -> bool {
-        count > 1
-            && kind == WriteKind::Settles
-            && error.lacks_space()
-            && self.timers.context.is_store_refusal(error)
+    pub(super) fn may_fit_in_halves(count: usize, author: Author, error: &Error) -> bool {
+        count > 1 && author == Author::Timer && error.is_directory_full()
     }
 
-    fn store_fired(&self, timers: &[&PendingTimer], kind: WriteKind, now: Now) -> Result<()> {
+    fn store_fired(&self, timers: &[&PendingTimer], author: Author, now: Now) -> Result<()> {
         let calendar = &self.timers.calendar;
         let mut sends = Vec::new();
         let mut changes = Vec::new();
@@ -249,10 +248,10 @@ impl TimerLog<'_> {
             sends.push((self.timers.catalog.topic(&own[0].topic)?, due));
         }
         if continuing.is_empty() {
-            return self.store_sends(&sends, &changes, kind);
+            return self.store_sends(&sends, &changes, author);
         }
         self.timers.index.lock().continuing = continuing;
-        let stored = self.store_sends(&sends, &changes, kind);
+        let stored = self.store_sends(&sends, &changes, author);
         // The index must see these records while their timers are claimed. After a failure their delays only start again.
         drop(self.index());
         self.timers.index.lock().continuing.clear();

@@ -33,6 +33,8 @@ pub(super) struct Index {
     /// The claimed timers that a round is storing again without firing them. Their delays go on elapsing.
     pub(super) continuing: SortedSet<TimerHash>,
     large: LargeTimers,
+    /// The offsets of the records of schedules.
+    pub(super) schedules: SortedSet<Offset>,
     /// The index reflects the records below this offset.
     position: Offset,
     steps: StepDetector,
@@ -120,12 +122,18 @@ impl Index {
                 None
             }
         };
-        known.inspect(|offset| _ = self.postponed.remove(offset));
+        if let Some(offset) = &known {
+            self.postponed.remove(offset);
+            self.schedules.remove(offset);
+        }
         self.large
             .set(hash, timer.as_ref().map_or(0, |_| stored_bytes(record)));
         let Some(timer) = timer else {
             return self.due.remove(topic, hash);
         };
+        if timer.when.is_schedule() {
+            self.schedules.insert(record.offset);
+        }
         let is_same = known == Some(record.offset) || self.continuing.contains(&hash);
         let seen = self.due.first_seen(hash).filter(|_| is_same);
         let seen = seen.unwrap_or(now.first_seen());

@@ -17,7 +17,7 @@ use crate::store::job_list::{after_partial_change, describe_schedule};
 use crate::store::owner::clock::Now;
 use crate::store::owner::continuation::Continuation;
 use crate::store::owner::receipts::{Receipt, record_intent};
-use crate::store::owner::space::WriteKind;
+use crate::store::owner::space::Author;
 use crate::store::owner::topics::Topic;
 use crate::store::protocol::receipt::Intent;
 use crate::store::{JobFilter, JobInfo, JobPage, JobState};
@@ -122,7 +122,7 @@ impl TimerLog<'_> {
         &self,
         timers: &[PendingTimer],
         target: Option<&Arc<Topic>>,
-        kind: WriteKind,
+        author: Author,
         count: &mut u64,
     ) -> Result<()> {
         let ended = timers
@@ -130,11 +130,11 @@ impl TimerLog<'_> {
             .filter(|timer| target.is_none() || !timer.when.is_schedule());
         let tombstones: Vec<_> = ended.map(PendingTimer::tombstone).collect();
         let due = target.map(|target| (Arc::clone(target), timers.iter().collect()));
-        match self.store_sends(due.as_slice(), &tombstones, kind) {
-            Err(error) if self.may_fit_in_halves(timers.len(), kind, &error) => {
+        match self.store_sends(due.as_slice(), &tombstones, author) {
+            Err(error) if Self::may_fit_in_halves(timers.len(), author, &error) => {
                 let (earlier, later) = timers.split_at(timers.len() / 2);
-                self.end(earlier, target, kind, count)?;
-                self.end(later, target, kind, count)
+                self.end(earlier, target, author, count)?;
+                self.end(later, target, author, count)
             }
             stored => stored.map(|()| *count += timers.len() as u64),
         }
@@ -149,7 +149,7 @@ impl TimerLog<'_> {
     ) -> Result<u64> {
         let mut count = 0;
         let outcome = self.change_each(topic, filter, is_wanted, |timers| {
-            self.end(timers, None, WriteKind::Settles, &mut count)
+            self.end(timers, None, Author::Timer, &mut count)
         });
         outcome
             .map(|()| count)
@@ -218,14 +218,14 @@ impl Timers {
         let send = |timers: &[PendingTimer]| {
             let largest = timers.iter().map(|timer| timer.record.bytes()).max();
             for some in timers.chunks((bytes_max / largest.unwrap_or(1)).max(1)) {
-                let kind = if some.iter().any(|timer| timer.when.is_schedule()) {
+                let author = if some.iter().any(|timer| timer.when.is_schedule()) {
                     // A schedule's extra send changes nothing else, so a repeated call would make it twice.
                     record_intent(receipt, Intent::Change)?;
-                    WriteKind::Adds
+                    Author::Sender
                 } else {
-                    WriteKind::Settles
+                    Author::Timer
                 };
-                timer_log.end(some, Some(&target), kind, &mut count)?;
+                timer_log.end(some, Some(&target), author, &mut count)?;
             }
             Ok(())
         };

@@ -38,6 +38,7 @@ use siphasher::sip128::SipHasher13;
 use crate::error::Result;
 use crate::format::timer::TOPIC;
 use crate::format::uuid::Uuid;
+use crate::log::lock_order::{Held, Level};
 use crate::store::calendar::Calendar;
 use crate::store::owner::claims::Claims;
 use crate::store::owner::clock::Now;
@@ -122,6 +123,24 @@ impl Timers {
         })
     }
 
+    /// About how much of the timers' log is freed by the sends to `topic` within this time. A schedule stays, and frees nothing.
+    pub(crate) fn bytes_due_within(&self, topic: &str, within_ms: i64) -> u64 {
+        let Ok(Some(timer_log)) = self.log() else {
+            return 0;
+        };
+        let Ok(index) = timer_log.index() else {
+            return 0;
+        };
+        let until_ms = timer_log.now().wall_ms.saturating_add(within_ms);
+        let pending: usize = index.due.topics().map(|(.., count)| count).sum();
+        let due = index
+            .due
+            .of(topic, due::DueEntry::default())
+            .take_while(|entry| entry.at_ms <= until_ms);
+        let single = due.filter(|entry| !index.schedules.contains(&entry.offset));
+        single.count() as u64 * (timer_log.topic.bytes() / pending.max(1) as u64)
+    }
+
     fn is_in_use(&self) -> bool {
         self.is_in_use.load(SeqCst)
     }
@@ -167,6 +186,7 @@ impl<'a> TimerLog<'a> {
 
     /// The index, as of every write that has ended.
     fn index(&self) -> Result<MutexGuard<'a, Index>> {
+        let _order = Held::enter(Level::TopicState);
         let mut index = self.timers.index.lock();
         // Each call reads some new records, and returns whether it has reached the end of the log.
         while !index.follow(self)? {}

@@ -7,7 +7,7 @@ use super::pending::PendingTimer;
 use crate::error::Result;
 use crate::log::WriteDurability;
 use crate::store::Message;
-use crate::store::owner::space::WriteKind;
+use crate::store::owner::space::Author;
 use crate::store::owner::topics::Topic;
 use crate::store::owner::unique::Outgoing;
 
@@ -18,7 +18,7 @@ impl TimerLog<'_> {
         &self,
         due: &[(Arc<Topic>, Vec<&PendingTimer>)],
         changes: &[Message],
-        kind: WriteKind,
+        author: Author,
     ) -> Result<()> {
         let mut outgoing = Vec::new();
         for (topic, timers) in due {
@@ -50,6 +50,6 @@ impl TimerLog<'_> {
             first += timers.len();
         }
         sends.push((Arc::clone(&self.topic), changes.iter().collect()));
-        self.timers.sends.store_own(&sends, kind)
+        self.timers.sends.store_own(&sends, author)
     }
 }

@@ -21,6 +21,7 @@ use crate::config::{Declared, TopicKind, TopicOverrides};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::check_topic;
 use crate::log::Log;
+use crate::log::lock_order::{Held, Level};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::store::owner::context::Context;
 use crate::store::protocol::Reader;
@@ -63,7 +64,7 @@ impl Catalog {
 
     /// Keeps other threads from loading or changing any topic, until the result is dropped.
     pub(crate) fn block_changes(&self) -> impl Sized {
-        self.changing.lock()
+        (Held::enter(Level::Catalog), self.changing.lock())
     }
 
     /// The topics that have been used.
@@ -147,7 +148,7 @@ impl Catalog {
         if let Some(topic) = known() {
             return Ok(Some(topic));
         }
-        let _no_change = self.changing.lock();
+        let _no_change = self.block_changes();
         // Another thread may have loaded it while this one waited.
         if let Some(topic) = known() {
             return Ok(Some(topic));
@@ -199,7 +200,7 @@ impl Catalog {
     }
 
     pub(crate) fn delete(&self, name: &str) -> Result<()> {
-        let _no_change = self.changing.lock();
+        let _no_change = self.block_changes();
         let manager = self.context.manager();
         let logs = self.logs_of(name)?;
         // A crash must not leave some of several partitions in use, so such a topic is marked first.

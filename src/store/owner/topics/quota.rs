@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::config::LogConfig;
-use crate::error::{Error, ErrorKind, Result};
-use crate::io::{Margin, Request};
+use crate::config::{LogConfig, TopicKind};
+use crate::error::{Error, ErrorKind, Result, SpaceBound};
+use crate::io::Request;
 use crate::log::Log;
+use crate::log::lock_order::{Held, Level};
 use crate::manager::{Manager, SEGMENT_OVERHEAD, TopicNeed};
-use crate::store::owner::space::WriteKind;
+use crate::store::owner::space::{Backlog, WriteKind};
 
 #[derive(Default)]
 pub(super) struct Quota(Mutex<State>);
@@ -41,6 +42,7 @@ impl State {
 pub(crate) struct TopicWrite {
     pub(crate) bytes: u64,
     pub(crate) kind: WriteKind,
+    pub(crate) backlog: Backlog,
     /// Whether it only deletes keys from a table.
     pub(crate) only_deletes: bool,
 }
@@ -57,16 +59,20 @@ impl Drop for Claim<'_> {
     }
 }
 
-/// How far a write may fill a topic, if that is limited.
+/// How far a write may fill a topic, if that is limited. In a queue the handlers' share is a sixteenth.
 fn ceiling_for(config: &LogConfig, write: TopicWrite) -> Option<u64> {
     // Deletes are how the user of a table frees space, and compacting it for each would rewrite it as often.
-    let is_exempt =
-        write.only_deletes && matches!(write.kind, WriteKind::Settles | WriteKind::SettlesLater);
+    let is_exempt = write.only_deletes && write.kind.settles();
     let (limit, topic) = config
         .retention_bytes
         .zip(config.kind())
         .filter(|_| !is_exempt)?;
-    Some(write.kind.topic_ceiling(topic, limit))
+    let share = if topic == TopicKind::Queue {
+        limit / 16
+    } else {
+        0
+    };
+    Some(limit - write.kind.margin(write.backlog, share))
 }
 
 /// Fails if a write can never fit in the topic `name`.
@@ -85,6 +91,7 @@ pub(super) fn check_fits(name: &str, config: &LogConfig, write: TopicWrite) -> R
 impl Quota {
     /// Sets space aside in the topic that has these `logs`, if nothing must be freed for that.
     pub(super) fn try_claim(&self, logs: &[Arc<Log>], write: TopicWrite) -> Option<Claim<'_>> {
+        let _order = Held::enter(Level::TopicState);
         let mut state = self.0.lock();
         let ceiling = ceiling_for(&logs[0].config(), write);
         ceiling
@@ -99,6 +106,7 @@ impl Quota {
         logs: &[Arc<Log>],
         write: TopicWrite,
     ) -> Result<Claim<'_>> {
+        let _order = Held::enter(Level::TopicState);
         let mut state = self.0.lock();
         let (name, config) = (&logs[0].partition().topic, logs[0].config());
         check_fits(name, &config, write)?;
@@ -108,23 +116,19 @@ impl Quota {
             let request = Request {
                 bytes: state.running + write.bytes,
                 rank: write.kind.rank(false),
-                // The ceiling has deducted it already, but it tells a producer from a handler.
-                margin: Margin {
-                    whole: u64::from(write.kind == WriteKind::Adds) * (limit - ceiling),
-                    half: 0,
-                },
+                can_wait: ceiling < limit && write.kind.can_wait_for(write.backlog),
                 ..Request::default()
             };
             let text = format!("topic {name} has reached its limit of {limit} bytes");
+            let full =
+                Error::new(ErrorKind::LogFull, text).at_bound(SpaceBound::Topic(Arc::clone(name)));
             let need = TopicNeed {
                 logs,
                 limit,
                 ceiling,
                 request,
             };
-            if let Err(refusal) =
-                manager.free_topic_space(Error::new(ErrorKind::LogFull, text), need)
-            {
+            if let Err(refusal) = manager.free_topic_space(full, need) {
                 // What a settling write frees becomes garbage only once it is stored. A partition can also hold as much
                 // garbage as a new segment takes, before its compaction gains anything.
                 let tolerated = limit + logs.len() as u64 * SEGMENT_OVERHEAD;
@@ -137,6 +141,21 @@ impl Quota {
             }
         }
         Ok(self.take(&mut state, write.bytes))
+    }
+
+    /// Panics if a claim is left, or if the estimate of a queue is too low. Compaction can enlarge the tombstones of a table.
+    #[cfg(feature = "sim")]
+    pub(super) fn recount(&self, logs: &[Arc<Log>]) {
+        let (state, name) = (self.0.lock(), &logs[0].partition().topic);
+        assert_eq!(state.running, 0, "a claim on {name} was not released");
+        let bytes: u64 = logs.iter().map(|log| log.size_bytes()).sum();
+        let estimate = state
+            .estimate
+            .filter(|_| logs[0].config().kind() == Some(TopicKind::Queue));
+        assert!(
+            estimate.is_none_or(|estimate| estimate >= bytes),
+            "{name} has {bytes} bytes, not {estimate:?}"
+        );
     }
 
     fn take(&self, state: &mut State, bytes: u64) -> Claim<'_> {

@@ -19,7 +19,7 @@ use crate::io::changes::AsOf;
 use crate::keys::{KeyIndex, lane_of};
 use crate::log::Log;
 use crate::manager::Manager;
-use crate::store::owner::space::WriteKind;
+use crate::store::owner::space::{Backlog, WriteKind};
 use crate::store::owner::upkeep::Signal;
 use crate::types::Offset;
 
@@ -129,11 +129,17 @@ impl Topic {
         self.quota.try_claim(&self.logs, write)
     }
 
+    #[cfg(feature = "sim")]
+    pub(crate) fn recount_quota(&self) {
+        self.quota.recount(&self.logs);
+    }
+
     /// Fails if the topic's own limit can never take a plain send of this size.
     pub(crate) fn check_fits(&self, bytes: u64) -> Result<()> {
         let write = TopicWrite {
             bytes,
             kind: WriteKind::Adds,
+            backlog: Backlog::LARGEST,
             only_deletes: false,
         };
         quota::check_fits(&self.name, &self.config(), write)

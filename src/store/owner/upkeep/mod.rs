@@ -132,7 +132,13 @@ impl Upkeep {
     }
 
     /// Wakes a session once there may be space. `version` is from [`Self::space_version`], and the refused write has taken `took_ns`.
-    pub(crate) fn await_space(&self, session: &Arc<Session>, version: u64, took_ns: u64) {
+    /// Returns the longest time until then.
+    pub(crate) fn await_space(
+        &self,
+        session: &Arc<Session>,
+        version: u64,
+        took_ns: u64,
+    ) -> Duration {
         self.refused_ns.fetch_add(took_ns, SeqCst);
         // Passing `version` would wake the session at once after a change since its attempt. It must pause first, as arranged below.
         self.space.enlist(session, self.space.version());
@@ -141,6 +147,7 @@ impl Upkeep {
         if self.space.version() != version {
             self.space_changed();
         }
+        SPACE_RECHECK.max(pause)
     }
 
     /// Must follow anything that may free space. Wakes the refused writers after their pause.

@@ -16,11 +16,10 @@ use crate::log::WriteDurability;
 use crate::manager::Manager;
 use crate::sorted::SortedSet;
 use crate::store::Message;
+use crate::store::owner::admission::Addition;
 use crate::store::owner::groups::Mode;
-use crate::store::owner::sends::{Chunk, Kinds, Target};
-use crate::store::owner::space::{
-    BATCH_OVERHEAD, Effect, Freed, WriteKind, added_bytes, freed_by_finishing,
-};
+use crate::store::owner::sends::{Chunk, Target};
+use crate::store::owner::space::{BATCH_OVERHEAD, Effect, Freed, added_bytes, freed_by_finishing};
 use crate::store::owner::topics::Topic;
 
 /// By how much compaction enlarges a tombstone, whose timestamp it stores relative to the delete horizon.
@@ -28,14 +27,13 @@ const DELETE_HORIZON_BYTES: u64 = 5;
 /// The two indexes of a segment, and the rest of its last block.
 const SEGMENT_OVERHEAD_BYTES: u64 = 12 << 10;
 
-/// `unless_settling` is the kind of the write if it adds data, and `timers` its effect on the timers' topic.
-pub(super) fn kinds(
+/// Returns the effect in the store, and the addition to each topic. `timers` is the effect on the timers' topic.
+pub(super) fn examine<'t>(
     manager: &Manager,
-    targets: &[Target<'_>],
+    targets: &'t [Target<'_>],
     acks: &[Acks<'_>],
     timers: Effect,
-    unless_settling: WriteKind,
-) -> Kinds {
+) -> (Effect, Vec<Addition<'t>>) {
     let finished: Vec<_> = acks
         .iter()
         .flat_map(|acks| finished_by(manager, acks))
@@ -44,7 +42,7 @@ pub(super) fn kinds(
         freed: finished.iter().map(|finished| finished.bytes).sum(),
         ..Effect::default()
     };
-    let mut in_topics = Vec::new();
+    let mut additions = Vec::new();
     for target in targets {
         let mut effect = if target.topic.is_for_timers() {
             timers
@@ -59,17 +57,17 @@ pub(super) fn kinds(
             .iter()
             .filter(|finished| finished.topic == target.topic.name());
         effect.freed += here.map(|finished| finished.bytes).sum::<u64>();
-        in_topics.push(unless_settling.with(effect));
+        additions.push(Addition {
+            effect,
+            ..target.addition()
+        });
     }
-    Kinds {
-        in_store: unless_settling.with(total),
-        in_topics,
-    }
+    (total, additions)
 }
 
-/// Whether an encoded batch of tombstones adds more than it frees, because their keys are absent.
-pub(crate) fn adds_data(topic: &Arc<Topic>, tombstones: &[u8]) -> Result<bool> {
-    let (batch, mut decoder) = (Batch::new(tombstones)?, RecordDecoder::new());
+/// The effect of an encoded batch on a table.
+pub(crate) fn effect_of_batch(topic: &Arc<Topic>, batch: &[u8]) -> Result<Effect> {
+    let (batch, mut decoder) = (Batch::new(batch)?, RecordDecoder::new());
     let mut records = Vec::new();
     decoder.begin(&batch)?;
     while let Some(record) = decoder.next(&batch)? {
@@ -85,7 +83,9 @@ pub(crate) fn adds_data(topic: &Arc<Topic>, tombstones: &[u8]) -> Result<bool> {
         records.iter().enumerate(),
         WriteDurability::Synced,
     )?;
-    Ok(WriteKind::Adds.with(effect_of(&target)) == WriteKind::Adds)
+    let mut effect = effect_of(&target);
+    effect.retained += segment_overhead(topic, effect.added);
+    Ok(effect)
 }
 
 fn effect_of(target: &Target<'_>) -> Effect {

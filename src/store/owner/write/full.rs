@@ -5,22 +5,26 @@
 //!
 //! - A transaction fails as soon as only its own queue could free space, if another job is ready. Its `acks` are the jobs that it
 //!   would have finished.
-//! - A plain send cannot name its job. It fails once its group has stalled, and the worker then postpones the job.
+//! - A plain send need not name its job. It fails once its group has stalled, and the worker then postpones the job.
 //!
 //! A *session* is the caller's store handle. A group has *stalled* if it has finished no job during five seconds of refusals.
 
+use std::sync::Arc;
+
 use super::Writes;
-use super::plan::Acks;
+use super::backlog::SOON_MS;
+use super::plan::{Acks, Plan};
 use crate::config::TopicKind;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, Result, SpaceBound};
 use crate::io::Request;
 use crate::log::Log;
+use crate::manager::Manager;
 use crate::store::owner::groups::slots_of;
-use crate::store::owner::queue::{STALLED, TRANSACTIONS_WAIT};
+use crate::store::owner::queue::{STALLED, TRANSACTIONS_WAIT, has_live_jobs};
 use crate::store::owner::read::MaxAge;
 use crate::store::owner::sends::Target;
-use crate::store::owner::sessions::Session;
 use crate::store::owner::space::{WriteKind, has_jobs};
+use crate::store::owner::topics::dead_letter_origin;
 
 const SMALL_WRITE_BYTES: u64 = 16 << 10;
 
@@ -35,24 +39,22 @@ pub(super) enum Verdict {
 
 /// `kind` is the kind of the write in the store.
 pub(super) fn judge(
-    writes: &Writes,
-    session: &Session,
+    plan: &Plan<'_>,
     refusal: &Error,
-    targets: &[Target<'_>],
     acks: &mut [Acks<'_>],
     kind: WriteKind,
 ) -> Result<Verdict> {
-    if kind == WriteKind::Settles && refusal.is_no_space() && has_lost_reserve(writes) {
+    if kind == WriteKind::Settles && refusal.is_no_space() && has_lost_reserve(plan.writes) {
         return Ok(Verdict::Waits);
     }
-    if !can_free_space(writes, refusal, targets, &[]) {
+    if !can_free_space(plan, refusal, &[]) {
         return Ok(Verdict::Hopeless);
     }
-    if kind == WriteKind::HandlerSend {
-        end_stall(writes, session, refusal, targets)?;
+    if kind == WriteKind::Handles && acks.is_empty() {
+        end_stall(plan, refusal)?;
     }
     for acks in acks {
-        if give_way(writes, session, refusal, targets, acks)? {
+        if give_way(plan, refusal, acks)? {
             return Ok(Verdict::GivesWay);
         }
     }
@@ -75,20 +77,21 @@ fn has_lost_reserve(writes: &Writes) -> bool {
 
 /// Postpones the jobs of a worker's refused transaction if another job should be tried first. Returns whether it has.
 fn give_way(
-    writes: &Writes,
-    session: &Session,
+    plan: &Plan<'_>,
     refusal: &Error,
-    targets: &[Target<'_>],
     Acks {
         stored,
         group,
         finishing,
     }: &mut Acks<'_>,
 ) -> Result<bool> {
+    let Plan {
+        writes, session, ..
+    } = *plan;
     let topic = stored.topic().name();
-    let depends_on_own = !can_free_space(writes, refusal, targets, &[topic]);
+    let depends_on_own = !can_free_space(plan, refusal, &[topic]);
     // The limit of another topic is lifted only by that topic's consumers.
-    let may_help = depends_on_own || writes.context.is_store_refusal(refusal);
+    let may_help = depends_on_own || refusal.is_directory_full();
     let Some(queue) = group.queue().filter(|_| may_help) else {
         return Ok(false);
     };
@@ -112,57 +115,63 @@ fn give_way(
 }
 
 /// Whether a log has records that cannot be removed yet, but that consumers or expiry will remove later.
-fn is_temporary(log: &Log) -> bool {
+fn is_temporary(manager: &Manager, log: &Log) -> bool {
+    let config = log.config();
+    let is_live = |group: &String| has_live_jobs(manager, log, group).unwrap_or(true);
+    // A queue without a group waits for its first, but dead letters wait for an operator.
+    let is_consumed = || match &config.retention_groups[..] {
+        [] => dead_letter_origin(&log.partition().topic).is_none(),
+        groups => groups.iter().any(is_live),
+    };
     let expires = || log.start_offset() < log.end_offset().min(log.first_dead_job());
-    has_jobs(log) || MaxAge::length_ms(log).is_some() && expires()
+    has_jobs(log) && is_consumed() || MaxAge::length_ms(log).is_some() && expires()
 }
 
 /// Whether waiting can help a refused write, if nothing leaves the topics that are `stuck`.
-fn can_free_space(
-    writes: &Writes,
-    refusal: &Error,
-    targets: &[Target<'_>],
-    stuck: &[&str],
-) -> bool {
-    if !writes.context.is_store_refusal(refusal) && refusal.kind() == ErrorKind::LogFull {
-        // A topic's own limit has refused the write.
-        let mut full = targets.iter().filter(|target| {
-            target.topic.config().retention_bytes.is_some_and(|limit| {
-                target.topic.bytes() + target.bytes()
-                    > WriteKind::Adds.topic_ceiling(TopicKind::Queue, limit)
-            })
-        });
-        return full.all(|Target { topic, .. }| {
-            let is_kept = matches!(topic.kind(), Some(TopicKind::History | TopicKind::Table));
-            !stuck.contains(&topic.name()) && (!is_kept || topic.config().retention_ms.is_some())
-        });
+fn can_free_space(plan: &Plan<'_>, refusal: &Error, stuck: &[&str]) -> bool {
+    let manager = plan.writes.context.manager();
+    let mut logs = manager.logs();
+    logs.retain(|log| !stuck.contains(&&*log.partition().topic));
+    if let Some(SpaceBound::Topic(name)) = refusal.bound() {
+        // Other running writes may hold the space of a queue that has no jobs yet, or of a ring.
+        let is_kept = |log: &Arc<Log>| has_jobs(log) || !is_emptied(log);
+        logs.retain(|log| log.partition().topic == *name);
+        return logs.iter().any(|log| is_temporary(manager, log))
+            || !logs.is_empty() && !logs.iter().any(is_kept);
     }
-    // The store or the disk is full. The logs that consumers or expiry will empty must hold at least the missing bytes.
-    let request = Request::of(targets.iter().map(Target::bytes).sum());
-    let gap = writes
-        .context
-        .manager()
-        .space()
-        .refusing(&request, 0)
-        .map_or(0, |usage| usage.shortfall(&request));
-    let temporary: u64 = writes
-        .context
-        .manager()
-        .logs()
-        .iter()
-        .filter(|log| is_temporary(log) && !stuck.contains(&&*log.partition().topic))
-        .map(|log| log.size_bytes())
-        .sum();
+    // The store or the disk is full. What consumers, expiry and timers will remove must hold at least the missing bytes.
+    let request = Request::of(plan.targets.iter().map(Target::bytes).sum());
+    let usage = manager.space().refusing(&request, 0);
+    let gap = usage.map_or(0, |usage| usage.shortfall(&request));
+    let timeout_ms = plan.call.sender.and_then(|sender| sender.timeout_ms);
+    let mut temporary = 0;
+    for log in &logs {
+        if is_temporary(manager, log) {
+            temporary += log.size_bytes();
+        }
+        if log.partition().partition == 0 && is_emptied(log) {
+            temporary += plan
+                .writes
+                .timers
+                .bytes_due_within(&log.partition().topic, timeout_ms.unwrap_or(SOON_MS));
+        }
+    }
     temporary >= gap.max(1)
 }
 
+/// Whether new records leave a log again without a further write.
+fn is_emptied(log: &Log) -> bool {
+    matches!(
+        log.config().kind(),
+        Some(TopicKind::Queue | TopicKind::Ring)
+    ) || MaxAge::length_ms(log).is_some()
+}
+
 /// Fails a handler's refused send if only the queues on which its session works could free space, and they have stalled.
-fn end_stall(
-    writes: &Writes,
-    session: &Session,
-    refusal: &Error,
-    targets: &[Target<'_>],
-) -> Result<()> {
+fn end_stall(plan: &Plan<'_>, refusal: &Error) -> Result<()> {
+    let Plan {
+        writes, session, ..
+    } = *plan;
     let topics = writes.catalog.loaded();
     let mut own = Vec::new();
     for topic in &topics {
@@ -180,7 +189,7 @@ fn end_stall(
         }
     }
     let names: Vec<_> = own.iter().map(|(topic, _)| topic.name()).collect();
-    if own.is_empty() || can_free_space(writes, refusal, targets, &names) {
+    if own.is_empty() || can_free_space(plan, refusal, &names) {
         return Ok(());
     }
     let now = writes.context.monotonic();

@@ -5,10 +5,13 @@
 //!
 //! A *receipt* records the offsets of a remote caller's write, so that a call that is repeated after a lost reply is not stored twice.
 
+mod backlog;
 mod effect;
 mod full;
 mod plan;
+mod turns;
 mod unique;
+mod waiting_jobs;
 
 use std::sync::Arc;
 
@@ -26,8 +29,9 @@ use crate::store::owner::unique::Uniques;
 use crate::store::owner::upkeep::Upkeep;
 use crate::store::protocol::{Call, Reply, Write};
 
-pub(crate) use effect::adds_data;
+pub(crate) use effect::effect_of_batch;
 use plan::Plan;
+use turns::Turns;
 
 pub(crate) struct Writes {
     context: Arc<Context>,
@@ -38,6 +42,7 @@ pub(crate) struct Writes {
     sends: Arc<Sends>,
     uniques: Arc<Uniques>,
     timers: Arc<Timers>,
+    turns: Turns,
 }
 
 impl Writes {
@@ -64,6 +69,7 @@ impl Writes {
             sends: Arc::clone(sends),
             uniques: Arc::clone(uniques),
             timers: Arc::clone(timers),
+            turns: Turns::default(),
         }
     }
 
@@ -74,7 +80,9 @@ impl Writes {
         call: Call<'_>,
         receipt: Receipt<'_>,
     ) -> Result<Reply> {
-        let reply = self.store(session, write, call, receipt);
+        let is_held = self.check_waiting_job(session, call.sender);
+        let reply = is_held.and_then(|()| self.store(session, write, call, receipt));
+        self.note_waiting_jobs(session, write, call.sender, &reply);
         // Whatever the outcome, the next transaction that wants the same keys may read them now.
         if let Some(contender) = call.contender {
             let has_conflict = reply

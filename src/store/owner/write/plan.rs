@@ -12,21 +12,21 @@
 use std::sync::Arc;
 
 use super::full::{Verdict, judge};
+use super::turns::Attempt;
 use super::{Writes, effect};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Stopwatch;
 use crate::log::{Witness, WriteDurability};
 use crate::manager::WriteBatch;
 use crate::sorted::SortedMap;
+use crate::store::owner::admission::{Permit, Proposal, admit, admit_at_once};
 use crate::store::owner::commits::StoredGroup;
 use crate::store::owner::groups::{self, Group, GroupHandle, group_of, not_held};
 use crate::store::owner::lookup;
 use crate::store::owner::queue::{Finishing, TokenState};
-use crate::store::owner::sends::{
-    Admission, Chunk, Target, admit, admit_at_once, chunks_of, unless_stored,
-};
+use crate::store::owner::sends::{Chunk, Target, chunks_of, unless_stored};
 use crate::store::owner::sessions::Session;
-use crate::store::owner::space::{Effect, WriteKind};
+use crate::store::owner::space::{Author, Effect};
 use crate::store::owner::topics::Topic;
 use crate::store::owner::views;
 use crate::store::protocol::{Call, Condition, Reader, Reply, View, Write, outcome_unknown};
@@ -35,6 +35,9 @@ use crate::types::Offset;
 
 /// Other writes may free a little space all the time, and a write that cannot fit must still fail.
 const HOPELESS_ATTEMPTS_MAX: u32 = 4;
+
+/// A waiting write that is not repeated so long after its wake-up was cancelled, and loses its turn.
+const REPEAT_SLACK_MS: i64 = 1000;
 
 /// The acknowledgements of a write in one group, which is locked.
 pub(super) struct Acks<'a> {
@@ -70,14 +73,26 @@ pub(super) struct Plan<'a> {
 
 impl Plan<'_> {
     pub(super) fn execute(&self) -> Result<Reply> {
-        let positions = match self.store_together()? {
-            Some(positions) => positions,
-            None => match self.store_alone()? {
-                Reply::Stored(positions) => positions,
-                full => return Ok(full),
-            },
+        let reply = match self.store_together()? {
+            Some(positions) => Ok(Reply::Stored(positions)),
+            None => self.store_alone(),
         };
-        self.report_stored(positions)
+        let Writes {
+            context,
+            turns,
+            upkeep,
+            ..
+        } = self.writes;
+        if turns.has_waiting()
+            && !matches!(reply, Ok(Reply::Full(_)))
+            && turns.end(context.monotonic().0, self.session.id(), self.bytes())
+        {
+            upkeep.space_changed();
+        }
+        match reply? {
+            Reply::Stored(positions) => self.report_stored(positions),
+            full => Ok(full),
+        }
     }
 
     /// Stores a worker's transaction with the others of its group. Returns `None` for any other write, and after a refusal.
@@ -85,7 +100,7 @@ impl Plan<'_> {
         let Some(worker) = groups::only_worker(self.write) else {
             return Ok(None);
         };
-        let Some(_admission) = self.admit_at_once() else {
+        let Some(permit) = self.admit_at_once() else {
             return Ok(None);
         };
         // `store_alone` meets the same error again.
@@ -100,6 +115,7 @@ impl Plan<'_> {
             self.write,
             batch,
             witness,
+            &permit,
         )?;
         Ok(stored.map(|batch| self.positions_in(&batch)))
     }
@@ -156,31 +172,42 @@ impl Plan<'_> {
     /// A refusal is judged after it has happened, when the last jobs may just have been finished. So a write fails as hopeless only if
     /// it is refused again after that judgement, while nothing else has freed space.
     fn store_or_await_space(&self, acks: &mut [Acks<'_>]) -> Result<Reply> {
-        let Self {
-            writes, session, ..
-        } = *self;
+        match self.admit_at_once().map(|permit| self.store(acks, &permit)) {
+            // Another write has taken the space meanwhile.
+            Some(Err(e)) if e.lacks_space() => {}
+            Some(stored) => return stored.map(Reply::Stored),
+            None => {}
+        }
+        let writes = self.writes;
+        let manager = writes.context.manager();
         let mut attempts = 0;
         loop {
             attempts += 1;
             let version = writes.upkeep.space_version();
             let stopwatch = Stopwatch::start();
-            let (kind, stored) = self.admit_and_store(acks);
+            let proposal = self.propose(acks);
+            let attempt = Attempt {
+                manager,
+                session: self.session.id(),
+                write: &proposal,
+            };
+            if let Some(refusal) = writes.turns.hold_back(&attempt) {
+                return Ok(self.await_space(&attempt, refusal, version, stopwatch));
+            }
+            let stored = admit(manager, &proposal).and_then(|permit| self.store(acks, &permit));
             let refusal = match stored.map_err(|e| writes.sends.at_limit(e)) {
                 Ok(positions) => {
-                    for acks in acks {
-                        acks.group.complete(acks.stored, &acks.finishing);
+                    for acks in acks.iter().filter(|_| proposal.kind().settles()) {
+                        writes.note_moves(self.write, acks);
                     }
                     return Ok(Reply::Stored(positions));
                 }
                 Err(e) if e.lacks_space() => e,
                 Err(e) => return Err(e),
             };
-            match judge(writes, session, &refusal, &self.targets, acks, kind)? {
+            match judge(self, &refusal, acks, proposal.kind())? {
                 Verdict::Waits => {
-                    writes
-                        .upkeep
-                        .await_space(session, version, stopwatch.elapsed_ns());
-                    return Ok(Reply::Full(refusal));
+                    return Ok(self.await_space(&attempt, refusal, version, stopwatch));
                 }
                 Verdict::GivesWay => return Err(refusal),
                 Verdict::Hopeless => {
@@ -191,6 +218,27 @@ impl Plan<'_> {
                 }
             }
         }
+    }
+
+    fn await_space(
+        &self,
+        attempt: &Attempt<'_>,
+        refusal: Error,
+        version: u64,
+        stopwatch: Stopwatch,
+    ) -> Reply {
+        let Writes { upkeep, turns, .. } = self.writes;
+        let pause = upkeep.await_space(self.session, version, stopwatch.elapsed_ns());
+        if let Some(sender) = self.call.sender.filter(|sender| sender.waits()) {
+            let repeat_ms = i64::try_from(pause.as_millis()).unwrap_or(0) + REPEAT_SLACK_MS;
+            turns.wait(
+                attempt,
+                &refusal,
+                version,
+                repeat_ms.min(sender.timeout_ms.unwrap_or(i64::MAX)),
+            );
+        }
+        Reply::Full(refusal)
     }
 
     /// Wakes whoever waits for the write, and returns its reply.
@@ -228,65 +276,86 @@ impl Plan<'_> {
         }
     }
 
-    /// The kind of the write if it frees nothing.
-    fn kind_by_caller(&self) -> WriteKind {
-        match self.write.acks[..] {
-            [] if self.call.is_in_handler => WriteKind::HandlerSend,
-            [] => WriteKind::Adds,
-            _ => WriteKind::HandlerTransaction,
+    fn author(&self) -> Author {
+        if self.call.is_in_handler || !self.write.acks.is_empty() {
+            Author::Handler
+        } else {
+            Author::Sender
         }
     }
 
-    fn admit_at_once(&self) -> Option<Admission<'_>> {
+    fn bytes(&self) -> u64 {
+        self.targets.iter().map(Target::bytes).sum()
+    }
+
+    fn admit_at_once(&self) -> Option<Permit<'_>> {
+        let Writes { context, turns, .. } = self.writes;
+        if turns.has_waiting()
+            && turns.may_hold_back(context.monotonic().0, self.author(), self.bytes())
+        {
+            return None;
+        }
         admit_at_once(
+            context.manager(),
+            self.author(),
+            self.targets.iter().map(Target::addition),
+        )
+    }
+
+    /// Finds what the write frees, and which jobs are ahead of it.
+    fn propose(&self, acks: &[Acks<'_>]) -> Proposal<'_> {
+        let (effect, additions) = effect::examine(
             self.writes.context.manager(),
             &self.targets,
-            self.kind_by_caller(),
-        )
-    }
-
-    /// Returns the kind of the write in the store, and its outcome. What it frees is examined only if space is short.
-    fn admit_and_store(&self, acks: &[Acks<'_>]) -> (WriteKind, Result<Vec<Position>>) {
-        let by_caller = self.kind_by_caller();
-        match self
-            .admit_at_once()
-            .map(|admission| self.store(acks, &admission))
+            acks,
+            self.timers,
+        );
+        let mut proposal = Proposal {
+            author: self.author(),
+            additions,
+            effect,
+            is_atomic: self.only_batch().is_none(),
+        };
+        let has_limit = |target: &Target<'_>| target.topic.config().retention_bytes.is_some();
+        if proposal.author == Author::Handler
+            && (!proposal.kind().settles() || self.targets.iter().any(has_limit))
         {
-            // Another write has taken the space meanwhile.
-            Some(Err(e)) if e.lacks_space() => {}
-            Some(stored) => return (by_caller, stored),
-            None => {}
+            let marked = self.call.sender.and_then(|sender| sender.job.as_ref());
+            let own: Vec<_> = self
+                .write
+                .acks
+                .iter()
+                .chain(marked)
+                .map(|(reader, _)| &*reader.topic)
+                .collect();
+            self.writes.find_backlogs(self.write, &own, &mut proposal);
         }
-        let manager = self.writes.context.manager();
-        let kinds = effect::kinds(manager, &self.targets, acks, self.timers, by_caller);
-        let admission = admit(manager, &self.targets, &kinds, self.only_batch().is_none());
-        (
-            kinds.in_store,
-            admission.and_then(|admission| self.store(acks, &admission)),
-        )
+        proposal
     }
 
-    fn store(&self, acks: &[Acks<'_>], admission: &Admission<'_>) -> Result<Vec<Position>> {
+    fn store(&self, acks: &mut [Acks<'_>], permit: &Permit<'_>) -> Result<Vec<Position>> {
         if let Some((topic, chunk)) = self.only_batch() {
             let first = self.writes.sends.append(
                 topic,
                 chunk,
                 self.durability,
                 self.witness.as_deref(),
-                admission,
+                permit,
             )?;
             return Ok(self.positions(|_| first));
         }
         let mut batch = self.new_batch()?;
-        batch.set_admitted(admission.admitted);
-        for acks in acks {
+        for acks in &*acks {
             acks.group
                 .prepare(acks.stored, &acks.finishing, &mut batch)?;
         }
         if let Some(witness) = &self.witness {
             batch.set_witness(Arc::clone(witness));
         }
-        let Err(error) = self.writes.context.manager().write(&mut batch) else {
+        let Err(error) = permit.write(self.writes.context.manager(), &mut batch) else {
+            for acks in acks {
+                acks.group.complete(acks.stored, &acks.finishing);
+            }
             return Ok(self.positions_in(&batch));
         };
         // The conditions follow the batches among the items.

@@ -7,7 +7,7 @@ use klog::io::Volume;
 use klog::store::{SimProcess, StoreOptions};
 use klog::{ErrorKind, Store};
 
-use super::shape::{Bound, Shape};
+use super::shape::{Bound, Neighbour};
 use crate::setup::*;
 
 /// How often a caller that waits repeats a call, once a second.
@@ -17,7 +17,9 @@ const LARGE_DISK_BYTES: u64 = 1 << 30;
 
 pub(super) struct Machine {
     pub(super) sim: Sim,
-    shape: Shape,
+    bound: Bound,
+    bytes: u64,
+    neighbour: Option<Neighbour>,
     /// The last one makes the calls. The first is the owner until it ends.
     processes: Vec<SimProcess>,
     /// The space that the neighbour has left to the store when it arrived. `None` while the store has the whole disk.
@@ -30,40 +32,43 @@ impl Drop for Machine {
     }
 }
 
-fn lacks_space(error: &klog::Error) -> bool {
+pub(super) fn lacks_space(error: &klog::Error) -> bool {
     matches!(error.kind(), ErrorKind::LogFull | ErrorKind::NoSpace)
 }
 
 impl Machine {
-    pub(super) fn new(shape: &Shape) -> Self {
+    pub(super) fn new(
+        bound: Bound,
+        bytes: u64,
+        has_second_process: bool,
+        neighbour: Option<Neighbour>,
+    ) -> Self {
         let sim = Sim::new();
-        let is_disk = matches!(shape.bound, Bound::Disk | Bound::SharedDisk);
+        let is_disk = matches!(bound, Bound::Disk | Bound::SharedDisk);
         sim.fs.set_volume(Volume {
-            bytes: if is_disk {
-                shape.bytes
-            } else {
-                LARGE_DISK_BYTES
-            },
+            bytes: if is_disk { bytes } else { LARGE_DISK_BYTES },
             block_bytes: 4096,
         });
         if is_disk {
-            sim.fs.set_capacity(shape.bytes);
+            sim.fs.set_capacity(bytes);
         }
         let mut machine = Self {
             sim,
-            shape: shape.clone(),
+            bound,
+            bytes,
+            neighbour,
             processes: Vec::new(),
             left_by_neighbour: None,
         };
-        for _ in 0..=usize::from(shape.has_second_process) {
+        for _ in 0..=usize::from(has_second_process) {
             machine.processes.push(machine.start());
         }
         machine
     }
 
     fn start(&self) -> SimProcess {
-        let mut options = match self.shape.bound {
-            Bound::Limit => limited(self.shape.bytes),
+        let mut options = match self.bound {
+            Bound::Limit => limited(self.bytes),
             _ => StoreOptions::default(),
         };
         options.on_warning = Some(|_| ());
@@ -89,7 +94,10 @@ impl Machine {
     /// Advances the clock, and runs the background tasks.
     pub(super) fn pass(&self, ms: i64) {
         self.sim.clock.advance(ms);
-        self.processes.iter().for_each(SimProcess::tick);
+        for process in &self.processes {
+            process.recount_space(&self.sim.fs);
+            process.tick();
+        }
         self.after_call();
     }
 
@@ -119,22 +127,22 @@ impl Machine {
 
     pub(super) fn remove_neighbour(&mut self) {
         if self.left_by_neighbour.take().is_some() {
-            self.sim.fs.set_capacity(self.shape.bytes);
+            self.sim.fs.set_capacity(self.bytes);
         }
     }
 
     /// The space that the store had when the neighbour arrived, if the neighbour keeps taking what is freed.
     pub(super) fn contested_bytes(&self) -> Option<u64> {
-        let keeps_filling = self.shape.neighbour?.keeps_filling;
+        let keeps_filling = self.neighbour?.keeps_filling;
         self.left_by_neighbour.filter(|_| keeps_filling)
     }
 
     /// The files never exceed the store's limit.
     fn after_call(&self) {
-        if self.shape.bound == Bound::Limit {
+        if self.bound == Bound::Limit {
             let bytes = self.sim.fs.disk_usage(Path::new("/"), 1);
             assert!(
-                bytes <= self.shape.bytes,
+                bytes <= self.bytes,
                 "the files exceed the limit: {bytes} bytes"
             );
         } else if self.contested_bytes().is_some() {

@@ -6,8 +6,10 @@
 //!
 //! Only a call that adds data may be refused. Each other excuse has a comment that starts with "Exception", and is listed in the manual.
 
+mod application;
 mod calls;
 mod machine;
+mod pipelines;
 mod shape;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -93,7 +95,12 @@ impl Trial {
         let trial = Self {
             seed,
             random,
-            machine: Machine::new(&shape),
+            machine: Machine::new(
+                shape.bound,
+                shape.bytes,
+                shape.has_second_process,
+                shape.neighbour,
+            ),
             groups: groups.collect(),
             shape,
             timers: BTreeMap::new(),

@@ -42,13 +42,23 @@ struct Delay {
     slot: JobSlot,
 }
 
+/// The time limit of a running attempt, on the monotonic clock.
+#[derive(Debug)]
+struct Limit {
+    due_ms: i64,
+    length_ms: i64,
+    /// Since when a write of the attempt waits for space, and how long its earlier ones have waited.
+    waiting_since_ms: Option<i64>,
+    waited_ms: i64,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
     /// An entry stays until it is due, even if its job is gone by then.
     delays: BinaryHeap<Reverse<Delay>>,
     /// The time limits by their end on the monotonic clock, and by job. Most are removed long before they end.
     limits: BTreeSet<(i64, JobSlot)>,
-    limit_of: BTreeMap<JobSlot, i64>,
+    limit_of: BTreeMap<JobSlot, Limit>,
     /// The start of the delays for which the clock is suspect. One for all keeps the stored form of a job unchanged.
     provisional: Option<ProvisionalStart>,
     steps: StepDetector,
@@ -139,13 +149,44 @@ impl Deadlines {
             .min(countdown.length_ms);
         let due_ms = now.monotonic_ms.saturating_add(left_ms);
         self.limits.insert((due_ms, slot));
-        self.limit_of.insert(slot, due_ms);
+        let limit = Limit {
+            due_ms,
+            length_ms: countdown.length_ms,
+            waiting_since_ms: None,
+            waited_ms: 0,
+        };
+        self.limit_of.insert(slot, limit);
+    }
+
+    #[cfg(debug_assertions)]
+    pub(super) fn limit_count(&self) -> usize {
+        assert_eq!(self.limits.len(), self.limit_of.len());
+        self.limits.len()
     }
 
     pub(super) fn remove_limit(&mut self, slot: JobSlot) {
-        if let Some(due_ms) = self.limit_of.remove(&slot) {
+        if let Some(Limit { due_ms, .. }) = self.limit_of.remove(&slot) {
             self.limits.remove(&(due_ms, slot));
         }
+    }
+
+    pub(super) fn set_waiting_for_space(&mut self, slot: JobSlot, is_waiting: bool, now: Now) {
+        let Some(limit) = self.limit_of.get_mut(&slot) else {
+            return;
+        };
+        if is_waiting && now.monotonic_ms < limit.due_ms {
+            limit.waiting_since_ms.get_or_insert(now.monotonic_ms);
+        } else if !is_waiting && let Some(since_ms) = limit.waiting_since_ms.take() {
+            limit.waited_ms += now.monotonic_ms - since_ms;
+        }
+    }
+
+    /// Whether an attempt waits for space, or has spent a tenth of its time on that. A short wait must not excuse a handler that hangs.
+    pub(super) fn is_excused(&self, slot: JobSlot) -> bool {
+        let limit = self.limit_of.get(&slot);
+        limit.is_some_and(|limit| {
+            limit.waiting_since_ms.is_some() || limit.waited_ms > limit.length_ms / 10
+        })
     }
 
     /// A job whose time limit has passed.

@@ -62,6 +62,17 @@ impl Selection {
         self.held.remove(&(member, id));
     }
 
+    /// Both in ascending order.
+    #[cfg(debug_assertions)]
+    pub(super) fn ready_and_held(&self) -> (Vec<JobId>, Vec<JobId>) {
+        let held: BTreeSet<_> = self.held.keys().map(|(_, id)| *id).collect();
+        assert_eq!(held.len(), self.held.len(), "a job has two workers");
+        (
+            self.ready.union(&self.ready_suspects).copied().collect(),
+            held.into_iter().collect(),
+        )
+    }
+
     /// Gives the next turn to the source with this number, or to the next one that has a ready job.
     pub(super) fn continue_at(&mut self, source: usize) {
         self.next_source = source;

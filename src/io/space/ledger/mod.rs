@@ -2,6 +2,9 @@
 //!
 //! Each file and directory counts in whole blocks, and as at least one, so the total is never below what `du` shows.
 
+#[cfg(feature = "sim")]
+mod recount;
+
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -10,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
 use parking_lot::Mutex;
 
-use super::budget::{Bound, Budget, Demand, Margin, Rank, Request, Usage};
+use super::budget::{Bound, Budget, Demand, Rank, Request, Usage};
 use super::is_essential;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{EntryKind, FileSystem};
@@ -230,8 +233,8 @@ impl Ledger {
             let lowest = each.map(|usage| usage.ceiling(Rank::Plain, margin)).min();
             lowest.unwrap_or(u64::MAX)
         };
-        self.plain_ceiling.store(ceiling(Margin::default()), SeqCst);
-        self.ample_ceiling.store(ceiling(Margin::LARGEST), SeqCst);
+        self.plain_ceiling.store(ceiling(0), SeqCst);
+        self.ample_ceiling.store(ceiling(u64::MAX), SeqCst);
         self.has_excess_reserve
             .store(state.announced_reserve > self.reserve_max_of(state), SeqCst);
     }
@@ -347,7 +350,7 @@ impl Ledger {
     pub(super) fn claim_quickly(&self, request: &Request) -> Option<u64> {
         let is_ordinary = |budget: Budget| request.rewrite <= budget.segment_bytes();
         if request.rank != Rank::Plain
-            || request.margin != Margin::default()
+            || request.margin != 0
             || request.rewrite > 0 && !self.any_budget().is_some_and(is_ordinary)
         {
             return None;
@@ -495,7 +498,7 @@ impl Ledger {
     /// How far writes of a rank may fill the directory under its limit, if nothing needs more than the ordinary headroom.
     fn ordinary_ceiling(&self, rank: Rank) -> u64 {
         self.least_usage()
-            .map_or(u64::MAX, |usage| usage.ceiling(rank, Margin::default()))
+            .map_or(u64::MAX, |usage| usage.ceiling(rank, 0))
     }
 
     fn lacks_headroom(&self, state: &State) -> bool {

@@ -12,6 +12,9 @@
 //! tracks what must be written to the *notes*, the values stored beside the committed offset. The key order, the deadlines, the selection
 //! and the dead jobs are indexes over the sources. So a job changes only in [`Jobs::set`], which updates the indexes.
 
+#[cfg(debug_assertions)]
+mod recount;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -280,6 +283,14 @@ impl Jobs {
         self.change(id, |job| job.attempts = job.attempts.min(most));
     }
 
+    /// Notes whether a write of a held job waits for space.
+    pub(crate) fn set_waiting_for_space(&mut self, id: JobId, is_waiting: bool) {
+        if let Some(slot) = self.slot_of(id) {
+            self.deadlines
+                .set_waiting_for_space(slot, is_waiting, self.now);
+        }
+    }
+
     /// Lets other jobs run beside a suspect. A death then cannot fail its attempt, and makes it a suspect again.
     pub(crate) fn share_process(&mut self, id: JobId) {
         self.change(id, |job| job.is_suspect = false);
@@ -472,7 +483,12 @@ impl Jobs {
             && let Some(job) = self.at(slot)
         {
             let id = self.source(slot.source()).job(job.offset);
-            self.nack(id, &Nack::Retry(TIME_LIMIT_PASSED.to_owned()), policy);
+            let nack = if self.deadlines.is_excused(slot) {
+                Nack::Postpone(Duration::ZERO)
+            } else {
+                Nack::Retry(TIME_LIMIT_PASSED.to_owned())
+            };
+            self.nack(id, &nack, policy);
             has_timed_out = true;
         }
         while let Some(slot) = self.deadlines.pop_delay(self.now) {

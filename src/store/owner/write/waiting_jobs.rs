@@ -1,0 +1,66 @@
+//! Tells a group which of its jobs wait for space, so that such a wait costs no attempt.
+//!
+//! The caller remembers that a job has waited, because the owner may change meanwhile. Other writes lock no group for this.
+
+use super::Writes;
+use crate::error::Result;
+use crate::store::Token;
+use crate::store::owner::groups::{Group, not_held};
+use crate::store::owner::queue::{JobId, TokenState, WorkQueue};
+use crate::store::owner::sessions::Session;
+use crate::store::protocol::{Reader, Reply, Sender, Write};
+
+impl Writes {
+    /// Fails with NOT_HELD if the attempt for which a write has waited is over. Its job runs again, and makes that write itself.
+    pub(super) fn check_waiting_job(
+        &self,
+        session: &Session,
+        sender: Option<&Sender>,
+    ) -> Result<()> {
+        let Some((reader, token)) = sender.and_then(Sender::waiting_job) else {
+            return Ok(());
+        };
+        let topic = self.catalog.topic_of(reader)?;
+        let handle = self.groups.of_member(session, &topic, reader)?;
+        let mut locked = handle.lock();
+        match locked.enter(session, reader)?.token_state(*token) {
+            TokenState::Held => Ok(()),
+            state => Err(not_held(handle.stored(), *token, state)),
+        }
+    }
+
+    pub(super) fn note_waiting_jobs(
+        &self,
+        session: &Session,
+        write: &Write,
+        sender: Option<&Sender>,
+        reply: &Result<Reply>,
+    ) {
+        if !matches!(reply, Ok(Reply::Full(_))) {
+            if let Some((reader, token)) = sender.and_then(Sender::waiting_job) {
+                self.with_held_job(session, reader, *token, WorkQueue::end_wait_for_space);
+            }
+        } else if sender.is_none_or(Sender::waits) {
+            let marked = sender.and_then(|sender| sender.job.as_ref());
+            for (reader, token) in write.acks.iter().chain(marked) {
+                self.with_held_job(session, reader, *token, WorkQueue::note_wait_for_space);
+            }
+        }
+    }
+
+    fn with_held_job(
+        &self,
+        session: &Session,
+        reader: &Reader,
+        token: Token,
+        then: fn(&mut WorkQueue, JobId),
+    ) {
+        if let Ok(topic) = self.catalog.topic_of(reader)
+            && let Ok(handle) = self.groups.of_member(session, &topic, reader)
+            && let Some(queue) = handle.lock().load().ok().and_then(Group::queue)
+            && queue.jobs().token_state(token) == TokenState::Held
+        {
+            then(queue, queue.jobs().id_of(token));
+        }
+    }
+}
