@@ -118,7 +118,7 @@ func (s *LogStore) DeleteRange(from, to uint64) error {
 }
 
 func (s *LogStore) truncateTo(index uint64) error {
-	_, err := s.log.TruncateTo(int64(index))
+	_, err := s.log.TruncateExactly(int64(index))
 	return err
 }
 
