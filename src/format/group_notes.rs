@@ -633,6 +633,17 @@ mod tests {
     }
 
     #[test]
+    fn moves_keep_their_bytes() {
+        let (mut moves, names) = (Moves::default(), ["a".to_owned(), "b.c".to_owned()]);
+        assert!(moves.add(names.iter().collect()) && !moves.add(vec![&names[0]]));
+        assert_eq!(moves.write(), b"\x01b.c,a");
+        let read =
+            |value: &[u8]| Moves::read(&[(196_610, value.to_vec())].into_iter().collect()).queues;
+        assert_eq!(read(b"\x01b.c,a"), moves.queues);
+        assert!(read(b"\x02a").is_empty() && read(b"\x01\xff").is_empty());
+    }
+
+    #[test]
     fn marks_and_letters_keep_their_bytes() {
         let marks = Marks {
             is_paused: true,

@@ -416,10 +416,42 @@ fn one_file_hands_out_mutable_jobs() {
     assert!(matches!(&holders[..], [(_, only)] if only.path.ends_with("queue/stored.rs")));
 }
 
+/// The manager's own calls are public, so the compiler cannot keep the store from them.
+#[test]
+fn the_store_appends_only_with_a_permit() {
+    for (_, source) in OWNERS[2].files() {
+        // A rename stores its commits without records.
+        if source.path.ends_with("owner/admission.rs") || source.path.ends_with("admin/rename.rs") {
+            continue;
+        }
+        for (number, line) in source.product_code() {
+            let appends = [
+                "manager.write(",
+                "manager().write(",
+                ".append_batches",
+                ".append_witnessed(",
+                "log.append(",
+                "Admitted",
+            ];
+            assert!(
+                !appends.iter().any(|call| line.contains(call))
+                    || line.contains("permit.admitted()"),
+                "{}",
+                source.at(number)
+            );
+        }
+    }
+}
+
 #[test]
 fn the_state_of_jobs_does_no_io() {
     let mut files = OWNERS[2].files();
-    files.retain(|(_, source)| source.path.parent().unwrap().ends_with("queue/state"));
+    files.retain(|(_, source)| {
+        source
+            .path
+            .ancestors()
+            .any(|dir| dir.ends_with("queue/state"))
+    });
     assert!(files.len() > 5);
     for (_, source) in &files {
         for (number, line) in source.product_code() {

@@ -67,19 +67,19 @@ fn jobs_that_send_a_job_drain_a_full_store() {
 }
 
 #[test]
-fn a_handler_may_use_half_of_what_a_queue_leaves_to_its_consumers() {
+fn a_handler_may_use_three_quarters_of_what_a_queue_leaves_to_its_consumers() {
     for is_own_limit in [false, true] {
         let process = Sim::new().start_with(limited(4 << 20));
         let store = process.store();
-        let (queue, half) = if is_own_limit {
-            (small_queue(store, "q"), (1 << 20) / 32)
+        let (queue, share) = if is_own_limit {
+            (small_queue(store, "q"), (1 << 20) / 16)
         } else {
-            (store.topic("q", Queue).unwrap(), (4 << 20) / 16)
+            (store.topic("q", Queue).unwrap(), (4 << 20) / 8)
         };
         let _jobs = worker(&queue, &retries(5, 0));
         fill(&queue, 4000, NOW);
         let more = 4000 * fill(&queue, 4000, &in_handler());
-        assert!(more > half * 3 / 4 && more < half * 5 / 4, "{more}");
+        assert!(more > share * 5 / 8 && more < share * 7 / 8, "{more}");
     }
 }
 

@@ -41,6 +41,7 @@ mod setup;
 mod simulation;
 mod single_jobs;
 mod snapshots;
+mod space_waits;
 mod subscriptions;
 mod takeover;
 mod topics;

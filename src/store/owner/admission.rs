@@ -82,6 +82,8 @@ impl Proposal<'_> {
             Author::Timer => WriteKind::Settles,
             // Another group may have the same job dead, and then nothing has expired yet. So moves return their space one by one.
             Author::Mover if self.effect.freed >= self.effect.added => WriteKind::SettlesLater,
+            // A letter that frees its job is like a transaction that enlarges one. It keeps the later jobs of its group running.
+            Author::Mover if self.effect.freed > 0 => WriteKind::Handles,
             author => WriteKind::of(author, self.effect),
         }
     }
@@ -117,6 +119,7 @@ impl Proposal<'_> {
         if self.author == Author::Mover {
             // Only what a letter adds to its job must keep to the line.
             request.bytes = self.effect.added.saturating_sub(self.effect.freed);
+            request.can_wait &= self.effect.freed == 0;
         }
         request
     }

@@ -3,7 +3,8 @@
 //!
 //! The jobs of a queue must store their output before their records are freed, and the *handlers' share* is kept for that. Beyond it
 //! is the *reserve*, for the writes that *settle*: they free at least what they add. Whatever such a write takes is thus matched by
-//! garbage, and when the reserve runs low, the write compacts and continues.
+//! garbage, and when the reserve runs low, the write compacts and continues. The reserve is larger than the garbage that no compaction
+//! can free: about one roll for each partition, or one block if its compaction merges the last two segments.
 //!
 //! Each write leaves a *margin* of the share free, which is its *line*. A handler leaves no more than the backlog of the queue that it
 //! adds to. So the last stage that has jobs can always write, and each stage then frees space for the one before it.

@@ -234,6 +234,9 @@ fn permit_for<'t>(
             .map_or(Offset::MAX, |next| next.offset);
         freed = freed.max(freed_by_expiry(log, id.offset..end, added).unwrap_or(0));
     }
+    if freed > 0 {
+        letter.backlog = Some(Backlog::LARGEST);
+    }
     let proposal = Proposal {
         author: Author::Mover,
         additions: vec![letter],

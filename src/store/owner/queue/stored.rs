@@ -290,9 +290,11 @@ impl StoredJobs {
 
     /// The second half of [`Self::finish`]: removes the jobs from memory after the write has succeeded.
     pub(super) fn complete(&mut self, group: StoredGroup<'_>, source: Source, offsets: &[Offset]) {
+        #[cfg(debug_assertions)]
+        let has_committed = self.jobs.state_of(source).needs_commit(offsets);
         self.jobs.mark_stored(source, offsets);
         #[cfg(debug_assertions)]
-        self.recount(group, source);
+        self.recount(group, source, has_committed);
         self.held_state.update(self.jobs.unfinished());
         if !offsets.is_empty() {
             self.wake_after_finish(group);
@@ -301,7 +303,7 @@ impl StoredJobs {
 
     /// Compares the jobs with their indexes, and a source with what was just stored. The checks of a large group are spaced out.
     #[cfg(debug_assertions)]
-    fn recount(&mut self, group: StoredGroup<'_>, source: Source) {
+    fn recount(&mut self, group: StoredGroup<'_>, source: Source, has_committed: bool) {
         use crate::format::group_notes::{HEAD, read_jobs};
 
         self.unchecked_writes += 1;
@@ -311,10 +313,12 @@ impl StoredJobs {
         self.unchecked_writes = 0;
         self.jobs.recount();
         let state = self.jobs.state_of(source);
-        if let Some(noted) = self
-            .context
-            .manager()
-            .last_noted(self.log(source), group.name())
+        // An earlier commit may be void, because a truncation has removed its records.
+        if has_committed
+            && let Some(noted) = self
+                .context
+                .manager()
+                .last_noted(self.log(source), group.name())
             && let Some(committed) = noted.position
             && noted.notes.contains_key(&HEAD)
         {

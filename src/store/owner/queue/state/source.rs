@@ -483,13 +483,17 @@ impl SourceState {
         self.is_head_changed || !self.changed_pages.is_empty()
     }
 
+    pub(crate) fn needs_commit(&self, finishing: &[Offset]) -> bool {
+        self.is_head_changed || !finishing.is_empty()
+    }
+
     /// Returns the commit and the notes that store the source without the jobs at the sorted offsets in `finishing`. The caller removes
     /// those jobs only after the write, so that a failed write leaves them unfinished.
     pub(crate) fn changes(&self, finishing: &[Offset], log: &LogIdentity) -> SourceChanges {
         let stays = |offset: &Offset| finishing.binary_search(offset).is_err();
         let mut commit = None;
         let mut changed = Vec::new();
-        if self.is_head_changed || !finishing.is_empty() {
+        if self.needs_commit(finishing) {
             commit = self.offsets().find(stays).or(Some(self.next));
             let digest = finishing.iter().fold(self.digest, |sum, offset| {
                 sum.wrapping_sub(notes::digest(*offset))
