@@ -712,6 +712,24 @@ fn the_frames_of_a_unique_send_keep_their_bytes() {
 }
 
 #[test]
+fn the_sender_of_revision_3_keeps_its_bytes() {
+    let call = OwnedCall {
+        request: Request::Write(write()),
+        ticket: None,
+        views: Vec::new(),
+        wants_view: false,
+        is_in_handler: true,
+        sender: Some(super::Sender {
+            timeout_ms: Some(93),
+            job: Some((reader(Start::Earliest), TOKEN)),
+            has_waited: true,
+        }),
+        contender: None,
+    };
+    check("revision-3/call", vec![("write", call)]);
+}
+
+#[test]
 fn a_receipt_of_version_1_is_read_and_written() {
     let appended = Appended {
         partition: 1,

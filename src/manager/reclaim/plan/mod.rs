@@ -3,6 +3,9 @@
 //! Steps that lose nothing come first, the cheapest first. Unread records are deleted only if that makes the write fit. What a
 //! compaction frees is unknown beforehand, so the caller plans again after each list of steps.
 
+#[cfg(test)]
+mod tests;
+
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
@@ -81,14 +84,7 @@ pub(super) fn without_headroom(state: &State) -> Plan {
 
 /// Plans for a write that does not fit under `klog.dir.max.bytes`, on the disk of a store, or under the limit of a store's topic.
 pub(super) fn at_limit(state: &State, usage: Usage, request: &Request) -> Plan {
-    let (budget, gap) = (usage.budget, usage.shortfall(request));
-    let planner = Planner {
-        state,
-        usage,
-        budget,
-        request,
-        gap,
-    };
+    let planner = Planner::new(state, usage, request);
     for step in Planner::STEPS {
         if let Some(plan) = step(&planner) {
             return plan;
@@ -157,17 +153,28 @@ struct Planner<'a> {
     gap: u64,
 }
 
+impl<'a> Planner<'a> {
+    fn new(state: &'a State, usage: Usage, request: &'a Request) -> Self {
+        Self {
+            state,
+            usage,
+            budget: usage.budget,
+            request,
+            gap: usage.shortfall(request),
+        }
+    }
+}
+
 /// The steps. Each has the reason for its place in the order.
 impl Planner<'_> {
     /// The first one that has a plan is taken.
-    const STEPS: [fn(&Self) -> Option<Plan>; 19] = [
+    const STEPS: [fn(&Self) -> Option<Plan>; 18] = [
         Self::free_of_charge,
         Self::await_rewrite,
         Self::drop_many_snapshots,
-        Self::compact_queue_cheaply,
+        Self::compact_sparse_queues,
         Self::compact_grown,
         Self::split_much_spent,
-        Self::compact_sparse_queues,
         Self::shrink_journal,
         Self::delete_oldest,
         Self::compact_thin_queues,
@@ -197,19 +204,14 @@ impl Planner<'_> {
         self.drop_snapshots(self.budget.segment_bytes() / 2)
     }
 
-    /// This writes no more than it frees.
-    fn compact_queue_cheaply(&self) -> Option<Plan> {
-        compact_queue(self.state.sparse(), u64::MAX)
+    /// This writes no more than it frees, or keeps finished jobs from costing a ring more than an eighth of the limit.
+    fn compact_sparse_queues(&self) -> Option<Plan> {
+        compact_queue(self.state.sparse(), self.budget.scale() / 8)
     }
 
     /// Consumed records must not take the half of the limit that live ones are promised.
     fn split_much_spent(&self) -> Option<Plan> {
         self.split_spent(false)
-    }
-
-    /// Nor may finished jobs cost a ring more than an eighth of the limit.
-    fn compact_sparse_queues(&self) -> Option<Plan> {
-        compact_queue(self.state.sparse(), self.budget.scale() / 8)
     }
 
     /// A sender gets back what finished jobs have left, once that is worth several rewrites.
