@@ -46,6 +46,8 @@ func (l *Log) Fetch(ctx context.Context, from int64, opts *ReadOptions) (*Fetch,
 	if ctx.Err() != nil {
 		return nil, l.named(cancelled(ctx))
 	}
+	// The end of the readable data after the latest wait.
+	end := from
 	for waited := false; ; waited = true {
 		f, err := l.fetch(from, opts)
 		if err != nil || opts == nil || !opts.Follow {
@@ -61,7 +63,8 @@ func (l *Log) Fetch(ctx context.Context, from int64, opts *ReadOptions) (*Fetch,
 			// The first batch exceeds MaxBytes, or the isolation's limit is inside it.
 			return f, nil
 		default:
-			at = max(at, f.nextOffset)
+			// The isolation's limit may be inside the first batch, and then has to move.
+			at = max(at, f.nextOffset, end)
 		}
 		f.Close()
 		if at == FromEarliest {
@@ -71,7 +74,7 @@ func (l *Log) Fetch(ctx context.Context, from int64, opts *ReadOptions) (*Fetch,
 			}
 			at = info.LogStartOffset
 		}
-		if _, err := opts.await(ctx, l, at, minBytes, nil); err != nil {
+		if end, err = opts.await(ctx, l, at, minBytes, nil); err != nil {
 			return nil, err
 		}
 	}

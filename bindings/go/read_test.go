@@ -146,3 +146,16 @@ func TestBatchesAndAbortedTransactionsStartAtTheEarliestOffset(t *testing.T) {
 	aborted := must[[]klog.AbortedTransaction](t)(log.AbortedTransactions(klog.FromEarliest, 7))
 	expectTrue(t, len(aborted) == 1 && aborted[0].FirstOffset == 5, aborted)
 }
+
+func TestARawReadWaitsAtAHighWatermarkInsideABatch(t *testing.T) {
+	forEachRawRead(t, func(t *testing.T, read rawRead) {
+		log := must[*klog.Log](t)(opened(t, nil).Log("orders", 0, &klog.LogOptions{Create: true, ManualHighWatermark: true}))
+		must[klog.AppendResult](t)(log.Append(make([]klog.Record, 3), nil))
+		must[int64](t)(log.SetHighWatermark(1))
+		result := blocked(t, log, func() (int64, error) {
+			return read(log, 0, klog.ReadOptions{Isolation: klog.HighWatermark, Follow: true})
+		})
+		must[int64](t)(log.SetHighWatermark(3))
+		expectEqual(t, result(), 3)
+	})
+}
