@@ -205,8 +205,15 @@ public final class KlogLog implements AutoCloseable {
     public ReadResult read(long offset, ByteBuffer to, ReadOptions options, Duration wait) throws InterruptedException {
         ReadOptions o = options == null ? ReadOptions.DEFAULT : options;
         long start = rawOffset(offset) == Cursor.FROM_EARLIEST ? info().logStartOffset() : offset;
-        manager.waits.await(new Wait(this, o.end(), start, Math.min(o.rawMinBytes(), to.remaining()), Deadline.in(wait)));
-        return read(offset, to, options);
+        Deadline deadline = Deadline.in(wait);
+        for (;;) {
+            boolean isReached = manager.waits.await(new Wait(this, o.end(), start, Math.min(o.rawMinBytes(), to.remaining()), deadline));
+            ReadResult result = read(offset, to, options);
+            start = result.limitInsideFirstBatch(o.end());
+            if (!isReached || start < 0) {
+                return result;
+            }
+        }
     }
 
     /** Translates {@link #EARLIEST}, which the library accepts only as a timestamp. */

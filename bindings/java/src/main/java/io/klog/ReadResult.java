@@ -31,6 +31,12 @@ public final class ReadResult {
         abortedUpto = frame.outLong(Layout.READ_RESULT_ABORTED_UPTO);
     }
 
+    /** Returns the isolation's limit if the read has found no batch because that limit is inside the first, and otherwise -1. */
+    long limitInsideFirstBatch(OffsetKind end) {
+        long limit = end == OffsetKind.HIGH_WATERMARK ? highWatermark : end == OffsetKind.LAST_STABLE ? lastStableOffset : -1;
+        return bytes == 0 && segmentBaseOffset < 0 && nextOffset < limit ? limit : -1;
+    }
+
     /**
      * Number of batches.
      *

@@ -114,6 +114,20 @@ class WaitTest {
     }
 
     @Test
+    void aRawReadWaitsAtAHighWatermarkInsideABatch() throws Exception {
+        KlogLog manual = manager.log(new TopicPartition("b", 0), new KlogLogOptions().create(true).manualHighWatermark(true));
+        manual.append(new RecordBatchBuilder().add(null, bytes("x")).add(null, bytes("y")), new AppendOptions());
+        manual.setHighWatermark(1);
+        ReadOptions options = new ReadOptions().isolation(Isolation.READ_UNCOMMITTED);
+        assertEquals(0, manual.read(0, ByteBuffer.allocate(1000), options, Duration.ofMillis(20)).nextOffset());
+        Waiting<ReadResult> reading = new Waiting<>(() -> manual.read(0, ByteBuffer.allocate(1000), options, null)).parked();
+        manual.setHighWatermark(2);
+        ReadResult result = reading.result();
+        assertEquals(1, result.batches());
+        assertEquals(2, result.nextOffset());
+    }
+
+    @Test
     void everyEndCanBeWaitedFor() throws Exception {
         KlogLog manual = manager.log(new TopicPartition("b", 0), new KlogLogOptions().create(true).manualHighWatermark(true));
         CompletableFuture<Long> mark = manual.whenReached(OffsetKind.HIGH_WATERMARK, 0);
