@@ -283,8 +283,9 @@ static PyObject *send_records(PyObject *Py_UNUSED(module), PyObject *args) {
     long long timeout_ms;
     const char *topic;
     PyObject *given, *result = NULL;
-    int is_in_handler;
-    if (!PyArg_ParseTuple(args, "KKsO!pL", &store, &txn, &topic, &PyTuple_Type, &given, &is_in_handler, &timeout_ms)) {
+    const char *job;
+    Py_ssize_t job_size;
+    if (!PyArg_ParseTuple(args, "KKsO!z#L", &store, &txn, &topic, &PyTuple_Type, &given, &job, &job_size, &timeout_ms)) {
         return NULL;
     }
     Py_ssize_t count = PyTuple_Size(given);
@@ -296,13 +297,17 @@ static PyObject *send_records(PyObject *Py_UNUSED(module), PyObject *args) {
     }
     if (ok) {
         klog_position *positions = (klog_position *)(records + count);
-        klog_call call = {.timeout_ms = timeout_ms, .flags = is_in_handler ? KLOG_CALL_IN_HANDLER : 0};
+        klog_job_call with = {.call = {.timeout_ms = timeout_ms}};
+        if (job_size == sizeof with.job) {
+            with.call.flags = KLOG_CALL_FOR_JOB;
+            memcpy(&with.job, job, sizeof with.job);
+        }
         klog_error err = KLOG_INIT(klog_error);
         klog_status status = KLOG_ERR_CANCELLED;
-        for (int again = 1; again && begin_call(&call); again = end_call(&call, status)) {
+        for (int again = 1; again && begin_call(&with.call); again = end_call(&with.call, status)) {
             PyThreadState *thread = PyEval_SaveThread();
             status = txn != 0 ? klog_txn_send((klog_txn){txn}, topic, KLOG_NTS, records, count, &err)
-                              : klog_store_send((klog_store){store}, topic, KLOG_NTS, records, count, &call, positions, &err);
+                              : klog_store_send((klog_store){store}, topic, KLOG_NTS, records, count, &with.call, positions, &err);
             PyEval_RestoreThread(thread);
         }
         result = status == KLOG_OK ? new_positions(positions, txn != 0 ? 0 : count) : fail(&err);

@@ -92,6 +92,16 @@ class Cases:
             full = full_queue(self.store)
             self.during(lambda: full.send(LARGE_BLOCK), lambda: drain(full))
 
+        def time_limit_during_send() -> str:
+            targets = [full_queue(self.store)]
+
+            def send_once(job: klog.Message) -> None:
+                if targets:
+                    targets.pop().send(LARGE_BLOCK)
+                    job.reject("the send was stored")
+
+            return self.work(threading.Event(), send_once, time_limit=1, stop_at_end=True)
+
         return {
             "receive-timeout": lambda: jobs.subscribe("g").receive(0.02),
             "receive-negative-timeout": lambda: jobs.subscribe("g").receive(-5),
@@ -102,6 +112,7 @@ class Cases:
             "send-timeout": lambda: full_queue(self.store).send(LARGE_BLOCK, timeout=0.02),
             "send-cancelled": lambda: self.cancel(aio.Topic(tasks, full_queue(self.store).name).send(LARGE_BLOCK)),
             "send-woken": send_woken,
+            "time-limit-during-send": time_limit_during_send,
         }
 
     def shutdown(self) -> dict[str, Callable[[], object]]:
@@ -171,9 +182,9 @@ class Cases:
 
         asyncio.run(run())
 
-    def work(self, stop: threading.Event, handler: Callable[[klog.Message], object]) -> str:
+    def work(self, stop: threading.Event, handler: Callable[[klog.Message], object], **options: Any) -> str:
         self.with_record(work=True).close()
-        self.jobs.work("g", handler, attempts=1, stop=stop)
+        self.jobs.work("g", handler, attempts=1, stop=stop, **options)
         left = self.jobs.list_jobs("g").jobs
         return left[0].state.replace("delayed", "waiting") if left else "finished"
 

@@ -66,12 +66,21 @@ def request_once(
     out: tuple[object, ...] = (),
     flags: int = 0,
     waits: bool = False,
+    job: bytes | None = None,
 ) -> bool:
     """Calls a function with `args`, a klog_call, `out` and a klog_error. Returns False if SIGINT has cancelled it.
 
     waits: omit KLOG_CALL_NOTIFY, so that a transaction takes turns with a key.
+    job: the klog_delivery of the record whose output this write is.
     """
-    call, err = ffi.new("klog_call *", [limit_ms, [0], flags]), new_error()
+    if job is None:
+        call = ffi.new("klog_call *", [limit_ms, [0], flags])
+    else:
+        # This owns the memory of `call`.
+        job_call = ffi.new("klog_job_call *", [[limit_ms, [0], flags | lib.KLOG_CALL_FOR_JOB]])
+        job_call.job = ffi.from_buffer("klog_delivery *", job)[0]
+        call = ffi.cast("klog_call *", job_call)
+    err = new_error()
     status = _native.invoke(function, (*args, call, *out, err), int(ffi.cast("uintptr_t", call)), waits)
     if status:
         raise convert(err)

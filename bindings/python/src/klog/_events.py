@@ -38,10 +38,8 @@ logger = logging.getLogger("klog")
 
 # Set only in a handler. Returns whether its workers are stopping.
 work_is_stopping: ContextVar[Callable[[], bool] | None] = ContextVar("work_is_stopping", default=None)
-
-
-def is_in_handler() -> bool:
-    return work_is_stopping.get() is not None
+# The klog_delivery of the record whose output the writes are. Set in a handler, and by `Message.handling`.
+handled_delivery: ContextVar[bytes | None] = ContextVar("handled_delivery", default=None)
 
 
 def left_ms(timeout_ms: int, started: float) -> int:

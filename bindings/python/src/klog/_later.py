@@ -55,9 +55,9 @@ class LaterSend:
         return self._record, ffi.gc(self._when, lambda _: self)
 
 
-def ask(function: Callable[..., int], args: tuple[object, ...], flags: int, limit_ms: int) -> bool:
+def ask(function: Callable[..., int], args: tuple[object, ...], job: bytes | None, limit_ms: int) -> bool:
     """Calls a function whose output is yes or no, such as whether a send of its id was pending."""
     answer = ffi.new("uint32_t *")
-    while not request_once(function, args, limit_ms, (answer,), flags):
+    while not request_once(function, args, limit_ms, (answer,), job=job):
         pass
     return bool(answer[0])

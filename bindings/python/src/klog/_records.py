@@ -1,14 +1,15 @@
 """Records to send, and records that were read."""
 
 import struct
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import KW_ONLY, dataclass
 from typing import Any, NamedTuple, TypeAlias
 
 from . import _arguments, _native
 from ._arguments import Duration
 from ._calls import request
-from ._events import work_is_stopping
+from ._events import handled_delivery, work_is_stopping
 from ._native import ffi, lib
 
 Data: TypeAlias = bytes | bytearray | memoryview | str
@@ -88,10 +89,42 @@ def ack_batch(batch: list[StoredRecord], timeout: Duration | None) -> None:
     request(lib.klog_store_ack_many, batch[0]._topic.store._handle().store, deliveries, len(batch), timeout=timeout)
 
 
+# The `work_is_stopping` of each running handler, by the id of its record. The threads of a pool do not inherit it.
+_work_of: dict[int, Callable[[], bool] | None] = {}
+
+
+def enter_handler(job: StoredRecord) -> None:
+    handled_delivery.set(job._delivery)
+    _work_of[id(job)] = work_is_stopping.get()
+
+
+def leave_handler(job: StoredRecord) -> None:
+    del _work_of[id(job)]
+
+
+@contextmanager
+def marking_writes(record: StoredRecord) -> Iterator[None]:
+    outer_delivery = handled_delivery.set(record._delivery)
+    outer_work = work_is_stopping.set(_work_of.get(id(record)) or work_is_stopping.get())
+    try:
+        yield
+    finally:
+        work_is_stopping.reset(outer_work)
+        handled_delivery.reset(outer_delivery)
+
+
 class Message(StoredRecord):
     """One delivery of a record. Answer it while its subscription is open. Only workers retry, reject and postpone."""
 
     __slots__ = ()
+
+    def handling(self) -> AbstractContextManager[None]:
+        """Marks this thread's writes in a `with` block as the output of this record, as `work` does in a handler.
+
+        Use it in a receive loop, or in a handler's thread pool. The writes may use the handlers' share of a full store.
+        If the job's time limit passes while one waits for space, it raises NotHeldError, and no attempt is lost.
+        """
+        return marking_writes(self)
 
     def ack(self, *, timeout: Duration | None = None) -> None:
         """Acknowledges the record. In a subscription in order, this covers the earlier records of its partition."""

@@ -19,7 +19,7 @@ from ._key_wait import KeyWait
 from ._key_wait_threads import REPLY_SECONDS, KeyWaitThreads
 from ._native import lib
 from ._outcomes import HUNG_AFTER_SECONDS, Outcome, Outcomes
-from ._records import StoredRecord
+from ._records import StoredRecord, enter_handler, leave_handler
 from ._running import CHECK_SECONDS, RunningJob, check_all, running_job, spare_attempts
 from ._subscription import M, Receiver
 from ._work import Jobs
@@ -162,12 +162,15 @@ async def unless_stopped(coroutine: Coroutine[Any, Any, T], stop: asyncio.Event)
 
 
 async def _handle(handler: Callable[[M], object], job: M) -> Outcome:
+    enter_handler(job)
     try:
         return Outcome(result=await resolve(handler(job)))
     except GeneratorExit:
         raise
     except BaseException as failure:
         return Outcome(failure=failure)
+    finally:
+        leave_handler(job)
 
 
 async def _finish(

@@ -12,7 +12,7 @@ from ._arguments import Duration, timeout_ms
 from ._c_record import c_record
 from ._calls import request
 from ._errors import WouldBlock
-from ._events import SPACE, is_in_handler
+from ._events import SPACE, handled_delivery
 from ._jobs import Filter, JobPage, JobState
 from ._key_wait import KeyWait
 from ._keys import KeyRange, Scan
@@ -62,9 +62,9 @@ class Topic:
     def _send(self, records: Rows, timeout: Duration | None) -> list[tuple[int, int]]:
         handle, limit = self.store._handle(), timeout_ms(timeout)
         try:
-            return _native.send(handle.id, 0, self.name, records, is_in_handler(), limit)
+            return _native.send(handle.id, 0, self.name, records, handled_delivery.get(), limit)
         except WouldBlock:
-            attempt = partial(_native.send, handle.id, 0, self.name, records, is_in_handler())
+            attempt = partial(_native.send, handle.id, 0, self.name, records, handled_delivery.get())
         return handle.events.wait(SPACE, attempt, limit)
 
     def send_unique(
@@ -123,8 +123,7 @@ class Topic:
         return handle.events.wait(SPACE, attempt, timeout_ms(timeout))
 
     def _write_call(self, handle: Handle, function: Callable[..., int], *args: object) -> Callable[[int], bool]:
-        flags = lib.KLOG_CALL_IN_HANDLER if is_in_handler() else 0
-        return partial(ask, function, (handle.store, *self._name(), *args), flags)
+        return partial(ask, function, (handle.store, *self._name(), *args), handled_delivery.get())
 
     def get(self, key: Data, *, timeout: Duration | None = None) -> bytes | None:
         """Returns the latest value of a key in a table or a history, or None."""

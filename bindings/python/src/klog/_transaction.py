@@ -12,7 +12,7 @@ from ._arguments import Duration
 from ._c_record import c_record
 from ._calls import request_once
 from ._errors import Conflict, Error, check, error
-from ._events import left_ms
+from ._events import handled_delivery, left_ms
 from ._later import LaterSend, When, ask
 from ._native import ffi, lib
 from ._records import Data, Headers, Position, Records, StoredRecord, rows
@@ -70,11 +70,11 @@ class Transaction:
         timestamp_ms: int | None = None,
     ) -> None:
         """Adds a record, as for `Topic.send`."""
-        _native.send(0, self._txn.id, self._name(topic), ((value, key, headers, timestamp_ms),), False, 0)
+        _native.send(0, self._txn.id, self._name(topic), ((value, key, headers, timestamp_ms),), None, 0)
 
     def send_many(self, topic: Topic, records: Records) -> None:
         """Adds records, as for `Topic.send_many`."""
-        _native.send(0, self._txn.id, self._name(topic), rows(records), False, 0)
+        _native.send(0, self._txn.id, self._name(topic), rows(records), None, 0)
 
     def send_unique(
         self,
@@ -114,7 +114,7 @@ class Transaction:
 
     def _change_timer(self, function: Callable[..., int], topic: Topic, *args: object) -> bool:
         name = _arguments.text(self._name(topic), "the topic's name")
-        return ask(function, (self._txn[0], *name, *args), 0, self._left_ms())
+        return ask(function, (self._txn[0], *name, *args), None, self._left_ms())
 
     def ack(self, message: StoredRecord) -> None:
         """Adds an acknowledgement. The update raises NotHeldError if the record is finished or no longer held."""
@@ -136,7 +136,7 @@ class Transaction:
     def _commit(self, timeout_ms: int, flags: int = 0) -> bool:
         """Returns False if the function must run again: a conflict or SIGINT has emptied the transaction."""
         try:
-            return request_once(lib.klog_txn_commit, (self._txn[0], flags), timeout_ms)
+            return request_once(lib.klog_txn_commit, (self._txn[0], flags), timeout_ms, job=handled_delivery.get())
         except Conflict:
             return False
 

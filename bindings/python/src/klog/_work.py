@@ -15,7 +15,7 @@ from ._calls import Token
 from ._errors import Cancelled, EndError, TimedOutError
 from ._events import SPACE, work_is_stopping
 from ._outcomes import HUNG_AFTER_SECONDS, Outcome, Outcomes
-from ._records import Message
+from ._records import Message, enter_handler, leave_handler
 from ._running import CHECK_SECONDS, RunningJob, check_all, running_job, spare_attempts
 from ._subscription import M, Receiver
 
@@ -62,10 +62,13 @@ class Jobs(Generic[M]):
 
 
 def _handle(handler: Callable[[Message], object], job: Message) -> Outcome:
+    enter_handler(job)
     try:
         return Outcome(result=handler(job))
     except BaseException as failure:
         return Outcome(failure=failure)
+    finally:
+        leave_handler(job)
 
 
 class _Worker:

@@ -11,6 +11,7 @@ import asyncio
 import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from datetime import datetime
 from functools import partial
 from typing import Any, TypeVar
@@ -20,7 +21,7 @@ from ._arguments import Duration, Path, timeout_ms
 from ._background import Background
 from ._c_record import c_record
 from ._errors import EndError
-from ._events import SPACE, is_in_handler, left_ms
+from ._events import SPACE, handled_delivery, left_ms
 from ._handle import Handle
 from ._jobs import JobPage, JobState
 from ._key_wait import KeyWait
@@ -29,7 +30,7 @@ from ._last_job import raised
 from ._later import LaterSend, When
 from ._native import lib
 from ._outcomes import require_finished
-from ._records import Data, Headers, Position, Record, Records, StoredRecord, ack_batch, checked, rows
+from ._records import Data, Headers, Position, Record, Records, StoredRecord, ack_batch, checked, marking_writes, rows
 from ._status import Kind, Status
 from ._subscription import Options, Receiver, Start, batch_size
 
@@ -188,7 +189,7 @@ class Topic:
 
     async def send_many(self, records: Records, *, timeout: Duration | None = None) -> list[Position]:
         handle = await self.store._handle()
-        attempt = partial(_native.send, handle.id, 0, self.name, rows(records), is_in_handler())
+        attempt = partial(_native.send, handle.id, 0, self.name, rows(records), handled_delivery.get())
         return list(map(Position._make, await _tasks.wait(handle.events, SPACE, attempt, timeout_ms(timeout))))
 
     async def send_unique(
@@ -409,6 +410,10 @@ class Message(StoredRecord):
     async def _answer(self, function: Callable[[Duration | None], None], timeout: Duration | None) -> None:
         executor = _tasks.executor_for(self._topic.store._current, timeout)
         await _tasks.call_on(executor, partial(function, timeout))
+
+    def handling(self) -> AbstractContextManager[None]:
+        """Use it with a plain `with`. Tasks that start in the block inherit the mark."""
+        return marking_writes(self)
 
     async def ack(self, *, timeout: Duration | None = None) -> None:
         await self._answer(self._ack, timeout)
