@@ -21,6 +21,27 @@ func callStore(ctx context.Context, call storeCall) error {
 	})
 }
 
+// deadlineSlackMS is added to the timeout of a write, so that the context ends the call and its error is reported.
+const deadlineSlackMS = 1000
+
+// deliveryContext is the key under which a context holds the *C.klog_delivery of the record that is being handled.
+type deliveryContext struct{}
+
+// asWrite adds to a call what a full store needs to know: how long the write can wait, and whose output it is.
+func asWrite(ctx context.Context, call storeCall) storeCall {
+	return func(with *C.klog_call, err *C.klog_error) C.klog_status {
+		if deadline, has := ctx.Deadline(); has {
+			with.timeout_ms = millis(time.Until(deadline)) + deadlineSlackMS
+		}
+		if job, has := ctx.Value(deliveryContext{}).(*C.klog_delivery); has {
+			with.flags |= C.KLOG_CALL_FOR_JOB
+			whole := C.klog_job_call{call: *with, job: *job}
+			with = &whole.call
+		}
+		return call(with, err)
+	}
+}
+
 // readText is Store.read for a call that returns a text.
 func (s *Store) readText(ctx context.Context, ask func(*C.klog_call, *C.char, C.size_t, *C.size_t, *C.klog_error) C.klog_status) (result string, failed error) {
 	failed = s.read(ctx, func(call *C.klog_call, err *C.klog_error) (status C.klog_status) {

@@ -117,11 +117,8 @@ func (e *storeEvents) forget(key string) {
 
 // await repeats a call after each event for key, until it does not block. It also returns why the call last blocked.
 func (e *storeEvents) await(ctx context.Context, key string, slots chan struct{}, call storeCall) (blocked *Error, failed error) {
-	flags := C.uint32_t(C.KLOG_CALL_NOTIFY)
 	work, isInHandler := ctx.Value(workContext{}).(context.Context)
-	if isInHandler && key == spaceSignal {
-		flags |= C.KLOG_CALL_IN_HANDLER
-	} else {
+	if !isInHandler || key != spaceSignal {
 		work = ctx
 	}
 	for {
@@ -131,7 +128,7 @@ func (e *storeEvents) await(ctx context.Context, key string, slots chan struct{}
 		// The event may come before the call returns.
 		signal := e.signal(key)
 		failed := callStore(ctx, func(with *C.klog_call, err *C.klog_error) C.klog_status {
-			with.flags = flags
+			with.flags = C.KLOG_CALL_NOTIFY
 			return call(with, err)
 		})
 		<-slots
@@ -153,7 +150,7 @@ func (e *storeEvents) await(ctx context.Context, key string, slots chan struct{}
 
 // write makes a call that waits for space. If it gives up, the error matches both ErrLogFull and the context's error.
 func (e *storeEvents) write(ctx context.Context, call storeCall) error {
-	full, err := e.await(ctx, spaceSignal, e.writes, call)
+	full, err := e.await(ctx, spaceSignal, e.writes, asWrite(ctx, call))
 	if full == nil || !errors.Is(err, ErrCancelled) {
 		return err
 	}

@@ -36,6 +36,17 @@ type Message struct {
 	crew *crew
 }
 
+// Handling returns a child of ctx that marks writes as the output of this record, as a handler's context does. Use it in a
+// receive loop, or in a goroutine that lacks the handler's context. The writes may use the handlers' share of a full store. If
+// the job's time limit passes while one waits for space, it returns ErrNotHeld, and no attempt is lost.
+func (m *Message) Handling(ctx context.Context) context.Context {
+	if m.crew != nil {
+		ctx = context.WithValue(ctx, workContext{}, m.crew.ctx)
+	}
+	delivery := m.delivery
+	return context.WithValue(ctx, deliveryContext{}, &delivery)
+}
+
 // Ack acknowledges the record and, in a subscription in order, the earlier ones of its partition. It survives a crash,
 // is synced within 100 ms, and can be repeated. It returns ErrNotHeld if the record will be delivered again, and
 // ErrClosed if its subscription is closed.

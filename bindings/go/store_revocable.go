@@ -44,8 +44,11 @@ func (r *revocable) String() string { return fmt.Sprint(r.get()) }
 
 // Value must ask the inner context, because context.Cause and child contexts find that through Value.
 func (r *revocable) Value(key any) any {
-	if key == (runningContext{}) {
+	switch key.(type) {
+	case runningContext:
 		return r.job
+	case deliveryContext:
+		return &r.job.delivery
 	}
 	return r.get().Value(key)
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -65,6 +66,8 @@ type tableCase struct {
 	// stop cancels ctx.
 	ctx  context.Context
 	stop context.CancelFunc
+	// options are those of work.
+	options klog.SubscribeOptions
 }
 
 func TestEachCaseHasTheResultInItsTable(t *testing.T) {
@@ -152,6 +155,20 @@ func (c *tableCase) waits() map[string]func() error {
 		"receive-woken":            func() error { return c.during(c.receiving(), c.send) },
 		"send-timeout":             func() error { return errorOf(fullQueue(c.t, c.store)) },
 		"send-cancelled":           func() error { return c.during(c.sending(), c.stop) },
+		"time-limit-during-send": func() error {
+			full, _ := fullQueue(c.t, c.store)
+			var hasRun atomic.Bool
+			c.options = klog.SubscribeOptions{TimeLimit: time.Second, StopAtEnd: true}
+			return c.work(func(own context.Context, job *klog.Message) error {
+				if hasRun.Swap(true) {
+					return nil
+				}
+				if _, err := full.Send(own, nil, make([]byte, 2*len(bulky))); err != nil {
+					return err
+				}
+				return job.Reject("the send was stored")
+			})
+		},
 		"send-woken": func() error {
 			return c.during(c.sending(), func() {
 				for message, err := range subscribed(c.t, topicOf(c.t, c.store, "full", klog.KindQueue), "slow", toEnd).All(c.ctx) {
@@ -246,7 +263,8 @@ func (c *tableCase) during(call func() error, action func()) error {
 
 func (c *tableCase) work(handler klog.Handler) error {
 	expectError(c.t, c.withRecord(true).Close(), nil)
-	if err := c.jobs.Work(c.ctx, "g", 1, handler, &klog.SubscribeOptions{Attempts: 1}); err != nil {
+	c.options.Attempts = 1
+	if err := c.jobs.Work(c.ctx, "g", 1, handler, &c.options); err != nil {
 		return err
 	}
 	page := must[klog.JobPage](c.t)(c.jobs.ListJobs(ctx, klog.JobFilter{Group: "g"}, "", 1))

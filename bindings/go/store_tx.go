@@ -18,6 +18,7 @@ type Tx struct {
 	c      C.klog_txn
 	failed error
 	turns  *turns
+	hasAck bool
 }
 
 // Update runs fn, and stores what it sends and acknowledges as one atomic write. If a key that fn got has changed
@@ -45,11 +46,15 @@ func (s *Store) update(ctx context.Context, fn func(*Tx) error, onCommit func(C.
 	}()
 	defer tx.turns.leave()
 	for {
-		tx.failed = nil
+		tx.failed, tx.hasAck = nil, false
 		failed := fn(tx)
 		failed = cmp.Or(failed, tx.failed)
 		// A failure may rest on outdated values, so its gets are checked too.
 		committed := s.events.write(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
+			if tx.hasAck {
+				// Only without a timeout does it outlast a hung owner. ctx still ends it.
+				call.timeout_ms = answerTimeoutMS
+			}
 			status := C.klog_txn_commit(tx.c, flagIf(failed != nil, C.KLOG_TXN_DISCARD), call, err)
 			if status == C.KLOG_ERR_WOULD_BLOCK {
 				// The transaction that will free the space may be waiting for a place.
@@ -95,6 +100,7 @@ func (tx *Tx) SendRecords(topic *Topic, records ...Record) error {
 
 // Ack adds an acknowledgement. Update fails with ErrNotHeld if the record is finished or no longer held.
 func (tx *Tx) Ack(message *Message) error {
+	tx.hasAck = true
 	return tx.step(message.store, func() error {
 		err := cError()
 		return newError(C.klog_txn_ack(tx.c, &message.delivery, &err), &err)
