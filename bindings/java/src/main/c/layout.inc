@@ -273,6 +273,8 @@
     FIELD(klog_call, timeout_ms);
     FIELD(klog_call, cancel);
     FIELD(klog_call, flags);
+    SIZE(klog_job_call);
+    FIELD(klog_job_call, job);
     SIZE(klog_topic_options);
     FIELD(klog_topic_options, partitions);
     FIELD(klog_topic_options, max_bytes);
@@ -303,6 +305,7 @@
     CONSTANT(KLOG_CALL_IN_HANDLER);
     CONSTANT(KLOG_CALL_READ_AHEAD);
     CONSTANT(KLOG_CALL_REVERSE);
+    CONSTANT(KLOG_CALL_FOR_JOB);
     CONSTANT(KLOG_TOPIC_EXISTING);
     CONSTANT(KLOG_TOPIC_QUEUE);
     CONSTANT(KLOG_TOPIC_RING);

@@ -1,19 +1,33 @@
 package io.klog;
 
 /**
- * Marks the threads that act for a running job: its worker, the threads that the handler starts, and the tasks of {@link
- * Message#executor}. Their sends may use the space that a queue reserves for consumers, and stop waiting when the workers stop.
+ * Marks the threads that act for a running job: its worker, the threads that the handler starts, and those in {@link
+ * Message#handling}. Their writes may use the handlers' share of a full store, and stop waiting when the workers stop.
  *
  * <p>A scope ends with its job, because a thread that a handler happens to start, as in a pool, may later serve other callers.
  */
 final class HandlerScope {
     private static final ThreadLocal<HandlerScope> CURRENT = new InheritableThreadLocal<>();
 
-    /** Null after the job. */
+    /** Null after the job, and in a receive loop. */
     private volatile Workers workers;
+    /** Null after the job. */
+    private volatile byte[] delivery;
 
-    HandlerScope(Workers workers) {
+    HandlerScope(Workers workers, byte[] delivery) {
         this.workers = workers;
+        this.delivery = delivery;
+    }
+
+    /** The klog_delivery of the job that this thread acts for, or null. */
+    static byte[] currentDelivery() {
+        HandlerScope scope = CURRENT.get();
+        return scope == null ? null : scope.delivery;
+    }
+
+    /** Undoes {@link #enter}. */
+    static void restore(HandlerScope previous) {
+        CURRENT.set(previous);
     }
 
     /** The workers of the job that this thread acts for, or null. */
@@ -35,11 +49,12 @@ final class HandlerScope {
         try {
             task.run();
         } finally {
-            CURRENT.set(previous);
+            restore(previous);
         }
     }
 
     void end() {
         workers = null;
+        delivery = null;
     }
 }

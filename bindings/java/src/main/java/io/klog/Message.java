@@ -17,8 +17,8 @@ public final class Message {
     final Store store;
     /** Null unless {@link Topic#work} has passed this record to a handler. */
     volatile HandlerScope scope;
+    final byte[] delivery;
     private final RecordCopy record;
-    private final byte[] delivery;
     private final long missed;
     private final int partition;
     private final int attempt;
@@ -187,8 +187,20 @@ public final class Message {
     }
 
     /**
-     * Returns an executor for the subtasks of this job's handler. Until the handler returns, their sends may use the space that
-     * a full queue leaves to its consumers, and stop waiting when {@link Topic#work} stops. A thread that the handler starts
+     * Marks this thread's writes as the output of this record, as {@link Topic#work} does in a handler. Use it in a receive loop, or
+     * in a handler's thread pool. The writes may use the handlers' share of a full store. If the job's time limit passes while one
+     * waits for space, it throws NotHeldException, and no attempt is lost.
+     *
+     * <p>For a job of {@link Topic#work}, the writes stop waiting when the work stops, and the mark ends when the handler returns.
+     *
+     * @return the scope of the mark, for try-with-resources
+     */
+    public HandlingScope handling() {
+        return new HandlingScope(this);
+    }
+
+    /**
+     * Returns an executor that runs each subtask of this job's handler as in {@link #handling}. A thread that the handler starts
      * needs no such executor.
      *
      * @param pool runs the tasks

@@ -11,6 +11,14 @@ interface StoreCall {
     /** Makes the call, and returns its status. */
     int with(Backend calls, Frame frame, long call);
 
+    /** Returns this call with the job filled in. Its klog_call must have KLOG_CALL_FOR_JOB, and be the frame's latest struct. */
+    default StoreCall forJob(byte[] delivery) {
+        return (calls, frame, call) -> {
+            frame.inBytes(Layout.JOB_CALL_JOB, delivery);
+            return with(calls, frame, call);
+        };
+    }
+
     /** Writes a klog_call. */
     static long in(Frame frame, long timeoutMs, long cancel, int flags) {
         return in(frame, timeoutMs, cancel, () -> false, flags);
@@ -18,7 +26,7 @@ interface StoreCall {
 
     /** For a cancellable call that a virtual thread may make. isCancelled tells whether the token is fired. */
     static long in(Frame frame, long timeoutMs, long cancel, BooleanSupplier isCancelled, int flags) {
-        long call = frame.in(Layout.CALL_SIZE);
+        long call = frame.in((flags & Layout.CALL_FOR_JOB) == 0 ? Layout.CALL_SIZE : Layout.JOB_CALL_SIZE);
         CallLimit.set(frame, call, timeoutMs, isCancelled);
         frame.inLong(Layout.CALL_CANCEL, cancel);
         frame.inInt(Layout.CALL_FLAGS, flags);

@@ -167,6 +167,8 @@ final class StoreEvents {
     private <T> T repeat(Signal signal, Admission admission, ReentrantLock turn, CancelToken readStop, Deadline deadline,
             boolean outlastsOwner, StoreCall call, Output<T> output) throws InterruptedException {
         StoreCall.checkInterrupt();
+        byte[] job = signal == space ? HandlerScope.currentDelivery() : null;
+        StoreCall marked = job == null ? call : call.forJob(job);
         String blocker = null;
         for (;;) {
             CountDownLatch woken = new CountDownLatch(1);
@@ -175,7 +177,7 @@ final class StoreEvents {
             try {
                 boolean hadTime = !deadline.passed();
                 boolean hasPlace = admission != null && admission.enter(deadline);
-                // Looked up for each attempt, because a subtask's send may outlast its job and is then an ordinary one.
+                // Looked up for each attempt, because a subtask's send may outlast its job and then ignores the stop.
                 CancelToken stop = signal == space ? Workers.currentStop() : readStop;
                 Frame frame = null;
                 try {
@@ -189,11 +191,11 @@ final class StoreEvents {
                     boolean isLast = timeoutMs == 0 && (blocker != null || hadTime && deadline.passed());
                     long limitMs = isLast ? 1 : timeoutMs;
                     int flags = isLast ? 0 : Layout.CALL_NOTIFY;
-                    if (stop != null && signal == space) {
-                        flags |= Layout.CALL_IN_HANDLER;
+                    if (job != null) {
+                        flags |= Layout.CALL_FOR_JOB;
                     }
                     // Once the token of a worker's receive is fired, its answers no longer wait for the owner without a limit.
-                    int status = stop == null || signal == space ? Interruption.call(call, frame, limitMs, flags, null)
+                    int status = stop == null || signal == space ? Interruption.call(marked, frame, limitMs, flags, null)
                             : call.with(Library.calls(), frame,
                                     StoreCall.in(frame, limitMs, CancelToken.id(stop), stop.signal::hasEnded, flags));
                     if (status == Status.CANCELLED.code()) {

@@ -207,7 +207,7 @@ final class Workers {
         RunningJob running = new RunningJob(job);
         worker.running = running;
         RunningJob.CURRENT.set(running);
-        HandlerScope scope = new HandlerScope(this);
+        HandlerScope scope = new HandlerScope(this, job.delivery);
         job.scope = scope;
         scope.enter();
         try {

@@ -16,6 +16,7 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Timeout;
@@ -31,6 +32,7 @@ class TablesTest {
     private static final Duration BRIEF = Duration.ofMillis(20);
     private static final When IN_AN_HOUR = When.after(Duration.ofHours(1));
 
+    private final SubscribeOptions workOptions = new SubscribeOptions().attempts(1);
     private Store store;
     private Topic jobs;
     private CancelToken stop;
@@ -141,6 +143,17 @@ class TablesTest {
             case "send-cancelled" -> during(sending(), Thread.currentThread()::interrupt);
             case "send-woken" -> during(sending(), () ->
                     store.topic("full", TopicKind.QUEUE).subscribe("slow", new SubscribeOptions().stopAtEnd(true)).forEach(Message::ack));
+            case "time-limit-during-send" -> {
+                Topic full = SubtasksTest.fullQueue(store);
+                AtomicBoolean hasRun = new AtomicBoolean();
+                workOptions.timeLimit(Duration.ofSeconds(1)).stopAtEnd(true);
+                work(job -> {
+                    if (!hasRun.getAndSet(true)) {
+                        full.send(null, SubtasksTest.TOO_MUCH);
+                        job.reject("the send was stored");
+                    }
+                });
+            }
             default -> throw new AssertionError("no case " + name);
         }
     }
@@ -244,7 +257,7 @@ class TablesTest {
 
     private void work(Topic.Handler handler) throws InterruptedException {
         withRecord(true).close();
-        jobs.work("g", 1, handler, new SubscribeOptions().attempts(1), stop);
+        jobs.work("g", 1, handler, workOptions, stop);
         List<JobInfo> left = jobs.listJobs(new JobFilter().group("g"), null, 1).jobs();
         result = left.isEmpty() ? "finished" : switch (left.get(0).state()) {
             case DEAD -> "dead";
