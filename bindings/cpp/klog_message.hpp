@@ -22,17 +22,27 @@ struct CallOptions {
     std::uint32_t flags = 0;
 
     klog_call raw() const noexcept {
-        return {timeout.count(), detail::cancel_of(cancel), detail::running_job != nullptr ? flags | KLOG_CALL_IN_HANDLER : flags, 0};
+        return {timeout.count(), detail::cancel_of(cancel), detail::handled_delivery != nullptr ? flags | KLOG_CALL_IN_HANDLER : flags, 0};
     }
 };
 
 namespace detail {
 
+/** Names the record that this thread is handling, if any. Every write must use this instead of CallOptions::raw. */
+inline klog_job_call job_call(const CallOptions &options) noexcept {
+    klog_job_call with{options.raw(), {}};
+    if (handled_delivery != nullptr) {
+        with.call.flags |= KLOG_CALL_FOR_JOB;
+        with.job = *handled_delivery;
+    }
+    return with;
+}
+
 /** Makes a call that takes a klog_call. */
 template <class F>
 Result<void> call_with(const CallOptions &options, F &&f) {
-    const klog_call with = options.raw();
-    return call([&](klog_error *err) { return f(&with, err); });
+    const klog_job_call with = job_call(options);
+    return call([&](klog_error *err) { return f(&with.call, err); });
 }
 
 /** The pointer of a required text, which is not null even if the text is empty. */
@@ -75,6 +85,22 @@ class Workers;
 
 } // namespace detail
 
+/** The guard that Message::handling returns. Keep it in a local variable, and not across the suspension of a coroutine. */
+class HandlingScope {
+public:
+    HandlingScope(const HandlingScope &) = delete;
+    HandlingScope &operator=(const HandlingScope &) = delete;
+    ~HandlingScope() { detail::handled_delivery = outer_; }
+
+private:
+    friend class Message;
+
+    explicit HandlingScope(const klog_delivery &delivery) noexcept : delivery_(delivery) { detail::handled_delivery = &delivery_; }
+
+    klog_delivery delivery_;
+    const klog_delivery *outer_ = detail::handled_delivery;
+};
+
 /** A record that a store returns. It owns its bytes, which its copies share. Thread-safe. */
 class Message : public RecordRef {
 public:
@@ -87,6 +113,12 @@ public:
     /** The number of this attempt in a work queue, from 1. */
     std::uint32_t attempt() const noexcept { return delivery().attempt; }
     const klog_delivery &delivery() const noexcept { return storage_->message.delivery; }
+
+    /**
+     * Marks this thread's writes as the output of this record while the result exists, as Topic::work does in a handler. Use it in
+     * a receive loop, or in a handler's thread pool. The writes may use the handlers' share of a full store. See KLOG_CALL_FOR_JOB.
+     */
+    [[nodiscard]] HandlingScope handling() const noexcept { return HandlingScope(delivery()); }
 
     /** Acknowledges the record and, in a subscription in order, the earlier ones of its partition. See klog_store_ack. */
     Result<void> ack() const {

@@ -43,6 +43,9 @@ struct RunningJob {
 /** Null unless this thread is running a handler. */
 inline thread_local RunningJob *running_job = nullptr;
 
+/** The record whose output this thread's writes are. Null outside a HandlingScope. */
+inline thread_local const klog_delivery *handled_delivery = nullptr;
+
 /** Runs a retry or a discard, and returns its status. */
 template <class Change>
 klog_status sparing_own_job(Change &&change) {

@@ -57,17 +57,17 @@ public:
     /** Stores a record durably, and waits while the store is full. In a table, std::nullopt deletes the key. See klog_store_send. */
     Result<klog_position> send(NullableBytes key, NullableBytes value, const CallOptions &options = {}) const {
         const klog_record record = detail::plain_record(key, value, KLOG_TIMESTAMP_NOW);
-        const klog_call call = options.raw();
+        const klog_job_call with = detail::job_call(options);
         return detail::call_for(klog_position{}, [&](auto... output) {
-            return klog_store_send(store_, name_.data(), name_.size(), &record, 1, &call, output...);
+            return klog_store_send(store_, name_.data(), name_.size(), &record, 1, &with.call, output...);
         });
     }
     /** Stores all records or none, with their headers and timestamps. */
     Result<std::vector<klog_position>> send(const Batch &batch, const CallOptions &options = {}) const {
-        const klog_call call = options.raw();
+        const klog_job_call with = detail::job_call(options);
         return detail::call_for(std::vector<klog_position>(batch.size()), [&](auto *out, klog_error *err) {
             return klog_store_send_packed(store_, name_.data(), name_.size(), batch.packed().data(), batch.packed().size(),
-                                          &call, out->data(), err);
+                                          &with.call, out->data(), err);
         });
     }
     /** Stores a job unless one of its key is still to start. The value tells whether it is stored. See klog_store_send_unique. */

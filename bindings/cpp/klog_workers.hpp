@@ -305,6 +305,7 @@ private:
 
     /** Takes a copy, because the handler may move from its argument. */
     Outcome outcome_of(Message job) {
+        const HandlingScope scope = job.handling();
 #if defined(__cpp_exceptions)
         try {
 #endif

@@ -118,6 +118,16 @@ private:
             {"send-timeout", [this] { return result(full_queue().send("k", large_, {20ms})); }},
             {"send-cancelled", [this, cancel] { return during(sending(), cancel); }},
             {"send-woken", [this, drain] { return during(sending(), drain); }},
+            {"time-limit-during-send",
+             [this] {
+                 std::atomic<bool> has_run{false};
+                 const Handler send_once = [&, full = full_queue()](const klog::Message &job) -> klog::Result<void> {
+                     if (has_run.exchange(true)) return {};
+                     const auto sent = full.send("k", large_);
+                     return sent ? job.reject("the send was stored") : sent.error();
+                 };
+                 return work(send_once, KLOG_SUBSCRIBE_STOP_AT_END, 1s);
+             }},
         };
     }
 
@@ -197,9 +207,9 @@ private:
         return [this, full = full_queue()] { return result(full.send("k", large_, {-1ms, &stop_})); };
     }
 
-    std::string work(const Handler &handler) {
+    std::string work(const Handler &handler, std::uint32_t flags = 0, std::chrono::milliseconds time_limit = {}) {
         must(with_record(KLOG_SUBSCRIBE_WORK).close());
-        const auto worked = jobs_.work("g", 1, handler, {0, KLOG_START_EARLIEST, 0, 1}, &stop_);
+        const auto worked = jobs_.work("g", 1, handler, {flags, KLOG_START_EARLIEST, 0, 1, {}, time_limit}, &stop_);
         if (!worked) return result(worked);
         const auto left = must(jobs_.list_jobs({"g"})).jobs;
         if (left.empty()) return "finished";
@@ -212,6 +222,95 @@ private:
     klog::Cancel stop_ = must(klog::Cancel::create());
     /* More than a full queue leaves to a handler. */
     std::string large_ = std::string(80000, 'x');
+};
+
+/* The store that store-writes.txt describes. */
+class FilledStore {
+public:
+    explicit FilledStore(const std::filesystem::path &dir) : store_(must(klog::Store::open(dir, {KLOG_STORE_EVENTS, 4 << 20}))) {
+        must(jobs_.send(std::nullopt, "v"));
+        must(out_.send_later(std::nullopt, "v", When::after(1h), "old"));
+        const auto backlog = must(store_.topic("backlog", KLOG_TOPIC_QUEUE, {0, 0, {}, {"g"}}));
+        for (int i = 0; i < 3; ++i) must(backlog.send(std::nullopt, std::string(200000, 'x')));
+        int key = 0;
+        for (const std::size_t size : {200000U, 20000U, 2000U}) {
+            while (state_.send(std::to_string(key++), std::string(size, 'x'), {0ms})) {}
+        }
+    }
+
+    /* Returns whether each write of the table has the result in the column of a place. */
+    bool passes(const char *table, const std::string &place, int column) const {
+        const auto marked = [&](const klog::Message &job) {
+            const auto scope = job.handling();
+            return write_all(table, column, job);
+        };
+        const auto after_mark = [&](const klog::Message &job) {
+            static_cast<void>(job.handling());
+            return write_all(table, column, job);
+        };
+        if (place == "sender" || place == "loop") {
+            const auto from = must(jobs_.subscribe("g", {KLOG_SUBSCRIBE_WORK}));
+            const auto job = present(from.receive());
+            return place == "loop" ? marked(job) : after_mark(job);
+        }
+        bool has_passed = false;
+        const Handler handler = [&](const klog::Message &job) {
+            has_passed = place == "pool" ? std::async(std::launch::async, marked, job).get() : after_mark(job);
+            return klog::Result<void>();
+        };
+        must(jobs_.work("g", 1, handler, {KLOG_SUBSCRIBE_STOP_AT_END, KLOG_START_EARLIEST, 0, 1}));
+        return has_passed;
+    }
+
+private:
+    bool write_all(const char *table, int column, const klog::Message &job) const {
+        std::ifstream lines(table);
+        for (std::string line; std::getline(lines, line);) {
+            if (line.empty() || line[0] == '#') continue;
+            std::istringstream words(line);
+            std::string kind, expected;
+            words >> kind;
+            for (int i = 0; i < column; ++i) words >> expected;
+            if (const std::string found = write(kind, job); found != expected) {
+                std::cerr << kind << ", column " << column << ": " << found << ", expected " << expected << '\n';
+                return false;
+            }
+        }
+        return true;
+    }
+
+    std::string write(const std::string &kind, const klog::Message &job) const {
+        const std::string value(5000, 'x');
+        klog::Batch two;
+        for (int i = 0; i < 2; ++i) two.add(klog::bytes(kind), klog::bytes(value));
+        const auto update = [this](const std::function<void(klog::Tx &)> &body) -> Call {
+            return [this, body] { return result(store_.update(body, {0ms})); };
+        };
+        const Calls writes = {
+            {"send", [&] { return result(out_.send(kind, value, {0ms})); }},
+            {"send-batch", [&] { return result(out_.send(two, {0ms})); }},
+            {"send-unique", [&] { return result(out_.send_unique(kind, value, {0ms})); }},
+            {"send-later", [&] { return result(out_.send_later(kind, value, When::after(1h), kind, {0ms})); }},
+            {"schedule", [&] { return result(out_.send_later(kind, value, When::every(1h), kind, {0ms})); }},
+            {"put", [&] { return result(state_.send(kind, value, {0ms})); }},
+            {"delete", [&] { return result(state_.send("0", std::nullopt, {0ms})); }},
+            {"cancel-send", [&] { return result(out_.cancel_send("old", {0ms})); }},
+            {"tx-send", update([&](klog::Tx &tx) { tx.send(out_, kind, value); })},
+            {"tx-send-unique", update([&](klog::Tx &tx) { tx.send_unique(out_, kind, value); })},
+            {"tx-send-later", update([&](klog::Tx &tx) { must(tx.send_later(out_, kind, value, When::after(1h), kind)); })},
+            {"tx-put", update([&](klog::Tx &tx) { tx.send(state_, kind, value); })},
+            {"tx-send-ack", update([&](klog::Tx &tx) {
+                 tx.send(out_, kind, value);
+                 tx.ack(job);
+             })},
+        };
+        return writes.at(kind)();
+    }
+
+    klog::Store store_;
+    klog::Topic jobs_ = must(store_.topic("jobs", KLOG_TOPIC_QUEUE, {0, 0, {}, {"g"}}));
+    klog::Topic out_ = must(store_.topic("out", KLOG_TOPIC_QUEUE, {0, 0, {}, {"g"}}));
+    klog::Topic state_ = must(store_.topic("state", KLOG_TOPIC_TABLE));
 };
 
 /* Returns whether the case of a line has its result. */
@@ -235,6 +334,13 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     for (int table = 2; table < argc; ++table) {
         std::ifstream lines(argv[table]);
         CHECK(lines.is_open());
+        if (std::filesystem::path(argv[table]).stem() == "store-writes") {
+            int column = 0;
+            for (const char *place : {"sender", "handler", "pool", "loop"}) {
+                if (!FilledStore(std::filesystem::path(argv[1]) / place).passes(argv[table], place, ++column)) ++failed;
+            }
+            continue;
+        }
         for (std::string line; std::getline(lines, line);) {
             if (!line.empty() && line[0] != '#' && !passes(argv[1], line)) ++failed;
         }

@@ -89,7 +89,7 @@ fn the_cpp_store_works_with_exceptions_under_the_sanitizers() {
 fn each_case_of_the_shared_tables_has_its_result_in_cpp() {
     let scratch = scratch();
     let source = Path::new(ROOT).join("tests/cpp/store_tables.cpp");
-    let tables = ["arguments", "waits", "shutdown"]
+    let tables = ["arguments", "waits", "shutdown", "writes"]
         .map(|name| format!("{ROOT}/tests/data/store-{name}.txt"));
     let mut program = Command::new(compile(scratch.path(), &source, &[]));
     run(program.arg(scratch.path()).args(tables));
