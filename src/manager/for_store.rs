@@ -102,6 +102,11 @@ impl Manager {
         self.groups.last_noted(log, group)
     }
 
+    /// The groups that have a commit or a group file in a log. A name may appear twice.
+    pub(crate) fn groups_of(&self, log: &Log) -> Result<Vec<String>> {
+        self.groups.names_in(log)
+    }
+
     /// Whether a consumer of the log API has the group in this log, or was the last to have it.
     pub(crate) fn has_group_file(&self, log: &Log, group: &str) -> Result<bool> {
         let path = crate::log::group_files::path(&log.dir(), group);

@@ -502,3 +502,28 @@ fn a_send_is_dropped_exactly_if_its_job_is_to_start_in_all_groups_and_that_outla
     }
     assert!(outcomes.iter().all(|count| *count > 100), "{outcomes:?}");
 }
+
+#[test]
+fn a_job_that_an_unlisted_group_has_finished_absorbs_nothing() {
+    for listed in [&[][..], &["w"]] {
+        let sim = Sim::new();
+        let process = sim.start();
+        let queue = queue_with(process.store(), listed);
+        assert!(unique(&queue, "a") && unique(&queue, "b"));
+        process.store().close().unwrap();
+        let manager = sim.manager(klog::Access::Own, &[]);
+        let log = manager.log(&klog::TopicPartition::new("q", 0)).unwrap();
+        manager
+            .commit_offset(
+                &log,
+                "script",
+                klog::Offset(1),
+                klog::WriteDurability::Synced,
+            )
+            .unwrap();
+        manager.close().unwrap();
+        let process = sim.start();
+        let queue = process.store().named("q");
+        assert!(unique(&queue, "a") && !unique(&queue, "a") && !unique(&queue, "b"));
+    }
+}

@@ -145,6 +145,18 @@ impl Groups {
         self.context.check_open().and(found)
     }
 
+    pub(super) fn names_in(&self, log: &Log) -> Result<Vec<String>> {
+        // A position is stored in the offsets log before its file is removed, so the files are listed first.
+        let mut names = files::groups_of(&**self.context.disk(), log)?;
+        for (offsets, shard) in self.store.lock().shards() {
+            shard.catch_up(&offsets)?;
+            if let Some(groups) = shard.table().get(log.partition()) {
+                names.extend(groups.keys().cloned());
+            }
+        }
+        Ok(names)
+    }
+
     pub(super) fn resume(
         &self,
         log: &Arc<Log>,

@@ -166,7 +166,7 @@ impl Uniques {
         job: Absorber,
         durability: WriteDurability,
     ) -> Result<bool> {
-        for name in self.catalog.groups().of(topic.first_log()) {
+        for name in self.catalog.groups().all(&topic.logs()[job.log_index])? {
             let group = self.groups.named(topic, &name);
             if !group.will_start(job.log_index, job.offset, durability)? {
                 return Ok(false);

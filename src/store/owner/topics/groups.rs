@@ -10,6 +10,7 @@ use crate::config::{ConfigSet, TopicKind};
 use crate::error::{Error, Result};
 use crate::format::group_notes::read_jobs;
 use crate::log::Log;
+use crate::sorted::SortedSet;
 use crate::store::Start;
 use crate::store::owner::read::{count_records, live_start, start_of};
 use crate::store::owner::sessions::Session;
@@ -41,6 +42,12 @@ impl ListedGroups<'_> {
                 .manager()
                 .store_groups(&log.partition().topic),
         }
+    }
+
+    /// The listed groups, and any other that consumes the log, such as one of `klog cat`.
+    pub(crate) fn all(self, log: &Log) -> Result<SortedSet<String>> {
+        let consuming = self.0.context.manager().groups_of(log)?;
+        Ok(self.of(log).into_iter().chain(consuming).collect())
     }
 
     fn is_listed(self, log: &Log, group: &str) -> bool {
