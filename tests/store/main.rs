@@ -22,6 +22,7 @@ mod expiry;
 mod formats;
 mod gate;
 mod handler_sends;
+mod handler_writes;
 mod handlers;
 mod healing;
 mod job_changes;

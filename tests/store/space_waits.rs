@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use klog::TopicKind::{History, Queue, Table};
 use klog::service::CancelToken;
-use klog::store::{Message, Nack, Setting, Store, Topic, When};
+use klog::store::{Message, Nack, Setting, Store, Subscription, Topic, When};
 use klog::{ErrorKind, Patience};
 
 use crate::setup::*;
@@ -254,5 +254,54 @@ fn records_expire_behind_one_from_a_clock_that_was_ahead() {
                 .send_all(vec![record], NOW)
                 .unwrap_or_else(|e| panic!("{kind:?}, send {number}: {e}"));
         }
+    }
+}
+
+/// A store whose queue `out` refuses a handler, and a worker on the one job of `q`, with a time limit of a minute.
+fn blocked_worker(store: &Store) -> (Subscription, Topic) {
+    let (jobs, output) = (
+        store.topic("q", Queue).unwrap(),
+        queue_with_limit(store, "out", 256 << 10),
+    );
+    fill(&output, &Patience::NONE.in_handler(true));
+    send(&jobs, "a");
+    let mut options = retries(2, 0);
+    options.work.as_mut().unwrap().time_limit = Some(Duration::from_mins(1));
+    (worker(&jobs, &options), output)
+}
+
+#[test]
+fn a_write_that_has_waited_is_abandoned_unless_its_worker_has_answered_in_time() {
+    for is_in_time in [false, true] {
+        let sim = Sim::new();
+        let process = sim.start();
+        let store = process.store();
+        let (member, output) = blocked_worker(store);
+        let token = member.receive(NOW).unwrap().token;
+        let send_result = || {
+            send_one(
+                &output,
+                JOB_BYTES,
+                &Patience::of(Duration::from_millis(500)).for_job(token),
+            )
+        };
+        assert_eq!(send_result().unwrap_err().kind(), ErrorKind::LogFull);
+        if !is_in_time {
+            sim.clock.advance(61_000);
+            // The write had given up, and then the handler hung.
+            assert_eq!(member.receive(NOW).unwrap().attempt, 2);
+        }
+        assert_eq!(
+            store.nack(token, Nack::Reject("full".into()), NOW).is_ok(),
+            is_in_time
+        );
+        let consumer = output.subscribe("g").unwrap();
+        store
+            .ack(drain(&consumer).last().unwrap().token, NOW)
+            .unwrap();
+        assert_eq!(
+            send_result().err().map(|e| e.kind()),
+            (!is_in_time).then_some(ErrorKind::NotHeld)
+        );
     }
 }

@@ -20,6 +20,9 @@ const LIMITED_MAX: usize = 1024;
 /// The owner starts a time limit before the worker has the record, so it may end that much earlier than the worker expects.
 const LIMIT_MARGIN: Duration = Duration::from_secs(1);
 
+/// Every write of a handler searches these attempts.
+const WAITED_MAX: usize = 1024;
+
 #[derive(Debug)]
 pub(super) struct Holdings {
     state: Mutex<State>,
@@ -36,7 +39,6 @@ struct Held {
     since: Option<Stopwatch>,
     /// How many calls are answering it.
     answers: u32,
-    has_waited_for_space: bool,
 }
 
 /// A call that answers a record, until this is dropped.
@@ -55,6 +57,8 @@ struct State {
     records: SortedMap<(u32, Offset), Held>,
     /// Unanswered attempts whose record the worker has received again, oldest first. Their handlers may still be running.
     superseded: VecDeque<((u32, Offset), Held)>,
+    /// The attempts for which a write has waited for space, until the owner has accepted their answer. Oldest first.
+    waited: VecDeque<Token>,
     /// The link whose owner knows them, as [`Node::links`](crate::store::node::Node::links) counts.
     told: Option<u64>,
 }
@@ -64,6 +68,7 @@ impl Holdings {
         let state = State {
             records: SortedMap::new(),
             superseded: VecDeque::new(),
+            waited: VecDeque::new(),
             told: Some(link),
         };
         Self {
@@ -99,12 +104,29 @@ impl Holdings {
         self.with(token, is_open) == Some(true)
     }
 
+    pub(super) fn is_answering(&self, token: Token) -> bool {
+        self.with(token, |held| held.answers > 0) == Some(true)
+    }
+
     pub(super) fn note_wait_for_space(&self, token: Token) {
-        self.with(token, |held| held.has_waited_for_space = true);
+        if self.has_waited_for_space(token) {
+            return;
+        }
+        self.state.lock().waited.push_back(token);
+        // A write that follows its job's answer belongs to no attempt.
+        if self.with(token, |_| ()).is_none() {
+            return self.forget_wait_for_space(token);
+        }
+        let waited = &mut self.state.lock().waited;
+        waited.drain(..waited.len().saturating_sub(WAITED_MAX));
     }
 
     pub(super) fn has_waited_for_space(&self, token: Token) -> bool {
-        self.with(token, |held| held.has_waited_for_space && held.answers == 0) == Some(true)
+        self.state.lock().waited.contains(&token)
+    }
+
+    fn forget_wait_for_space(&self, token: Token) {
+        self.state.lock().waited.retain(|other| *other != token);
     }
 
     pub(super) fn has_further_attempt(&self, token: Token) -> bool {
@@ -128,7 +150,6 @@ impl Holdings {
                 attempt: job.attempt,
                 since: self.time_limit.map(|_| Stopwatch::start()),
                 answers: 0,
-                has_waited_for_space: false,
             };
             ((job.token.log_index, Offset(job.token.offset)), held)
         });
@@ -158,8 +179,12 @@ impl Holdings {
         })
     }
 
-    pub(super) fn remove(&self, token: Token) {
+    /// Must follow an answer. If the owner has refused that as not held, the attempt's waiting writes stay abandoned.
+    pub(super) fn remove(&self, token: Token, is_accepted: bool) {
         let state = &mut *self.state.lock();
+        if is_accepted && !state.waited.is_empty() {
+            state.waited.retain(|other| *other != token);
+        }
         let place = (token.log_index, Offset(token.offset));
         let is_own = |held: &Held| held.serial == token.serial;
         if state.records.get(&place).is_some_and(is_own) {

@@ -110,9 +110,13 @@ impl Store {
             .or_else(super::crew::current_job);
         // The job of another store handle, or of a closed subscription, cannot be named.
         let job = token.and_then(|token| Some((node.member(token.member).ok()?, token)));
+        // A write that acknowledges its job fails by itself if that is not held.
+        let acks_job = matches!(call.request, Request::Write(write) if write.acks.iter().any(|(_, acked)| Some(*acked) == token));
         let has_waited = || {
-            job.as_ref()
-                .is_some_and(|(member, token)| member.has_waited_for_space(*token))
+            !acks_job
+                && job
+                    .as_ref()
+                    .is_some_and(|(member, token)| member.has_waited_for_space(*token))
         };
         let attempt = |sender: &Sender| {
             let call = Call {
@@ -139,7 +143,8 @@ impl Store {
                 && reply
                     .as_ref()
                     .is_err_and(|e| e.kind() == ErrorKind::NotHeld)
-                && !has_waited()
+                && let Some((member, token)) = &job
+                && !member.is_abandoned(*token, patience)?
             {
                 sender.has_waited = false;
                 reply = attempt(&sender);

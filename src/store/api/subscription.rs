@@ -201,10 +201,14 @@ impl Member {
         }
     }
 
-    /// The owner has taken an answer to the record, or has refused it as not held.
+    /// The owner has taken an answer to the record.
     pub(super) fn note_answered(&self, token: Token) {
+        self.release(token, true);
+    }
+
+    fn release(&self, token: Token, is_accepted: bool) {
         if let Some(holdings) = &self.holdings {
-            holdings.remove(token);
+            holdings.remove(token, is_accepted);
             self.unanswered.release(token);
         }
     }
@@ -220,13 +224,27 @@ impl Member {
         }
     }
 
-    /// Whether a write for a job has waited for space, and its worker has yet to answer it.
+    /// Whether a write for a job has waited for space, and the owner has accepted no answer to it.
     pub(super) fn has_waited_for_space(&self, token: Token) -> bool {
         let holdings = self
             .holdings
             .as_ref()
             .filter(|_| !self.is_closed.load(SeqCst));
         holdings.is_some_and(|holdings| holdings.has_waited_for_space(token))
+    }
+
+    /// Whether a job that is not held was taken from its worker, and not answered by it. An answer may still be on its way back.
+    pub(super) fn is_abandoned(&self, token: Token, patience: &Patience<'_>) -> Result<bool> {
+        while self
+            .holdings
+            .as_ref()
+            .is_some_and(|holdings| holdings.is_answering(token))
+            && !patience.deadline().has_passed()
+        {
+            patience.check()?;
+            crate::io::thread::sleep(std::time::Duration::from_millis(1));
+        }
+        Ok(self.has_waited_for_space(token))
     }
 
     /// A subscription in order has no last attempt.
@@ -310,7 +328,7 @@ impl Member {
             self.drop_read_ahead(token);
         }
         if is_not_held || reply.is_ok() {
-            self.note_answered(token);
+            self.release(token, !is_not_held);
         }
         self.tell_new_owner(node, link);
         reply.map(drop)

@@ -389,14 +389,14 @@ impl WorkQueue {
     }
 
     /// Must follow each refusal of a held job's write that will be repeated.
-    pub(crate) fn note_wait_for_space(&mut self, id: JobId) {
+    pub(crate) fn note_wait_for_space(&mut self, id: JobId, within_ms: i64) {
         let now = self.stored.context().monotonic();
         self.stall().note_refusal(now);
-        self.stored.set_waiting_for_space(id, true);
+        self.stored.set_waiting_for_space(id, within_ms);
     }
 
     pub(crate) fn end_wait_for_space(&mut self, id: JobId) {
-        self.stored.set_waiting_for_space(id, false);
+        self.stored.set_waiting_for_space(id, 0);
     }
 
     /// Keeps track of how long the group's handlers have waited for space.

@@ -361,9 +361,9 @@ impl StoredJobs {
         self.jobs.restore_seen_delays(earlier);
     }
 
-    pub(super) fn set_waiting_for_space(&mut self, id: JobId, is_waiting: bool) {
+    pub(super) fn set_waiting_for_space(&mut self, id: JobId, within_ms: i64) {
         self.set_time();
-        self.jobs.set_waiting_for_space(id, is_waiting);
+        self.jobs.set_waiting_for_space(id, within_ms);
     }
 
     pub(super) fn run_deadlines(&mut self, policy: &Retries) -> bool {

@@ -10,6 +10,9 @@ use crate::store::owner::queue::{JobId, TokenState, WorkQueue};
 use crate::store::owner::sessions::Session;
 use crate::store::protocol::{Reader, Reply, Sender, Write};
 
+/// A waiting write is repeated sooner than this, also on a slow disk. Nobody reports that one was cancelled.
+const REPEAT_MS_MAX: i64 = 5000;
+
 impl Writes {
     /// Fails with NOT_HELD if the attempt for which a write has waited is over. Its job runs again, and makes that write itself.
     pub(super) fn check_waiting_job(
@@ -41,9 +44,13 @@ impl Writes {
                 self.with_held_job(session, reader, *token, WorkQueue::end_wait_for_space);
             }
         } else if sender.is_none_or(Sender::waits) {
+            let timeout_ms = sender.and_then(|sender| sender.timeout_ms);
+            let within_ms = timeout_ms.map_or(REPEAT_MS_MAX, |ms| ms.min(REPEAT_MS_MAX));
             let marked = sender.and_then(|sender| sender.job.as_ref());
             for (reader, token) in write.acks.iter().chain(marked) {
-                self.with_held_job(session, reader, *token, WorkQueue::note_wait_for_space);
+                self.with_held_job(session, reader, *token, |queue, id| {
+                    queue.note_wait_for_space(id, within_ms)
+                });
             }
         }
     }
@@ -53,7 +60,7 @@ impl Writes {
         session: &Session,
         reader: &Reader,
         token: Token,
-        then: fn(&mut WorkQueue, JobId),
+        then: impl FnOnce(&mut WorkQueue, JobId),
     ) {
         if let Ok(topic) = self.catalog.topic_of(reader)
             && let Ok(handle) = self.groups.of_member(session, &topic, reader)

@@ -6,6 +6,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::ops::Range;
 use std::time::Duration;
 
 use super::key_order::JobSlot;
@@ -47,8 +48,9 @@ struct Delay {
 struct Limit {
     due_ms: i64,
     length_ms: i64,
-    /// Since when a write of the attempt waits for space, and how long its earlier ones have waited.
-    waiting_since_ms: Option<i64>,
+    /// When a write of the attempt began to wait for space, and when it counts as given up unless it is repeated.
+    waiting_ms: Range<i64>,
+    /// How long it has waited before that.
     waited_ms: i64,
 }
 
@@ -152,7 +154,7 @@ impl Deadlines {
         let limit = Limit {
             due_ms,
             length_ms: countdown.length_ms,
-            waiting_since_ms: None,
+            waiting_ms: now.monotonic_ms..now.monotonic_ms,
             waited_ms: 0,
         };
         self.limit_of.insert(slot, limit);
@@ -170,22 +172,23 @@ impl Deadlines {
         }
     }
 
-    pub(super) fn set_waiting_for_space(&mut self, slot: JobSlot, is_waiting: bool, now: Now) {
-        let Some(limit) = self.limit_of.get_mut(&slot) else {
-            return;
-        };
-        if is_waiting && now.monotonic_ms < limit.due_ms {
-            limit.waiting_since_ms.get_or_insert(now.monotonic_ms);
-        } else if !is_waiting && let Some(since_ms) = limit.waiting_since_ms.take() {
-            limit.waited_ms += now.monotonic_ms - since_ms;
+    pub(super) fn set_waiting_for_space(&mut self, slot: JobSlot, within_ms: i64, now: Now) {
+        let now_ms = now.monotonic_ms;
+        if let Some(limit) = self
+            .limit_of
+            .get_mut(&slot)
+            .filter(|limit| now_ms < limit.due_ms)
+        {
+            limit.waited_ms += limit.waiting_ms.end.min(now_ms) - limit.waiting_ms.start;
+            limit.waiting_ms = now_ms..now_ms + within_ms;
         }
     }
 
     /// Whether an attempt waits for space, or has spent a tenth of its time on that. A short wait must not excuse a handler that hangs.
     pub(super) fn is_excused(&self, slot: JobSlot) -> bool {
-        let limit = self.limit_of.get(&slot);
-        limit.is_some_and(|limit| {
-            limit.waiting_since_ms.is_some() || limit.waited_ms > limit.length_ms / 10
+        self.limit_of.get(&slot).is_some_and(|limit| {
+            let Range { start, end } = limit.waiting_ms;
+            end > limit.due_ms || limit.waited_ms + end - start > limit.length_ms / 10
         })
     }
 

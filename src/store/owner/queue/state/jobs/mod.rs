@@ -283,11 +283,11 @@ impl Jobs {
         self.change(id, |job| job.attempts = job.attempts.min(most));
     }
 
-    /// Notes whether a write of a held job waits for space.
-    pub(crate) fn set_waiting_for_space(&mut self, id: JobId, is_waiting: bool) {
+    /// Notes that a write of a held job waits for space, and is repeated or given up within `within_ms`. 0 ends the wait.
+    pub(crate) fn set_waiting_for_space(&mut self, id: JobId, within_ms: i64) {
         if let Some(slot) = self.slot_of(id) {
             self.deadlines
-                .set_waiting_for_space(slot, is_waiting, self.now);
+                .set_waiting_for_space(slot, within_ms, self.now);
         }
     }
 
