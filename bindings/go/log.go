@@ -30,7 +30,7 @@ type LogOptions struct {
 	// ManualHighWatermark lets the caller move the high watermark with SetHighWatermark. It resumes from its checkpoint,
 	// clamped to the log, or from the log start if it has none. Opening the log with neither this nor
 	// Options.HighWatermarkFromCheckpoint raises it to the log end for good. A replica should prefer the manager's option:
-	// without it, retention and compaction treat all records as committed until the log is opened.
+	// without it, only background compaction keeps to the checkpoint until the log is opened.
 	ManualHighWatermark bool
 	// Dir is the directory in which to create the log. The default is the one with the fewest logs.
 	Dir string

@@ -112,11 +112,16 @@ impl Checkpoints {
             .clamp(Offset::ZERO, offset))
     }
 
-    /// Records that a log is durable up to its `end`.
-    pub(super) fn store_end(&mut self, partition: &TopicPartition, end: Offset) -> Result<()> {
-        [&mut self.recovery_points, &mut self.high_watermarks]
-            .into_iter()
-            .try_for_each(|file| file.set(partition, Some(end), Some(end)))
+    /// Records that a log is durable up to its `end`. The copy of a replica must not commit more than its source has.
+    pub(super) fn store_end(
+        &mut self,
+        partition: &TopicPartition,
+        end: Offset,
+        high_watermark: Offset,
+    ) -> Result<()> {
+        self.recovery_points.set(partition, Some(end), Some(end))?;
+        let committed = Some(high_watermark.min(end));
+        self.high_watermarks.set(partition, committed, committed)
     }
 
     /// Removes the entries of a deleted log. The write may wait.

@@ -94,7 +94,8 @@ impl Target {
             fs.sync_dir(&self.path)?;
         }
         if staged.kraft.is_none() {
-            self.checkpoints.store_end(partition, info.log_end_offset)?;
+            self.checkpoints
+                .store_end(partition, info.log_end_offset, staged.high_watermark)?;
         }
         self.end_change(&home);
         if staged.corruption.is_none() {

@@ -48,6 +48,7 @@ pub(super) struct Staged {
     /// The entries for the checkpoints.
     pub(super) log_start: Option<Offset>,
     pub(super) first_dirty: Option<Offset>,
+    pub(super) high_watermark: Offset,
     pub(super) topic_id: Option<Uuid>,
     pub(super) properties: Option<PropertiesFile>,
     pub(super) writers: WriterHistory,
@@ -307,6 +308,11 @@ impl<'a> Stager<'a> {
                 Some(prefix.start).filter(|start| Some(*start) > first)
             },
             first_dirty: view.facts.first_dirty.map(|offset| offset.min(prefix.end)),
+            high_watermark: view
+                .facts
+                .high_watermark
+                .unwrap_or_default()
+                .max(prefix.start),
             topic_id: log.topic_id(),
             properties: PropertiesFile::read(source, &view.dir)?,
             writers: read_writer_history(source, &view.dir)?,

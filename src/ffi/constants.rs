@@ -53,7 +53,7 @@ pub const KLOG_LOG_HAS_TOPIC_ID: u32 = 2;
 /// In klog_log_options.flags: the caller moves the log's high watermark, with klog_high_watermark_set. It resumes at its
 /// last checkpoint, or else at the log start offset. Opening a log with neither this flag nor
 /// KLOG_OPEN_HW_FROM_CHECKPOINT raises it to the log end offset for good. Prefer that flag for a replica: without it,
-/// retention and compaction treat all records as committed until the log is opened.
+/// only background compaction keeps to the checkpoint until the log is opened.
 pub const KLOG_LOG_MANUAL_HW: u32 = 4;
 
 /// klog_retain, klog_clean: report what would be removed, and change nothing.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::compaction::Store;
+use super::compaction::{Skipped, Store};
 use super::dirs::LogDir;
 use super::registry::contains;
 use super::retention::PartialBatch;
@@ -447,7 +447,13 @@ impl Manager {
         options: &CleanOptions<'_>,
         skipped: &BTreeSet<TopicPartition>,
     ) -> Result<Option<CleanedLog>> {
-        let cleaned = self.compaction.clean_filthiest(options, skipped);
+        let cleaned = self.compaction.clean_filthiest(
+            options,
+            Skipped {
+                partitions: skipped,
+                unopened: false,
+            },
+        );
         self.sweep()
             .after_pass(options.pass.unwrap_or(Pass::Apply), cleaned)
     }

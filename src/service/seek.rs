@@ -8,7 +8,7 @@ use crate::types::Offset;
 impl Cursor {
     /// Moves to the log start offset.
     pub fn seek_to_earliest(&mut self) {
-        self.seek(self.log().start_offset());
+        self.seek(self.log().resolve_start(Offset::EARLIEST));
     }
 
     /// Moves to the end of what the cursor's isolation can read, so that it returns only new records.

@@ -12,7 +12,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::checkpoint::{CLEANER_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
+use crate::format::checkpoint::{
+    CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE,
+};
 use crate::format::marker;
 use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
 use crate::io::{EntryKind, FileIdentity, FileSystem, exists};
@@ -39,6 +41,7 @@ pub(crate) struct LiveDir<'a> {
     recovery_points: ForeignCheckpoint,
     log_starts: ForeignCheckpoint,
     first_dirty: ForeignCheckpoint,
+    high_watermarks: ForeignCheckpoint,
     /// The views that [`Self::hold`] took, until they are read.
     held: SortedMap<PathBuf, View<'a>>,
 }
@@ -55,6 +58,7 @@ pub(crate) struct Facts {
     /// Whether the log start offset checkpoint is malformed.
     pub(crate) has_lost_log_starts: bool,
     pub(crate) first_dirty: Option<Offset>,
+    pub(crate) high_watermark: Option<Offset>,
 }
 
 /// One partition directory at one instant.
@@ -76,6 +80,7 @@ impl<'a> LiveDir<'a> {
             recovery_points: checkpoint(RECOVERY_POINT_FILE),
             log_starts: checkpoint(LOG_START_FILE),
             first_dirty: checkpoint(CLEANER_FILE),
+            high_watermarks: checkpoint(HIGH_WATERMARK_FILE),
             held: SortedMap::new(),
         }
     }
@@ -177,6 +182,7 @@ impl<'a> LiveDir<'a> {
             log_start: before.log_start.min(after.log_start),
             has_lost_log_starts: before.has_lost_log_starts || after.has_lost_log_starts,
             first_dirty: after.first_dirty.or(before.first_dirty),
+            high_watermark: before.high_watermark.min(after.high_watermark),
         };
         if is_live {
             if files.has_swap() {
@@ -210,6 +216,7 @@ impl<'a> LiveDir<'a> {
             log_start: self.log_starts.get(fs, partition)?,
             has_lost_log_starts: self.log_starts.is_malformed(),
             first_dirty: self.first_dirty.get(fs, partition)?,
+            high_watermark: self.high_watermarks.get(fs, partition)?,
         };
         Ok((facts, marker))
     }

@@ -180,7 +180,7 @@ impl Log {
     }
 
     /// Leaves the high watermark to the caller from now on, as a broker needs. It resumes at its last checkpoint, or else at the
-    /// log start offset. It stays at the log end if the log was appended to, truncated or passed to `get_or_create_log` without this.
+    /// log start offset. It stays at the log end if the log was appended to, or passed to `get_or_create_log` without this.
     pub fn leave_high_watermark_to_caller(&self) -> Result<()> {
         self.local.check_changeable()?;
         self.writer.lock().make_watermark_manual();

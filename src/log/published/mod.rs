@@ -242,13 +242,13 @@ impl Published {
         *self.loaded_watermark.lock() = None;
     }
 
-    /// The high watermark for the checkpoint file. That is the loaded one until the program opens, extends or truncates the log.
+    /// The high watermark for the checkpoint file. That is the loaded one until the program opens or extends the log.
     pub(crate) fn stored_high_watermark(&self) -> Offset {
-        // Read first: a manual high watermark is published before the loaded one is forgotten.
-        let loaded = *self.loaded_watermark.lock();
+        // A truncation publishes its end under this lock, and a manual high watermark is published before the loaded one is forgotten.
+        let loaded = self.loaded_watermark.lock();
         let (end, watermarks) = self.ends();
-        match loaded {
-            Some(loaded) if loaded.log_end == end.offset && self.truncations() == 0 => {
+        match *loaded {
+            Some(loaded) if loaded.log_end == end.offset => {
                 loaded.checkpointed.max(self.start_offset())
             }
             _ => watermarks.high_watermark,
@@ -316,6 +316,12 @@ impl Truncation<'_> {
         end: LogEnd,
         high_watermark: Offset,
     ) {
+        let mut loaded = self.0.loaded_watermark.lock();
+        let untouched = loaded.filter(|loaded| loaded.log_end == self.0.end_offset());
+        *loaded = untouched.map(|loaded| LoadedWatermark {
+            checkpointed: loaded.checkpointed.min(end.offset),
+            log_end: end.offset,
+        });
         self.0.recovery_point.fetch_min(end.offset.0, SeqCst);
         self.0.journaled_below.fetch_min(end.offset.0, SeqCst);
         self.0.recovered_below.fetch_min(end.offset.0, SeqCst);

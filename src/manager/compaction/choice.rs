@@ -41,11 +41,20 @@ impl Ranking {
     }
 }
 
+/// The logs that the cleaner must not choose.
+#[derive(Clone, Copy)]
+pub(crate) struct Skipped<'a> {
+    pub(crate) partitions: &'a BTreeSet<TopicPartition>,
+    /// Those in which it would pass the checkpointed high watermark. Background work starts before the program can say that such a log
+    /// is a replica, whose uncommitted values must not replace committed ones.
+    pub(crate) unopened: bool,
+}
+
 impl Compaction {
     pub(crate) fn clean_filthiest(
         &self,
         options: &CleanOptions<'_>,
-        skipped: &BTreeSet<TopicPartition>,
+        skipped: Skipped<'_>,
     ) -> Result<Option<CleanedLog>> {
         self.check_allowed(options)?;
         self.unattended.note(Upkeep::Compaction);
@@ -100,7 +109,7 @@ impl Compaction {
         &self,
         log: &Arc<Log>,
         options: &CleanOptions<'_>,
-        skipped: &BTreeSet<TopicPartition>,
+        skipped: Skipped<'_>,
     ) -> Option<CleanedLog> {
         let outcome = match self.examine_for_choice(log, options, skipped).transpose()? {
             Ok((_, examined)) if !is_dirty_enough(log, &examined, options) => return None,
@@ -115,14 +124,14 @@ impl Compaction {
         &'a self,
         log: &'a Log,
         options: &CleanOptions<'_>,
-        skipped: &BTreeSet<TopicPartition>,
+        skipped: Skipped<'_>,
     ) -> Result<Option<(Work<'a>, Examined)>> {
         let (config, partition) = (log.config(), log.partition());
         if !config.cleanup_policy.compact
             || config.rules.policy.is_some()
             || !config.rules.is_managed
             || self.cleaning.is_uncleanable(partition)
-            || skipped.contains(partition)
+            || skipped.partitions.contains(partition)
             || !self.dirs.of(log).is_some_and(LogDir::is_online)
         {
             return Ok(None);
@@ -137,7 +146,13 @@ impl Compaction {
             .begin(partition)?
             .filter(|_| !log.is_deleted());
         let examined = work.map(examine).transpose();
-        examined.inspect_err(|e| self.cleaning.record_failure(partition, e))
+        let examined = examined.inspect_err(|e| self.cleaning.record_failure(partition, e))?;
+        let may_be_replica = skipped.unopened && !log.dir_health().space().is_store();
+        // Read after the examination, because the program may have opened the log meanwhile.
+        let committed = log.published().stored_high_watermark();
+        Ok(examined.filter(|(_, examined)| {
+            !may_be_replica || examined.cleanable.first_uncleanable <= committed
+        }))
     }
 }
 

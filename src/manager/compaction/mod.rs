@@ -5,6 +5,8 @@ mod choice;
 mod for_space;
 mod gauges;
 
+pub(super) use choice::Skipped;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -384,7 +386,11 @@ impl Compaction {
         // A log that keeps failing must not keep the cleaner from the others.
         let mut failed = BTreeSet::new();
         loop {
-            match self.clean_filthiest(&options, &failed)? {
+            let skipped = Skipped {
+                partitions: &failed,
+                unopened: true,
+            };
+            match self.clean_filthiest(&options, skipped)? {
                 Some(CleanedLog {
                     partition,
                     outcome: Err(e),

@@ -19,6 +19,10 @@ use crate::support::engine::{
 use crate::support::random::Random;
 
 fn open_with(fs: &SimFs, high_watermarks: HighWatermarks) -> Manager {
+    open_at(fs, "/data", high_watermarks)
+}
+
+fn open_at(fs: &SimFs, dir: &str, high_watermarks: HighWatermarks) -> Manager {
     let mut config = ConfigSet::broker();
     config.set("log.retention.ms", "-1").unwrap();
     Manager::open(ManagerOptions {
@@ -26,7 +30,7 @@ fn open_with(fs: &SimFs, high_watermarks: HighWatermarks) -> Manager {
         fs: Arc::new(fs.clone()),
         recovery_threads: Some(1),
         high_watermarks,
-        ..ManagerOptions::new(vec!["/data".into()], Arc::new(config.resolve().unwrap()))
+        ..ManagerOptions::new(vec![dir.into()], Arc::new(config.resolve().unwrap()))
     })
     .unwrap()
 }
@@ -241,4 +245,59 @@ fn a_high_watermark_inside_a_batch_makes_no_reader_skip_a_record() {
             assert_eq!(waited.err().map(|e| e.kind()), Some(ErrorKind::TimedOut));
         }
     }
+}
+
+/// A closed replica of a compacted log. Its second batch has the keys of the first, and is not committed. Nor is the third.
+fn stopped_replica() -> SimFs {
+    let fs = SimFs::new();
+    let manager = open(&fs);
+    let log = manual_log(&manager);
+    let mut config = ConfigSet::topic();
+    config.set("cleanup.policy", "compact").unwrap();
+    manager
+        .alter_topic_config("t", &config.topic_overrides().unwrap(), &[])
+        .unwrap();
+    fill(&log, 3);
+    log.roll().unwrap();
+    log.set_high_watermark(Offset(5)).unwrap();
+    manager.close().unwrap();
+    fs
+}
+
+#[test]
+fn background_compaction_passes_a_checkpointed_watermark_only_in_an_opened_log() {
+    let manager = open(&stopped_replica());
+    assert!(!manager.clean_turn(None).unwrap());
+    assert_eq!(offsets(&t0(&manager), 0).len(), 15);
+    assert!(manager.clean_turn(None).unwrap());
+    assert_eq!(offsets(&t0(&manager), 0)[0], 10);
+}
+
+#[test]
+fn the_truncation_of_an_unopened_replica_commits_nothing() {
+    for (end, watermark) in [(10, 5), (0, 0)] {
+        let fs = stopped_replica();
+        let manager = open(&fs);
+        manager
+            .truncate_exactly(&manager.logs()[0], Offset(end))
+            .unwrap();
+        manager.close().unwrap();
+        assert_eq!(manual_log(&open(&fs)).high_watermark(), Offset(watermark));
+    }
+}
+
+#[test]
+fn the_backup_of_a_replica_commits_nothing() {
+    let fs = stopped_replica();
+    let backup = klog::Job::backup(
+        Arc::new(fs.clone()),
+        std::path::Path::new("/data"),
+        std::path::Path::new("/copy"),
+    );
+    backup.unwrap().wait(klog::Deadline::NEVER).unwrap();
+    let copy = open_at(&fs, "/copy", HighWatermarks::FromCheckpoint);
+    assert_eq!(
+        (t0(&copy).high_watermark(), t0(&copy).end_offset()),
+        (Offset(5), Offset(15))
+    );
 }

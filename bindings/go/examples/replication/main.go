@@ -104,7 +104,7 @@ func becomeFollower(follower, leader replica) {
 	}
 	first := must(leader.Fetch(ctx, klog.FromEarliest, &klog.ReadOptions{MaxBytes: 1}))
 	defer first.Close()
-	check(follower.TruncateFully(first.FirstOffset(), start))
+	check(follower.TruncateFully(min(first.FirstOffset(), start), start))
 }
 
 // truncateInsideABatch shows what the two truncations do to the records before their offset.
