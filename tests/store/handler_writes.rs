@@ -15,7 +15,7 @@ const HOUR: Duration = Duration::from_hours(1);
 fn fill(store: &Store) {
     let [jobs, out, backlog] = ["jobs", "out", "backlog"].map(|name| {
         declare(store, name, Queue, |options| {
-            options.groups = vec!["g".into()]
+            options.groups = vec!["g".into()];
         })
         .unwrap()
     });

@@ -28,7 +28,7 @@ fn fill(topic: &Topic, patience: &Patience<'_>) -> usize {
 
 fn queue_with_limit(store: &Store, name: &str, bytes: u64) -> Topic {
     declare(store, name, Queue, |options| {
-        options.max_bytes = Setting::Limit(bytes)
+        options.max_bytes = Setting::Limit(bytes);
     })
     .unwrap()
 }
@@ -241,7 +241,7 @@ fn records_expire_behind_one_from_a_clock_that_was_ahead() {
         let sim = Sim::new();
         let process = sim.start_with(limited(LIMIT));
         let results = declare(process.store(), "r", kind, |options| {
-            options.max_age_ms = Setting::Limit(1000)
+            options.max_age_ms = Setting::Limit(1000);
         })
         .unwrap();
         sim.clock.set_error(YEAR_MS);

@@ -230,7 +230,7 @@ fn a_high_watermark_inside_a_batch_makes_no_reader_skip_a_record() {
             {
                 seen.extend(records.iter().map(|record| record.offset.0));
             }
-            assert_eq!(seen, Vec::from_iter(0..watermark));
+            assert_eq!(seen, (0..watermark).collect::<Vec<_>>());
             for _ in 0..3 {
                 raw = log.view(raw, &options).unwrap().next_offset();
             }

@@ -121,7 +121,7 @@ pub(crate) fn has_live_jobs(manager: &Manager, log: &Log, group: &str) -> Result
     let mut has_live = next < end;
     if !has_live {
         read_jobs(committed, &noted.notes, |_, job| {
-            has_live |= !matches!(job.phase, Phase::Failed | Phase::Letter)
+            has_live |= !matches!(job.phase, Phase::Failed | Phase::Letter);
         });
     }
     Ok(has_live)

@@ -49,7 +49,7 @@ impl Writes {
             let marked = sender.and_then(|sender| sender.job.as_ref());
             for (reader, token) in write.acks.iter().chain(marked) {
                 self.with_held_job(session, reader, *token, |queue, id| {
-                    queue.note_wait_for_space(id, within_ms)
+                    queue.note_wait_for_space(id, within_ms);
                 });
             }
         }

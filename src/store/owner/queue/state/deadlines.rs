@@ -49,7 +49,7 @@ struct Limit {
     due_ms: i64,
     length_ms: i64,
     /// When a write of the attempt began to wait for space, and when it counts as given up unless it is repeated.
-    waiting_ms: Range<i64>,
+    wait: Range<i64>,
     /// How long it has waited before that.
     waited_ms: i64,
 }
@@ -154,7 +154,7 @@ impl Deadlines {
         let limit = Limit {
             due_ms,
             length_ms: countdown.length_ms,
-            waiting_ms: now.monotonic_ms..now.monotonic_ms,
+            wait: now.monotonic_ms..now.monotonic_ms,
             waited_ms: 0,
         };
         self.limit_of.insert(slot, limit);
@@ -179,15 +179,15 @@ impl Deadlines {
             .get_mut(&slot)
             .filter(|limit| now_ms < limit.due_ms)
         {
-            limit.waited_ms += limit.waiting_ms.end.min(now_ms) - limit.waiting_ms.start;
-            limit.waiting_ms = now_ms..now_ms + within_ms;
+            limit.waited_ms += limit.wait.end.min(now_ms) - limit.wait.start;
+            limit.wait = now_ms..now_ms + within_ms;
         }
     }
 
     /// Whether an attempt waits for space, or has spent a tenth of its time on that. A short wait must not excuse a handler that hangs.
     pub(super) fn is_excused(&self, slot: JobSlot) -> bool {
         self.limit_of.get(&slot).is_some_and(|limit| {
-            let Range { start, end } = limit.waiting_ms;
+            let Range { start, end } = limit.wait;
             end > limit.due_ms || limit.waited_ms + end - start > limit.length_ms / 10
         })
     }
