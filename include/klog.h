@@ -1038,8 +1038,8 @@ klog_status klog_log_open(klog_manager manager,
 /**
  * In klog_log_options.flags: the caller moves the log's high watermark, with klog_high_watermark_set. It resumes at its
  * last checkpoint, or else at the log start offset. Opening a log with neither this flag nor
- * KLOG_OPEN_HW_FROM_CHECKPOINT raises it to the log end offset for good. Prefer that flag for a replica: without it,
- * only background compaction keeps to the checkpoint until the log is opened.
+ * KLOG_OPEN_HW_FROM_CHECKPOINT raises it to the log end offset for good. A log that klog has created stores the choice,
+ * so that retention and compaction keep to the checkpoint until the log is opened again.
  */
 #define KLOG_LOG_MANUAL_HW 4
 

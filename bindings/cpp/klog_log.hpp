@@ -63,8 +63,8 @@ struct LogOptions {
     /**
      * KLOG_LOG_MANUAL_HW lets the caller move the high watermark with Log::set_high_watermark(). It resumes from its
      * checkpoint, clamped to the log, or from the log start if it has none. Opening the log with neither this nor
-     * KLOG_OPEN_HW_FROM_CHECKPOINT raises it to the log end for good. A replica should prefer the manager's option:
-     * without it, only background compaction keeps to the checkpoint until the log is opened.
+     * KLOG_OPEN_HW_FROM_CHECKPOINT raises it to the log end for good. A log that klog has created
+     * stores the choice, so that retention and compaction keep to the checkpoint until it is opened again.
      */
     std::uint32_t flags = 0;
     /** Replaces the topic's overrides. This turns on the default retention of 7 days; see Config::topic(). */

@@ -29,8 +29,8 @@ type LogOptions struct {
 	TopicID *[16]byte
 	// ManualHighWatermark lets the caller move the high watermark with SetHighWatermark. It resumes from its checkpoint,
 	// clamped to the log, or from the log start if it has none. Opening the log with neither this nor
-	// Options.HighWatermarkFromCheckpoint raises it to the log end for good. A replica should prefer the manager's option:
-	// without it, only background compaction keeps to the checkpoint until the log is opened.
+	// Options.HighWatermarkFromCheckpoint raises it to the log end for good. A log that klog has created
+	// stores the choice, so that retention and compaction keep to the checkpoint until it is opened again.
 	ManualHighWatermark bool
 	// Dir is the directory in which to create the log. The default is the one with the fewest logs.
 	Dir string

@@ -52,8 +52,8 @@ pub const KLOG_LOG_CREATE: u32 = 1;
 pub const KLOG_LOG_HAS_TOPIC_ID: u32 = 2;
 /// In klog_log_options.flags: the caller moves the log's high watermark, with klog_high_watermark_set. It resumes at its
 /// last checkpoint, or else at the log start offset. Opening a log with neither this flag nor
-/// KLOG_OPEN_HW_FROM_CHECKPOINT raises it to the log end offset for good. Prefer that flag for a replica: without it,
-/// only background compaction keeps to the checkpoint until the log is opened.
+/// KLOG_OPEN_HW_FROM_CHECKPOINT raises it to the log end offset for good. A log that klog has created stores the choice,
+/// so that retention and compaction keep to the checkpoint until the log is opened again.
 pub const KLOG_LOG_MANUAL_HW: u32 = 4;
 
 /// klog_retain, klog_clean: report what would be removed, and change nothing.

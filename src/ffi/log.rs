@@ -126,12 +126,12 @@ fn open_log(
         manager.config().topic_defaults.overlaid(overrides)?;
     }
     let log = if options.flags & KLOG_LOG_CREATE == 0 {
-        let log = manager.log(partition)?;
-        if let Some(id) = topic_id {
-            log.assign_topic_id(id)?;
-        }
-        log.choose_watermark(is_manual)?;
-        log
+        let options = CreateOptions {
+            topic_id,
+            is_watermark_manual: is_manual,
+            ..CreateOptions::default()
+        };
+        manager.open_log(partition, &options)?
     } else {
         let dir = if options.dir.is_null() && options.dir_len == 0 {
             None

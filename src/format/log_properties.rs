@@ -21,6 +21,8 @@ const OVERRIDE: &str = "override.";
 pub(crate) struct LogProperties {
     /// A random id, present if klog created the log.
     pub(crate) log_id: Option<Uuid>,
+    /// Whether its program moves its high watermark.
+    pub(crate) is_replica: bool,
     /// Present once something was stated for the topic.
     pub(crate) topic: Option<StoredTopic>,
 }
@@ -42,6 +44,9 @@ pub(crate) fn write(properties: &LogProperties) -> Vec<u8> {
         format!("version={VERSION}"),
     ];
     lines.extend(properties.log_id.map(|id| format!("log.id={id}")));
+    if properties.is_replica {
+        lines.push("high.watermark=manual".to_owned());
+    }
     if let Some(StoredTopic {
         id,
         revision,
@@ -162,6 +167,7 @@ pub(crate) fn parse(content: &[u8]) -> Result<LogProperties> {
     };
     Ok(LogProperties {
         log_id: uuid("log.id")?,
+        is_replica: get("high.watermark") == Some("manual"),
         topic,
     })
 }

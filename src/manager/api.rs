@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::compaction::{Skipped, Store};
+use super::compaction::Store;
 use super::dirs::LogDir;
 use super::registry::contains;
 use super::retention::PartialBatch;
@@ -126,6 +126,15 @@ impl Manager {
         overrides: Option<&TopicOverrides>,
     ) -> Result<Arc<Log>> {
         self.lifecycle.get_or_create(partition, options, overrides)
+    }
+
+    /// As [`Self::get_or_create_log`], for a log that must exist.
+    pub(crate) fn open_log(
+        &self,
+        partition: &TopicPartition,
+        options: &CreateOptions,
+    ) -> Result<Arc<Log>> {
+        self.lifecycle.existing(self.log(partition)?, options)
     }
 
     /// Deletes a log. When this returns, no call finds it and its name can be reused. Its handles return
@@ -447,13 +456,7 @@ impl Manager {
         options: &CleanOptions<'_>,
         skipped: &BTreeSet<TopicPartition>,
     ) -> Result<Option<CleanedLog>> {
-        let cleaned = self.compaction.clean_filthiest(
-            options,
-            Skipped {
-                partitions: skipped,
-                unopened: false,
-            },
-        );
+        let cleaned = self.compaction.clean_filthiest(options, skipped);
         self.sweep()
             .after_pass(options.pass.unwrap_or(Pass::Apply), cleaned)
     }

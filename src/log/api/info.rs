@@ -181,19 +181,38 @@ impl Log {
 
     /// Leaves the high watermark to the caller from now on, as a broker needs. It resumes at its last checkpoint, or else at the
     /// log start offset. It stays at the log end if the log was appended to, or passed to `get_or_create_log` without this.
+    ///
+    /// Prefer `CreateOptions::is_watermark_manual`, which is stored with the log.
     pub fn leave_high_watermark_to_caller(&self) -> Result<()> {
         self.local.check_changeable()?;
-        self.writer.lock().make_watermark_manual();
+        let mut writer = self.writer.lock();
+        self.published.set_watermark_held(false);
+        writer.make_watermark_manual();
         Ok(())
     }
 
-    /// Applies what a program's open says about the high watermark. A manual one stays manual.
-    pub(crate) fn choose_watermark(&self, is_manual: bool) -> Result<()> {
-        if is_manual {
-            return self.leave_high_watermark_to_caller();
-        }
+    /// Makes the high watermark manual until the program says otherwise.
+    pub(crate) fn hold_watermark(&self) {
+        let mut writer = self.writer.lock();
+        self.published
+            .set_watermark_held(!writer.is_watermark_manual());
+        writer.make_watermark_manual();
+    }
+
+    /// The program has opened the log without asking for a manual high watermark. Returns whether that was held.
+    pub(crate) fn release_watermark(&self) -> bool {
         self.published.forget_loaded_watermark();
-        Ok(())
+        // An ordinary open does not wait for the append lock.
+        if !self.published.is_watermark_held() {
+            return false;
+        }
+        let mut writer = self.writer.lock();
+        let is_held = self.published.is_watermark_held();
+        if is_held {
+            writer.make_watermark_follow();
+            self.published.set_watermark_held(false);
+        }
+        is_held
     }
 
     /// Sets the high watermark to `to`, clamped to the log, and returns it. INVALID_ARGUMENT if it follows the log end.

@@ -13,7 +13,7 @@ mod watch;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
@@ -62,6 +62,8 @@ pub(crate) struct Published {
     checkpoint_limit: AtomicI64,
     /// Present from the load until the program says who moves the high watermark.
     loaded_watermark: Mutex<Option<LoadedWatermark>>,
+    /// Whether the high watermark is manual only because it was so in an earlier run. It changes under the append lock.
+    is_watermark_held: AtomicBool,
     /// The corruption at which a read-only log ends early.
     blocked: Mutex<Option<Error>>,
     waits: Arc<WaitList>,
@@ -93,6 +95,7 @@ impl Published {
             recovered_below: AtomicI64::new(loaded.recovered_below.0),
             checkpoint_limit: AtomicI64::new(options.recovery_point.0),
             loaded_watermark: Mutex::default(),
+            is_watermark_held: AtomicBool::new(false),
             blocked: Mutex::default(),
             waits: Arc::default(),
         }
@@ -236,6 +239,14 @@ impl Published {
                 log_end: end.offset,
             });
         }
+    }
+
+    pub(super) fn is_watermark_held(&self) -> bool {
+        self.is_watermark_held.load(SeqCst)
+    }
+
+    pub(super) fn set_watermark_held(&self, is_held: bool) {
+        self.is_watermark_held.store(is_held, SeqCst);
     }
 
     pub(crate) fn forget_loaded_watermark(&self) {

@@ -370,6 +370,11 @@ impl WriterGuard<'_> {
         }
     }
 
+    pub(super) fn make_watermark_follow(&mut self) {
+        self.state.is_watermark_manual = false;
+        self.publish_high_watermark(self.state.end);
+    }
+
     /// Publishes the valid high watermark that is nearest to `wanted`, and returns it.
     pub(super) fn set_high_watermark(&mut self, wanted: Offset) -> Offset {
         let offset = clamped(wanted, self.published.start_offset(), self.state.end);

@@ -41,20 +41,11 @@ impl Ranking {
     }
 }
 
-/// The logs that the cleaner must not choose.
-#[derive(Clone, Copy)]
-pub(crate) struct Skipped<'a> {
-    pub(crate) partitions: &'a BTreeSet<TopicPartition>,
-    /// Those in which it would pass the checkpointed high watermark. Background work starts before the program can say that such a log
-    /// is a replica, whose uncommitted values must not replace committed ones.
-    pub(crate) unopened: bool,
-}
-
 impl Compaction {
     pub(crate) fn clean_filthiest(
         &self,
         options: &CleanOptions<'_>,
-        skipped: Skipped<'_>,
+        skipped: &BTreeSet<TopicPartition>,
     ) -> Result<Option<CleanedLog>> {
         self.check_allowed(options)?;
         self.unattended.note(Upkeep::Compaction);
@@ -109,7 +100,7 @@ impl Compaction {
         &self,
         log: &Arc<Log>,
         options: &CleanOptions<'_>,
-        skipped: Skipped<'_>,
+        skipped: &BTreeSet<TopicPartition>,
     ) -> Option<CleanedLog> {
         let outcome = match self.examine_for_choice(log, options, skipped).transpose()? {
             Ok((_, examined)) if !is_dirty_enough(log, &examined, options) => return None,
@@ -124,14 +115,14 @@ impl Compaction {
         &'a self,
         log: &'a Log,
         options: &CleanOptions<'_>,
-        skipped: Skipped<'_>,
+        skipped: &BTreeSet<TopicPartition>,
     ) -> Result<Option<(Work<'a>, Examined)>> {
         let (config, partition) = (log.config(), log.partition());
         if !config.cleanup_policy.compact
             || config.rules.policy.is_some()
             || !config.rules.is_managed
             || self.cleaning.is_uncleanable(partition)
-            || skipped.partitions.contains(partition)
+            || skipped.contains(partition)
             || !self.dirs.of(log).is_some_and(LogDir::is_online)
         {
             return Ok(None);
@@ -146,13 +137,7 @@ impl Compaction {
             .begin(partition)?
             .filter(|_| !log.is_deleted());
         let examined = work.map(examine).transpose();
-        let examined = examined.inspect_err(|e| self.cleaning.record_failure(partition, e))?;
-        let may_be_replica = skipped.unopened && !log.dir_health().space().is_store();
-        // Read after the examination, because the program may have opened the log meanwhile.
-        let committed = log.published().stored_high_watermark();
-        Ok(examined.filter(|(_, examined)| {
-            !may_be_replica || examined.cleanable.first_uncleanable <= committed
-        }))
+        examined.inspect_err(|e| self.cleaning.record_failure(partition, e))
     }
 }
 

@@ -5,8 +5,6 @@ mod choice;
 mod for_space;
 mod gauges;
 
-pub(super) use choice::Skipped;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -386,11 +384,7 @@ impl Compaction {
         // A log that keeps failing must not keep the cleaner from the others.
         let mut failed = BTreeSet::new();
         loop {
-            let skipped = Skipped {
-                partitions: &failed,
-                unopened: true,
-            };
-            match self.clean_filthiest(&options, skipped)? {
+            match self.clean_filthiest(&options, &failed)? {
                 Some(CleanedLog {
                     partition,
                     outcome: Err(e),

@@ -44,7 +44,7 @@ impl Lifecycle {
         check_topic(&partition.topic)?;
         check_partition(partition.partition)?;
         match self.registry.log(partition) {
-            Ok(log) => return existing(log, options),
+            Ok(log) => return self.existing(log, options),
             Err(e) if e.kind() == ErrorKind::UnknownTopicOrPartition => {}
             Err(e) => return Err(e),
         }
@@ -76,7 +76,7 @@ impl Lifecycle {
         let mut update = self.registry.update();
         self.context.check_open()?;
         if let Some(log) = update.logs().get(partition) {
-            return existing(Arc::clone(log), options);
+            return self.existing(Arc::clone(log), options);
         }
         if let Some(offline) = self.dirs.all().iter().find(|dir| !dir.is_online()) {
             let text = format!(
@@ -156,6 +156,9 @@ impl Lifecycle {
                 load.config = self.topics.read_config(partition, &path)?;
                 return Ok(self.context.open_log(place, &load)?.0);
             }
+            let is_replica = self
+                .topics
+                .opens_as_replica(partition, options.is_watermark_manual);
             let create = |config, content| {
                 load.config = config;
                 let file = PropertiesFile::create(self.context.fs(), &path, content)?;
@@ -164,7 +167,7 @@ impl Lifecycle {
                 Ok(log)
             };
             self.topics
-                .create_partition(partition, topic_id, overrides, create)
+                .create_partition(partition, topic_id, is_replica, overrides, create)
         };
         self.create_at(dir, &path, partition, topic_id, open)
             .inspect_err(|_| self.topics.forget_partition(partition))
@@ -240,12 +243,18 @@ impl Lifecycle {
         dir.health().name_removed();
         Ok(())
     }
-}
 
-fn existing(log: Arc<Log>, options: &CreateOptions) -> Result<Arc<Log>> {
-    if let Some(id) = options.topic_id {
-        log.assign_topic_id(id)?;
+    /// Applies the `options` of an open to a log that exists.
+    pub(in crate::manager) fn existing(
+        &self,
+        log: Arc<Log>,
+        options: &CreateOptions,
+    ) -> Result<Arc<Log>> {
+        if let Some(id) = options.topic_id {
+            log.assign_topic_id(id)?;
+        }
+        self.topics
+            .choose_watermark(&log, options.is_watermark_manual)?;
+        Ok(log)
     }
-    log.choose_watermark(options.is_watermark_manual)?;
-    Ok(log)
 }

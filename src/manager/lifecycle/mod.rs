@@ -76,6 +76,7 @@ impl Lifecycle {
         }
         self.dirs.rewrite_stale_checkpoints()?;
         for log in self.registry.logs() {
+            self.topics.hold_replica(&log);
             self.on_roll.admit(&log, true);
             self.topics.admit_loaded(&log, report);
             if let Some(text) = self.dirs.trim_as_marked(&log) {
@@ -89,6 +90,7 @@ impl Lifecycle {
     /// Prepares a log to be served after startup. The caller has locked the current logs for an update.
     fn admit(&self, log: &Arc<Log>) {
         self.link(log);
+        self.topics.hold_replica(log);
         self.on_roll.admit(log, log.size_bytes() > 0);
         self.topics.admit(log);
     }

@@ -3,6 +3,7 @@
 mod broker;
 mod metadata_log;
 mod reconfigure;
+mod replicas;
 mod stored;
 
 use std::path::{Path, PathBuf};
@@ -109,12 +110,13 @@ impl Topics {
         &self,
         partition: &TopicPartition,
         topic_id: Option<Uuid>,
+        is_replica: bool,
         overrides: Option<&TopicOverrides>,
         create: impl FnOnce(Arc<LogConfig>, Vec<u8>) -> Result<Log>,
     ) -> Result<Log> {
         let (mut topics, config) = (self.stored.lock(), self.config());
         let initial = overrides.or_else(|| config.overrides_for(&partition.topic));
-        let content = topics.create(partition, topic_id, initial)?;
+        let content = topics.create(partition, topic_id, is_replica, initial)?;
         create(topics.config(partition, &config), content)
     }
 

@@ -52,6 +52,7 @@ pub(super) struct Topic {
 #[derive(Clone, Debug)]
 struct Member {
     log_id: Option<Uuid>,
+    is_replica: bool,
     topic_id: Option<Uuid>,
     file: FileState,
 }
@@ -174,6 +175,7 @@ impl StoredTopics {
     pub(crate) fn read(&mut self, fs: &dyn FileSystem, partition: &TopicPartition, dir: &Path) {
         let lost = |log_id| LogProperties {
             log_id,
+            is_replica: false,
             topic: Some(placeholder()),
         };
         let unreadable = |e: Error, log_id| {
@@ -202,6 +204,7 @@ impl StoredTopics {
         };
         let member = Member {
             log_id: properties.log_id,
+            is_replica: properties.is_replica,
             topic_id: self.broker.topic_id(fs, dir),
             file,
         };
@@ -243,6 +246,7 @@ impl StoredTopics {
         &mut self,
         partition: &TopicPartition,
         topic_id: Option<Uuid>,
+        is_replica: bool,
         initial: Option<&TopicOverrides>,
     ) -> Result<Vec<u8>> {
         let log_id = Some(Uuid::random()?);
@@ -268,14 +272,36 @@ impl StoredTopics {
             partition.partition,
             Member {
                 log_id,
+                is_replica,
                 topic_id,
                 file,
             },
         );
         Ok(log_properties::write(&LogProperties {
             log_id,
+            is_replica,
             topic: topic.stored.clone(),
         }))
+    }
+
+    pub(super) fn is_replica(&self, partition: &TopicPartition) -> bool {
+        self.member(partition)
+            .is_some_and(|(_, member)| member.is_replica)
+    }
+
+    /// A log that klog has not created gets no file for this.
+    pub(super) fn set_replica(&mut self, partition: &TopicPartition, is_replica: bool) {
+        if let Some(topic) = self
+            .get_mut(&partition.topic)
+            .filter(|topic| !topic.is_lost())
+            && let Some(member) = topic.members.get_mut(&partition.partition)
+            && member.log_id.is_some()
+            && member.is_replica != is_replica
+            && !matches!(member.file, FileState::Unreadable(_))
+        {
+            member.is_replica = is_replica;
+            member.file = FileState::Stale;
+        }
     }
 
     /// Removes a partition. Returns whether it was the topic's last.
@@ -379,6 +405,7 @@ impl StoredTopics {
         member.file = FileState::Holds(current);
         Some(log_properties::write(&LogProperties {
             log_id: member.log_id,
+            is_replica: member.is_replica,
             topic: topic.stored.clone(),
         }))
     }

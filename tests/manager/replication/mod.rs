@@ -265,12 +265,34 @@ fn stopped_replica() -> SimFs {
 }
 
 #[test]
-fn background_compaction_passes_a_checkpointed_watermark_only_in_an_opened_log() {
-    let manager = open(&stopped_replica());
-    assert!(!manager.clean_turn(None).unwrap());
-    assert_eq!(offsets(&t0(&manager), 0).len(), 15);
+fn a_replica_keeps_its_watermark_until_an_open_says_otherwise() {
+    let fs = stopped_replica();
+    let properties = klog::io::read_file(&fs, "/data/t-0/klog.properties".as_ref())
+        .unwrap()
+        .unwrap();
+    assert!(
+        String::from_utf8(properties)
+            .unwrap()
+            .contains("\nhigh.watermark=manual\n")
+    );
+    let manager = open(&fs);
+    let log = &manager.logs()[0];
+    manager.clean_turn(None).unwrap();
+    manager.clean(log, &klog::CleanOptions::default()).unwrap();
+    assert_eq!(
+        (offsets(log, 0).len(), log.high_watermark()),
+        (15, Offset(5))
+    );
+    assert_eq!(t0(&manager).high_watermark(), Offset(15));
+
+    // It is an ordinary log now, whose checkpoint lags after a crash.
+    let fs = fs.after_kill();
+    let manager = open(&fs);
     assert!(manager.clean_turn(None).unwrap());
-    assert_eq!(offsets(&t0(&manager), 0)[0], 10);
+    assert_eq!(offsets(&manager.logs()[0], 0)[0], 10);
+
+    manual_log(&manager);
+    assert_eq!(open(&fs.after_kill()).logs()[0].high_watermark(), Offset(5));
 }
 
 #[test]

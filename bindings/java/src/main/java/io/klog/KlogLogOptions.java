@@ -67,9 +67,8 @@ public final class KlogLogOptions {
     /**
      * Lets the caller move the high watermark with {@link KlogLog#setHighWatermark}. It resumes from its checkpoint,
      * clamped to the log, or from the log start if it has none. Opening the log with neither this nor
-     * {@link KlogManagerOptions#highWatermarksFromCheckpoint} raises it to the log end for good. A replica should
-     * prefer the manager's option: without it, only background compaction keeps to the checkpoint until the log is
-     * opened.
+     * {@link KlogManagerOptions#highWatermarksFromCheckpoint} raises it to the log end for good. A log that klog has created
+     * stores the choice, so that retention and compaction keep to the checkpoint until it is opened again.
      *
      * @param on true to enable
      * @return this
