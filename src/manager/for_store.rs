@@ -79,6 +79,11 @@ impl Manager {
         self.groups.needed_by_others(log, group)
     }
 
+    /// Whether the record at `offset` is needed by a group that has more records left than `group`.
+    pub(crate) fn is_ahead(&self, log: &Log, group: &str, offset: Offset) -> Result<bool> {
+        self.groups.is_ahead(log, group, offset)
+    }
+
     /// The size of a log without the records that every group of a queue has finished, as far as they can be read.
     pub(crate) fn unfinished_bytes(&self, log: &Log) -> u64 {
         self.reclaim

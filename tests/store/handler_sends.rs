@@ -179,3 +179,36 @@ fn transactions_that_cannot_get_space_are_reported() {
     let why = group_status(store).blocked.unwrap();
     assert!(why.starts_with("transactions wait for space"), "{why}");
 }
+
+#[test]
+fn a_group_that_is_ahead_leaves_space_for_the_sends_of_slower_ones() {
+    let sim = Sim::new();
+    let process = sim.start_with(limited(4 << 20));
+    let store = process.store();
+    let queue = store.topic("q", Queue).unwrap();
+    let mut groups = ["a", "b", "c"].map(|group| {
+        (
+            queue
+                .subscribe_with(Some(group), &retries(1, 0), NOW)
+                .unwrap(),
+            None,
+        )
+    });
+    let (count, mut sent) = (fill(&queue, 8000, NOW), 0);
+    // Each group runs until it is refused.
+    for _ in 0..count {
+        for (member, running) in &mut groups {
+            while let Some(job) = running.take().or_else(|| member.receive(NOW).ok()) {
+                let is_first = job.value.as_ref().unwrap().len() == 8000;
+                if is_first && send_one(&queue, 2000, &Patience::NONE.for_job(job.token)).is_err() {
+                    *running = Some(job);
+                    break;
+                }
+                sent += usize::from(is_first);
+                store.ack(job.token, NOW).unwrap();
+            }
+        }
+        sim.clock.advance(1000);
+    }
+    assert_eq!(sent, 3 * count);
+}

@@ -55,8 +55,13 @@ fn would_wait(topic: &Topic, patience: Patience<'static>) -> bool {
 
 #[test]
 fn a_time_limit_that_passes_in_a_wait_costs_no_attempt_and_stores_nothing() {
-    for is_transaction in [false, true] {
-        both(|store, _| {
+    for way in ["send", "transaction", "second handle"] {
+        both(|store, dir| {
+            let writer = if way == "second handle" {
+                Store::open(dir).unwrap()
+            } else {
+                store.clone()
+            };
             let (jobs, output) = (
                 store.topic("q", Queue).unwrap(),
                 queue_with_limit(store, "out", 256 << 10),
@@ -70,10 +75,10 @@ fn a_time_limit_that_passes_in_a_wait_costs_no_attempt_and_stores_nothing() {
             let outcomes = Mutex::new(Vec::new());
             let store_result = || {
                 let result = vec![Message::unkeyed(vec![b'r'; JOB_BYTES])];
-                if is_transaction {
+                if way == "transaction" {
                     store.update(&soon(), |tx| tx.send_all(&output, result.clone()))
                 } else {
-                    output.send_all(result, &soon()).map(drop)
+                    writer.named("out").send_all(result, &soon()).map(drop)
                 }
             };
             std::thread::scope(|scope| {
@@ -257,8 +262,8 @@ fn records_expire_behind_one_from_a_clock_that_was_ahead() {
     }
 }
 
-/// A store whose queue `out` refuses a handler, and a worker on the one job of `q`, with a time limit of a minute.
-fn blocked_worker(store: &Store) -> (Subscription, Topic) {
+/// A store whose queue `out` refuses a handler, and a worker on the one job of `q`.
+fn blocked_worker(store: &Store, time_limit_seconds: u64) -> (Subscription, Topic) {
     let (jobs, output) = (
         store.topic("q", Queue).unwrap(),
         queue_with_limit(store, "out", 256 << 10),
@@ -266,7 +271,7 @@ fn blocked_worker(store: &Store) -> (Subscription, Topic) {
     fill(&output, &Patience::NONE.in_handler(true));
     send(&jobs, "a");
     let mut options = retries(2, 0);
-    options.work.as_mut().unwrap().time_limit = Some(Duration::from_mins(1));
+    options.work.as_mut().unwrap().time_limit = Some(Duration::from_secs(time_limit_seconds));
     (worker(&jobs, &options), output)
 }
 
@@ -276,7 +281,7 @@ fn a_write_that_has_waited_is_abandoned_unless_its_worker_has_answered_in_time()
         let sim = Sim::new();
         let process = sim.start();
         let store = process.store();
-        let (member, output) = blocked_worker(store);
+        let (member, output) = blocked_worker(store, 60);
         let token = member.receive(NOW).unwrap().token;
         let send_result = || {
             send_one(
@@ -304,4 +309,30 @@ fn a_write_that_has_waited_is_abandoned_unless_its_worker_has_answered_in_time()
             (!is_in_time).then_some(ErrorKind::NotHeld)
         );
     }
+}
+
+#[test]
+fn a_job_that_is_queued_behind_a_blocked_one_loses_no_attempt() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let (member, output) = blocked_worker(process.store(), 1);
+    send(&process.store().named("q"), "b");
+    let token = drain(&member)[1].token;
+    let attempts = || {
+        drain(&member)
+            .iter()
+            .map(|job| job.attempt)
+            .collect::<Vec<_>>()
+    };
+    // The store's clock stands still, so for the owner this write waits beyond the time limit.
+    send_one(
+        &output,
+        JOB_BYTES,
+        &Patience::of(Duration::from_secs(2)).for_job(token),
+    )
+    .unwrap_err();
+    sim.clock.advance(1000);
+    assert_eq!(attempts(), [1, 1]);
+    sim.clock.advance(61_000);
+    assert_eq!(attempts(), [2, 2]);
 }

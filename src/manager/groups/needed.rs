@@ -30,6 +30,32 @@ impl Groups {
         Ok(Needed::new(from, offsets))
     }
 
+    pub(in crate::manager) fn is_ahead(
+        &self,
+        log: &Log,
+        group: &str,
+        offset: Offset,
+    ) -> Result<bool> {
+        let (mut state, all) = (self.store.lock(), log.start_offset()..log.end_offset());
+        let mut needed_by = |group: &str| -> Result<Needed> {
+            let mut offsets = Vec::new();
+            let from = add_unfinished(&mut state, log, group, &mut offsets)?;
+            Ok(Needed::new(from, offsets))
+        };
+        for other in log
+            .config()
+            .retention_groups
+            .iter()
+            .filter(|other| *other != group)
+        {
+            let needed = needed_by(other)?;
+            if needed.contains(offset) && needed.count(&all) > needed_by(group)?.count(&all) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// As [`Self::needed`], but durably.
     pub(in crate::manager) fn durably_needed(&self, log: &Log) -> Result<Needed> {
         let needed = self.needed(log)?;

@@ -6,6 +6,7 @@ mod exchange;
 mod holdings;
 mod jobs;
 mod keys;
+mod marked_job;
 mod own_sends;
 mod store;
 mod subscription;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Topic;
+use super::marked_job::{MarkedJob, register};
 use super::own_sends::OwnSends;
 use super::subscription::CLOSE_TIMEOUT;
 use crate::backup::BackupOptions;
@@ -75,7 +76,9 @@ impl Store {
             bell: Arc::default(),
             index_tail_bytes: crate::keys::TAIL_BYTES,
         };
-        Node::open(host, Box::new(Sockets), options, patience).map(Self::of)
+        Node::open(host, Box::new(Sockets), options, patience)
+            .inspect(register)
+            .map(Self::of)
     }
 
     pub(in crate::store) fn of(node: Arc<Node>) -> Self {
@@ -108,16 +111,7 @@ impl Store {
             .job()
             .map(Token::from_words)
             .or_else(super::crew::current_job);
-        // The job of another store handle, or of a closed subscription, cannot be named.
-        let job = token.and_then(|token| Some((node.member(token.member).ok()?, token)));
-        // A write that acknowledges its job fails by itself if that is not held.
-        let acks_job = matches!(call.request, Request::Write(write) if write.acks.iter().any(|(_, acked)| Some(*acked) == token));
-        let has_waited = || {
-            !acks_job
-                && job
-                    .as_ref()
-                    .is_some_and(|(member, token)| member.has_waited_for_space(*token))
-        };
+        let job = token.and_then(|token| MarkedJob::find(node, token));
         let attempt = |sender: &Sender| {
             let call = Call {
                 wants_view: node.defers_sync(),
@@ -129,26 +123,12 @@ impl Store {
         };
         node.inbox.wait(SPACE, None, patience, || {
             let left = patience.deadline().left();
-            let mut sender = Sender {
-                timeout_ms: left.and_then(|left| left.as_millis().try_into().ok()),
-                job: job
-                    .as_ref()
-                    .map(|(member, token)| (Arc::clone(&member.reader), *token)),
-                has_waited: has_waited(),
-            };
+            let timeout_ms = left.and_then(|left| left.as_millis().try_into().ok());
             let link = node.links();
-            let mut reply = attempt(&sender);
-            // Its own worker has answered the job meanwhile, so no other attempt will make this write.
-            if sender.has_waited
-                && reply
-                    .as_ref()
-                    .is_err_and(|e| e.kind() == ErrorKind::NotHeld)
-                && let Some((member, token)) = &job
-                && !member.is_abandoned(*token, patience)?
-            {
-                sender.has_waited = false;
-                reply = attempt(&sender);
-            }
+            let reply = match &job {
+                Some(job) => job.attempt(call.request, timeout_ms, patience, attempt),
+                None => attempt(&Sender::without_job(timeout_ms)),
+            };
             let positions = match (reply?, call.request) {
                 (Reply::Stored(positions), _) => positions,
                 (Reply::Deferred { positions, stretch }, Request::Write(write)) => {
@@ -163,9 +143,6 @@ impl Store {
                     vec![Position::NONE]
                 }
                 (Reply::Full(refusal), _) => {
-                    if let Some((member, token)) = job.as_ref().filter(|_| sender.waits()) {
-                        member.note_wait_for_space(*token);
-                    }
                     node.inbox.note_write(Some(&refusal));
                     return Ok(Attempt::Wait(Some(refusal)));
                 }

@@ -78,6 +78,8 @@ pub(crate) struct Backlog {
     pub(crate) bytes: u64,
     /// Whether the writer's own job is among them.
     pub(crate) is_own: bool,
+    /// Whether the writer's group is ahead of another, which must catch up before its job is freed.
+    pub(crate) is_ahead: bool,
 }
 
 impl Backlog {
@@ -87,6 +89,7 @@ impl Backlog {
         Self {
             bytes,
             is_own: false,
+            is_ahead: false,
         }
     }
 }
@@ -136,6 +139,8 @@ impl WriteKind {
         match self {
             // Half is open to a topic without jobs, because a receive loop may store its results without a mark.
             Self::Adds => backlog.bytes.clamp(share / 2, share),
+            // Only the slowest group frees anything, and in a cycle it needs the same space.
+            Self::Handles if backlog.is_ahead => backlog.bytes.min(share / 8 * 3),
             // Its own jobs must be able to continue after other handlers have filled its queue.
             Self::Handles if backlog.is_own => backlog.bytes.min(share / 4) / 2,
             Self::Handles => backlog.bytes.min(share / 4),
@@ -145,7 +150,7 @@ impl WriteKind {
 
     /// Whether the consumers of the `backlog` can free space while the write waits.
     pub(crate) fn can_wait_for(self, backlog: Backlog) -> bool {
-        !self.settles() && backlog.bytes > 0 && !backlog.is_own
+        !self.settles() && backlog.bytes > 0 && (backlog.is_ahead || !backlog.is_own)
     }
 }
 

@@ -44,11 +44,20 @@ pub(in crate::store) struct Sender {
     pub(in crate::store) timeout_ms: Option<i64>,
     /// The record that it is handling.
     pub(in crate::store) job: Option<(Arc<Reader>, Token)>,
-    /// Whether a write for that job has waited for space, and the job is not answered yet.
+    /// Whether a write for that job has waited for space, and the job is not answered yet. In a write without any content,
+    /// it reports that one through another handle waits.
     pub(in crate::store) has_waited: bool,
 }
 
 impl Sender {
+    pub(in crate::store) fn without_job(timeout_ms: Option<i64>) -> Self {
+        Self {
+            timeout_ms,
+            job: None,
+            has_waited: false,
+        }
+    }
+
     pub(in crate::store) fn waits(&self) -> bool {
         self.timeout_ms.is_none_or(|ms| ms > 0)
     }

@@ -4,22 +4,35 @@
 //! the stage before. So a group notes where such transactions have moved its jobs, and those queues count too. The note is stored,
 //! because each new owner would otherwise give away space until it has learned the same.
 
+use std::sync::Arc;
+
 use super::Writes;
 use super::plan::Acks;
 use crate::config::TopicKind;
 use crate::format::group_notes::{MOVES, Moves};
 use crate::format::timer::When;
 use crate::sorted::SortedSet;
+use crate::store::Token;
 use crate::store::owner::admission::Proposal;
 use crate::store::owner::space::Backlog;
-use crate::store::protocol::Write;
+use crate::store::protocol::{Reader, Write};
+use crate::types::Offset;
 
 /// A timer that is due so soon counts as a job already.
 pub(super) const SOON_MS: i64 = 60_000;
 
 impl Writes {
-    /// Gives each addition of a handler's `write` its backlog. `own` has the topics of the handler's jobs.
-    pub(super) fn find_backlogs(&self, write: &Write, own: &[&str], proposal: &mut Proposal<'_>) {
+    /// Gives each addition of a handler's `write` its backlog. It is made for these `jobs`.
+    pub(super) fn find_backlogs(
+        &self,
+        write: &Write,
+        jobs: &[&(Arc<Reader>, Token)],
+        proposal: &mut Proposal<'_>,
+    ) {
+        let own: Vec<_> = jobs.iter().map(|(reader, _)| &*reader.topic).collect();
+        let is_ahead = jobs
+            .first()
+            .is_some_and(|(reader, token)| self.is_ahead(reader, *token));
         let now_ms = self.context.now().0;
         // Timers that are due after the handler's own need not fire to let those pass.
         let mut within_ms = SOON_MS;
@@ -40,8 +53,25 @@ impl Writes {
             } else {
                 vec![addition.topic.name().to_owned()]
             };
-            addition.backlog = Some(self.backlog_of(queues, own, within_ms));
+            addition.backlog = Some(Backlog {
+                is_ahead,
+                ..self.backlog_of(queues, &own, within_ms)
+            });
         }
+    }
+
+    fn is_ahead(&self, reader: &Reader, job: Token) -> bool {
+        let (Ok(topic), Some(group)) = (self.catalog.topic_of(reader), &reader.group) else {
+            return false;
+        };
+        // A requeued letter has no partition, and only its own group needs it.
+        let log = topic.logs().get(job.log_index as usize);
+        log.is_some_and(|log| {
+            self.context
+                .manager()
+                .is_ahead(log, group, Offset(job.offset))
+                .unwrap_or(false)
+        })
     }
 
     fn backlog_of(&self, mut queues: Vec<String>, own: &[&str], within_ms: i64) -> Backlog {

@@ -81,8 +81,17 @@ impl Writes {
         receipt: Receipt<'_>,
     ) -> Result<Reply> {
         let is_held = self.check_waiting_job(session, call.sender);
+        if waiting_jobs::only_reports_wait(write, call) {
+            self.note_waiting_jobs(session, write, call.sender, true);
+            return is_held.map(|()| Reply::Stored(Vec::new()));
+        }
         let reply = is_held.and_then(|()| self.store(session, write, call, receipt));
-        self.note_waiting_jobs(session, write, call.sender, &reply);
+        self.note_waiting_jobs(
+            session,
+            write,
+            call.sender,
+            matches!(reply, Ok(Reply::Full(_))),
+        );
         // Whatever the outcome, the next transaction that wants the same keys may read them now.
         if let Some(contender) = call.contender {
             let has_conflict = reply

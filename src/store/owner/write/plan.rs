@@ -321,14 +321,8 @@ impl Plan<'_> {
             && (!proposal.kind().settles() || self.targets.iter().any(has_limit))
         {
             let marked = self.call.sender.and_then(|sender| sender.job.as_ref());
-            let own: Vec<_> = self
-                .write
-                .acks
-                .iter()
-                .chain(marked)
-                .map(|(reader, _)| &*reader.topic)
-                .collect();
-            self.writes.find_backlogs(self.write, &own, &mut proposal);
+            let jobs: Vec<_> = self.write.acks.iter().chain(marked).collect();
+            self.writes.find_backlogs(self.write, &jobs, &mut proposal);
         }
         proposal
     }

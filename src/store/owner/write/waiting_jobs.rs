@@ -8,10 +8,20 @@ use crate::store::Token;
 use crate::store::owner::groups::{Group, not_held};
 use crate::store::owner::queue::{JobId, TokenState, WorkQueue};
 use crate::store::owner::sessions::Session;
-use crate::store::protocol::{Reader, Reply, Sender, Write};
+use crate::store::protocol::{Call, Reader, Sender, Write};
 
 /// A waiting write is repeated sooner than this, also on a slow disk. Nobody reports that one was cancelled.
 const REPEAT_MS_MAX: i64 = 5000;
+
+/// Whether a call stands for a write that waits through another handle.
+pub(super) fn only_reports_wait(write: &Write, call: Call<'_>) -> bool {
+    call.sender.is_some_and(|sender| sender.has_waited)
+        && call.contender.is_none()
+        && write.sends.is_empty()
+        && write.timers.is_empty()
+        && write.acks.is_empty()
+        && write.conditions.is_empty()
+}
 
 impl Writes {
     /// Fails with NOT_HELD if the attempt for which a write has waited is over. Its job runs again, and makes that write itself.
@@ -37,13 +47,13 @@ impl Writes {
         session: &Session,
         write: &Write,
         sender: Option<&Sender>,
-        reply: &Result<Reply>,
+        is_refused: bool,
     ) {
-        if !matches!(reply, Ok(Reply::Full(_))) {
+        if !is_refused || sender.is_some_and(|sender| !sender.waits()) {
             if let Some((reader, token)) = sender.and_then(Sender::waiting_job) {
                 self.with_held_job(session, reader, *token, WorkQueue::end_wait_for_space);
             }
-        } else if sender.is_none_or(Sender::waits) {
+        } else {
             let timeout_ms = sender.and_then(|sender| sender.timeout_ms);
             let within_ms = timeout_ms.map_or(REPEAT_MS_MAX, |ms| ms.min(REPEAT_MS_MAX));
             let marked = sender.and_then(|sender| sender.job.as_ref());

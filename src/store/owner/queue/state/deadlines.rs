@@ -54,6 +54,12 @@ struct Limit {
     waited_ms: i64,
 }
 
+impl Limit {
+    fn waited_until(&self, time_ms: i64) -> i64 {
+        self.waited_ms + (self.wait.end.min(time_ms) - self.wait.start).max(0)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
     /// An entry stays until it is due, even if its job is gone by then.
@@ -61,6 +67,10 @@ pub(super) struct Deadlines {
     /// The time limits by their end on the monotonic clock, and by job. Most are removed long before they end.
     limits: BTreeSet<(i64, JobSlot)>,
     limit_of: BTreeMap<JobSlot, Limit>,
+    /// When the latest wait for space ends. Later time limits need no search for a blocked job.
+    waits_end_ms: Option<i64>,
+    /// When a job was last found *blocked*: it was still waiting for space after half of its time.
+    blocked_ms: Option<i64>,
     /// The start of the delays for which the clock is suspect. One for all keeps the stored form of a job unchanged.
     provisional: Option<ProvisionalStart>,
     steps: StepDetector,
@@ -179,17 +189,30 @@ impl Deadlines {
             .get_mut(&slot)
             .filter(|limit| now_ms < limit.due_ms)
         {
-            limit.waited_ms += limit.wait.end.min(now_ms) - limit.wait.start;
+            limit.waited_ms = limit.waited_until(now_ms);
             limit.wait = now_ms..now_ms + within_ms;
+            self.waits_end_ms = self.waits_end_ms.max(Some(limit.wait.end));
         }
     }
 
-    /// Whether an attempt waits for space, or has spent a tenth of its time on that. A short wait must not excuse a handler that hangs.
-    pub(super) fn is_excused(&self, slot: JobSlot) -> bool {
-        self.limit_of.get(&slot).is_some_and(|limit| {
-            let Range { start, end } = limit.wait;
-            end > limit.due_ms || limit.waited_ms + end - start > limit.length_ms / 10
-        })
+    /// Whether a time limit that has passed costs no attempt: the job waits for space, or has spent a tenth of its time on that. A short
+    /// wait must not excuse a handler that hangs. A job is also excused beside one that is blocked, whose thread pool or lock it may share.
+    pub(super) fn excuse(&mut self, slot: JobSlot, now: Now) -> bool {
+        let Some(own) = self.limit_of.get(&slot) else {
+            return false;
+        };
+        let is_blocked = |limit: &Limit| {
+            limit.wait.end > own.due_ms && limit.waited_until(own.due_ms) > limit.length_ms / 2
+        };
+        if self.waits_end_ms > Some(own.due_ms)
+            && self.blocked_ms < Some(own.due_ms)
+            && self.limit_of.values().any(is_blocked)
+        {
+            self.blocked_ms = Some(now.monotonic_ms);
+        }
+        own.wait.end > own.due_ms
+            || own.waited_until(own.due_ms) > own.length_ms / 10
+            || self.blocked_ms > Some(own.due_ms - own.length_ms)
     }
 
     /// A job whose time limit has passed.

@@ -483,7 +483,7 @@ impl Jobs {
             && let Some(job) = self.at(slot)
         {
             let id = self.source(slot.source()).job(job.offset);
-            let nack = if self.deadlines.is_excused(slot) {
+            let nack = if self.deadlines.excuse(slot, self.now) {
                 Nack::Postpone(Duration::ZERO)
             } else {
                 Nack::Retry(TIME_LIMIT_PASSED.to_owned())
