@@ -98,6 +98,12 @@ pub(crate) fn salvage_log_id(content: &[u8]) -> Option<Uuid> {
     Uuid::parse(id).ok()
 }
 
+/// Whether a corrupt file still has a part of a replica's line. A false alarm lasts only until a program opens the log.
+pub(crate) fn salvage_is_replica(content: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(content);
+    text.contains("high.watermark") || text.contains("=manual\n")
+}
+
 /// Decodes the file. Fails with CORRUPT_STATE if it is corrupt, and with UNSUPPORTED if a later release wrote it.
 pub(crate) fn parse(content: &[u8]) -> Result<LogProperties> {
     let corrupt = |what: &str| Error::new(ErrorKind::CorruptState, what);

@@ -196,7 +196,10 @@ impl StoredTopics {
                 }
                 // Committed offsets name the id, so the file that replaces this one must keep it.
                 Err(e) if e.kind() == ErrorKind::CorruptState => {
-                    unreadable(e, log_properties::salvage_log_id(&file.content))
+                    let (mut properties, state) =
+                        unreadable(e, log_properties::salvage_log_id(&file.content));
+                    properties.is_replica = log_properties::salvage_is_replica(&file.content);
+                    (properties, state)
                 }
                 Err(e) => unreadable(e, None),
             },
@@ -289,18 +292,18 @@ impl StoredTopics {
             .is_some_and(|(_, member)| member.is_replica)
     }
 
-    /// A log that klog has not created gets no file for this.
+    /// No file is created or mended for this, but the next one that is written has it.
     pub(super) fn set_replica(&mut self, partition: &TopicPartition, is_replica: bool) {
-        if let Some(topic) = self
-            .get_mut(&partition.topic)
-            .filter(|topic| !topic.is_lost())
-            && let Some(member) = topic.members.get_mut(&partition.partition)
-            && member.log_id.is_some()
-            && member.is_replica != is_replica
-            && !matches!(member.file, FileState::Unreadable(_))
-        {
+        let Some(topic) = self.get_mut(&partition.topic) else {
+            return;
+        };
+        let is_lost = topic.is_lost();
+        if let Some(member) = topic.members.get_mut(&partition.partition) {
+            let has_file = matches!(member.file, FileState::Holds(held) if held.is_some() || member.log_id.is_some());
+            if has_file && !is_lost && member.is_replica != is_replica {
+                member.file = FileState::Stale;
+            }
             member.is_replica = is_replica;
-            member.file = FileState::Stale;
         }
     }
 

@@ -323,3 +323,30 @@ fn the_backup_of_a_replica_commits_nothing() {
         (Offset(5), Offset(15))
     );
 }
+
+#[test]
+fn a_replica_stays_one_when_its_properties_are_stated_again() {
+    for is_corrupt in [false, true] {
+        let (fs, path) = (
+            stopped_replica(),
+            std::path::Path::new("/data/t-0/klog.properties"),
+        );
+        if is_corrupt {
+            let content = klog::io::read_file(&fs, path).unwrap().unwrap();
+            klog::io::replace_file(&fs, path, &content[1..]).unwrap();
+        } else {
+            klog::io::FileSystem::remove_file(&fs, path).unwrap();
+        }
+        let manager = open(&fs);
+        if !is_corrupt {
+            manual_log(&manager);
+        }
+        let mut config = ConfigSet::topic();
+        config.set("cleanup.policy", "compact").unwrap();
+        manager
+            .set_topic_config("t", &config.topic_overrides().unwrap())
+            .unwrap();
+        manager.close().unwrap();
+        assert_eq!(open(&fs).logs()[0].high_watermark(), Offset(5));
+    }
+}
