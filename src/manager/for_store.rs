@@ -79,9 +79,13 @@ impl Manager {
         self.groups.needed_by_others(log, group)
     }
 
-    /// Whether the record at `offset` is needed by a group that has more records left than `group`.
-    pub(crate) fn is_ahead(&self, log: &Log, group: &str, offset: Offset) -> Result<bool> {
-        self.groups.is_ahead(log, group, offset)
+    pub(crate) fn standing(
+        &self,
+        log: &Log,
+        group: &str,
+        offset: Offset,
+    ) -> Result<super::Standing> {
+        self.groups.standing(log, group, offset)
     }
 
     /// The size of a log without the records that every group of a queue has finished, as far as they can be read.

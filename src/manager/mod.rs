@@ -67,6 +67,7 @@ pub(crate) use dirs::{
 };
 use groups::Groups;
 pub(crate) use groups::Noted;
+pub(crate) use groups::Standing;
 pub use groups::{GroupOffset, OffsetReset};
 use lifecycle::Lifecycle;
 pub use lifecycle::{Adopted, CreateOptions};

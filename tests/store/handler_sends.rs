@@ -212,3 +212,26 @@ fn a_group_that_is_ahead_leaves_space_for_the_sends_of_slower_ones() {
     }
     assert_eq!(sent, 3 * count);
 }
+
+#[test]
+fn a_job_that_another_group_needs_leaves_space_for_one_that_it_has_finished() {
+    let process = Sim::new().start_with(limited(4 << 20));
+    let store = process.store();
+    let [queue, empty] = ["q", "empty"].map(|name| store.topic(name, Queue).unwrap());
+    let groups = ["a", "b"].map(|group| {
+        queue
+            .subscribe_with(Some(group), &retries(1, 0), NOW)
+            .unwrap()
+    });
+    fill(&queue, 8000, NOW);
+    let [ahead, behind] = groups
+        .each_ref()
+        .map(|member| member.receive_many(2, NOW).unwrap());
+    store.ack(ahead[0].token, NOW).unwrap();
+    let sends_of = |job: &Delivery, target| fill(target, 2000, &Patience::NONE.for_job(job.token));
+    assert!(sends_of(&ahead[1], &queue) > 0);
+    // The handlers of that queue may send the jobs back.
+    assert_eq!(sends_of(&ahead[1], &empty), 0);
+    assert!(sends_of(&behind[1], &queue) > 0);
+    assert!(sends_of(&behind[0], &queue) > 0);
+}

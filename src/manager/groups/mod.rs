@@ -35,6 +35,7 @@ use crate::format::group_notes::Note;
 use crate::format::offset_commit::{OFFSETS_TOPIC, check_group};
 use crate::log::{Cursor, CursorOptions, Log, WriteDurability};
 use crate::types::{Offset, TimestampMs, TopicPartition};
+pub(crate) use needed::Standing;
 
 use absent::AbsentFiles;
 use consumer::Consumer;

@@ -8,6 +8,16 @@ use crate::format::group_notes::read_jobs;
 use crate::log::{Consumers, Log};
 use crate::types::Offset;
 
+/// Where a group is among those that need one record of a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    /// No other group needs it.
+    Last,
+    /// None of the others has more records left.
+    Behind,
+    Ahead,
+}
+
 impl Groups {
     /// What the groups in `klog.retention.groups` need. Power loss may still add to it.
     pub(in crate::manager) fn needed(&self, log: &Log) -> Result<Needed> {
@@ -30,18 +40,19 @@ impl Groups {
         Ok(Needed::new(from, offsets))
     }
 
-    pub(in crate::manager) fn is_ahead(
+    pub(in crate::manager) fn standing(
         &self,
         log: &Log,
         group: &str,
         offset: Offset,
-    ) -> Result<bool> {
+    ) -> Result<Standing> {
         let (mut state, all) = (self.store.lock(), log.start_offset()..log.end_offset());
         let mut needed_by = |group: &str| -> Result<Needed> {
             let mut offsets = Vec::new();
             let from = add_unfinished(&mut state, log, group, &mut offsets)?;
             Ok(Needed::new(from, offsets))
         };
+        let mut standing = Standing::Last;
         for other in log
             .config()
             .retention_groups
@@ -49,11 +60,14 @@ impl Groups {
             .filter(|other| *other != group)
         {
             let needed = needed_by(other)?;
-            if needed.contains(offset) && needed.count(&all) > needed_by(group)?.count(&all) {
-                return Ok(true);
+            if needed.contains(offset) {
+                if needed.count(&all) > needed_by(group)?.count(&all) {
+                    return Ok(Standing::Ahead);
+                }
+                standing = Standing::Behind;
             }
         }
-        Ok(false)
+        Ok(standing)
     }
 
     /// As [`Self::needed`], but durably.

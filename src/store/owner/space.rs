@@ -20,7 +20,7 @@ use crate::format::timer;
 use crate::io::Rank;
 use crate::keys::Found;
 use crate::log::{CursorOptions, Log};
-use crate::manager::Manager;
+use crate::manager::{Manager, Standing};
 use crate::store::Message;
 use crate::store::owner::read::MaxAge;
 use crate::types::Offset;
@@ -78,8 +78,7 @@ pub(crate) struct Backlog {
     pub(crate) bytes: u64,
     /// Whether the writer's own job is among them.
     pub(crate) is_own: bool,
-    /// Whether the writer's group is ahead of another, which must catch up before its job is freed.
-    pub(crate) is_ahead: bool,
+    pub(crate) standing: Standing,
 }
 
 impl Backlog {
@@ -89,7 +88,7 @@ impl Backlog {
         Self {
             bytes,
             is_own: false,
-            is_ahead: false,
+            standing: Standing::Last,
         }
     }
 }
@@ -139,18 +138,25 @@ impl WriteKind {
         match self {
             // Half is open to a topic without jobs, because a receive loop may store its results without a mark.
             Self::Adds => backlog.bytes.clamp(share / 2, share),
-            // Only the slowest group frees anything, and in a cycle it needs the same space.
-            Self::Handles if backlog.is_ahead => backlog.bytes.min(share / 8 * 3),
-            // Its own jobs must be able to continue after other handlers have filled its queue.
-            Self::Handles if backlog.is_own => backlog.bytes.min(share / 4) / 2,
-            Self::Handles => backlog.bytes.min(share / 4),
+            Self::Handles => {
+                // Only a job's last group frees it, and in a cycle all need the same space. So those before it stop earlier.
+                let most = match backlog.standing {
+                    Standing::Ahead => return share / 8 * 3,
+                    Standing::Behind => share / 16 * 5,
+                    Standing::Last => share / 4,
+                };
+                let margin = backlog.bytes.min(most);
+                // Its own jobs must be able to continue after other handlers have filled its queue.
+                if backlog.is_own { margin / 2 } else { margin }
+            }
             Self::SettlesLater | Self::Settles => 0,
         }
     }
 
     /// Whether the consumers of the `backlog` can free space while the write waits.
     pub(crate) fn can_wait_for(self, backlog: Backlog) -> bool {
-        !self.settles() && backlog.bytes > 0 && (backlog.is_ahead || !backlog.is_own)
+        !self.settles()
+            && (backlog.standing == Standing::Ahead || backlog.bytes > 0 && !backlog.is_own)
     }
 }
 

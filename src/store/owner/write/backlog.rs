@@ -11,6 +11,7 @@ use super::plan::Acks;
 use crate::config::TopicKind;
 use crate::format::group_notes::{MOVES, Moves};
 use crate::format::timer::When;
+use crate::manager::Standing;
 use crate::sorted::SortedSet;
 use crate::store::Token;
 use crate::store::owner::admission::Proposal;
@@ -30,9 +31,9 @@ impl Writes {
         proposal: &mut Proposal<'_>,
     ) {
         let own: Vec<_> = jobs.iter().map(|(reader, _)| &*reader.topic).collect();
-        let is_ahead = jobs
+        let standing = jobs
             .first()
-            .is_some_and(|(reader, token)| self.is_ahead(reader, *token));
+            .and_then(|(reader, token)| self.standing(reader, *token));
         let now_ms = self.context.now().0;
         // Timers that are due after the handler's own need not fire to let those pass.
         let mut within_ms = SOON_MS;
@@ -53,28 +54,28 @@ impl Writes {
             } else {
                 vec![addition.topic.name().to_owned()]
             };
-            addition.backlog = Some(Backlog {
-                is_ahead,
-                ..self.backlog_of(queues, &own, within_ms)
-            });
+            addition.backlog =
+                Some(self.backlog_of(queues, &own, standing.unwrap_or(Standing::Last), within_ms));
         }
     }
 
-    fn is_ahead(&self, reader: &Reader, job: Token) -> bool {
-        let (Ok(topic), Some(group)) = (self.catalog.topic_of(reader), &reader.group) else {
-            return false;
-        };
+    fn standing(&self, reader: &Reader, job: Token) -> Option<Standing> {
+        let topic = self.catalog.topic_of(reader).ok()?;
         // A requeued letter has no partition, and only its own group needs it.
-        let log = topic.logs().get(job.log_index as usize);
-        log.is_some_and(|log| {
-            self.context
-                .manager()
-                .is_ahead(log, group, Offset(job.offset))
-                .unwrap_or(false)
-        })
+        let log = topic.logs().get(job.log_index as usize)?;
+        self.context
+            .manager()
+            .standing(log, reader.group.as_ref()?, Offset(job.offset))
+            .ok()
     }
 
-    fn backlog_of(&self, mut queues: Vec<String>, own: &[&str], within_ms: i64) -> Backlog {
+    fn backlog_of(
+        &self,
+        mut queues: Vec<String>,
+        own: &[&str],
+        standing: Standing,
+        within_ms: i64,
+    ) -> Backlog {
         let manager = self.context.manager();
         let mut backlog = Backlog::of(0);
         let mut counted = SortedSet::new();
@@ -85,6 +86,7 @@ impl Writes {
             if queue.kind() != Some(TopicKind::Queue) || !counted.insert(name) {
                 continue;
             }
+            backlog.standing = standing;
             backlog.is_own |= own.contains(&queue.name());
             backlog.bytes += self.timers.bytes_due_within(queue.name(), within_ms);
             for log in queue.logs() {
