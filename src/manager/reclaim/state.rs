@@ -204,10 +204,9 @@ impl State {
             .chain([(rest, None)])
             .collect();
         holders.order_by_key(|(bytes, _)| Reverse(*bytes));
-        let named = holders
-            .iter()
-            .take(2)
-            .filter(|(bytes, _)| *bytes >= holders[0].0 / 2);
+        // Records are easier to remove than the other files, so a smaller topic is named beside those.
+        let least = holders[0].0 / if holders[0].1.is_some() { 2 } else { 4 };
+        let named = holders.iter().take(2).filter(|(bytes, _)| *bytes >= least);
         let texts = named.map(|(bytes, log)| match log {
             Some(LogState { partition, keeper, .. }) => format!("topic {} holds {bytes} bytes, and in {partition} {}", partition.topic, keeper.describe(more)),
             None => format!("the other files of {} partitions hold {bytes} bytes; remove any {QUARANTINE_DIR} folder or failed log, delete \
