@@ -275,13 +275,12 @@ impl Model {
         epochs
     }
 
-    /// Records with their offsets, from `start` to before the batch that holds `end`.
+    /// Records with their offsets, from `start` to before `end`.
     pub(crate) fn records(batches: &[Stored], start: i64, end: i64) -> Vec<(i64, &Record)> {
         batches
             .iter()
-            .filter(|batch| batch.last < end)
             .flat_map(|batch| (batch.base..).zip(&batch.records))
-            .filter(|(offset, _)| *offset >= start)
+            .filter(|(offset, _)| (start..end).contains(offset))
             .collect()
     }
 
@@ -298,9 +297,9 @@ impl Model {
         };
         batches
             .iter()
-            .filter(|batch| batch.last < end && !is_aborted(batch))
+            .filter(|batch| !is_aborted(batch))
             .flat_map(|batch| (batch.base..).zip(&batch.records))
-            .filter(|(offset, _)| *offset >= start)
+            .filter(|(offset, _)| (start..end).contains(offset))
             .collect()
     }
 }
