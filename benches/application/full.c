@@ -11,7 +11,7 @@
 enum { ROUNDS = 3, WORKERS = 4, JOB_BYTES = 2000, RESULT_BYTES = 50, BATCH = 10, RESULT_KEYS = 100 };
 
 static const char payload[2 * JOB_BYTES];
-static uint64_t limit;
+static int64_t limit;
 
 typedef struct {
     int uses_transactions;
@@ -80,7 +80,7 @@ static void *take_part(void *argument) {
 }
 
 /* Returns the nanoseconds per job. A run without a backlog fills the store, and sets it. */
-static double time_pipeline(pipeline *run, uint64_t max_bytes) {
+static double time_pipeline(pipeline *run, int64_t max_bytes) {
     static int serial;
     snprintf(dir, sizeof dir, "%s/klog-%d", root, serial++);
     klog_store_options options = KLOG_INIT(klog_store_options);
@@ -100,7 +100,7 @@ static double time_pipeline(pipeline *run, uint64_t max_bytes) {
     run->backlog = sent;
     const double time = in_threads(1 + 2 * WORKERS, take_part, run);
     close_store();
-    return time / (2 * sent);
+    return time / (double)(2 * sent);
 }
 
 static void measure(const char *name, int uses_transactions, int passed_bytes) {
@@ -113,7 +113,7 @@ static void measure(const char *name, int uses_transactions, int passed_bytes) {
 }
 
 int main(int argc, char **argv) {
-    limit = (argc > 2 ? strtoull(argv[2], NULL, 10) : 100) << 20;
+    limit = (argc > 2 ? strtol(argv[2], NULL, 10) : 100) * 1024 * 1024;
     require(argc > 1 && limit > 0, "usage", "full DIR [LIMIT_MIB]");
     root = argv[1];
     measure("sends that halve a job / ample space, ns", 0, JOB_BYTES / 2);
