@@ -217,6 +217,8 @@ fn write_log(
     print(text, out)?;
     print_producers(log, &mut |lines| print(lines, out))?;
     print_aborted(log, &mut |lines| print(lines, out))?;
+    // The dump shows what the files hold, so a replica's high watermark does not bound this line.
+    log.release_watermark();
     text.push_str(&stable_line(log));
     Ok(())
 }
