@@ -79,13 +79,8 @@ impl Manager {
         self.groups.needed_by_others(log, group)
     }
 
-    pub(crate) fn standing(
-        &self,
-        log: &Log,
-        group: &str,
-        offset: Offset,
-    ) -> Result<super::Standing> {
-        self.groups.standing(log, group, offset)
+    pub(crate) fn standings(&self, log: &Log, group: &str) -> Result<super::groups::Standings> {
+        self.groups.standings(log, group)
     }
 
     /// The size of a log without the records that every group of a queue has finished, as far as they can be read.

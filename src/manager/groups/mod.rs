@@ -35,7 +35,7 @@ use crate::format::group_notes::Note;
 use crate::format::offset_commit::{OFFSETS_TOPIC, check_group};
 use crate::log::{Cursor, CursorOptions, Log, WriteDurability};
 use crate::types::{Offset, TimestampMs, TopicPartition};
-pub(crate) use needed::Standing;
+pub(crate) use needed::{Standing, Standings};
 
 use absent::AbsentFiles;
 use consumer::Consumer;

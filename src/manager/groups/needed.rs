@@ -8,14 +8,44 @@ use crate::format::group_notes::read_jobs;
 use crate::log::{Consumers, Log};
 use crate::types::Offset;
 
-/// Where a group is among those that need one record of a queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Where a group is among those that need one record of a queue. The lowest is the nearest to freeing it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Standing {
     /// No other group needs it.
     Last,
-    /// None of the others has more records left.
-    Behind,
+    /// So many of the other groups need it, and none of those has more records left.
+    Behind {
+        needing: u64,
+        others: u64,
+    },
     Ahead,
+}
+
+/// What the other groups of a queue need, as one group sees it.
+pub(crate) struct Standings(Vec<OtherGroup>);
+
+struct OtherGroup {
+    needed: Needed,
+    has_more_left: bool,
+}
+
+impl Standings {
+    pub(crate) fn of(&self, offset: Offset) -> Standing {
+        let mut needing = 0;
+        for other in self.0.iter().filter(|other| other.needed.contains(offset)) {
+            if other.has_more_left {
+                return Standing::Ahead;
+            }
+            needing += 1;
+        }
+        match needing {
+            0 => Standing::Last,
+            _ => Standing::Behind {
+                needing,
+                others: self.0.len() as u64,
+            },
+        }
+    }
 }
 
 impl Groups {
@@ -40,19 +70,14 @@ impl Groups {
         Ok(Needed::new(from, offsets))
     }
 
-    pub(in crate::manager) fn standing(
-        &self,
-        log: &Log,
-        group: &str,
-        offset: Offset,
-    ) -> Result<Standing> {
+    pub(in crate::manager) fn standings(&self, log: &Log, group: &str) -> Result<Standings> {
         let (mut state, all) = (self.store.lock(), log.start_offset()..log.end_offset());
         let mut needed_by = |group: &str| -> Result<Needed> {
             let mut offsets = Vec::new();
             let from = add_unfinished(&mut state, log, group, &mut offsets)?;
             Ok(Needed::new(from, offsets))
         };
-        let mut standing = Standing::Last;
+        let mut others = Vec::new();
         for other in log
             .config()
             .retention_groups
@@ -60,14 +85,13 @@ impl Groups {
             .filter(|other| *other != group)
         {
             let needed = needed_by(other)?;
-            if needed.contains(offset) {
-                if needed.count(&all) > needed_by(group)?.count(&all) {
-                    return Ok(Standing::Ahead);
-                }
-                standing = Standing::Behind;
-            }
+            let has_more_left = needed.count(&all) > needed_by(group)?.count(&all);
+            others.push(OtherGroup {
+                needed,
+                has_more_left,
+            });
         }
-        Ok(standing)
+        Ok(Standings(others))
     }
 
     /// As [`Self::needed`], but durably.

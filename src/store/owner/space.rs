@@ -142,7 +142,9 @@ impl WriteKind {
                 // Only a job's last group frees it, and in a cycle all need the same space. So those before it stop earlier.
                 let most = match backlog.standing {
                     Standing::Ahead => return share / 8 * 3,
-                    Standing::Behind => share / 16 * 5,
+                    Standing::Behind { needing, others } => {
+                        share / 4 + share / 16 / others * needing
+                    }
                     Standing::Last => share / 4,
                 };
                 let margin = backlog.bytes.min(most);

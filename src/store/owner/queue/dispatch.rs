@@ -1,7 +1,7 @@
 //! Hands jobs to a worker: chooses the next ready one, finds its record, and starts an attempt.
 //!
 //! A *job* is a record that the group has read and not finished. It is *ready* if it waits for a worker and the earlier jobs of its key are
-//! finished or dead. Only when no job is ready does the group *read ahead* in its *sources*: the partitions and its dead-letter queue,
+//! finished or dead. Only when no new job is ready does the group *read ahead* in its *sources*: the partitions and its dead-letter queue,
 //! which take turns. So a long backlog costs no memory. The *window* limits how many jobs the group may have.
 //!
 //! A *session* is the store handle through which a worker has subscribed. A *suspect* is a job that may have killed its worker's process.
@@ -147,6 +147,10 @@ impl Dispatcher {
         change.waits_mut().set_held_back_by(None);
         // Jobs are stored in pages of `PAGE_JOBS`. The first read fills one page, which is usually enough.
         let mut records = PAGE_JOBS;
+        if change.jobs().selection().lacks_new_job() {
+            // A source that cannot be read must not stop the ready jobs. Its error is returned once there are none.
+            let _ = self.read_ahead(group, change, worker, records);
+        }
         loop {
             let Some(Candidate { id, is_suspect }) = change.jobs_mut().choose(process) else {
                 // More jobs would not help a process that waits for a job which must run alone.

@@ -84,7 +84,7 @@ use operator::Operator;
 pub use progress::{Requeued, backlog_start, requeued_count};
 pub(crate) use progress::{finished_ahead, has_live_jobs};
 use stall::Stall;
-pub(crate) use stall::{STALLED, TRANSACTIONS_WAIT};
+pub(crate) use stall::{GIVES_WAY, STALLED, TRANSACTIONS_WAIT};
 pub(crate) use state::{Jobs, SeenDelays, SourceState};
 use stored::StoredJobs;
 
@@ -384,6 +384,33 @@ impl WorkQueue {
             for id in own {
                 change.jobs_mut().nack(*id, &postponed, &Retries::default());
             }
+            Ok(true)
+        })
+    }
+
+    /// Lets the ready jobs with the lowest line start first. Returns false if none has a lower one than the `waiting` job.
+    pub(crate) fn prefer_lower_line(
+        &mut self,
+        group: StoredGroup<'_>,
+        waiting: JobId,
+    ) -> Result<bool> {
+        let manager = self.stored.context().manager();
+        let mut by_source = Vec::new();
+        for log in self.logs() {
+            by_source.push(manager.standings(log, group.name())?);
+        }
+        let standing = |id: JobId| by_source[id.source.index()].of(id.offset);
+        let ready = || self.jobs().selection().ready();
+        let Some(lowest) = ready()
+            .map(standing)
+            .min()
+            .filter(|lowest| *lowest < standing(waiting))
+        else {
+            return Ok(false);
+        };
+        let preferred: Vec<_> = ready().filter(|id| standing(*id) == lowest).collect();
+        self.stored.change(group, |change| {
+            change.jobs_mut().prefer(&preferred);
             Ok(true)
         })
     }

@@ -21,6 +21,8 @@ pub(crate) const STALLED: &str = "handlers wait to send, but only their own jobs
 
 pub(crate) const TRANSACTIONS_WAIT: &str = "transactions wait for space, but only the jobs of their own queue can free any; raise the limit, or store less for each job";
 
+pub(crate) const GIVES_WAY: &str = "other groups still need this job, so its write fails and its job is postponed in favour of those that free space";
+
 const HANDLERS_WAIT: &str = "handlers wait for space that other jobs hold; run the workers of every group, raise the limit, or send in the job's transaction and no more than it frees";
 
 /// The refusals since a job of the group last finished. Times are on the monotonic clock.
@@ -41,6 +43,11 @@ impl Stall {
     fn lasts(&self, now: TimestampMs) -> bool {
         self.last_ms
             .is_some_and(|last_ms| now.0 - last_ms < STALL_MS)
+    }
+
+    /// Whether writes have been refused for five seconds or more, and still are.
+    pub(crate) fn is_long(&self, now: TimestampMs) -> bool {
+        self.lasts(now) && self.last_ms >= Some(self.first_ms + STALL_MS)
     }
 
     /// Records a refused write. Returns whether the group has stalled, in which case the caller calls [`Self::end`].
@@ -78,8 +85,7 @@ impl Stall {
 
     /// The reason of the last stall, for as long as writes are still being refused.
     pub(super) fn reason(&self, now: TimestampMs) -> Option<String> {
-        let is_long = self.last_ms? - self.first_ms >= STALL_MS;
-        let reason = self.reason.or(is_long.then_some(HANDLERS_WAIT));
+        let reason = self.reason.or(self.is_long(now).then_some(HANDLERS_WAIT));
         reason.filter(|_| self.lasts(now)).map(str::to_owned)
     }
 }

@@ -63,10 +63,11 @@ impl Writes {
         let topic = self.catalog.topic_of(reader).ok()?;
         // A requeued letter has no partition, and only its own group needs it.
         let log = topic.logs().get(job.log_index as usize)?;
-        self.context
+        let standings = self
+            .context
             .manager()
-            .standing(log, reader.group.as_ref()?, Offset(job.offset))
-            .ok()
+            .standings(log, reader.group.as_ref()?);
+        Some(standings.ok()?.of(Offset(job.offset)))
     }
 
     fn backlog_of(

@@ -20,7 +20,7 @@ use crate::io::Request;
 use crate::log::Log;
 use crate::manager::Manager;
 use crate::store::owner::groups::slots_of;
-use crate::store::owner::queue::{STALLED, TRANSACTIONS_WAIT, has_live_jobs};
+use crate::store::owner::queue::{GIVES_WAY, STALLED, TRANSACTIONS_WAIT, has_live_jobs};
 use crate::store::owner::read::MaxAge;
 use crate::store::owner::sends::Target;
 use crate::store::owner::space::{WriteKind, has_jobs};
@@ -51,6 +51,7 @@ pub(super) fn judge(
         return Ok(Verdict::Hopeless);
     }
     if kind == WriteKind::Handles && acks.is_empty() {
+        fail_for_lower_line(plan, refusal)?;
         end_stall(plan, refusal)?;
     }
     for acks in acks {
@@ -111,7 +112,33 @@ fn give_way(
         let source = queue.jobs().source(index);
         own.extend(offsets.iter().map(|offset| source.job(*offset)));
     }
+    if let Some(first) = own.first().filter(|_| queue.stall().is_long(now)) {
+        queue.prefer_lower_line(*stored, *first)?;
+    }
     queue.give_way(*stored, &own)
+}
+
+/// Fails a handler's refused send if its group has stalled, and has a ready job that fewer other groups need. The lines keep space
+/// for that job, but it also needs a worker.
+fn fail_for_lower_line(plan: &Plan<'_>, refusal: &Error) -> Result<()> {
+    let Some((reader, token)) = plan.call.sender.and_then(|sender| sender.job.as_ref()) else {
+        return Ok(());
+    };
+    let now = plan.writes.context.monotonic();
+    let mut outcome = Ok(false);
+    plan.writes
+        .with_held_job(plan.session, reader, *token, |group, queue, id| {
+            queue.stall().note_refusal(now);
+            if queue.stall().is_long(now) && group.topic().config().retention_groups.len() > 1 {
+                outcome = queue.prefer_lower_line(group, id);
+            }
+        });
+    if outcome? {
+        return Err(refusal
+            .clone()
+            .because(format!("topic {}: {GIVES_WAY}", reader.topic)));
+    }
+    Ok(())
 }
 
 /// Whether a log has records that cannot be removed yet, but that consumers or expiry will remove later.

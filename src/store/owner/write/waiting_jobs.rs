@@ -5,6 +5,7 @@
 use super::Writes;
 use crate::error::Result;
 use crate::store::Token;
+use crate::store::owner::commits::StoredGroup;
 use crate::store::owner::groups::{Group, not_held};
 use crate::store::owner::queue::{JobId, TokenState, WorkQueue};
 use crate::store::owner::sessions::Session;
@@ -51,33 +52,35 @@ impl Writes {
     ) {
         if !is_refused || sender.is_some_and(|sender| !sender.waits()) {
             if let Some((reader, token)) = sender.and_then(Sender::waiting_job) {
-                self.with_held_job(session, reader, *token, WorkQueue::end_wait_for_space);
+                self.with_held_job(session, reader, *token, |_, queue, id| {
+                    queue.end_wait_for_space(id);
+                });
             }
         } else {
             let timeout_ms = sender.and_then(|sender| sender.timeout_ms);
             let within_ms = timeout_ms.map_or(REPEAT_MS_MAX, |ms| ms.min(REPEAT_MS_MAX));
             let marked = sender.and_then(|sender| sender.job.as_ref());
             for (reader, token) in write.acks.iter().chain(marked) {
-                self.with_held_job(session, reader, *token, |queue, id| {
+                self.with_held_job(session, reader, *token, |_, queue, id| {
                     queue.note_wait_for_space(id, within_ms);
                 });
             }
         }
     }
 
-    fn with_held_job(
+    pub(super) fn with_held_job(
         &self,
         session: &Session,
         reader: &Reader,
         token: Token,
-        then: impl FnOnce(&mut WorkQueue, JobId),
+        then: impl FnOnce(StoredGroup<'_>, &mut WorkQueue, JobId),
     ) {
         if let Ok(topic) = self.catalog.topic_of(reader)
             && let Ok(handle) = self.groups.of_member(session, &topic, reader)
             && let Some(queue) = handle.lock().load().ok().and_then(Group::queue)
             && queue.jobs().token_state(token) == TokenState::Held
         {
-            then(queue, queue.jobs().id_of(token));
+            then(handle.stored(), queue, queue.jobs().id_of(token));
         }
     }
 }

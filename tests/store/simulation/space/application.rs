@@ -30,6 +30,8 @@ pub(super) struct Handler {
     pub(super) workers: usize,
     /// How many jobs it rejects at first. They are requeued in the end.
     pub(super) outage: usize,
+    /// How many first attempts it fails, choosing half of the jobs by itself.
+    pub(super) failures: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -77,6 +79,7 @@ impl Application {
                     },
                     workers: *random.pick(&[1, 4]),
                     outage: *random.pick(&[0, 0, 0, 300]),
+                    failures: 0,
                 };
                 handlers.insert(random.below(handlers.len() + 1), handler);
             }
@@ -109,6 +112,32 @@ impl Application {
             // A topic's limit does not bound its timers.
             sends_by_timers: bound != Bound::TopicLimits && random.once_in(4),
             later_jobs: *random.pick(&[0, 500]),
+        }
+    }
+
+    /// Several groups of one queue retry different jobs, and each sends its part of a job back to that queue.
+    pub(super) fn draw_cycle(seed: u64, random: &mut Random) -> Self {
+        let groups = &["a", "b", "c"][..2 + random.below(2)];
+        let mut handlers = Vec::new();
+        for group in groups {
+            handlers.push(Handler {
+                stage: 0,
+                group,
+                target: None,
+                bytes: Some(7500 / groups.len()),
+                repeats: true,
+                style: *random.pick(&[Style::Send, Style::Send, Style::Transaction { acks: true }]),
+                workers: *random.pick(&[1, 4]),
+                outage: 0,
+                failures: *random.pick(&[300, 1000]),
+            });
+        }
+        Self {
+            stages: 1,
+            handlers,
+            senders: vec![(0, 7900)],
+            sends_by_timers: false,
+            ..Self::draw(seed, random)
         }
     }
 }

@@ -1,5 +1,5 @@
 //! An application finishes the jobs that have filled its store. Each group starts only once the others are stuck or done, so that
-//! they have taken all the space that they may. A worker keeps its job for as long as its write is refused.
+//! they have taken all the space that they may. A worker keeps its job for as long as its write would wait.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,9 +19,12 @@ use crate::support::random::Random;
 const SEEDS: u64 = 10;
 /// Longer than a job that must run alone holds up the other groups.
 const STALL_SECONDS: usize = 40;
+const RETRY_MS: u64 = 12_000;
 const TIMER_DELAY: Duration = Duration::from_secs(1);
 /// A job's value starts with its name, and then says whether it has passed its queue already.
 const IS_REPEATED_AT: usize = 8;
+
+type Draw = fn(u64, &mut Random) -> Application;
 
 struct Group {
     handler: Handler,
@@ -59,9 +62,9 @@ fn job_value(name: u64, bytes: usize, is_repeated: bool) -> Vec<u8> {
 }
 
 impl Pipeline {
-    fn new(seed: u64) -> Self {
+    fn new(seed: u64, draw: Draw) -> Self {
         let mut random = Random::new(seed);
-        let app = Application::draw(seed, &mut random);
+        let app = draw(seed, &mut random);
         let machine = Machine::new(app.bound, app.bytes, app.has_second_process, None);
         machine.store().topic("results", Table).unwrap();
         let mut groups = Vec::new();
@@ -168,6 +171,13 @@ impl Pipeline {
                 .store()
                 .nack(job.token, Nack::Reject("down".into()), NOW);
         }
+        if handler.failures > 0 && job.attempt == 1 && self.random.once_in(2) {
+            self.groups[at].handler.failures -= 1;
+            return self
+                .machine
+                .store()
+                .nack(job.token, Nack::Retry("busy".into()), NOW);
+        }
         let value = job.value.as_ref().unwrap();
         let name = u64::from_le_bytes(*value.first_chunk().unwrap());
         let repeats = handler.repeats && value[IS_REPEATED_AT] == 0;
@@ -178,10 +188,12 @@ impl Pipeline {
         };
         // The difference pays for a timer's id, and for the result of a second group.
         let bytes = handler.bytes.unwrap_or(value.len() - 200);
+        self.last_name += 1;
+        let next_name = self.last_name;
         let (topic, record) = match target {
             Some(stage) => (
                 self.queue(stage),
-                Message::unkeyed(job_value(name, bytes, repeats)),
+                Message::unkeyed(job_value(next_name, bytes, repeats)),
             ),
             None => (
                 self.machine.store().named("results"),
@@ -191,7 +203,7 @@ impl Pipeline {
         self.write(&topic, record, handler.style, Some(job))?;
         self.groups[at].unfinished.remove(&name);
         if let Some(stage) = target {
-            self.expect(stage, name);
+            self.expect(stage, next_name);
         }
         self.machine
             .must("acknowledge", || self.machine.store().ack(job.token, NOW));
@@ -202,7 +214,8 @@ impl Pipeline {
     fn work(&mut self, at: usize) -> bool {
         let queue = self.queue(self.groups[at].handler.stage);
         let group = &mut self.groups[at];
-        let subscribe = || queue.subscribe_with(Some(group.handler.group), &retries(1000, 0), NOW);
+        let subscribe =
+            || queue.subscribe_with(Some(group.handler.group), &retries(1000, RETRY_MS), NOW);
         let member = group
             .member
             .get_or_insert_with(|| self.machine.must("subscribe", subscribe));
@@ -216,6 +229,13 @@ impl Pipeline {
         for job in std::mem::take(&mut group.running) {
             match self.run_handler(at, &job) {
                 Ok(()) => has_ended = true,
+                // The store has ended the wait, and `work` answers like this.
+                Err(e) if e.to_string().contains("its job is postponed") => {
+                    let postponed = Nack::Postpone(Duration::from_millis(100));
+                    self.machine.must("postpone", || {
+                        self.machine.store().nack(job.token, postponed.clone(), NOW)
+                    });
+                }
                 Err(e) if lacks_space(&e) => {
                     self.last_refusal = e.to_string();
                     self.groups[at].running.push(job);
@@ -260,8 +280,8 @@ impl Pipeline {
     }
 }
 
-fn fill_and_finish(seed: u64) {
-    let mut pipeline = Pipeline::new(seed);
+fn fill_and_finish(seed: u64, draw: Draw) {
+    let mut pipeline = Pipeline::new(seed, draw);
     for sender in pipeline.app.senders.clone() {
         while pipeline.send(sender) {}
     }
@@ -291,5 +311,10 @@ fn fill_and_finish(seed: u64) {
 
 #[test]
 fn an_application_finishes_the_jobs_that_have_filled_its_store() {
-    Seeds::run(SEEDS, fill_and_finish).check();
+    Seeds::run(SEEDS, |seed| fill_and_finish(seed, Application::draw)).check();
+}
+
+#[test]
+fn groups_that_retry_different_jobs_finish_a_cycle() {
+    Seeds::run(4, |seed| fill_and_finish(seed, Application::draw_cycle)).check();
 }

@@ -3,8 +3,11 @@
 //! A *job* is a record that the group has read and not finished. A *member* is one worker's subscription.
 //!
 //! A job is *ready* if it waits and the earlier jobs of its key are finished or dead. The logs that a group reads, its *sources*, take turns
-//! job by job, so that a long backlog in one partition does not starve the others. In a nearly full store the caller makes those turns longer,
-//! with [`Selection::continue_at`].
+//! job by job, so that a long backlog in one partition does not starve the others.
+//!
+//! A job *returns* when its delay ends. Returned jobs and *new* ones take turns too, so that neither kind starves the other. Returned
+//! jobs start in *rounds*: one that returns again waits for the next round. A round runs in the order of offsets, which keeps reads
+//! sequential after an outage. A job that is taken back from its worker without a delay counts as new.
 //!
 //! A *suspect* is a job that may have killed its worker's process. It comes first, and runs alone in that process, so that another
 //! death proves its fault. Only one process at a time is held up for that, and the others continue.
@@ -24,8 +27,13 @@ pub(crate) struct Candidate {
 #[derive(Debug, Default)]
 pub(crate) struct Selection {
     ready_suspects: BTreeSet<JobId>,
-    /// The ready jobs that are not suspects.
-    ready: BTreeSet<JobId>,
+    /// The jobs that come first because a full store needs them to finish. Each ready job is in exactly one of the sets.
+    preferred: BTreeSet<JobId>,
+    new: BTreeSet<JobId>,
+    this_round: BTreeSet<JobId>,
+    next_round: BTreeSet<JobId>,
+    /// Whether the job that started last had returned.
+    is_turn_of_new: bool,
     /// The number of the source whose turn is next.
     next_source: usize,
     /// The running jobs by member, each with whether it is a suspect.
@@ -35,20 +43,52 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
-    fn set_of(&mut self, job: Candidate) -> &mut BTreeSet<JobId> {
-        if job.is_suspect {
-            &mut self.ready_suspects
-        } else {
-            &mut self.ready
-        }
+    fn ready_sets(&self) -> [&BTreeSet<JobId>; 4] {
+        [
+            &self.preferred,
+            &self.this_round,
+            &self.next_round,
+            &self.new,
+        ]
+    }
+
+    /// The ready jobs that are not suspects.
+    pub(crate) fn ready(&self) -> impl Iterator<Item = JobId> {
+        self.ready_sets().into_iter().flatten().copied()
     }
 
     pub(super) fn add_ready(&mut self, job: Candidate) {
-        self.set_of(job).insert(job.id);
+        if job.is_suspect {
+            self.ready_suspects.insert(job.id);
+        } else {
+            self.new.insert(job.id);
+        }
     }
 
-    pub(super) fn remove_ready(&mut self, job: Candidate) {
-        self.set_of(job).remove(&job.id);
+    /// Returns whether the job was ready.
+    pub(super) fn remove_ready(&mut self, id: JobId) -> bool {
+        self.new.remove(&id)
+            || self.this_round.remove(&id)
+            || self.next_round.remove(&id)
+            || self.preferred.remove(&id)
+            || self.ready_suspects.remove(&id)
+    }
+
+    /// Must follow the end of a job's delay.
+    pub(super) fn note_return(&mut self, id: JobId) {
+        if self.new.remove(&id) {
+            self.next_round.insert(id);
+        }
+    }
+
+    /// Lets these of the [`Self::ready`] jobs start first, instead of those that were preferred so far.
+    pub(super) fn prefer(&mut self, jobs: &[JobId]) {
+        self.this_round.append(&mut self.preferred);
+        for id in jobs {
+            if self.remove_ready(*id) {
+                self.preferred.insert(*id);
+            }
+        }
     }
 
     pub(super) fn add_held(&mut self, member: MemberId, job: Candidate) {
@@ -67,15 +107,24 @@ impl Selection {
     pub(super) fn ready_and_held(&self) -> (Vec<JobId>, Vec<JobId>) {
         let held: BTreeSet<_> = self.held.keys().map(|(_, id)| *id).collect();
         assert_eq!(held.len(), self.held.len(), "a job has two workers");
-        (
-            self.ready.union(&self.ready_suspects).copied().collect(),
-            held.into_iter().collect(),
-        )
+        let mut ready: Vec<_> = self.ready().collect();
+        ready.extend(&self.ready_suspects);
+        ready.sort_unstable();
+        (ready, held.into_iter().collect())
     }
 
-    /// Gives the next turn to the source with this number, or to the next one that has a ready job.
-    pub(super) fn continue_at(&mut self, source: usize) {
-        self.next_source = source;
+    /// Passes the turn on. Must precede the start of a ready job.
+    pub(super) fn note_start(&mut self, id: JobId) {
+        self.next_source = id.source.index() + 1;
+        if self.this_round.is_empty() {
+            std::mem::swap(&mut self.this_round, &mut self.next_round);
+        }
+        self.is_turn_of_new = self.this_round.contains(&id);
+    }
+
+    /// Whether new jobs lose their turn unless the group reads some.
+    pub(crate) fn lacks_new_job(&self) -> bool {
+        self.is_turn_of_new && self.new.is_empty() && self.next_ordinary().is_some()
     }
 
     /// The job that starts next in a process. Returns `None` if no job is ready for it, or if it runs or waits to run a suspect.
@@ -107,11 +156,13 @@ impl Selection {
     }
 
     fn next_ordinary(&self) -> Option<Candidate> {
-        let later = self
-            .ready
-            .range(JobId::before_source(self.next_source)..)
-            .next();
-        let id = *later.or(self.ready.first())?;
+        let set = if self.is_turn_of_new && !self.new.is_empty() && self.preferred.is_empty() {
+            &self.new
+        } else {
+            self.ready_sets().into_iter().find(|set| !set.is_empty())?
+        };
+        let later = set.range(JobId::before_source(self.next_source)..).next();
+        let id = *later.or(set.first())?;
         Some(Candidate {
             id,
             is_suspect: false,
@@ -124,7 +175,9 @@ impl Selection {
         let last = id
             .source
             .job(id.offset + i64::try_from(offsets).unwrap_or(1));
-        self.ready.range(first..=last).next().is_some()
+        self.ready_sets()
+            .iter()
+            .any(|set| set.range(first..=last).next().is_some())
     }
 
     /// The member of each running job.

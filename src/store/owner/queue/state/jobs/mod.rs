@@ -277,6 +277,11 @@ impl Jobs {
         self.selection.choose(process)
     }
 
+    /// Lets these ready jobs start before the others.
+    pub(crate) fn prefer(&mut self, jobs: &[JobId]) {
+        self.selection.prefer(jobs);
+    }
+
     /// Leaves a job another attempt after the running one.
     pub(crate) fn spare_attempt(&mut self, id: JobId, policy: &Retries) {
         let most = policy.attempts.saturating_sub(1);
@@ -309,7 +314,7 @@ impl Jobs {
     ) -> u32 {
         let limit = policy.time_limit.map(|limit| countdown(self.now, limit));
         let mut attempt = 0;
-        self.selection.continue_at(id.source.index() + 1);
+        self.selection.note_start(id);
         // The attempt is counted before it runs, so that a job which kills its process still runs out of attempts.
         self.change(id, |job| {
             attempt = job.attempts.saturating_add(1);
@@ -509,6 +514,7 @@ impl Jobs {
         }
         job.phase = Phase::Waiting;
         self.set(slot, job);
+        self.selection.note_return(self.candidate(slot, &job).id);
         let source = &mut self.sources[slot.source()];
         source.set_due_since(slot.slot(), end_ms);
         // A stored delay that has passed means the same as waiting, so only one that has ended before its due time is stored again.
@@ -639,7 +645,7 @@ impl Jobs {
         let Some(job) = self.at(slot) else { return };
         let candidate = self.candidate(slot, &job);
         match job.phase {
-            Phase::Waiting => self.selection.remove_ready(candidate),
+            Phase::Waiting => _ = self.selection.remove_ready(candidate.id),
             // A heap cannot remove its entry, which is ignored when it is due.
             Phase::Delayed(_) => {}
             Phase::Held { member, .. } => {
