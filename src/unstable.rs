@@ -4,11 +4,15 @@
 //! released. So an item for the command is defined in a private module and exported only here. A method of a released type
 //! would be part of that type's interface; use a function instead.
 
+pub use crate::backup::continuity::{Extent, Shortfall, shortfall};
+pub use crate::format::manifest::LostSegment;
 pub use crate::format::store_file::{DeletedTopics, Identity, StoreFile};
+pub use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
 pub use crate::sorted::{OrderBy, SortedMap, SortedSet};
 pub use crate::store::for_command::{
-    check_can_commit, check_not_paused, dead_letters, expired_times, has_dead_letters_of,
-    home_topic, is_dead_letter_queue, is_job_id, key_reader, metrics_of_owner, status_of_owner,
+    check_can_commit, check_not_paused, dead_letters, describe_incomplete, expired_times,
+    has_dead_letters_of, home_topic, is_dead_letter_queue, is_job_id, key_reader, metrics_of_owner,
+    status_of_owner,
 };
 pub use crate::store::owner::{
     Layout, backlog_start, identify, prepare_topic, requeued_count, restored_letter_header,

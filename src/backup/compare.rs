@@ -36,6 +36,8 @@ pub(super) type Verified = SortedMap<Offset, ((FileIdentity, u64), Read)>;
 /// How the segments of a copy change. The lists hold base offsets in ascending order.
 #[derive(Default)]
 pub(super) struct Layout {
+    /// All segments that the copy has afterwards.
+    pub(super) kept: Vec<Offset>,
     /// The segments of the copy after the end of the source.
     pub(super) beyond: Vec<Offset>,
     /// The last segment of the copy, if records are appended to it.
@@ -80,9 +82,11 @@ pub(super) struct Prefix {
 #[derive(Default)]
 pub(super) struct Existing {
     pub(super) has_batches: bool,
+    /// The offset after its last record, unless there is a `conflict` before that.
+    pub(super) end: Offset,
     /// Whether a batch is in both logs.
     pub(super) overlaps: bool,
-    /// Why an update would lose records that neither retention nor compaction has deleted from the source.
+    /// Which of its records the source's segments contradict.
     pub(super) conflict: Option<String>,
 }
 
@@ -161,6 +165,7 @@ impl Prefix {
                 .max()
                 .unwrap_or(Offset::NONE),
             intact_below: self.end,
+            kept: self.parts.iter().map(base).collect(),
             ..Layout::default()
         };
         // A part of the new records is a state of the source only if compaction has removed none of them.
@@ -247,9 +252,11 @@ impl Prefix {
             current: None,
         };
         for (segment, limit) in with_limits(held, Offset::MAX) {
-            let same_bytes = self
-                .part(segment.base_offset())
-                .map_or(0, |part| part.read.same_bytes);
+            let read = self.part(segment.base_offset()).map(|part| part.read);
+            let same_bytes = read.map_or(0, |read| read.same_bytes);
+            if let Some(read) = read.filter(|_| same_bytes > 0) {
+                existing.end = read.same_end;
+            }
             existing.has_batches |= segment.size_bytes() > 0;
             existing.overlaps |= same_bytes > 0;
             if same_bytes == segment.size_bytes() {
@@ -257,6 +264,9 @@ impl Prefix {
             }
             let mut reader = segment.reader(limit, Consumer::Recovery);
             while let Some(Scanned { header: old, .. }) = reader.next_intact()? {
+                if old.record_count > 0 {
+                    existing.end = old.last_offset.saturating_next();
+                }
                 let new = source
                     .reaching(old.base_offset)?
                     .filter(|new| new.base_offset <= old.last_offset);
@@ -266,7 +276,7 @@ impl Prefix {
                         continue;
                     }
                     _ if old.last_offset < self.start || old.record_count == 0 => continue,
-                    _ if old.last_offset >= self.end => "are beyond the end of the source",
+                    _ if old.last_offset >= self.end => return Ok(existing),
                     Some(new) if is_filler(&new) => "were lost to corruption in the source",
                     Some(new) if is_compaction_of(&new, &old) && !is_reused(old.last_offset) => {
                         continue;

@@ -15,14 +15,14 @@ use super::target::{STAGED, TAIL, Target};
 use crate::error::{Error, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::writer_history::{self, WriterHistory};
-use crate::format::{epoch_checkpoint, log_properties, partition_metadata, roll_marker};
+use crate::format::{epoch_checkpoint, log_properties, manifest, partition_metadata, roll_marker};
 use crate::io::{
     EntryKind, FileSystem, OpenMode, append_range, has_same_bytes, read_parsed,
     remove_file_if_exists, replace_file,
 };
 use crate::log::{
-    DirHealth, Log, LogInfo, PropertiesFile, Shutdown, group_files, remove_snapshots, settle_swaps,
-    start_marker,
+    DirHealth, Log, LogInfo, PropertiesFile, Shutdown, group_files, manifest_file,
+    remove_snapshots, settle_swaps, start_marker,
 };
 use crate::segment::{path_of, remove_files};
 use crate::sorted::OrderBy;
@@ -81,6 +81,7 @@ impl Target {
                 .first_dirty
                 .set(partition, first_dirty, first_dirty)?;
         }
+        store_manifest(fs, staged)?;
         change_segments(fs, staged)?;
         if !is_start_early {
             store_start(self)?;
@@ -229,6 +230,24 @@ fn store_identity(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
         store(fs, &path, &staged.writers.write())?;
     } else if remove_file_if_exists(fs, &path)? {
         fs.sync_dir(dir)?;
+    }
+    Ok(())
+}
+
+/// Unlists the segments that will be removed, and stores the source's losses. Closing the copy lists its new segments.
+fn store_manifest(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
+    let (dir, layout) = (&*staged.dir, &staged.layout);
+    let held = manifest_file::read(fs, dir)?;
+    let mut wanted = held.clone();
+    // The copy may have lost a segment itself, which the source has deleted since.
+    wanted
+        .segments
+        .retain(|base| layout.kept.binary_search(base).is_ok());
+    wanted.lost.clone_from(&staged.lost);
+    let is_first =
+        staged.config.kind().is_some() && !crate::io::exists(fs, &dir.join(manifest::FILE))?;
+    if wanted != held || is_first {
+        manifest_file::store(fs, dir, &wanted)?;
     }
     Ok(())
 }

@@ -6,6 +6,7 @@
 
 mod checkpoints;
 mod compare;
+pub(crate) mod continuity;
 pub(crate) mod ends;
 mod install;
 mod instant;

@@ -4,12 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::compare::{Existing, Layout, Part, Prefix, Verified};
+use super::continuity::{Extent, Shortfall, shortfall};
 use super::target::{STAGED, TAIL, Target};
 use super::{Copied, OVERWRITE, Run, kraft};
 use crate::config::{LogConfig, OnCorruption, Resolved, TopicKind};
 use crate::error::{Error, Result};
 use crate::format::commit_identity::CommitIdentity;
 use crate::format::epoch_checkpoint::EpochEntry;
+use crate::format::manifest::LostSegment;
 use crate::format::names::{CLUSTER_METADATA_TOPIC, SegmentFileKind};
 use crate::format::uuid::Uuid;
 use crate::format::writer_history::{WriterHistory, WrittenBy};
@@ -19,8 +21,9 @@ use crate::io::{
     Audience, FileIdentity, FileSystem, ManualClock, OverlayFs, SMALL_FILE_BYTES_MAX, copy_to_file,
     exists, open_bounded, read_parsed,
 };
+use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
 use crate::log::{
-    Custody, DirHealth, Finding, HighWatermark, LoadNotes, LoadOptions, Log, LogPlace,
+    Custody, DirHealth, Finding, FindingKind, HighWatermark, LoadNotes, LoadOptions, Log, LogPlace,
     PropertiesFile, Shared, Shutdown, check_link, group_files, incomplete_snapshots, open_all,
     read_writer_history, settle_swaps,
 };
@@ -52,6 +55,8 @@ pub(super) struct Staged {
     pub(super) topic_id: Option<Uuid>,
     pub(super) properties: Option<PropertiesFile>,
     pub(super) writers: WriterHistory,
+    /// The source's losses, so that the copy is not compared with them again.
+    pub(super) lost: Vec<LostSegment>,
     pub(super) commits: group_files::Commits,
     pub(super) epochs: Vec<u8>,
     /// The producer snapshots for the last segment and the log end offset. Replaying the copy would forget the producers
@@ -159,7 +164,12 @@ impl Run<'_> {
             target.discard(partition);
             return staged.map(|_| None);
         };
-        let notes = notes.notes.into_iter().filter(|_| staged.kraft.is_none());
+        let loss = describe_losses(&staged.lost).map(|text| (FindingKind::Ignored, text));
+        let notes = notes
+            .notes
+            .into_iter()
+            .chain(loss)
+            .filter(|_| staged.kraft.is_none());
         self.done.findings.extend(notes.map(|(kind, text)| Finding {
             kind,
             dir: root.clone(),
@@ -257,7 +267,9 @@ impl<'a> Stager<'a> {
         let (fs, source) = (&*self.target.fs, &*view.files);
         let commits = commits(view, log)?;
         let prefix = Prefix::of(log, &self.held, &mut self.verified)?;
-        let overwrites = self.approve(view, log, &prefix)?;
+        // After the view was taken, so that it includes whatever that lacks.
+        let lost = lost_segments(view.files.base(), &view.dir, Evidence::LeftoverIndexes)?;
+        let overwrites = self.approve(view, log, &prefix, &lost)?;
         let layout = prefix.layout(&self.held, overwrites);
         let segments = log.segments();
         let files = segments
@@ -316,6 +328,7 @@ impl<'a> Stager<'a> {
             topic_id: log.topic_id(),
             properties: PropertiesFile::read(source, &view.dir)?,
             writers: read_writer_history(source, &view.dir)?,
+            lost,
             commits,
             epochs: epoch_checkpoint::write(&epochs(view, log, &prefix)?),
             snapshots: match prefix.corruption {
@@ -381,7 +394,13 @@ impl<'a> Stager<'a> {
     }
 
     /// Returns whether the update loses records of the copy, or fails if it may not.
-    fn approve(&self, view: &View<'_>, log: &Log, prefix: &Prefix) -> Result<bool> {
+    fn approve(
+        &self,
+        view: &View<'_>,
+        log: &Log,
+        prefix: &Prefix,
+        lost: &[LostSegment],
+    ) -> Result<bool> {
         if self.is_new {
             return Ok(false);
         }
@@ -397,6 +416,7 @@ impl<'a> Stager<'a> {
         let starts_later = start.filter(|start| existing.has_batches && *start > prefix.start);
         let conflict = self
             .identity_conflict(view, log, &existing)?
+            .or(self.lacking(&existing, prefix, lost)?)
             .or(existing.conflict)
             .or_else(|| {
                 starts_later.map(|start| {
@@ -413,10 +433,45 @@ impl<'a> Stager<'a> {
             ))),
             (Some(_), None) if self.may_overwrite => Ok(true),
             (Some(conflict), None) => Err(Error::invalid_argument(format!(
-                "{to} is unchanged because {conflict}; check the order of source and target, \
-                 copy to a new directory, or overwrite it with {OVERWRITE}"
+                "{to} is unchanged because {conflict}; check the order of source and target. To restore from it, run \
+                 `klog copy {} NEW_DIR`. Otherwise copy to a new directory, or overwrite it with {OVERWRITE}",
+                self.target.path.display()
             ))),
         }
+    }
+
+    /// Describes the first records of the copy that do not continue in the source, which has `lost` these segments.
+    fn lacking(
+        &self,
+        existing: &Existing,
+        prefix: &Prefix,
+        lost: &[LostSegment],
+    ) -> Result<Option<String>> {
+        let extent = |offsets, lost: &[LostSegment]| Extent {
+            id: None,
+            offsets,
+            lost: lost.iter().map(|lost| lost.offsets.clone()).collect(),
+        };
+        let first = self.held.first().map(|segment| segment.base_offset());
+        let start = first
+            .max(self.target.checkpoints.starts.get(self.partition))
+            .unwrap_or_default();
+        let known = lost_segments(&*self.held_fs, &self.dir, Evidence::Manifest)?;
+        let (old, new) = (
+            extent(start..existing.end, &known),
+            extent(prefix.start..prefix.end, lost),
+        );
+        Ok(shortfall(&old, Some(&new))
+            .first()
+            .map(|first| match first {
+                Shortfall::Segment(at) => {
+                    format!("its records at offset {at} are in a segment that the source has lost")
+                }
+                Shortfall::Tail(at) => {
+                    format!("its records at offset {at} are beyond the end of the source")
+                }
+                Shortfall::Missing | Shortfall::Replaced => "it is another log".to_owned(),
+            }))
     }
 
     fn identity_conflict(

@@ -26,6 +26,7 @@ pub(crate) mod journal;
 pub(crate) mod key_index;
 pub mod legacy;
 pub(crate) mod log_properties;
+pub(crate) mod manifest;
 pub mod marker;
 pub mod meta_properties;
 pub mod names;

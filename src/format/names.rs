@@ -308,6 +308,11 @@ pub fn check_partition(partition: i32) -> Result<()> {
     .in_partition(partition))
 }
 
+/// Whether a file of klog's own has this name, although it is that of a deleted index.
+pub(crate) fn is_disguised(name: &OsStr) -> bool {
+    name == super::roll_marker::FILE || name == super::manifest::FILE
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

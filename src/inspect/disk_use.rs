@@ -72,7 +72,9 @@ fn add_dir(fs: &dyn FileSystem, dir: &Path, found: &mut BTreeMap<FileUse, Taken>
             let what = match kind {
                 DirKind::Delete => FileUse::Deleted,
                 DirKind::Stray | DirKind::Future(_) => FileUse::Marked,
-                DirKind::Log(_) => use_of(SegmentFile::parse(&file.name)),
+                DirKind::Log(_) if !crate::format::names::is_disguised(&file.name) => {
+                    use_of(SegmentFile::parse(&file.name))
+                }
                 DirKind::ClusterMetadata => FileUse::ClusterMetadata,
                 _ => FileUse::Other,
             };

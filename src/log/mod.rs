@@ -21,6 +21,7 @@ pub(crate) mod key_files;
 mod load;
 mod local;
 pub(crate) mod lock_order;
+pub(crate) mod manifest_file;
 mod marker_file;
 mod producer_log;
 mod properties;
@@ -117,6 +118,7 @@ pub struct Log {
     key_files: KeyFiles,
     link: Link,
     counters: LogCounters,
+    loss_at_load: Option<Box<str>>,
 }
 
 impl LogPlace {
@@ -186,11 +188,13 @@ impl Log {
         ));
         let published = Arc::new(Published::new(&local, &loaded, options));
         let key_files = KeyFiles::new(&local, loaded.has_key_files, published.version());
+        let (has_manifest, loss_at_load) =
+            (loaded.has_manifest, loaded.loss.take().map(Into::into));
         let writer = Arc::new(Writer::new(&local, &published, loaded, options));
         let flusher = Arc::new(Flusher::new(&local, &published, &writer));
         let log = Self {
             reader: Reader::new(&local, &published),
-            remover: Remover::new(&local, &published, &writer, &flusher),
+            remover: Remover::new(&local, &published, &writer, &flusher, has_manifest),
             local,
             published,
             writer,
@@ -199,6 +203,7 @@ impl Log {
             key_files,
             link: Link::default(),
             counters: LogCounters::default(),
+            loss_at_load,
         };
         (log, notes)
     }

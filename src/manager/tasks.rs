@@ -142,6 +142,7 @@ impl Manager {
                 self.reclaim.on_roll().retain_unopened(None);
                 let retained = self.retention.retain_all(Pass::Apply).map(drop);
                 let compacted = self.reclaim.queues().compact_in_background(&self.logs());
+                self.logs().iter().for_each(|log| log.list_new_segments());
                 let spaces = self.context.shared().spaces();
                 spaces.refill();
                 spaces.trim();

@@ -292,7 +292,8 @@ fn prepare(
     for partition in damaged.filter(selection.filter()) {
         let log = dir.join(partition.to_string());
         let point = points.get(&partition).copied().unwrap_or(Offset::ZERO);
-        let salvage = match mend::mend(fs, &log, point)
+        let salvage = match crate::log::manifest_file::accept_losses(&**fs, &log)
+            .and_then(|()| mend::mend(fs, &log, point))
             .and_then(|()| Salvage::plan(fs, &log, point, Shutdown::Unclean))
         {
             Ok(salvage) => salvage,

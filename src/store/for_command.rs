@@ -119,3 +119,9 @@ pub fn is_job_id(id: &str) -> bool {
     super::job_list::parse_job_id(id)
         .is_some_and(|(partition, offset)| partition >= 0 && offset.0 >= 0)
 }
+
+/// Says what `dir` may lack, if it is an unfinished copy.
+pub fn describe_incomplete(fs: &dyn crate::io::FileSystem, dir: &Path) -> Option<String> {
+    let unfinished = crate::manager::read_incomplete(fs, dir).ok()?;
+    (!unfinished.is_empty()).then(|| unfinished.to_string())
+}

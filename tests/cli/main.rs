@@ -27,6 +27,7 @@ mod group_offsets;
 mod groups;
 mod hostile;
 mod live_directory;
+mod lost_segments;
 mod manual;
 mod plans;
 mod removal;

@@ -197,6 +197,12 @@ pub(crate) const TARGETS: &[Target] = &[
         mutations: 200,
     },
     Target {
+        name: "manifest",
+        body: own_files::manifest,
+        seeds: own_files::manifest_seeds,
+        mutations: 200,
+    },
+    Target {
         name: "outdated_future",
         body: own_files::outdated_future,
         seeds: own_files::outdated_seeds,

@@ -1,5 +1,5 @@
 //! The files that klog adds to a log directory: `klog.properties`, `klog.writers`, `klog.incomplete`, `klog.outdated`, the roll
-//! marker and the note of a move.
+//! marker, the manifest and the note of a move.
 //!
 //! A checksum would reject nearly every mutation, so the first byte of an input can ask for a correct one to be appended.
 
@@ -292,6 +292,36 @@ pub(super) fn outdated_seeds() -> Vec<Vec<u8>> {
     vec![
         [&[0], OUTDATED].concat(),
         [&[SEAL], first.as_bytes()].concat(),
+    ]
+}
+
+/// Input: flags, the file. The log keeps its records, and an open neither finds nor forgets a loss.
+pub(super) fn manifest(data: &[u8]) {
+    use klog::unstable::{Evidence, lost_segments};
+
+    let mut choices = Choices(data);
+    let content = content_of(choices.u8(), choices.0);
+    let disk = SimFs::new();
+    put_segment(&disk, LOG_DIR, 10);
+    put(
+        &disk,
+        &format!("{LOG_DIR}/09223372036854775807.timeindex.deleted"),
+        &content,
+    );
+    let lost = || lost_segments(&disk, LOG_DIR.as_ref(), Evidence::Manifest).unwrap();
+    let before = lost();
+    assert!(before.is_empty() || unsealed(&content).is_some());
+    let manager = open(&disk);
+    assert_eq!(log_of(&manager).end_offset(), Offset(10 + RECORDS));
+    manager.close().unwrap();
+    assert_eq!(lost(), before);
+}
+
+pub(super) fn manifest_seeds() -> Vec<Vec<u8>> {
+    let stored = &include_bytes!("../data/manifest-v1")[..];
+    vec![
+        [&[0], stored].concat(),
+        [&[SEAL], unsealed(stored).unwrap()].concat(),
     ]
 }
 

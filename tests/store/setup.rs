@@ -302,6 +302,21 @@ impl Sim {
         other
     }
 
+    /// No crash, full disk or deletion by klog may look like a lost segment.
+    pub(crate) fn assert_no_lost_segment(&self) {
+        use klog::FileSystem;
+        use klog::unstable::{Evidence, lost_segments};
+
+        // A copy, in which no injected fault is pending.
+        let (fs, dir) = (self.fs.after_kill(), Path::new(&self.dir));
+        for entry in fs.list(dir).unwrap() {
+            if entry.kind == klog::io::EntryKind::Dir {
+                let lost = lost_segments(&fs, &dir.join(&entry.name), Evidence::Manifest);
+                assert_eq!(lost.unwrap(), [], "{entry:?}");
+            }
+        }
+    }
+
     pub(crate) fn start(&self) -> SimProcess {
         self.start_with(StoreOptions::default())
     }

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use klog::io::free_bytes;
+use klog::io::{RealFs, free_bytes};
 use klog::store::{JobFilter, Status, TopicStatus};
+use klog::unstable::{Evidence, describe_incomplete, describe_losses, lost_segments};
 use klog::{Patience, Store};
 
 use crate::output::terminal::shell_word;
@@ -28,7 +29,7 @@ impl Attention {
     pub(crate) fn of(dir: &Path, store: &Store, status: &Status, now_ms: i64) -> Self {
         let mut attention = Self {
             full_ratio: full_ratio(store),
-            findings: Vec::new(),
+            findings: missing_data(dir),
         };
         if let Some(ratio) = attention.full_ratio.filter(|_| attention.is_nearly_full()) {
             attention.findings.push(nearly_full(dir, status, ratio));
@@ -42,6 +43,19 @@ impl Attention {
     fn is_nearly_full(&self) -> bool {
         self.full_ratio.is_some_and(|ratio| ratio > NEARLY_FULL)
     }
+}
+
+/// These come first, because every other figure describes only the data that is left.
+fn missing_data(dir: &Path) -> Vec<String> {
+    let mut found = Vec::from_iter(describe_incomplete(&RealFs, dir));
+    // An error is already that of a topic.
+    for log in crate::select::partitions(&[dir.to_owned()]).unwrap_or_default() {
+        let lost = lost_segments(&RealFs, &dir.join(log.to_string()), Evidence::Manifest);
+        found.extend(
+            describe_losses(&lost.unwrap_or_default()).map(|text| format!("{log}: {text}")),
+        );
+    }
+    found
 }
 
 /// The figure is that of the metric, so that an alert and the command never disagree.

@@ -40,6 +40,13 @@ fn main() -> ExitCode {
         );
         return ExitCode::from(2);
     }
+    if name == "backup" || name == "restore" {
+        eprintln!(
+            "klog: there is no command {}. `klog copy DIR BACKUP` makes a backup, and `klog copy BACKUP NEW_DIR` restores it. With a Kafka cluster, `klog push --groups` makes the copy, and `klog pull --take-over` restores it",
+            name.display()
+        );
+        return ExitCode::from(2);
+    }
     if name == "dump-log" {
         return commands::dump_log(typed);
     }

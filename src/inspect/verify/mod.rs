@@ -23,9 +23,11 @@ use super::view::{Base, Facts, LiveDir, holders, partitions};
 use super::{Selection, ensure_is_dir};
 use crate::config::{BrokerConfig, ConfigSet};
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::manifest::LostSegment;
 use crate::format::names::{CLUSTER_METADATA_TOPIC, DirKind, classify_dir, parse_topic_partition};
 use crate::format::{incomplete, meta_properties};
 use crate::io::{DirEntry, EntryKind, FileSystem, exists};
+use crate::log::manifest_file::{Evidence, lost_segments};
 use crate::manager::{BrokerView, StoredTopics, read_incomplete};
 use crate::sorted::{OrderBy, SortedSet};
 use crate::types::TopicPartition;
@@ -137,6 +139,7 @@ const FLAWS_MAX: usize = 20_000;
 #[derive(Clone, Copy)]
 struct Known<'a> {
     facts: Facts,
+    lost: &'a [LostSegment],
     /// Whether the log starts in remote storage.
     is_tiered: &'a dyn Fn() -> bool,
     /// Whether its stored configuration asks for compaction.
@@ -151,6 +154,8 @@ struct Report {
     of_last: u64,
     /// Whether the directory is formatted for a broker.
     is_brokers: bool,
+    /// Whether it is a store's, and has no replica.
+    is_store: bool,
     /// Whether the current log has had its note about index entries in an older style.
     has_old_index: bool,
 }
@@ -174,6 +179,11 @@ impl Report {
             self.verdict.unlisted += u64::from(severity == Severity::Damage);
             return;
         }
+        let words = if self.is_store {
+            words.in_store()
+        } else {
+            words
+        };
         self.verdict.flaws.push(Flaw {
             severity,
             partition: self.partition.clone(),
@@ -275,6 +285,7 @@ impl<'a> Run<'a> {
                 last_path: PathBuf::new(),
                 of_last: 0,
                 is_brokers: false,
+                is_store: false,
                 has_old_index: false,
             },
         }
@@ -337,6 +348,10 @@ impl<'a> Run<'a> {
             .any(|entry| classify_dir(&entry.name) == DirKind::ClusterMetadata);
         report.partition = None;
         report.is_brokers = has_metadata || exists(fs, &dir.join(meta_properties::FILE))?;
+        report.is_store = !has_metadata
+            && entries
+                .iter()
+                .any(|entry| entry.name == crate::format::store_file::FILE);
         let listed = small_files::checkpoints(fs, dir, report)?;
         small_files::meta(fs, dir, has_metadata, report)?;
         small_files::store(fs, dir, report)?;
@@ -422,6 +437,7 @@ impl<'a> Run<'a> {
             let files = &*view.files;
             let known = Known {
                 facts: view.facts,
+                lost: &lost_segments(fs, dir, Evidence::Manifest)?,
                 is_tiered: &|| {
                     let broker = self.broker.get_or_init(read_broker);
                     broker.is_tiered(files, dir, &partition.topic)

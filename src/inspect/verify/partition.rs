@@ -4,8 +4,8 @@ use std::path::Path;
 
 use super::segment::{self, Rank, Walk};
 use super::words::{
-    EPOCHS, GAP, IGNORED, LEFTOVER, MISSING, NO_ID, QUARANTINE, REBUILT, SMALL, STATE, UNDER_WAY,
-    Words,
+    EPOCHS, GAP, IGNORED, LEFTOVER, MISSING, NO_ID, QUARANTINE, REBUILT, REMOVED, SMALL, STATE,
+    UNDER_WAY, Words,
 };
 use super::{Known, Report, small_files};
 use crate::error::Result;
@@ -46,6 +46,15 @@ pub(super) fn check(
     small_files::properties(fs, dir, report)?;
     small_files::writers(fs, dir, report)?;
     small_files::groups(fs, dir, &entries, report)?;
+    for lost in known.lost.iter().filter(|lost| !lost.is_accepted) {
+        let path = path_of(dir, lost.offsets.start, SegmentFileKind::Log);
+        report.damage(
+            &path,
+            None,
+            format!("the log has lost {lost}, which klog did not delete"),
+            REMOVED,
+        );
+    }
     let Facts {
         is_live, is_clean, ..
     } = known.facts;
@@ -71,7 +80,9 @@ pub(super) fn check(
                 if !is_live || *base < bases.iter().nth_back(1).copied().unwrap_or_default() {
                     small_files::producers(fs, &path, report)?;
                 }
-            } else if !kinds.contains(&SegmentFileKind::Log) {
+            } else if !kinds.contains(&SegmentFileKind::Log)
+                && known.lost.iter().all(|lost| lost.offsets.start != *base)
+            {
                 unless_live(is_live, &path, "an index without its log", MISSING, report);
             }
         }
@@ -258,7 +269,7 @@ fn sort(
     for entry in entries {
         let path = dir.join(&entry.name);
         match SegmentFile::parse(&entry.name) {
-            _ if entry.name == crate::format::roll_marker::FILE => {}
+            _ if crate::format::names::is_disguised(&entry.name) => {}
             Some(file) if entry.kind == EntryKind::File => match file.state {
                 FileState::Live => files.entry(file.offset).or_default().push(file.kind),
                 FileState::Cleaned | FileState::Swap => {

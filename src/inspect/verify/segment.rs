@@ -129,7 +129,8 @@ pub(super) fn check(
         let is_far = walk.is_last_empty && base.relative_to(walk.expected).is_none();
         // One that replaced segments may have been interrupted before it wrote its checkpoint.
         let is_compacted = walk.cleaned_upto >= Offset::ZERO;
-        if base > walk.cleaned_upto.max(walk.log_start) {
+        let is_known = walk.known.lost.iter().any(|lost| lost.offsets.end == base);
+        if base > walk.cleaned_upto.max(walk.log_start) && !is_known {
             let is_legal = walk.has_gaps
                 || is_far
                 || is_compacted

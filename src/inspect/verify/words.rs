@@ -1,11 +1,45 @@
 //! The consequence and the remedy of each kind of finding.
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Words {
     pub(super) cost: &'static str,
     pub(super) mend: &'static str,
 }
 
+impl Words {
+    /// The same finding in a store, which has backups instead of replicas, and needs no broker.
+    pub(super) fn in_store(self) -> Self {
+        let mend = match self {
+            LOST_TAIL => "a backup; otherwise `klog repair`, which drops only the corrupt batches",
+            UNDECODABLE => "a backup; `klog cat --skip-corrupt` reads the other records",
+            ODD_OFFSETS => {
+                "`klog repair`, which restores the offsets where the neighbouring batches prove them; otherwise a backup"
+            }
+            MISSING => "a backup of the segment or of the store",
+            EPOCHS => "`klog repair`, which takes the epochs from the batches",
+            NO_ID => "nothing to do; `klog adopt` adds the id if the store moves to a broker",
+            GAP => "nothing to do, or a backup",
+            VANISHED => {
+                "restoring it from a backup; otherwise nothing, and the next start drops the entry"
+            }
+            _ => self.mend,
+        };
+        let cost = match self {
+            LOST_TAIL => {
+                "reads fail here, and the topic may not open; after a crash, an unfinished write is removed"
+            }
+            ODD_OFFSETS => "reads fail here",
+            NO_ID => "nothing: a store needs no topic id",
+            _ => self.cost,
+        };
+        Self { cost, mend }
+    }
+}
+
+pub(super) const REMOVED: Words = Words {
+    cost: "these records are lost, and `klog copy` and `klog push --groups` do not replace a copy that has them",
+    mend: "a backup of the segment or of the store; otherwise `klog repair`, which accepts the loss",
+};
 pub(super) const LOST_TAIL: Words = Words {
     cost: "reads fail here; recovery truncates the log at this batch, including later segments",
     mend: "`klog repair` on a replica, which then fetches the rest from its leader; otherwise `klog repair --salvage`",

@@ -77,7 +77,7 @@ fn is_state(entry: &DirEntry) -> bool {
 }
 
 fn segment_file(name: &OsStr) -> Option<SegmentFile> {
-    SegmentFile::parse(name).filter(|_| name != roll_marker::FILE)
+    SegmentFile::parse(name).filter(|_| !crate::format::names::is_disguised(name))
 }
 
 /// The base offset of the last segment.
@@ -201,7 +201,7 @@ impl<'a> Files<'a> {
         Ok(())
     }
 
-    pub(super) fn base(&self) -> &dyn FileSystem {
+    pub(crate) fn base(&self) -> &dyn FileSystem {
         self.base.fs()
     }
 

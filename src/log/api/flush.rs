@@ -172,7 +172,12 @@ impl Log {
         if self.key_files.is_outdated(self.version()) {
             self.key_files.discard();
         }
-        self.flusher.close().map_err(|e| resumed.err().unwrap_or(e))
+        let was_open = self.local.check_open().is_ok();
+        self.flusher
+            .close()
+            .map_err(|e| resumed.err().unwrap_or(e))?;
+        self.remover.list_new_segments(was_open);
+        Ok(())
     }
 
     /// Closes without writing anything, as a crash of the process would.

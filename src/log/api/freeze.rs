@@ -19,6 +19,7 @@ pub struct Frozen<'l> {
     log: &'l Log,
     /// A flush would sync files that the move is about to abandon.
     _flush: FlushGuard<'l>,
+    _manifest: parking_lot::MutexGuard<'l, Option<Offset>>,
 }
 
 impl Log {
@@ -30,6 +31,7 @@ impl Log {
         let frozen = Frozen {
             log: self,
             _flush: flush,
+            _manifest: self.remover.freeze_manifest(),
         };
         self.local.leave_journal(Offset::MAX).map(|()| frozen)
     }

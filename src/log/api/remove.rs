@@ -166,6 +166,16 @@ impl Log {
         Ok(())
     }
 
+    /// Adds the new segments to the manifest, if the log has one or is a store's.
+    pub(crate) fn list_new_segments(&self) {
+        self.remover.list_new_segments(false);
+    }
+
+    /// The warning about segments that were missing when the owner loaded the log.
+    pub(crate) fn loss_at_load(&self) -> Option<&str> {
+        self.loss_at_load.as_deref()
+    }
+
     /// Completes a swap or a truncation that has failed halfway. The caller holds no lock of the log.
     pub(crate) fn resume(&self) -> Result<()> {
         self.remover.resume()

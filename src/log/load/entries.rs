@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::super::report::{FindingKind, LoadNotes};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::names::{QUARANTINE_DIR, SegmentFile, SegmentFileKind};
+use crate::format::names::{QUARANTINE_DIR, SegmentFile, SegmentFileKind, is_disguised};
 use crate::format::uuid::Uuid;
 use crate::format::{
     epoch_checkpoint, key_index, log_properties, partition_metadata, writer_history,
@@ -25,10 +25,7 @@ pub(in crate::log) fn list_segment_files(
 pub(super) fn segment_files(entries: &[DirEntry]) -> Vec<SegmentFile> {
     let mut files: Vec<SegmentFile> = entries
         .iter()
-        // The roll marker looks like a deleted index, but must outlast recovery.
-        .filter(|entry| {
-            entry.kind == EntryKind::File && entry.name != crate::format::roll_marker::FILE
-        })
+        .filter(|entry| entry.kind == EntryKind::File && !is_disguised(&entry.name))
         .filter_map(|entry| SegmentFile::parse(&entry.name))
         .collect();
     files.order();
@@ -57,6 +54,7 @@ fn is_fixed_name(name: &std::ffi::OsStr) -> bool {
     plain == epoch_checkpoint::FILE
         || plain == partition_metadata::FILE
         || plain == log_properties::FILE
+        || plain == crate::format::manifest::FILE
         || plain == writer_history::FILE
         || plain == crate::format::outdated::FILE
         || crate::format::group_file::is_own(plain.as_ref())

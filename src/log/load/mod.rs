@@ -33,15 +33,15 @@ pub use threads::SpareThreads;
 use super::corruption_rules::{CorruptionRules, Custody};
 use super::dir::NewName;
 use super::epoch_file::{EpochFile, EpochFileState};
-use super::marker_file;
 use super::producer_log::{Durability, ProducerLog, RebuildRange, Shutdown};
 use super::report::{FindingKind, LoadNotes};
 use super::segments::{SegmentList, preallocation, segment_options, with_limits};
+use super::{manifest_file, marker_file};
 use crate::config::{LogConfig, OnCorruption};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::uuid::Uuid;
-use crate::format::{epoch_checkpoint, roll_marker};
+use crate::format::{epoch_checkpoint, manifest, roll_marker};
 use crate::io::{Clock, FileSystem, OverlayFs};
 use crate::segment::{
     Consumer, IndexFiles, Scanned, Segment, SegmentOptions, SegmentWriter, rename_files,
@@ -111,6 +111,9 @@ pub(super) struct Loaded {
     pub(super) epochs: EpochFile,
     pub(super) topic_id: Option<Uuid>,
     pub(super) has_key_files: bool,
+    pub(super) has_manifest: bool,
+    /// Describes the segments that it has lost.
+    pub(super) loss: Option<String>,
     pub(super) notes: LoadNotes,
     /// The base offsets of the segments that loading renamed to `.deleted`.
     pub(super) retired: Vec<Offset>,
@@ -240,6 +243,16 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
     } else {
         files
     };
+    // Beside a running owner, the listing may be older than the manifest.
+    let has_manifest = !matches!(source.rules.custody, Custody::ReadOnly | Custody::DryRun(_))
+        && entries.iter().any(|entry| entry.name == manifest::FILE);
+    let mut loss = None;
+    if has_manifest {
+        loss = manifest_file::describe_losses(&manifest_file::record_losses(&**fs, dir, &files)?);
+    }
+    if let Some(text) = &loss {
+        notes.note(FindingKind::Ignored, text);
+    }
 
     let (mut epochs, epoch_state) = EpochFile::open(fs, dir)?;
     if options.new_name.is_none() && may_never_have_been_flushed(options) {
@@ -257,6 +270,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         outdated: SortedSet::new(),
         retired: Vec::new(),
         had_segments: false,
+        has_manifest,
         is_blocked: false,
         recovered_below: Offset::ZERO,
         files: LoadedFiles::Durable,
@@ -284,6 +298,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         marker_file::remove(&**fs, dir)?;
     }
     let mut loaded = loader.finish(segments, writer, topic_id, &epoch_state, changed)?;
+    loaded.loss = loss;
     loaded.has_key_files = entries
         .iter()
         .any(|entry| entry.name == crate::format::key_index::DIR);
@@ -295,6 +310,7 @@ fn may_never_have_been_flushed(options: &LoadOptions) -> bool {
     options.shutdown == Shutdown::Unclean && options.recovery_point <= options.log_start
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct Loader<'a> {
     fs: &'a Arc<dyn FileSystem>,
     dir: &'a Arc<Path>,
@@ -314,6 +330,7 @@ struct Loader<'a> {
     retired: Vec<Offset>,
     /// Whether any segment was found that holds what the checkpointed log start leaves.
     had_segments: bool,
+    has_manifest: bool,
     /// Whether a read-only log ends at corruption. Its refresh reports or passes that, also below the log start offset.
     is_blocked: bool,
     /// See [`Loaded::recovered_below`].
@@ -518,6 +535,9 @@ impl Loader<'_> {
     /// Puts a segment out of use: its files are renamed and removed later.
     fn retire(&mut self, segment: &Arc<Segment>) -> Result<()> {
         let base = segment.base_offset();
+        if self.has_manifest {
+            manifest_file::unlist(&**self.fs, self.dir, &|listed| listed == base)?;
+        }
         rename_files(
             &**self.fs,
             self.dir,
@@ -636,6 +656,8 @@ impl Loader<'_> {
             producers,
             epochs: self.epochs,
             has_key_files: false,
+            has_manifest: self.has_manifest,
+            loss: None,
             topic_id,
             notes: self.notes,
             retired: self.retired,

@@ -48,6 +48,7 @@ impl Remover {
         if next.base_offset() > limit.min(writer.high_watermark()) {
             return Ok(None);
         }
+        let _unlisted = self.unlist(&|base| base < next.base_offset())?;
         let mut remove = || {
             oldest.detach()?;
             // The next segment may be new, and its name will be the only record of the log end offset.

@@ -4,6 +4,7 @@
 //! load. Readers keep them open meanwhile. Implements log.md 11.5, manager.md 5.9.
 
 mod full_disk;
+mod manifest;
 mod replace;
 mod resume;
 mod retention;
@@ -42,6 +43,7 @@ pub(super) struct Remover {
     unfinished: Mutex<Option<Box<resume::Unfinished>>>,
     /// The base offsets that may have `.cleaned` files.
     cleaned: Mutex<SortedSet<Offset>>,
+    manifest: manifest::ManifestState,
 }
 
 impl Remover {
@@ -50,6 +52,7 @@ impl Remover {
         published: &Arc<Published>,
         writer: &Arc<Writer>,
         flusher: &Arc<Flusher>,
+        has_manifest: bool,
     ) -> Self {
         Self {
             local: Arc::clone(local),
@@ -59,6 +62,7 @@ impl Remover {
             retired: Mutex::default(),
             unfinished: Mutex::default(),
             cleaned: Mutex::default(),
+            manifest: manifest::ManifestState::new(has_manifest),
         }
     }
 

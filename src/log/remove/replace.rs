@@ -10,6 +10,7 @@
 
 use std::sync::Arc;
 
+use super::manifest::Unlisted;
 use super::resume::Unfinished;
 use super::{FlushGuard, Remover, WriterGuard};
 use crate::error::{ErrorKind, Result};
@@ -71,7 +72,7 @@ impl Remover {
         old: &[Arc<Segment>],
         shape: Shape,
     ) -> Result<()> {
-        let (_flush, swap) = self.prepare_swap(new, old, shape).inspect_err(|_| {
+        let (_flush, _unlisted, swap) = self.prepare_swap(new, old, shape).inspect_err(|_| {
             for segment in new.iter().filter(|_| self.local.check_open().is_ok()) {
                 let _ = self.discard_cleaned(segment.base_offset());
             }
@@ -89,13 +90,19 @@ impl Remover {
         new: &[Arc<Segment>],
         old: &[Arc<Segment>],
         shape: Shape,
-    ) -> Result<(FlushGuard<'_>, Swap)> {
+    ) -> Result<(FlushGuard<'_>, Unlisted<'_>, Swap)> {
+        let has = |segments: &[Arc<Segment>], base| {
+            segments.iter().any(|segment| segment.base_offset() == base)
+        };
+        let is_deleted = |base| has(old, base) && !has(new, base);
+        let _early = self.unlist(&is_deleted)?;
         // The flush lock excludes truncation, retention and moves. Appends only touch later segments, so they continue.
         let (flush, writer) = self.lock_for_deletion(Offset::ZERO)?;
         self.check_replaceable(&writer, old, shape)?;
         let active = writer.active().base_offset();
         drop(writer);
         self.local.leave_journal(active)?;
+        let unlisted = self.unlist(&is_deleted)?;
         let failed = |e| self.local.record_error(e);
         // Readers keep using the files while their names change.
         for segment in old.iter().chain(new) {
@@ -112,7 +119,7 @@ impl Remover {
         }
         self.cleaned.lock().clear();
         let (new, old) = (new.to_vec(), old.to_vec());
-        Ok((flush, Swap { new, old, end }))
+        Ok((flush, unlisted, Swap { new, old, end }))
     }
 
     fn check_replaceable(

@@ -327,7 +327,10 @@ impl Remover {
 
     /// Deletes the segments that are wholly below the log start offset.
     pub(crate) fn delete_below_start(&self) -> Result<Deleted> {
-        let (_flush, mut writer) = self.lock_for_deletion(self.published.start_offset())?;
+        let (start, list) = (self.published.start_offset(), self.published.segments());
+        let first_kept = list.floor(start).map(|segment| segment.base_offset());
+        let _early = self.unlist(&|base| Some(base) < first_kept)?;
+        let (_flush, mut writer) = self.lock_for_deletion(start)?;
         let (start, list) = (self.published.start_offset(), self.published.segments());
         let first_kept = list
             .from_floor(start)
@@ -340,6 +343,7 @@ impl Remover {
         if expired.is_empty() {
             return Ok(Deleted::default());
         }
+        let _unlisted = self.unlist(&|base| base < first_kept)?;
         // Opens the files for their readers first, so that a failure to do so changes nothing.
         (expired.iter().try_for_each(|segment| segment.detach()))
             .map_err(|e| self.local.record_error(e))?;

@@ -76,6 +76,7 @@ impl Remover {
         // Read first, so that an unreadable segment fails the call without a change.
         let plan = kept.plan_cut(target)?;
         let (aborted, first_removed) = (plan.aborted(), plan.first_removed());
+        let _unlisted = self.unlist(&|base| base >= target)?;
         let list = segments.without_above(kept.base_offset());
         let above = &segments.as_slice()[list.len()..];
         let (start, high_watermark) = (
@@ -119,6 +120,7 @@ impl Remover {
 
     /// Deletes all segments. Readers see none until the new one exists.
     fn restart(&self, writer: &mut WriterGuard<'_>, target: Offset, start: Offset) -> Result<()> {
+        let _unlisted = self.unlist(&|_| true)?;
         let (all, first_removed) = (self.published.segments(), self.published.start_offset());
         let (none, high_watermark) = (SegmentList::new([]), target.max(start));
         writer.begin_truncation(none, start, high_watermark, target, Offset::ZERO, || {

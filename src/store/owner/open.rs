@@ -34,6 +34,7 @@ use crate::format::{meta_properties, store_file};
 use crate::io::{FileSystem, Stopwatch};
 use crate::log::FindingKind;
 use crate::manager::{Access, Manager, ManagerOptions, read_store_file};
+use crate::store::for_command::describe_incomplete;
 use crate::store::{Setting, StoreOptions};
 
 /// Kafka's defaults suit a broker that runs for months. A store must return space within seconds, and recover quickly after a kill.
@@ -103,6 +104,7 @@ impl Engine {
             options,
             Context::new(host, options, manager, warnings),
         )?;
+        engine.warn_of_missing_data();
         if !options.read_only {
             let started = engine.start(limit, warnings);
             started.inspect_err(|_| drop(engine.context.manager().close()))?;
@@ -167,6 +169,19 @@ impl Engine {
             background: Mutex::default(),
             opened: Stopwatch::start(),
         })
+    }
+
+    /// The store opens all the same, because an application may be able to do without that data.
+    fn warn_of_missing_data(&self) {
+        let context = &self.context;
+        if let Some(text) = describe_incomplete(context.fs(), context.dir()) {
+            context.warn(format_args!("{}: {text}", context.dir().display()));
+        }
+        for log in context.manager().logs() {
+            if let Some(text) = log.loss_at_load() {
+                context.warn(format_args!("{}: {text}", log.dir().display()));
+            }
+        }
     }
 
     /// Clears up after the process that owned the store before, and starts the background work. A read-only engine skips this.

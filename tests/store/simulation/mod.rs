@@ -11,6 +11,7 @@ mod backlog;
 mod calls;
 mod clocks;
 mod command;
+mod copies;
 mod faults;
 mod key_waits;
 mod keys;

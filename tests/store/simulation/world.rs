@@ -300,6 +300,7 @@ impl World {
             "{:?}",
             store.status(NOW)
         );
+        self.sim.assert_no_lost_segment();
         self.find_letters();
         self.check_timers();
         let (manager, model) = (self.sim.manager(Access::ReadOnly, &[]), &mut self.model);

@@ -30,6 +30,7 @@ Examples:
 ///
 /// A corrupt log is truncated at its first corrupt batch, unless --salvage is given or DIR is a store, and its indexes are
 /// rebuilt. The plan shows how many records each choice loses. Removed bytes are first saved in a quarantine directory outside DIR.
+/// In a store, it also accepts the loss of segments that another program has removed.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct RepairArgs {
@@ -39,7 +40,7 @@ pub(crate) struct RepairArgs {
     /// Repair only this partition or topic. No file of another log changes.
     #[arg(value_name = "TOPIC-PARTITION", value_parser = Name::parse)]
     name: Option<Name>,
-    /// Carry out the plan. The directory's broker must be stopped.
+    /// Carry out the plan. The directory's broker or application must be stopped.
     #[arg(long)]
     apply: bool,
     /// The folder for what is cut; not inside of DIR. DIR.quarantine-TIME without it.

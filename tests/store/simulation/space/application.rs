@@ -132,12 +132,19 @@ impl Application {
                 failures: *random.pick(&[300, 1000]),
             });
         }
+        let drawn = Self::draw(seed, random);
         Self {
+            // The least that the guarantees allow for a queue's own limit.
+            bytes: if drawn.bound == Bound::TopicLimits {
+                32 << 20
+            } else {
+                drawn.bytes
+            },
             stages: 1,
             handlers,
             senders: vec![(0, 7900)],
             sends_by_timers: false,
-            ..Self::draw(seed, random)
+            ..drawn
         }
     }
 }

@@ -29,6 +29,9 @@ pub(super) struct Machine {
 impl Drop for Machine {
     fn drop(&mut self) {
         self.processes.iter().for_each(SimProcess::kill);
+        if !std::thread::panicking() {
+            self.sim.assert_no_lost_segment();
+        }
     }
 }
 

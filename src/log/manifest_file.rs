@@ -1,0 +1,178 @@
+//! Reads and writes a log's [`Manifest`], and finds the segments that it has lost.
+
+use std::path::Path;
+
+use super::load::list_segment_files;
+use crate::error::Result;
+use crate::format::manifest::{FILE, LostSegment, Manifest};
+use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
+use crate::io::{
+    FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, exists, read_parsed, remove_file_if_exists,
+    replace_file,
+};
+use crate::sorted::SortedSet;
+use crate::types::Offset;
+
+/// A missing or invalid file lists nothing.
+pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Manifest> {
+    let parse = |content: &[u8]| Ok(Manifest::parse(content));
+    let found = read_parsed(fs, &dir.join(FILE), SMALL_FILE_BYTES_MAX, parse)?;
+    Ok(found.and_then(Result::ok).flatten().unwrap_or_default())
+}
+
+/// Replaces the file durably. Without space for a second one it is overwritten, which a crash can leave invalid.
+pub(crate) fn store(fs: &dyn FileSystem, dir: &Path, manifest: &Manifest) -> Result<()> {
+    let (path, content) = (dir.join(FILE), manifest.write());
+    match replace_file(fs, &path, &content) {
+        Err(e) if e.lacks_space() => {
+            let file = fs.open(&path, OpenMode::Create)?;
+            file.write_at(&content, 0)?;
+            file.set_len(content.len() as u64)?;
+            file.sync()?;
+            fs.sync_dir(dir)
+        }
+        stored => stored,
+    }
+}
+
+/// Must precede the deletion of the segments whose base offsets pass `is_deleted`. It needs no space.
+pub(super) fn unlist(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    is_deleted: &dyn Fn(Offset) -> bool,
+) -> Result<()> {
+    let mut manifest = read(fs, dir)?;
+    if !manifest.segments.iter().any(|base| is_deleted(*base)) {
+        return Ok(());
+    }
+    manifest.segments.retain(|base| !is_deleted(*base));
+    match store(fs, dir, &manifest) {
+        Err(e) if e.lacks_space() => {
+            remove_file_if_exists(fs, &dir.join(FILE))?;
+            fs.sync_dir(dir)
+        }
+        stored => stored,
+    }
+}
+
+/// The base offsets of the segments among `files`. A swap is the only file of its segment for a moment.
+fn present_in(files: &[SegmentFile]) -> SortedSet<Offset> {
+    let is_segment = |file: &&SegmentFile| {
+        file.kind == SegmentFileKind::Log && matches!(file.state, FileState::Live | FileState::Swap)
+    };
+    files
+        .iter()
+        .filter(is_segment)
+        .map(|file| file.offset)
+        .collect()
+}
+
+/// Stores the losses of a log that is being loaded and has these `files`, before a new segment can take a lost one's name.
+pub(super) fn record_losses(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    files: &[SegmentFile],
+) -> Result<Vec<LostSegment>> {
+    let stored = read(fs, dir)?;
+    let mut manifest = stored.clone();
+    manifest.reconcile(&present_in(files));
+    if manifest != stored {
+        // Only an open log can free space. The next load finds the same segments missing.
+        store(fs, dir, &manifest).or_else(|e| if e.lacks_space() { Ok(()) } else { Err(e) })?;
+    }
+    Ok(manifest.lost)
+}
+
+/// Marks the losses of a closed log as accepted.
+pub(crate) fn accept_losses(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+    let mut manifest = read(fs, dir)?;
+    manifest.reconcile(&present_in(&list_segment_files(fs, dir)?));
+    if manifest.lost.iter().all(|lost| lost.is_accepted) {
+        return Ok(());
+    }
+    for lost in &mut manifest.lost {
+        lost.is_accepted = true;
+    }
+    store(fs, dir, &manifest)
+}
+
+/// What shows that a log has had a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Evidence {
+    /// Only the manifest, which is certain.
+    Manifest,
+    /// Beyond the manifest's last segment, also an offset index that no deletion or swap explains.
+    LeftoverIndexes,
+}
+
+/// The segments that the log in the partition directory `dir` has lost. Its owner may be running.
+pub fn lost_segments(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    evidence: Evidence,
+) -> Result<Vec<LostSegment>> {
+    let mut lost = find_losses(fs, dir, evidence)?;
+    if !lost.is_empty() {
+        // The owner unlists a segment before it deletes it, so a second reading does not miss the same one.
+        let again = find_losses(fs, dir, evidence)?;
+        lost.retain(|lost| {
+            again
+                .iter()
+                .any(|other| other.offsets.start == lost.offsets.start)
+        });
+    }
+    Ok(lost)
+}
+
+fn find_losses(fs: &dyn FileSystem, dir: &Path, evidence: Evidence) -> Result<Vec<LostSegment>> {
+    let mut manifest = read(fs, dir)?;
+    let files = match list_segment_files(fs, dir) {
+        // The whole log has just been deleted or moved.
+        Err(e) if e.is_not_found() => return Ok(Vec::new()),
+        files => files?,
+    };
+    let mut present = present_in(&files);
+    if evidence == Evidence::LeftoverIndexes
+        && files.iter().all(|file| file.state != FileState::Swap)
+    {
+        let last_listed = manifest.segments.last().copied();
+        for of_segment in files.chunk_by(|a, b| a.offset == b.offset) {
+            let base = of_segment[0].offset;
+            // A power cut can leave the index of a new last segment without its log.
+            if last_listed < Some(base)
+                && present.last() > Some(&base)
+                && of_segment.contains(&SegmentFile::live(base, SegmentFileKind::OffsetIndex))
+                && of_segment
+                    .iter()
+                    .all(|file| file.kind != SegmentFileKind::Log)
+            {
+                manifest.segments.insert(base);
+            }
+        }
+    }
+    // A listing can miss a file that is renamed meanwhile.
+    for base in &manifest.segments {
+        for state in [FileState::Swap, FileState::Live] {
+            let file = SegmentFile::live(*base, SegmentFileKind::Log).in_state(state);
+            if !present.contains(base) && exists(fs, &dir.join(file.name()))? {
+                present.insert(*base);
+            }
+        }
+    }
+    manifest.reconcile(&present);
+    Ok(manifest.lost)
+}
+
+/// Describes the losses that no repair has accepted, as a sentence about "it", the log. Returns `None` if there are none.
+#[must_use]
+pub fn describe_losses(lost: &[LostSegment]) -> Option<String> {
+    let mut open = lost.iter().filter(|lost| !lost.is_accepted);
+    let first = open.next()?;
+    let more = match open.count() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    Some(format!(
+        "it has lost {first}{more}, which klog did not delete; restore a backup, or accept the loss with `klog repair`"
+    ))
+}

@@ -1,0 +1,128 @@
+//! Keeps the manifest of a store's log true: every listed segment exists, also after a power cut.
+//!
+//! So a segment is unlisted durably before it is deleted, and listed only once it has a flushed record. Listing it late hides
+//! no more than its own loss, so that is left to the background and needs no sync.
+
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::Remover;
+use crate::error::Result;
+use crate::format::manifest::{FILE, Manifest};
+use crate::io::{Request, replace_file_loosely, replace_file_unnamed};
+use crate::log::manifest_file;
+use crate::types::Offset;
+
+#[derive(Debug)]
+pub(super) struct ManifestState {
+    /// Whether the log was loaded with a manifest. It then keeps it up to date outside a store too.
+    was_loaded: bool,
+    /// Held while the file is used. It has the last segment up to which all are known to be listed.
+    listed_to: Mutex<Option<Offset>>,
+    /// The number of [`Unlisted`] guards.
+    deletions: AtomicUsize,
+}
+
+impl ManifestState {
+    pub(super) fn new(was_loaded: bool) -> Self {
+        Self {
+            was_loaded,
+            listed_to: Mutex::default(),
+            deletions: AtomicUsize::new(0),
+        }
+    }
+}
+
+/// While this exists, no segment is added to the manifest.
+pub(super) struct Unlisted<'a>(&'a ManifestState);
+
+impl Drop for Unlisted<'_> {
+    fn drop(&mut self) {
+        self.0.deletions.fetch_sub(1, SeqCst);
+    }
+}
+
+impl Remover {
+    fn keeps_manifest(&self) -> bool {
+        self.manifest.was_loaded || self.local.health().space().is_store()
+    }
+
+    /// Keeps the file unchanged while the log's directory is renamed.
+    pub(crate) fn freeze_manifest(&self) -> MutexGuard<'_, Option<Offset>> {
+        let mut listed_to = self.manifest.listed_to.lock();
+        *listed_to = None;
+        listed_to
+    }
+
+    /// Must precede a deletion, under the flush lock. A call before that lock keeps appends from waiting for its syncs.
+    pub(super) fn unlist(&self, is_deleted: &dyn Fn(Offset) -> bool) -> Result<Unlisted<'_>> {
+        self.manifest.deletions.fetch_add(1, SeqCst);
+        let unlisted = Unlisted(&self.manifest);
+        if self.keeps_manifest() {
+            let _file = self.freeze_manifest();
+            self.local.check_changeable()?;
+            self.local.health().check()?;
+            manifest_file::unlist(self.local.fs(), &self.local.dir(), is_deleted)
+                .map_err(|e| self.local.record_error(e))?;
+        }
+        Ok(unlisted)
+    }
+
+    /// Adds the new segments to the manifest. After a failure, the next call does.
+    pub(crate) fn list_new_segments(&self, is_closing: bool) {
+        let Some(mut listed_to) = self.manifest.listed_to.try_lock() else {
+            return;
+        };
+        let is_usable = is_closing || self.local.check_changeable().is_ok();
+        if !is_usable
+            || self.manifest.deletions.load(SeqCst) > 0
+            || self.writer.is_suspended()
+            || !self.keeps_manifest()
+        {
+            return;
+        }
+        let (flushed_end, list) = (self.published.recovery_point(), self.published.segments());
+        let kept = list.from_floor(self.published.start_offset());
+        let flushed = &kept[..kept.partition_point(|segment| segment.base_offset() < flushed_end)];
+        let last = flushed.last().map(|segment| segment.base_offset());
+        if last > *listed_to {
+            let bases: Vec<_> = flushed
+                .iter()
+                .map(|segment| segment.base_offset())
+                .collect();
+            if matches!(self.add_to_manifest(&bases), Ok(true)) {
+                *listed_to = last;
+            }
+        }
+    }
+
+    /// Returns false if a new file would take space that the store has set aside.
+    fn add_to_manifest(&self, bases: &[Offset]) -> Result<bool> {
+        self.local.check_has_dir()?;
+        let (fs, dir, health) = (self.local.fs(), self.local.dir(), self.local.health());
+        let mut manifest = manifest_file::read(fs, &dir)?;
+        if bases.iter().all(|base| manifest.segments.contains(base)) {
+            return Ok(true);
+        }
+        if manifest == Manifest::default()
+            && let Some(budget) = health.space().any_budget()
+        {
+            let block = Request {
+                bytes: budget.block,
+                ..Request::default()
+            };
+            if health.space().refusing(&block, 0).is_some() {
+                return Ok(false);
+            }
+        }
+        manifest.segments.extend(bases.iter().copied());
+        // A power cut must not take the record of a loss.
+        let replace = if manifest.lost.is_empty() {
+            replace_file_loosely
+        } else {
+            replace_file_unnamed
+        };
+        replace(fs, &dir.join(FILE), &manifest.write()).map(|()| true)
+    }
+}

@@ -1,0 +1,158 @@
+//! A copy loses only what was deleted on purpose.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use klog::TopicKind::{History, Queue, Ring, Table};
+use klog::store::Setting;
+use klog::unstable::{Extent, shortfall};
+use klog::{ConfigSet, FileSystem, FindingKind, Offset};
+
+use super::Seeds;
+use crate::setup::*;
+use crate::support::random::Random;
+
+/// A log of segments with 10 offsets each is deleted from, loses segments and grows. Its copy follows it.
+#[test]
+fn the_comparison_refuses_exactly_the_copies_that_lack_a_lost_record() {
+    Seeds::run(2000, |seed| {
+        let mut random = Random::new(seed);
+        let mut log = Extent {
+            id: Some("0".to_owned()),
+            ..Extent::default()
+        };
+        let mut present = BTreeSet::new();
+        let (mut copy, mut copied, mut lost) = (log.clone(), BTreeSet::new(), BTreeSet::new());
+        for step in 1..40 {
+            let any = present.iter().nth(random.below(present.len() + 1)).copied();
+            match (random.below(7), any) {
+                (0, Some(start)) => {
+                    present.retain(|base| *base >= start);
+                    log.offsets.start = start;
+                }
+                // A compaction.
+                (1, Some(base)) => _ = present.remove(&base),
+                (2, Some(base)) => {
+                    lost.extend(present.take(&base));
+                    log.lost.push(base..base + 10);
+                }
+                (3, _) => {
+                    let is_refused = !shortfall(&copy, Some(&log)).is_empty();
+                    assert_eq!(
+                        is_refused,
+                        !lost.is_disjoint(&copied),
+                        "{copy:?} to {log:?}"
+                    );
+                    // The operator may override it.
+                    if !is_refused || random.once_in(2) {
+                        (copy, copied) = (log.clone(), present.clone());
+                    }
+                }
+                _ => {
+                    present.insert(log.offsets.end);
+                    log.offsets.end = log.offsets.end + 10;
+                }
+            }
+            if let Some(last) = copied.last() {
+                let older = Extent {
+                    offsets: Offset::ZERO..*last,
+                    ..copy.clone()
+                };
+                let other = Extent {
+                    id: Some(step.to_string()),
+                    ..log.clone()
+                };
+                for new in [None, Some(&older), Some(&other)] {
+                    assert_ne!(shortfall(&copy, new), []);
+                }
+            }
+        }
+    })
+    .check();
+}
+
+fn segments_in(sim: &Sim, dir: &str) -> Vec<(PathBuf, Vec<u8>)> {
+    let files = sim.fs.files_below(Path::new(dir)).into_iter();
+    files
+        .filter(|(path, content)| {
+            path.extension().is_some_and(|end| end == "log") && !content.is_empty()
+        })
+        .collect()
+}
+
+/// Returns whether the backup was updated.
+fn back_up(sim: &Sim) -> bool {
+    let fs: Arc<dyn FileSystem> = Arc::new(sim.fs.clone());
+    let config = Arc::new(ConfigSet::broker().resolve().unwrap());
+    let (_, findings) =
+        klog::backup::copy(&fs, sim.dir.as_ref(), "/backup".as_ref(), &[], &config).unwrap();
+    findings
+        .iter()
+        .all(|finding| finding.kind != FindingKind::Failed)
+}
+
+fn reports_loss(sim: &Sim, dir: &str) -> bool {
+    let verdict = klog::inspect::verify::verify(&sim.fs, dir.as_ref(), None).unwrap();
+    verdict
+        .flaws
+        .iter()
+        .any(|flaw| flaw.what.contains("klog did not delete"))
+}
+
+#[test]
+fn a_backup_follows_deletions_and_keeps_what_the_store_has_lost() {
+    Seeds::run(40, |seed| {
+        let (sim, mut random) = (Sim::new(), Random::new(seed));
+        let kind = *random.pick(&[History, Queue, Ring, Table]);
+        for _ in 0..4 {
+            let process = sim.start();
+            let limit = if kind == History { 1 << 20 } else { 256 << 10 };
+            let topic = declare(process.store(), "t", kind, |options| {
+                options.max_bytes = Setting::Limit(limit)
+            })
+            .unwrap();
+            let member = worker(&topic, &retries(1, 0));
+            for _ in 0..random.between(40, 100) {
+                topic.send(random.below(40).to_string(), [0; 2000]).unwrap();
+                if !random.once_in(8) {
+                    process
+                        .store()
+                        .ack(member.receive(NOW).unwrap().token, NOW)
+                        .unwrap();
+                }
+            }
+            topic.send("last", "unfinished").unwrap();
+            sim.clock.advance(1000);
+            process.tick();
+            if random.once_in(2) {
+                process.kill();
+            } else {
+                process.store().close().unwrap();
+            }
+            assert!(
+                back_up(&sim) && !reports_loss(&sim, "/data") && !reports_loss(&sim, "/backup")
+            );
+        }
+        let (kept, all) = (
+            segments_in(&sim, "/backup/t-0"),
+            segments_in(&sim, "/data/t-0"),
+        );
+        let first = random.below(all.len());
+        for (path, _) in all.iter().skip(first).take(1 + random.below(3)) {
+            for extension in ["log", "index", "timeindex"] {
+                let _ = sim.fs.remove_file(&path.with_extension(extension));
+            }
+        }
+        for _ in 0..3 {
+            assert!(reports_loss(&sim, "/data"));
+            assert!(!back_up(&sim) && segments_in(&sim, "/backup/t-0") == kept);
+            let process = sim.start();
+            process.store().named("t").send("k", "later").unwrap();
+            sim.clock.advance(60_000);
+            process.tick();
+            process.store().close().unwrap();
+        }
+    })
+    .check();
+}
