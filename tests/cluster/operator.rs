@@ -272,7 +272,10 @@ impl Operator {
                     .map(|topic| format!(" --rename {topic}={topic}{}", self.number));
                 resumed += &renamed.unwrap_or_default();
             }
-            if said.contains("pass --continue-after omitted") {
+            if said.contains("--continue-after lost-tail") {
+                resumed += " --continue-after lost-tail";
+            }
+            if said.contains("--continue-after omitted") {
                 let names = words.iter().map(|word| word.trim_end_matches(','));
                 self.given_up.extend(names.map(str::to_owned));
                 resumed += " --continue-after omitted";
@@ -318,7 +321,7 @@ impl Operator {
         }
         if !output.status.success() {
             // The killed one may have ended, and a take-over appends to a table.
-            assert!(errors(&output).contains("before the local end") && mode == "--take-over");
+            assert!(errors(&output).contains("has taken over") && mode == "--take-over");
         }
         let (found, possible) = (self.content(dir), &self.had[self.reported..]);
         assert!(
@@ -409,7 +412,84 @@ impl Operator {
         }
     }
 
+    /// Somebody removes segments or whole topics. Without an override, the state and an updated backup keep what they had.
+    fn lose_files(&mut self) {
+        assert!(self.push_with_remedies("d", "--groups", false));
+        self.note_reported();
+        for dir in ["intact", "nightly"] {
+            self.remove(dir);
+            self.site.run(&format!("copy d {dir}"));
+        }
+        let mut segments: Vec<_> = files_below(&self.site.path("d")).into_keys().collect();
+        segments.retain(|path| !path.contains("__consumer_offsets"));
+        for _ in 0..self.random.between(1, 3) {
+            let segment = Path::new(self.random.pick(&segments));
+            let path = if self.random.once_in(3) {
+                segment.parent().unwrap()
+            } else {
+                segment
+            };
+            self.trace.push(format!("remove {}", path.display()));
+            let _ = std::fs::remove_file(path).or_else(|_| std::fs::remove_dir_all(path));
+        }
+        if self.random.once_in(2) {
+            self.trace.push("restart".to_owned());
+            let store = open(&self.site, "d");
+            for (name, kind) in TOPICS.into_iter().zip([History, Table, Queue]) {
+                store.topic(&self.topic(name), kind).unwrap();
+            }
+        }
+        self.run("push d --create --groups --continue-after deleted,recreated");
+        self.check_state();
+        self.site.output("copy d nightly");
+        assert_eq!(Some(&self.content("nightly")), self.had.last());
+        self.rename("intact", "d");
+    }
+
+    /// For a while, the cluster refuses a new topic, or the records of one.
+    fn meet_refusal(&mut self) {
+        let mut topics = TOPICS.map(|name| self.topic(name)).to_vec();
+        topics.extend([
+            format!("{0}.progress-timers-{0}-main", self.name),
+            self.topic("banned"),
+        ]);
+        let topic = self.random.pick(&topics).clone();
+        self.trace.push(format!("the cluster refuses {topic}"));
+        let allow_age =
+            |ms: i64| format!("alter TOPIC {topic} message.timestamp.before.max.ms {ms}");
+        if topic.ends_with("banned") {
+            open(&self.site, "d").topic(&topic, History).unwrap();
+        } else {
+            self.site.kafka(&allow_age(0));
+        }
+        self.work("d");
+        if self
+            .run("push d --create --groups --continue-after deleted")
+            .status
+            .success()
+        {
+            self.note_reported();
+        }
+        self.check_state();
+        if topic.ends_with("banned") {
+            open(&self.site, "d").delete_topic(&topic, WAIT).unwrap();
+        } else {
+            self.site.kafka(&allow_age(i64::MAX));
+        }
+    }
+
+    fn check_state(&mut self) {
+        self.remove("checked");
+        self.restore("checked", "--groups");
+    }
+
     fn step(&mut self) {
+        match self.random.below(8) {
+            0 => self.lose_files(),
+            1 => self.meet_refusal(),
+            2 | 3 => roll_all(&self.site),
+            _ => {}
+        }
         for _ in 0..self.random.below(4) {
             self.work("d");
         }

@@ -49,6 +49,8 @@ impl Shared {
         let properties = [
             "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL,FAR:PLAINTEXT".to_owned(),
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned(),
+            "create.topic.policy.class.name=io.klog.interop.ManagedPolicy".to_owned(),
+            "alter.config.policy.class.name=io.klog.interop.ManagedPolicy".to_owned(),
             "super.users=User:ANONYMOUS;User:app".to_owned(),
             "sasl.enabled.mechanisms=SCRAM-SHA-512,PLAIN".to_owned(),
             format!("listener.name.sasl_ssl.scram-sha-512.{module}.scram.ScramLoginModule required;"),

@@ -88,3 +88,19 @@ pub(crate) fn jobs(topic: &Topic, group: Option<&str>, state: Option<JobState>) 
 pub(crate) fn cluster(name: &str) -> String {
     format!("-b --progress-topic {name}.progress")
 }
+
+pub(crate) fn set_timer(topic: &Topic, value: &str) {
+    let later = klog::store::When::After(std::time::Duration::from_hours(1));
+    topic
+        .send_later(klog::store::Message::unkeyed(value), later, None, WAIT)
+        .unwrap();
+}
+
+/// Starts a new segment in each log of the closed store `d`.
+pub(crate) fn roll_all(site: &Site) {
+    let manager = site.home("d").open();
+    for log in manager.logs() {
+        log.roll().unwrap();
+    }
+    manager.close().unwrap();
+}

@@ -53,14 +53,14 @@ fn run_application(dir: &Path) {
     }
 }
 
-/// The command line of the documented unit, for the directory `d`.
+/// The command line of the documented unit, for the directory `d`, with what the page adds for a log that is not a store.
 fn documented_push() -> String {
     let unit = "ExecStart=/usr/local/bin/klog push /var/lib/app -F /etc/klog.properties ";
     let (_, rest) = include_str!("../../docs/cluster.md")
         .split_once(unit)
         .unwrap();
     format!(
-        "push d -b --create --timeout 5s {}",
+        "push d -b --create --timeout 5s {},lost-tail",
         rest.lines().next().unwrap()
     )
 }

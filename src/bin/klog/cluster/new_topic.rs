@@ -1,5 +1,7 @@
 //! The configuration of the topics that `klog push` creates.
 
+use std::collections::BTreeSet;
+
 use klog::config::{ConfigSource, LogConfig};
 use klog::log::Log;
 
@@ -51,21 +53,54 @@ pub(crate) fn of_log(log: &Log, defaults: &TopicConfig, follows: bool) -> (Pairs
         .partition(is_copied)
 }
 
-/// The configuration of the topic for a store's timers, and one for services that forbid it. The store's topics take records of up to
-/// `message_bytes` so far.
+/// The record sizes to try for a topic of klog's own, from `largest` down. They include the size that is `needed` now.
+fn sizes_from(largest: u32, needed: u32) -> impl Iterator<Item = u32> {
+    let powers = (21..31)
+        .map(|bits| 1 << bits)
+        .filter(|size| *size < largest);
+    powers
+        .chain([largest, needed])
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .rev()
+}
+
+/// The configurations to try for a dead-letter queue, which locally takes records of any size. The last has the cluster's default.
+pub(crate) fn of_dead_letters(mut copied: Pairs) -> Vec<Pairs> {
+    let mut configs = Vec::new();
+    if let Some(at) = copied
+        .iter()
+        .position(|(key, _)| *key == "max.message.bytes")
+    {
+        let largest = copied[at].1.parse().unwrap_or(1 << 30);
+        for size in sizes_from(largest, largest) {
+            copied[at].1 = size.to_string();
+            configs.push(copied.clone());
+        }
+        copied.remove(at);
+    }
+    configs.push(copied);
+    configs
+}
+
+/// The same for a store's timers. The store's topics take records of up to `message_bytes` so far.
 ///
-/// A later topic may take larger ones, and `push` may have no ACL to raise the limit. So it is beyond the largest request that a broker
-/// takes by default.
-pub(crate) fn of_timers(message_bytes: u32) -> [Pairs; 2] {
+/// A later topic may take larger ones, and `push` may have no ACL to raise the limit. So the first is beyond the largest request that a
+/// broker takes by default.
+pub(crate) fn of_timers(message_bytes: u32) -> Vec<Pairs> {
+    let compact = ("cleanup.policy", "compact".to_owned());
     let taking = |message_bytes: u32| {
         vec![
-            ("cleanup.policy", "compact".to_owned()),
+            compact.clone(),
             ("max.message.bytes", message_bytes.to_string()),
             ("segment.bytes", message_bytes.max(50 << 20).to_string()),
         ]
     };
     let needed = message_bytes.saturating_add(64 << 10).min(1 << 30);
-    [taking(needed.max(128 << 20)), taking(needed)]
+    sizes_from(needed.max(128 << 20), needed)
+        .map(taking)
+        .chain([vec![compact.clone()]])
+        .collect()
 }
 
 /// The configuration of the progress topic, and one for services that forbid it.

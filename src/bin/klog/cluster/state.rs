@@ -10,6 +10,7 @@ use std::ops::Range;
 use klog::TopicKind;
 use klog::format::names::parse_topic_partition;
 use klog::format::uuid::Uuid;
+use klog::io::{Clock, SystemClock};
 use klog::store::admin::{Declaration, GroupProgress, LogSnapshot, Unfinished};
 use klog::types::{Offset, TimestampMs, TopicPartition};
 use klog::unstable::Identity;
@@ -18,6 +19,7 @@ use siphasher::sip::SipHasher13;
 
 use super::offset_map::{OffsetMap, Place, Run};
 use super::ranges::{Counts, Gaps, number};
+use crate::output::units;
 
 /// klog 0.4.0 ignores a record of this version without a warning.
 const VERSION: i64 = 2;
@@ -69,6 +71,8 @@ pub(crate) struct LogState {
     pub(crate) target_end: i64,
     pub(crate) counts: Counts,
     pub(crate) gaps: Gaps,
+    /// The local offsets of the segments that the log had lost.
+    pub(crate) lost: Vec<Range<Offset>>,
     /// By group, the offset that the cluster has with this state. A higher one is from a consumer.
     pub(crate) committed: BTreeMap<String, i64>,
 }
@@ -160,6 +164,13 @@ impl LogState {
             "target_floor": self.target_floor,
             "target_end": self.target_end,
         });
+        if !self.lost.is_empty() {
+            log["lost_segments"] = self
+                .lost
+                .iter()
+                .map(|lost| json!([lost.start.0, lost.end.0]))
+                .collect();
+        }
         self.counts.encode(&mut log);
         self.gaps.encode(self.target_end, &mut log);
         parts.insert(format!("{HEAD} {name}"), log.to_string());
@@ -206,7 +217,11 @@ impl LogState {
                 .collect::<Option<_>>()?,
             groups: texts(&value["listed"])?,
         };
+        let lost = value["lost_segments"].as_array().into_iter().flatten();
         Some(Self {
+            lost: lost
+                .map(|pair| Some(offset(&pair[0])?..offset(&pair[1])?))
+                .collect::<Option<_>>()?,
             snapshot: LogSnapshot {
                 offsets: offset(&value["start"])?..offset(&value["end"])?,
                 declaration,
@@ -355,6 +370,24 @@ pub(crate) enum NoState {
 }
 
 impl State {
+    /// The time since its instant.
+    pub(crate) fn age_ms(&self) -> u64 {
+        SystemClock
+            .now()
+            .0
+            .saturating_sub(self.time.0)
+            .max(0)
+            .unsigned_abs()
+    }
+
+    pub(crate) fn describe_time(&self) -> String {
+        format!(
+            "{}, {} ago",
+            units::time(self.time.0),
+            units::duration(self.age_ms())
+        )
+    }
+
     pub(crate) fn encode(&self) -> Parts {
         let mut parts = Parts::new();
         for (name, log) in &self.logs {

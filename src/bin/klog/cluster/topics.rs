@@ -2,20 +2,22 @@
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
 
 use klog::error::ErrorKind;
-use rdkafka::admin::{
-    AdminClient, AdminOptions, AlterConfig, ConfigEntry, ConfigSource, NewPartitions, NewTopic,
-    ResourceSpecifier, TopicReplication,
-};
+use rdkafka::admin::{AdminClient, AdminOptions, ConfigEntry, ConfigSource, ResourceSpecifier};
 use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::metadata::MetadataTopic;
 
 use super::client::{Client, POLL};
 use super::fault::{Fault, Outcome, Stopwatch, fatal};
-use super::new_topic::joined;
+use super::native::{Change, Rejection, change_topic};
+use super::new_topic::{Pairs, joined};
 use super::settings::{Observer, Settings};
+
+/// How long a new configuration may take to reach the brokers.
+const SPREAD: Duration = Duration::from_secs(5);
 
 /// Whether a topic key means the same on another cluster or in a local directory.
 pub(crate) fn is_portable(key: &str) -> bool {
@@ -40,17 +42,14 @@ impl TopicConfig {
 
 pub(crate) struct Topics {
     admin: AdminClient<Observer>,
-    options: AdminOptions,
+    timeout: Duration,
 }
 
 impl Topics {
     pub(crate) fn new(settings: &Settings) -> Outcome<Self> {
-        let timeout = Some(settings.timeout);
         Ok(Self {
             admin: settings.client(settings.observer(), &[], &[])?,
-            options: AdminOptions::new()
-                .request_timeout(timeout)
-                .operation_timeout(timeout),
+            timeout: settings.timeout,
         })
     }
 
@@ -64,25 +63,17 @@ impl Topics {
         replicas: Option<i32>,
         config: &[(&str, String)],
     ) -> Outcome<i32> {
-        let acl = format!("Create on topic {name}");
-        let fault = |e| Fault::needing(format_args!("create topic {name}"), &e, &acl);
-        let topic = NewTopic::new(
-            name,
+        let change = Change::Create {
             partitions,
-            TopicReplication::Fixed(replicas.unwrap_or(-1)),
-        );
-        let topic = config
-            .iter()
-            .fold(topic, |topic, (key, value)| topic.set(key, value));
-        match block_on(self.admin.create_topics([&topic], &self.options))
-            .map_err(fault)?
-            .pop()
-        {
-            Some(Err((_, Code::TopicAlreadyExists))) => {}
-            Some(Err((_, code))) => {
-                let other = (code == Code::InvalidTopic).then(|| colliding(client, name));
+            replicas: replicas.unwrap_or(-1),
+            config,
+        };
+        match change_topic(self.admin.inner(), name, change, self.timeout) {
+            Err(rejection) if rejection.code == Code::TopicAlreadyExists => {}
+            Err(rejection) => {
+                let other = (rejection.code == Code::InvalidTopic).then(|| colliding(client, name));
                 let Some(other) = other.flatten() else {
-                    return Err(fault(KafkaError::AdminOp(code)));
+                    return Err(rejection.fault("create", name, "Create"));
                 };
                 let text = format!(
                     "cannot create topic {name}: it collides with {other}, because Kafka takes '.' and '_' for the same; pass --rename {name}=TARGET"
@@ -96,55 +87,65 @@ impl Topics {
     }
 
     pub(crate) fn grow(&self, client: &Client, name: &str, partitions: i32) -> Outcome<i32> {
-        let acl = format!("Alter on topic {name}");
-        let fault = |e| Fault::needing(format_args!("add partitions to topic {name}"), &e, &acl);
-        let request = NewPartitions::new(name, partitions.unsigned_abs() as usize);
-        match block_on(self.admin.create_partitions([&request], &self.options))
-            .map_err(fault)?
-            .pop()
-        {
+        let change = Change::Grow {
+            partitions: partitions.unsigned_abs() as usize,
+        };
+        match change_topic(self.admin.inner(), name, change, self.timeout) {
             // Another source was faster.
-            Some(Err((_, Code::InvalidPartitions))) => {}
-            Some(Err((_, code))) => return Err(fault(KafkaError::AdminOp(code))),
+            Err(rejection) if rejection.code == Code::InvalidPartitions => {}
+            Err(rejection) => return Err(rejection.fault("add partitions to", name, "Alter")),
             _ => eprintln!("klog: topic {name} now has {partitions} partitions"),
         }
         wait_for(client, name, partitions)
     }
 
-    /// Sets some keys of a topic that has the configuration `present`.
+    /// Sets some keys of a topic that has the configuration `present`. Returns the new one, once a broker shows the change.
     pub(crate) fn alter(
         &self,
         name: &str,
         present: &TopicConfig,
         changes: &[(&str, String)],
-    ) -> Outcome<()> {
-        let acl = format!("AlterConfigs on topic {name}");
-        let fault = |e| Fault::needing(format_args!("configure topic {name}"), &e, &acl);
-        // The request replaces all overrides.
-        let overrides = (present.0.iter())
-            .filter(|entry| entry.source == ConfigSource::DynamicTopic)
-            .filter_map(|entry| Some((&*entry.name, entry.value.as_ref()?)));
-        let request = overrides
-            .chain(changes.iter().map(|(key, value)| (*key, value)))
-            .fold(
-                AlterConfig::new(ResourceSpecifier::Topic(name)),
-                |request, (key, value)| request.set(key, value),
-            );
-        let altered = block_on(self.admin.alter_configs([&request], &self.options));
-        if let Some(Err((_, code))) = altered.map_err(fault)?.pop() {
-            return Err(fault(KafkaError::AdminOp(code)));
+    ) -> Outcome<TopicConfig> {
+        let mut overrides = changes.to_vec();
+        for entry in &present.0 {
+            if entry.source == ConfigSource::DynamicTopic
+                && changes.iter().all(|(key, _)| *key != entry.name)
+            {
+                overrides.extend(entry.value.clone().map(|value| (&*entry.name, value)));
+            }
         }
-        eprintln!("klog: topic {name} now has {}", joined(changes));
-        Ok(())
+        change_topic(
+            self.admin.inner(),
+            name,
+            Change::Configure(&overrides),
+            self.timeout,
+        )
+        .map_err(|rejection| rejection.fault("configure", name, "AlterConfigs"))?;
+        let waiting = Stopwatch::start();
+        while waiting.elapsed() < SPREAD {
+            let config = self.config(name)?;
+            if changes
+                .iter()
+                .all(|(key, value)| config.get(key).as_ref() == Some(value))
+            {
+                eprintln!("klog: topic {name} now has {}", joined(changes));
+                return Ok(config);
+            }
+            std::thread::park_timeout(POLL);
+        }
+        Err(Fault::Transient(format!(
+            "the cluster has accepted {} for topic {name}, but does not apply it",
+            joined(changes)
+        )))
     }
 
     pub(crate) fn config(&self, name: &str) -> Outcome<TopicConfig> {
         // The result is also empty while a broker has not learnt of a new topic.
         for _ in 0..10 {
-            let described = block_on(
-                self.admin
-                    .describe_configs([&ResourceSpecifier::Topic(name)], &self.options),
-            );
+            let described = block_on(self.admin.describe_configs(
+                [&ResourceSpecifier::Topic(name)],
+                &AdminOptions::new().request_timeout(Some(self.timeout)),
+            ));
             match described
                 .map_err(|e| Fault::of(format_args!("describe topic {name}"), &e))?
                 .pop()
@@ -163,6 +164,35 @@ impl Topics {
         );
         Ok(TopicConfig(Vec::new()))
     }
+}
+
+impl Rejection {
+    /// The error of an `action` on a topic, which needs the ACL for `operation`.
+    fn fault(&self, action: &str, name: &str, operation: &str) -> Fault {
+        let reason = match &*self.reason {
+            "" => String::new(),
+            reason => format!(" ({reason})"),
+        };
+        Fault::needing(
+            format_args!("{action} topic {name}{reason}"),
+            &KafkaError::AdminOp(self.code),
+            format_args!("{operation} on topic {name}"),
+        )
+    }
+}
+
+/// Applies the first of some configurations that the cluster allows. A managed one has bounds that no request reveals.
+pub(crate) fn first_allowed<T>(
+    configs: &[Pairs],
+    apply: impl Fn(&Pairs) -> Outcome<T>,
+) -> Outcome<T> {
+    let mut outcome = apply(&configs[0]);
+    for config in &configs[1..] {
+        if matches!(&outcome, Err(Fault::Fatal(e)) if e.kind() == ErrorKind::InvalidConfig) {
+            outcome = apply(config);
+        }
+    }
+    outcome
 }
 
 /// The topic whose name differs from `name` only in dots and underscores.

@@ -73,6 +73,12 @@ pub(crate) fn group_offsets<C: ClientContext>(
             };
             for index in 0..list.cnt.try_into().unwrap_or(0) {
                 let entry = &*list.elems.add(index);
+                match entry.err.into() {
+                    Code::NoError
+                    | Code::UnknownTopicOrPartition
+                    | Code::TopicAuthorizationFailed => {}
+                    code => return Err(code),
+                }
                 if entry.offset >= 0 {
                     let topic = CStr::from_ptr(entry.topic).to_string_lossy();
                     let partition = TopicPartition::new(&*topic, entry.partition);

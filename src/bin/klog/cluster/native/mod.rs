@@ -1,6 +1,7 @@
 //! The calls of librdkafka that the rdkafka crate does not wrap, or whose errors it hides. The command has no other
 //! `unsafe` code.
 
+mod changes;
 mod groups;
 mod headers;
 mod topics;
@@ -11,6 +12,7 @@ use rdkafka::client::Client;
 use rdkafka::error::RDKafkaErrorCode as Code;
 use rdkafka::{ClientContext, bindings as c};
 
+pub(crate) use changes::{Change, Rejection, change_topic};
 pub(crate) use groups::{commit_in_transaction, group_names, group_offsets};
 pub(crate) use headers::headers_of;
 pub(crate) use topics::{Operation, TopicIds, check_allowed, topic_ids};

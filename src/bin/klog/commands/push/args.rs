@@ -14,12 +14,12 @@ Output:
   group GROUP TOPIC-PARTITION offset=OFFSET
 
 With --json, a status has the keys topic, partition, target, next, end, unsent, held_from and error.
-For a store it also has repeats, by group, and timers.
+For a store it also has repeats, by group, timers and state_age_ms.
 
 Examples:
   klog push data --bootstrap-server broker:9092 --create --follow
   klog push data orders --bootstrap-server broker:9092 --rename orders=all-orders --groups
-  klog push data --bootstrap-server broker:9092 --follow --continue-after lost-tail,deleted
+  klog push data --bootstrap-server broker:9092 --follow --groups --continue-after deleted
   klog push data --bootstrap-server broker:9092 --status --json";
 
 /// Send committed records to a running Kafka cluster, exactly once (read-only without --local-group).
@@ -90,7 +90,7 @@ pub(super) enum Loss {
     Recreated,
     /// The cluster refuses a record: skip it.
     Refused,
-    /// The store's state has a topic that is not named, or is missing: drop it from the state, so that no restore has it.
+    /// The store's state has topics, segments or timers that are not named or are missing: replace it all the same.
     Omitted,
 }
 

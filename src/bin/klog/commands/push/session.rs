@@ -70,7 +70,17 @@ impl Session {
     /// Timers serve only a state. While none can follow, later ones would let the cluster compact those of the latest state away.
     pub(super) fn hold_timers_back(&mut self) {
         if self.obstacles().next().is_some() {
-            self.streams.retain(|stream| stream.state.timers.is_none());
+            for timers in self
+                .streams
+                .extract_if(.., |stream| stream.state.timers.is_some())
+            {
+                self.stuck.extend(
+                    timers
+                        .problems
+                        .stuck
+                        .map(|error| (timers.log.partition().clone(), error)),
+                );
+            }
         }
     }
 
@@ -252,7 +262,7 @@ impl Pusher<'_> {
         self.refresh()?;
         // It may also have sent another state, or a take-over may have ended.
         self.refusal(&ledger, &source)?.map_or(Ok(()), Err)?;
-        self.check_keeps_topics(&ledger, &source)?;
+        let baseline = self.check_replacement(&ledger, &source, lacks_timers)?;
         self.resume(&known, &mut streams)?;
         resume::warn(&streams, self.args.connect.follow);
         set_aside(&mut streams, &mut stuck);
@@ -274,7 +284,7 @@ impl Pusher<'_> {
             client.assign(&[(&self.progress_log, rdkafka::Offset::Offset(claim_offset))])?;
         }
         let identity = self.directory()?.file.identity;
-        let scope = Scope::new(self.args, &streams, &omitted, lacks_timers);
+        let scope = Scope::new(self.args, &streams, &omitted, lacks_timers, baseline);
         let states = (self.sends_states).then(|| {
             States::new(
                 reader,
@@ -308,7 +318,13 @@ impl Pusher<'_> {
             ledger.check_claim(&source, &self.id)?;
         }
         refusal.map_or(Ok(()), Err)?;
-        self.check_keeps_topics(ledger, &source)?;
+        self.check_replacement(ledger, &source, false)?;
+        if let Some(state) = ledger.latest_state(&source).filter(|_| !self.args.groups) {
+            store::warn_of_no_state(format_args!(
+                "--groups is missing, and the latest is from {}",
+                crate::output::units::time(state.time.0)
+            ));
+        }
         self.warn_of_other_state(ledger, &source, streams);
         Ok(source)
     }

@@ -15,6 +15,7 @@ use super::stream::{Stream, target_of};
 use crate::cluster::client::{Client, POLL};
 use crate::cluster::fault::{Outcome, Stopwatch};
 use crate::cluster::native::Operation;
+use crate::cluster::state::State;
 use crate::output::output_error;
 
 /// How long to wait for transactions in the progress topic. A running pusher's are shorter.
@@ -59,6 +60,13 @@ impl Pusher<'_> {
                 })
                 .ok()
         });
+        let latest = ledger.latest_state(&source);
+        if let Some(state) = latest.as_ref().filter(|_| !self.args.json) {
+            eprintln!(
+                "klog: a restore gives the store as it was at {}; `klog push --groups` renews that state when the store has changed",
+                state.describe_time()
+            );
+        }
         let (mut code, mut lines) = (ExitCode::SUCCESS, String::new());
         let of_streams = streams.iter().map(|stream| {
             (
@@ -74,7 +82,7 @@ impl Pusher<'_> {
                     code = ExitCode::FAILURE;
                 }
             }
-            lines.extend(self.status_line(name, state, leftovers.as_ref()));
+            lines.extend(self.status_line(name, state, leftovers.as_ref(), latest.as_ref()));
         }
         write!(crate::output::terminal::stdout(), "{lines}").map_err(|e| output_error(&e))?;
         if let Some(leftovers) = leftovers.filter(|_| !self.args.json) {
@@ -88,6 +96,7 @@ impl Pusher<'_> {
         name: &TopicPartition,
         state: Result<&Stream, &Error>,
         leftovers: Option<&Leftovers>,
+        latest: Option<&State>,
     ) -> Option<String> {
         let offsets = state
             .ok()
@@ -111,6 +120,7 @@ impl Pusher<'_> {
         });
         if let Some(leftovers) = leftovers {
             line["repeats"] = json!(leftovers.repeats_in(name));
+            line["state_age_ms"] = latest.map(State::age_ms).into();
             line["timers"] = leftovers.timers_of(name).into();
         }
         Some(format!("{line}\n"))

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klog::error::{Error, ErrorKind};
 use klog::types::{Offset, TimestampMs};
-use klog::unstable::home_topic;
+use klog::unstable::{home_topic, is_dead_letter_queue};
 use rdkafka::consumer::Consumer;
 
 use super::args::PushArgs;
@@ -13,7 +13,7 @@ use crate::cluster::client::Client;
 use crate::cluster::fault::{Fault, Outcome, fatal};
 use crate::cluster::native::{Operation, TopicIds};
 use crate::cluster::new_topic;
-use crate::cluster::topics::{TopicConfig, Topics};
+use crate::cluster::topics::{TopicConfig, Topics, first_allowed};
 use crate::output::terminal::warn_once;
 use crate::read::{expiry, kinds};
 
@@ -96,7 +96,14 @@ fn provide(
             // The progress topic inherits the cluster's limits.
             let defaults = topics.config(&args.progress_topic)?;
             let (copied, omitted) = new_topic::of_log(&stream.log, &defaults, args.connect.follow);
-            let count = topics.create(client, name, needed, args.replication_factor, &copied)?;
+            let configs = if is_dead_letter_queue(&stream.log.partition().topic) {
+                new_topic::of_dead_letters(copied)
+            } else {
+                vec![copied]
+            };
+            let count = first_allowed(&configs, |config| {
+                topics.create(client, name, needed, args.replication_factor, config)
+            })?;
             if !omitted.is_empty() {
                 eprintln!(
                     "klog: warning: topic {name} does not get the settings that size the local log, or that could refuse or restamp its records. If it should, run after the push: kafka-configs.sh --bootstrap-server HOST:PORT --alter --topic {name} --add-config {}",
@@ -130,11 +137,9 @@ pub(super) fn create_progress_topic(
     let replicas = args
         .replication_factor
         .or(metadata.brokers().len().min(3).try_into().ok());
-    let [small, large] = new_topic::of_progress();
-    match topics.create(client, name, 1, replicas, &small) {
-        Err(Fault::Fatal(_)) => topics.create(client, name, 1, replicas, &large),
-        created => created,
-    }?;
+    first_allowed(&new_topic::of_progress(), |config| {
+        topics.create(client, name, 1, replicas, config)
+    })?;
     client.check_allowed(name, &[Operation::Read, Operation::Write])
 }
 

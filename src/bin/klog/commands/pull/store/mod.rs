@@ -2,6 +2,7 @@
 
 mod copy;
 mod destination;
+mod empty;
 mod later;
 mod plan;
 mod report;
@@ -99,6 +100,13 @@ impl Puller<'_> {
                 args.progress_topic
             )),
         };
+        if let (Ok(source), Some(dir)) = (&source, &destination.dir)
+            && !destination.logs.is_empty()
+            && !destination.is_unfinished()?
+            && standby::has_taken_over(&self.manager, dir, &ledger, source)?
+        {
+            return Ok(true);
+        }
         let found = match source {
             Ok(source) => self.find(
                 clients,
@@ -208,7 +216,7 @@ impl Puller<'_> {
         }
         let ids = client.topic_ids(targets)?;
         for (name, log) in &state.logs {
-            if ids.get(&*log.target) != Some(&log.target_id) {
+            if ids.get(&*log.target) != Some(&log.target_id) && !log.snapshot.offsets.is_empty() {
                 return Ok(Err(format!(
                     "topic {} was deleted or re-created since it was pushed",
                     log.target
@@ -234,7 +242,7 @@ impl Puller<'_> {
         state: &'s State,
     ) -> Outcome<Verdict<Vec<LogPlan<'s>>>> {
         let mut plans = Vec::new();
-        for log in &state.logs {
+        for log in state.logs.iter().filter(|(_, log)| !observed.is_gone(log)) {
             plans.push(or_decline!(LogPlan::new(
                 client,
                 observed,
@@ -358,18 +366,23 @@ impl Puller<'_> {
         }
         let restore = Restore::new(&self.manager);
         declare(&restore, &state, &copies)?;
+        let mut restored = Vec::new();
+        let gone: Vec<_> = state
+            .logs
+            .iter()
+            .filter(|(_, log)| observed.is_gone(log))
+            .collect();
+        for topic in gone.chunk_by(|a, b| a.0.topic == b.0.topic) {
+            restored.extend(empty::restore_topic(&self.manager, topic)?);
+        }
         let identity = standby::new_generation(state.identity)?;
         let takes_over = take_over.is_some();
         if let Some(take_over) = take_over {
             self.manager.flush_all()?;
-            take_over.finish(
-                &ledger,
-                identity,
-                copies
-                    .iter()
-                    .map(Copied::as_pushed)
-                    .collect::<Result<_>>()?,
-            )?;
+            for copied in &copies {
+                restored.push(copied.as_pushed()?);
+            }
+            take_over.finish(&ledger, identity, restored)?;
             for copied in &copies {
                 copied.later.append_corrections(&copied.log)?;
             }

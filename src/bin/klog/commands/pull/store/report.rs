@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use klog::error::{Error, ErrorKind, Result};
-use klog::io::{Clock, SystemClock};
 use klog::log::{Log, escape};
 use klog::unstable::home_topic;
 
@@ -56,11 +55,9 @@ pub(super) fn print(
     state: &State,
     plans: &[LogPlan<'_>],
 ) {
-    let age_ms = SystemClock.now().0.saturating_sub(state.time.0).max(0);
     eprintln!(
-        "klog: restored the store of the source {source} as it was at {}, {} ago. It omits the attempts, retry delays and last errors of jobs, and what its queues had finished. Offsets and job ids are the cluster's. `klog copy` makes an exact backup",
-        units::time(state.time.0),
-        units::duration(age_ms.unsigned_abs())
+        "klog: restored the store of the source {source} as it was at {}. It omits the attempts, retry delays and last errors of jobs, and what its queues had finished. Offsets and job ids are the cluster's. `klog copy` makes an exact backup",
+        state.describe_time()
     );
     for plan in plans {
         warn_of_log(plan);

@@ -4,13 +4,16 @@ use std::hash::Hasher;
 use std::path::Path;
 
 use klog::error::{Error, ErrorKind, Result};
+use klog::format::names::parse_topic_partition;
 use klog::io::RealFs;
 use klog::manager::Manager;
+use klog::types::Offset;
 use klog::unstable::{Identity, StoreFile, identify, store_file_of};
 use siphasher::sip::SipHasher13;
 
 use crate::cluster::continuity::Writers;
-use crate::cluster::state::State;
+use crate::cluster::ledger::Ledger;
+use crate::cluster::state::{State, identity_of};
 use crate::select::OFFSETS_TOPIC;
 
 /// That of a restore which a plain copy has continued.
@@ -69,6 +72,36 @@ pub(super) fn check_unwritten(manager: &Manager, dir: &Path) -> Result<()> {
     ))
 }
 
+/// Whether `dir` has the generation that pushes as `source`. Its state is a copy of that store, and would only undo its work. Fails if
+/// its logs do not end where they were pushed to, as in a backup of that store.
+pub(super) fn has_taken_over(
+    manager: &Manager,
+    dir: &Path,
+    ledger: &Ledger,
+    source: &str,
+) -> Result<bool> {
+    let present = ledger.head_of(source).and_then(identity_of);
+    if present.is_none() || store_file_of(&RealFs, dir)?.identity != present {
+        return Ok(false);
+    }
+    let text = format!(
+        "{} has taken over as the source {source} already, and is left unchanged",
+        dir.display()
+    );
+    for entry in ledger.entries().filter(|entry| entry.source == source) {
+        let log = parse_topic_partition(entry.log).and_then(|name| manager.log(&name).ok());
+        if log.map_or(Offset::ZERO, |log| log.end_offset()) != entry.progress.next {
+            let text = format!(
+                "{text}, but {} differs from what was pushed; to get the cluster's state, pull into a new directory",
+                entry.log
+            );
+            return Err(Error::new(ErrorKind::LogEndMismatch, text));
+        }
+    }
+    eprintln!("klog: warning: {text}; to get the cluster's state, pull into a new directory");
+    Ok(true)
+}
+
 /// A restore keeps the store's id. Its generation counts only once a take-over has recorded it in the cluster.
 pub(super) fn new_generation(of_state: Option<Identity>) -> Result<Identity> {
     let new = Identity::random()?;
@@ -103,11 +136,12 @@ impl Earlier {
         takes_over: bool,
     ) -> Result<()> {
         let seal = Some(seal_of(manager)?);
-        // An update keeps the generation of a trial. It makes a trial of the store that has taken over, unless it finds nothing new.
-        let is_kept = |own: &Identity| match state.identity {
-            _ if takes_over => false,
-            Some(present) if present == *own => self.file.restored == seal,
-            present => present.is_none_or(|present| present.store == own.store),
+        // An update keeps the generation of a trial.
+        let is_kept = |own: &Identity| {
+            !takes_over
+                && state
+                    .identity
+                    .is_none_or(|present| present.store == own.store)
         };
         let file = StoreFile {
             max_bytes: state.max_bytes,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use klog::format::uuid::Uuid;
 use klog::store::admin::TIMERS_TOPIC;
 use klog::types::{Offset, TopicPartition};
 use klog::unstable::home_topic;
@@ -106,13 +107,20 @@ pub(super) fn state_of(ledger: &Ledger, source: &str, topics: &[String]) -> Verd
 #[derive(Default)]
 pub(super) struct Observed {
     ends: BTreeMap<TopicPartition, i64>,
+    /// The targets that were deleted or re-created, with their former ids.
+    gone: BTreeMap<String, Option<Uuid>>,
     committed: BTreeMap<String, BTreeMap<TopicPartition, i64>>,
 }
 
 impl Observed {
     pub(super) fn read(client: &Client, state: &State) -> Outcome<Self> {
         let mut observed = Self::default();
+        let ids = client.topic_ids(state.logs.values().map(|log| &*log.target))?;
         for (name, log) in &state.logs {
+            if ids.get(&log.target) != Some(&log.target_id) {
+                observed.gone.insert(log.target.clone(), log.target_id);
+                continue;
+            }
             let target = target_of(name, log);
             observed
                 .ends
@@ -128,6 +136,10 @@ impl Observed {
         Ok(observed)
     }
 
+    pub(super) fn is_gone(&self, log: &LogState) -> bool {
+        self.gone.get(&log.target) == Some(&log.target_id)
+    }
+
     pub(super) fn committed(&self, group: &str, target: &TopicPartition) -> Option<Offset> {
         self.committed.get(group)?.get(target).copied().map(Offset)
     }
@@ -136,7 +148,7 @@ impl Observed {
     /// their progress tells whether they are another source's.
     pub(super) fn await_open_gaps(&self, client: &Client, state: &State) -> Outcome<bool> {
         let mut has_waited = false;
-        for (name, log) in &state.logs {
+        for (name, log) in state.logs.iter().filter(|(_, log)| !self.is_gone(log)) {
             let target = target_of(name, log);
             if log
                 .gaps

@@ -7,6 +7,7 @@ pub(super) mod belonging;
 mod commits;
 pub(super) mod leftovers;
 pub(super) mod lost_tail;
+mod replacement;
 pub(super) mod scope;
 pub(super) mod timers;
 
@@ -317,7 +318,9 @@ impl States {
             return None;
         }
         let pushed = stream.progress.target_range();
+        let lost = replacement::lost_offsets(&stream.log);
         let mut log = LogState {
+            lost: lost.map_err(|error| self.error = Some(error)).ok()?,
             target: stream.target.topic.to_string(),
             target_id: stream.progress.target_id,
             lineage: lineage.id.clone(),
@@ -359,6 +362,7 @@ impl States {
         progress_log: &TopicPartition,
         source: &str,
     ) -> Outcome<()> {
+        self.scope.baseline.advance(&state)?;
         let before = self.latest.iter().flat_map(|latest| latest.logs.keys());
         for log in before.filter(|log| log.partition == 0 && !state.logs.contains_key(log)) {
             eprintln!(

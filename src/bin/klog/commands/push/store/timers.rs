@@ -1,23 +1,19 @@
 //! The topic in which the cluster keeps the timers of one store. Their ids are unique only within that store.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use klog::log::Log;
 use klog::types::TopicPartition;
 use klog::unstable::is_dead_letter_queue;
 
-use crate::cluster::client::{Client, POLL};
-use crate::cluster::fault::{Fault, Outcome, Stopwatch};
+use crate::cluster::client::Client;
+use crate::cluster::fault::{Fault, Outcome};
 use crate::cluster::native::Operation;
-use crate::cluster::new_topic::{self, Pairs};
-use crate::cluster::topics::{TopicConfig, Topics};
+use crate::cluster::new_topic;
+use crate::cluster::topics::{TopicConfig, Topics, first_allowed};
 use crate::commands::push::args::PushArgs;
 use crate::commands::push::stream::{Stream, Timers};
 use crate::output::terminal::warn_once;
-
-/// How long a new configuration may take to reach the brokers.
-const SPREAD: Duration = Duration::from_secs(5);
 
 /// The stream of the timers' `log` beside the `others`, and the configuration of its target. If the log has failed or the
 /// cluster refuses that topic, this warns and returns `None`.
@@ -38,9 +34,8 @@ pub(in crate::commands::push) fn stream(
         let log = log?;
         client.check_allowed(&name, &[Operation::Write])?;
         if client.partitions(&name)?.is_none() {
-            configure(message_bytes, |config| {
-                let created = topics.create(client, &name, 1, args.replication_factor, config);
-                created.map(drop)
+            first_allowed(&new_topic::of_timers(message_bytes), |config| {
+                topics.create(client, &name, 1, args.replication_factor, config)
             })?;
             client.check_allowed(&name, &[Operation::Write])?;
         }
@@ -59,50 +54,33 @@ pub(in crate::commands::push) fn stream(
     }
 }
 
-/// Applies the preferred configuration, or else the one for services that forbid it.
-fn configure(message_bytes: u32, apply: impl Fn(&Pairs) -> Outcome<()>) -> Outcome<()> {
-    let [large, small] = new_topic::of_timers(message_bytes);
-    match apply(&large) {
-        Err(Fault::Fatal(_)) => apply(&small),
-        applied => applied,
-    }
-}
-
 /// Makes the topic take timers of `message_bytes`, or warns. klog 0.5.0 has sized it for the topics that the store had at first.
 /// Returns its configuration.
 fn raise_limit(topics: &Topics, name: &str, message_bytes: u32) -> Outcome<TopicConfig> {
-    let is_small = |config: &TopicConfig| {
-        let limit = config.number("max.message.bytes");
-        limit.is_some_and(|limit| limit < i64::from(message_bytes.min(1 << 30)))
-    };
-    let mut config = topics.config(name)?;
-    if !is_small(&config) {
+    let config = topics.config(name)?;
+    let needed = i64::from(message_bytes.min(1 << 30));
+    if config
+        .number("max.message.bytes")
+        .is_none_or(|limit| limit >= needed)
+    {
         return Ok(config);
     }
-    let raise = |wanted: &Pairs| {
-        let is_higher = |(key, value): &&(&str, String)| value.parse().ok() > config.number(key);
-        let raised: Pairs = wanted.iter().filter(is_higher).cloned().collect();
-        topics.alter(name, &config, &raised)
-    };
+    let mut raised = new_topic::of_timers(message_bytes);
+    let wanted = new_topic::joined(&raised[0]);
+    for pairs in &mut raised {
+        pairs.retain(|(key, value)| value.parse().ok() > config.number(key));
+    }
+    raised.retain(|pairs| pairs.iter().any(|(key, _)| *key == "max.message.bytes"));
     // A service may reject the request with any error, and smaller timers must not wait for that.
-    if let Err(fault) = configure(message_bytes, raise) {
-        let [large, _] = new_topic::of_timers(message_bytes);
+    first_allowed(&raised, |pairs| topics.alter(name, &config, pairs)).or_else(|fault| {
         warn_once(
             "timers limit",
             format_args!(
-                "the cluster will refuse the store's largest timers: {fault}. Run: kafka-configs.sh --bootstrap-server HOST:PORT --alter --topic {name} --add-config {}",
-                new_topic::joined(&large)
+                "the cluster will refuse the store's largest timers: {fault}. Run: kafka-configs.sh --bootstrap-server HOST:PORT --alter --topic {name} --add-config {wanted}"
             ),
         );
-        return Ok(config);
-    }
-    // The brokers learn of it a little later.
-    let waiting = Stopwatch::start();
-    while is_small(&config) && waiting.elapsed() < SPREAD {
-        std::thread::park_timeout(POLL);
-        config = topics.config(name)?;
-    }
-    Ok(config)
+        Ok(config)
+    })
 }
 
 fn warn_of_omission(error: &klog::Error) {

@@ -333,7 +333,8 @@ impl Stream {
             self.reused_after_last(progress).unwrap_or(progress.next),
             self.log.end_offset(),
         );
-        if next < start {
+        // A state has records that are replaced here, and `deleted` covers only unsent ones.
+        if next < start && !(self.state.is_restorable && self.rewritten(progress, None).is_some()) {
             let first = match self.continuity(progress) {
                 Continuity::Broken(Some(reused)) => reused.min(next),
                 _ => next,

@@ -1,0 +1,92 @@
+//! A state keeps what its store has lost, and says when it is stale.
+
+use std::fs;
+
+use klog::TopicKind::{History, Queue};
+
+use crate::site::Site;
+use crate::stores::*;
+
+#[test]
+fn lost_segments_stay_in_the_state_until_they_are_omitted() {
+    let (site, cluster) = (Site::new(), cluster("thinned"));
+    let push =
+        format!("push d {cluster} --create --groups --continue-after deleted,lost-tail,recreated");
+    for value in ["1", "2"] {
+        open(&site, "d")
+            .topic("thinned", History)
+            .unwrap()
+            .send("k", value)
+            .unwrap();
+        roll_all(&site);
+    }
+    site.run(&push);
+    let restored = |dir: &str| {
+        site.run(&format!("pull {dir} {cluster} --groups"));
+        values(&records(&open(&site, dir).named("thinned")))
+    };
+    let mut follower = site.spawn(&format!("{push} --follow"));
+    open(&site, "d").named("thinned").send("k", "3").unwrap();
+    site.assert_committed("thinned-0", "1 2 3");
+    fs::remove_file(site.path(&format!("d/thinned-0/{:020}.log", 0))).unwrap();
+    assert_eq!(follower.wait().code(), Some(1));
+    site.run("repair d --apply");
+    site.expect_all(
+        &push,
+        1,
+        &["the lost segments of thinned-0", "pull --take-over"],
+    );
+    assert_eq!(restored("e"), "1 2 3");
+    site.run(&format!("{push},omitted"));
+    site.run(&push);
+    assert_eq!(restored("f"), "2 3");
+}
+
+#[test]
+fn a_backup_that_lacks_only_timers_needs_an_override() {
+    let (site, cluster) = (Site::new(), cluster("timed"));
+    let push = format!("push d {cluster} --create --groups --continue-after deleted");
+    set_timer(&open(&site, "d").topic("timed", Queue).unwrap(), "old");
+    site.run("copy d backup");
+    set_timer(&open(&site, "d").named("timed"), "new");
+    site.run(&push);
+    site.run("copy backup d --force");
+    site.expect(&push, 1, "some of its timers");
+    site.run(&format!("pull e {cluster} --groups"));
+    assert_eq!(
+        jobs(&open(&site, "e").named("timed"), None, None),
+        ["old", "new"]
+    );
+    site.run(&format!("{push},lost-tail"));
+    site.run(&push);
+}
+
+#[test]
+fn a_state_says_its_age_and_a_repeated_pull_spares_the_store_that_has_taken_over() {
+    let (site, cluster) = (Site::new(), cluster("again"));
+    let queue = |dir| open(&site, dir).topic("again", Queue).unwrap();
+    worker(&queue("d"), "again");
+    queue("d").send("k", "job").unwrap();
+    site.run(&format!("push d {cluster} --create --groups"));
+    site.expect(&format!("push d {cluster}"), 0, "--groups is missing");
+    site.expect(&format!("push d {cluster} --status"), 0, " ago;");
+    let status = site.run(&format!("push d {cluster} --status --json"));
+    let first: serde_json::Value = serde_json::from_str(status.lines().next().unwrap()).unwrap();
+    assert!(first["state_age_ms"].as_u64() > Some(0));
+
+    // An operator has cleaned up the empty topic.
+    site.kafka("delete again.dead.again");
+    site.run(&format!("pull e {cluster} --groups"));
+    site.expect(
+        &format!("pull e {cluster} --take-over"),
+        0,
+        "needs none of its records",
+    );
+    site.run("jobs e again --group again --state waiting --discard --apply");
+    for mode in ["--take-over", "--groups"] {
+        site.expect(&format!("pull e {cluster} {mode}"), 0, "is left unchanged");
+        assert_eq!(jobs(&queue("e"), Some("again"), None), [""; 0]);
+    }
+    site.run(&format!("push e {cluster} --create --groups"));
+    site.run(&format!("pull f {cluster} --groups"));
+}
