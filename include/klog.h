@@ -2506,10 +2506,11 @@ klog_status klog_store_end_wait(klog_store store,
  * Describes the store, its topics and their groups, as lines in the form of klog_store_events. -1 means none. Later
  * releases may add lines and trailing fields. The text can grow between two calls.
  *
- * - "store", bytes, max bytes, the owner's process id.
+ * - "store", bytes, max bytes, the owner's process id, how full it is in thousandths.
  * - "topic", name, kind (empty if undeclared), partitions, bytes, records, max bytes, max age in ms, error (or empty).
  * - "group", topic, name, members, lag, waiting, running, delayed, dead, age of the oldest unfinished record in ms,
- *   what blocks it (or empty).
+ *   what blocks it (or empty), how long its oldest waiting record has been due in ms, and its finished jobs, failed
+ *   attempts and dead letters since the owner started.
  *
  * Thread class T0 (thread-safe), cost class C4 (may wait). buf may be null with cap 0; call, needed and err are
  * nullable.

@@ -7,6 +7,7 @@
 pub use crate::backup::continuity::{Extent, Shortfall, shortfall};
 pub use crate::format::manifest::LostSegment;
 pub use crate::format::store_file::{DeletedTopics, Identity, StoreFile};
+pub use crate::io::host::free_inodes;
 pub use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
 pub use crate::sorted::{OrderBy, SortedMap, SortedSet};
 pub use crate::store::for_command::{
@@ -18,3 +19,4 @@ pub use crate::store::owner::{
     Layout, backlog_start, identify, prepare_topic, requeued_count, restored_letter_header,
     store_file_of,
 };
+pub use crate::store::status::{is_near_own_limit, is_nearly_full};

@@ -83,3 +83,15 @@ pub fn free_bytes(dir: &Path) -> Option<u64> {
     let found = statvfs(dir).filter(|found| found.f_blocks > 0)?;
     Some(u64::from(found.f_bavail).saturating_mul(found.f_frsize.into()))
 }
+
+/// The same for inodes, or `None` if the file system has no fixed number.
+#[must_use]
+#[allow(
+    clippy::useless_conversion,
+    reason = "the types differ between systems"
+)]
+pub fn free_inodes(dir: &Path) -> Option<u64> {
+    statvfs(dir)
+        .filter(|found| found.f_files > 0)
+        .map(|found| found.f_favail.into())
+}

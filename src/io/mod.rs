@@ -21,7 +21,7 @@ mod deadline;
 mod descriptor;
 mod eventfd;
 pub(crate) mod fork;
-mod host;
+pub(crate) mod host;
 mod lock;
 mod mapping;
 mod overlay;

@@ -10,6 +10,9 @@ use crate::error::Result;
 use crate::format::log_properties::{FILE, NEW_FILE, parse};
 use crate::io::{DirEntry, FileSystem, OpenMode, read_file, remove_file_if_exists, replace_file};
 
+/// Marks the change of a log that has no file yet, in which the usual marker would be read as one.
+const FIRST_CHANGE_MARKER: &str = "klog.properties.new.tmp";
+
 /// The bytes of a `klog.properties`.
 #[derive(Clone, Debug)]
 pub(crate) struct PropertiesFile {
@@ -67,9 +70,11 @@ impl PropertiesFile {
         entries: &[DirEntry],
     ) -> Result<()> {
         let has = |name: &str| entries.iter().any(|entry| entry.name == name);
-        if has(FILE) && has(NEW_FILE) {
-            fs.sync_dir(dir)?;
-            remove_file_if_exists(fs, &dir.join(NEW_FILE))?;
+        for marker in [NEW_FILE, FIRST_CHANGE_MARKER] {
+            if has(FILE) && has(marker) {
+                fs.sync_dir(dir)?;
+                remove_file_if_exists(fs, &dir.join(marker))?;
+            }
         }
         Ok(())
     }
@@ -78,11 +83,17 @@ impl PropertiesFile {
     pub(super) fn store(&self, fs: &dyn FileSystem, dir: &Path) -> Result<()> {
         let (path, provisional) = (dir.join(FILE), dir.join(NEW_FILE));
         if !self.is_new {
-            // Without the file, the marker would be read in its place.
-            if fs.stat(&path).is_ok() {
-                fs.open(&provisional, OpenMode::Create)?;
-            }
+            let is_first = fs.stat(&path).is_err();
+            let marker = dir.join(if is_first {
+                FIRST_CHANGE_MARKER
+            } else {
+                NEW_FILE
+            });
+            fs.open(&marker, OpenMode::Create)?;
             replace_file(fs, &path, &self.content)?;
+            if is_first {
+                fs.remove_file(&marker)?;
+            }
             return remove_file_if_exists(fs, &provisional).map(drop);
         }
         // Written again, because a write-back error of a closed file may never be reported. In place, so that neither

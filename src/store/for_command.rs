@@ -34,26 +34,27 @@ pub fn key_reader(logs: &[Arc<Log>], batch_bytes_max: usize, is_reverse: bool) -
 }
 
 /// The status as the running owner of the store in `dir` sees it. Only that process knows what blocks its workers. Returns `None` if
-/// no owner of this release answers soon.
-#[must_use]
-pub fn status_of_owner(dir: &Path) -> Option<Status> {
-    match ask(dir, &Request::Status)? {
-        Reply::Status(status) => Some(status),
-        _ => None,
+/// there is no such owner to ask, and fails if it does not answer soon.
+pub fn status_of_owner(dir: &Path) -> Result<Option<Status>> {
+    match ask(dir, &[Request::StatusWithFigures, Request::Status]) {
+        Ok(Some(Reply::StatusWithFigures(status, figures))) => Ok(Some(figures.added_to(status))),
+        Ok(Some(Reply::Status(status))) => Ok(Some(status)),
+        Err(e) if e.kind() == ErrorKind::TimedOut => Err(e),
+        _ => Ok(None),
     }
 }
 
 /// As [`status_of_owner`], for the metrics.
 #[must_use]
 pub fn metrics_of_owner(dir: &Path) -> Option<String> {
-    match ask(dir, &Request::Metrics)? {
+    match ask(dir, &[Request::Metrics]).ok()?? {
         Reply::Text(text) => Some(text),
         _ => None,
     }
 }
 
-fn ask(dir: &Path, request: &Request) -> Option<Reply> {
-    ask_owner(&host_without_threads(Arc::new(RealFs), dir).ok()?, request)
+fn ask(dir: &Path, requests: &[Request]) -> Result<Option<Reply>> {
+    ask_owner(&host_without_threads(Arc::new(RealFs), dir)?, requests)
 }
 
 /// The topic to which the records of a topic with this name belong: for a dead-letter queue that of its jobs, and otherwise itself.

@@ -29,7 +29,7 @@ mod node;
 mod options;
 pub(crate) mod owner;
 mod protocol;
-mod status;
+pub(crate) mod status;
 mod values;
 
 #[doc(hidden)]

@@ -18,6 +18,8 @@ pub struct Status {
     pub owner: Option<u32>,
     /// Sorted by name.
     pub topics: Vec<TopicStatus>,
+    /// [`Self::full_ratio`] as an integer, which keeps this type `Eq`.
+    pub(super) full_thousandths: Option<u32>,
 }
 
 /// A topic at one moment.
@@ -66,6 +68,14 @@ pub struct GroupStatus {
     pub oldest_age_ms: Option<u64>,
     /// What keeps the group from continuing.
     pub blocked: Option<String>,
+    /// How long the oldest waiting record has been due. This and the counters are 0 if an earlier release owns the store.
+    pub oldest_due_ms: u64,
+    /// The jobs that its members have acknowledged since the present owner started. A group that reads in order counts offsets.
+    pub finished_jobs: u64,
+    /// The attempts that have failed since then, including rejections, time limits and deaths of a worker.
+    pub failed_attempts: u64,
+    /// The jobs that have become dead since then.
+    pub dead_letters: u64,
 }
 
 impl fmt::Display for Status {
@@ -74,10 +84,11 @@ impl fmt::Display for Status {
         let text = |value: &Option<String>| escape(value.as_deref().unwrap_or_default());
         writeln!(
             f,
-            "store\t{}\t{}\t{}",
+            "store\t{}\t{}\t{}\t{}",
             self.bytes,
             number(self.max_bytes),
-            number(self.owner.map(u64::from))
+            number(self.owner.map(u64::from)),
+            number(self.full_thousandths.map(u64::from))
         )?;
         for topic @ TopicStatus {
             name,
@@ -107,9 +118,13 @@ impl fmt::Display for Status {
                 }
                 writeln!(
                     f,
-                    "\t{}\t{}",
+                    "\t{}\t{}\t{}\t{}\t{}\t{}",
                     number(group.oldest_age_ms),
-                    text(&group.blocked)
+                    text(&group.blocked),
+                    group.oldest_due_ms,
+                    group.finished_jobs,
+                    group.failed_attempts,
+                    group.dead_letters
                 )?;
             }
         }
@@ -117,9 +132,9 @@ impl fmt::Display for Status {
     }
 }
 
-type Gauge = (&'static str, &'static str, fn(&GroupStatus) -> u64);
+type Metric = (&'static str, &'static str, fn(&GroupStatus) -> u64);
 
-const GAUGES: [Gauge; 6] = [
+const GAUGES: [Metric; 7] = [
     (
         "waiting_records",
         "Records that wait for a member.",
@@ -142,31 +157,85 @@ const GAUGES: [Gauge; 6] = [
     ("blocked", "1 if the status names a blocker.", |group| {
         group.blocked.is_some().into()
     }),
+    (
+        "oldest_due_ms",
+        "How long the oldest waiting record has been due.",
+        |group| group.oldest_due_ms,
+    ),
 ];
 
+const COUNTERS: [Metric; 3] = [
+    ("finished_jobs", "Acknowledged jobs.", |group| {
+        group.finished_jobs
+    }),
+    ("failed_attempts", "Attempts that have failed.", |group| {
+        group.failed_attempts
+    }),
+    ("dead_letters", "Jobs that have become dead.", |group| {
+        group.dead_letters
+    }),
+];
+
+/// From this part of a bound on, senders may soon wait. The manual's alert has the same.
+const NEARLY_FULL_THOUSANDTHS: u32 = 700;
+
+/// Whether the store's limit or its disk may soon refuse sends.
+#[must_use]
+pub fn is_nearly_full(status: &Status) -> bool {
+    status.full_thousandths > Some(NEARLY_FULL_THOUSANDTHS)
+}
+
+/// Whether a topic's own limit may soon refuse sends. A ring deletes records instead.
+#[must_use]
+pub fn is_near_own_limit(topic: &TopicStatus) -> bool {
+    let limit = topic
+        .max_bytes
+        .filter(|_| topic.kind != Some(TopicKind::Ring));
+    limit.is_some_and(|limit| topic.bytes > limit / 1000 * u64::from(NEARLY_FULL_THOUSANDTHS))
+}
+
 impl Status {
+    /// How full the store is, from 0 to 1. At 1 its limit or its disk refuses sends. `None` if neither is known, or if an earlier
+    /// release owns the store.
+    #[must_use]
+    pub fn full_ratio(&self) -> Option<f64> {
+        self.full_thousandths
+            .map(|thousandths| f64::from(thousandths) / 1000.0)
+    }
+
     /// OpenMetrics text without the final line.
     pub(super) fn write_metrics(&self, out: &mut String) -> fmt::Result {
-        let begin = |out: &mut String, name, help| {
+        let begin = |out: &mut String, name, kind, help| {
             writeln!(
                 out,
-                "# TYPE klog_store_{name} gauge\n# HELP klog_store_{name} {help}"
+                "# TYPE klog_store_{name} {kind}\n# HELP klog_store_{name} {help}"
             )
         };
         for (name, help, value) in [
             ("size_bytes", "Size of the store.", Some(self.bytes)),
             ("max_bytes", "Its size limit.", self.max_bytes),
         ] {
-            begin(out, name, help)?;
+            begin(out, name, "gauge", help)?;
             value.map_or(Ok(()), |value| writeln!(out, "klog_store_{name} {value}"))?;
         }
-        for (name, help, value) in GAUGES {
-            begin(out, name, help)?;
+        begin(
+            out,
+            "full_ratio",
+            "gauge",
+            "How full the store is. At 1 its limit or its disk refuses sends.",
+        )?;
+        if let Some(ratio) = self.full_ratio() {
+            writeln!(out, "klog_store_full_ratio {ratio:.3}")?;
+        }
+        let gauges = GAUGES.map(|metric| (metric, "gauge", ""));
+        let counters = COUNTERS.map(|metric| (metric, "counter", "_total"));
+        for ((name, help, value), kind, suffix) in gauges.into_iter().chain(counters) {
+            begin(out, name, kind, help)?;
             for topic in &self.topics {
                 for group in &topic.groups {
                     writeln!(
                         out,
-                        "klog_store_{name}{{topic=\"{}\",group=\"{}\"}} {}",
+                        "klog_store_{name}{suffix}{{topic=\"{}\",group=\"{}\"}} {}",
                         topic.name,
                         escaped(&group.name),
                         value(group)

@@ -11,6 +11,7 @@ mod support;
 
 mod adoption;
 mod append_input;
+mod attention;
 mod brokers;
 mod cat;
 mod cat_follow;

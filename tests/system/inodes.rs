@@ -49,4 +49,17 @@ fn a_log_moves_off_a_disk_without_inodes() {
     assert!(
         t0(&manager).dir().starts_with(&dirs[1]) && offsets(&t0(&manager), 0).into_iter().eq(0..10)
     );
+
+    let store = dirs[1].join("store");
+    drop(klog::Store::open(&store).unwrap());
+    assert!((0..64).any(|n| std::fs::write(dirs[1].join(format!("other{n}")), "").is_err()));
+    let status = Command::new(crate::support::command::binary())
+        .arg("status")
+        .arg(&store)
+        .output();
+    assert!(
+        String::from_utf8(status.unwrap().stdout)
+            .unwrap()
+            .contains("attention: the disk has 0 free inodes")
+    );
 }

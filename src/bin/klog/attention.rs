@@ -2,19 +2,22 @@
 
 use std::path::Path;
 
-use klog::io::{RealFs, free_bytes};
+use klog::io::{Holder, RealFs, free_bytes};
 use klog::store::{JobFilter, Status, TopicStatus};
-use klog::unstable::{Evidence, describe_incomplete, describe_losses, lost_segments};
-use klog::{Patience, Store};
+use klog::unstable::{
+    Evidence, describe_incomplete, describe_losses, free_inodes, is_near_own_limit, is_nearly_full,
+    lost_segments, status_of_owner,
+};
+use klog::{Patience, Result, Store};
 
-use crate::output::terminal::shell_word;
+use crate::output::terminal::{shell_word, topic_with};
 use crate::output::units;
 
 /// A scheduled send that is this late is reported.
 const OVERDUE_MS: u64 = 10_000;
 
-/// From this figure on, senders may soon wait. The manual's alert has the same.
-const NEARLY_FULL: f64 = 0.7;
+/// A new segment or topic needs several.
+const INODES_MIN: u64 = 32;
 
 /// What an operator should look at.
 #[derive(Default)]
@@ -26,22 +29,39 @@ pub(crate) struct Attention {
 }
 
 impl Attention {
-    pub(crate) fn of(dir: &Path, store: &Store, status: &Status, now_ms: i64) -> Self {
-        let mut attention = Self {
-            full_ratio: full_ratio(store),
-            findings: missing_data(dir),
-        };
-        if let Some(ratio) = attention.full_ratio.filter(|_| attention.is_nearly_full()) {
-            attention.findings.push(nearly_full(dir, status, ratio));
+    /// Reads the status of the store in `dir`. Its `files` stand in for an owner that is not running or does not answer.
+    pub(crate) fn read(dir: &Path, files: &Store, now_ms: i64) -> Result<(Status, Self)> {
+        let mut findings = missing_data(dir);
+        let of_owner = status_of_owner(dir).unwrap_or_else(|_| {
+            findings.push(format!(
+                "the owner does not answer, so the calls of other processes wait; it may be stopped or overloaded, and another takes over if it ends{}",
+                Holder::clause(&dir.join(".lock"))
+            ));
+            None
+        });
+        let status = of_owner.map_or_else(|| files.status(&Patience::ENDLESS), Ok)?;
+        // An earlier release does not say how full its store is.
+        let counted = status
+            .full_ratio()
+            .is_none()
+            .then(|| files.status(&Patience::ENDLESS).ok())
+            .flatten();
+        let counted = counted.as_ref().unwrap_or(&status);
+        let full_ratio = counted.full_ratio();
+        if let Some(ratio) = full_ratio.filter(|_| is_nearly_full(counted)) {
+            findings.push(nearly_full(dir, &status, ratio));
         }
-        attention
-            .findings
-            .extend(of_topics(dir, store, status, now_ms));
-        attention
-    }
-
-    fn is_nearly_full(&self) -> bool {
-        self.full_ratio.is_some_and(|ratio| ratio > NEARLY_FULL)
+        if let Some(free) = free_inodes(dir).filter(|free| *free < INODES_MIN) {
+            findings.push(format!("the disk has {free} free inodes, so a send that needs a new file is refused; delete other files on it"));
+        }
+        findings.extend(of_topics(dir, files, &status, now_ms));
+        Ok((
+            status,
+            Self {
+                full_ratio,
+                findings,
+            },
+        ))
     }
 }
 
@@ -56,15 +76,6 @@ fn missing_data(dir: &Path) -> Vec<String> {
         );
     }
     found
-}
-
-/// The figure is that of the metric, so that an alert and the command never disagree.
-fn full_ratio(store: &Store) -> Option<f64> {
-    let metrics = store.metrics(&Patience::ENDLESS).ok()?;
-    let mut values = metrics
-        .lines()
-        .filter_map(|line| line.strip_prefix("klog_store_full_ratio "));
-    values.next()?.parse().ok()
 }
 
 /// Names the bound with less space left, and how to lift it.
@@ -99,6 +110,14 @@ fn of_topics(dir: &Path, store: &Store, status: &Status, now_ms: i64) -> Vec<Str
                 .iter()
                 .map(|error| format!("topic {name} fails: {error}")),
         );
+        if let Some(limit) = topic.max_bytes.filter(|_| is_near_own_limit(topic)) {
+            found.push(format!(
+                "topic {name} uses {} of its own limit of {}, at which it refuses sends; `klog config {dir} {}` raises that",
+                units::bytes(topic.bytes),
+                units::bytes(limit),
+                topic_with(name, "--max-bytes SIZE")
+            ));
+        }
         for group in &topic.groups {
             let subject = format!("group {} of topic {name}", group.name);
             found.extend(
@@ -112,7 +131,8 @@ fn of_topics(dir: &Path, store: &Store, status: &Status, now_ms: i64) -> Vec<Str
                     let jobs =
                         units::counted(count, &format!("{state} job"), &format!("{state} jobs"));
                     found.push(format!(
-                        "{subject} has {jobs}; see `klog jobs {dir} {name} --state {state}`"
+                        "{subject} has {jobs}; see `klog jobs {dir} {}`",
+                        topic_with(name, &format!("--state {state}"))
                     ));
                 }
             }

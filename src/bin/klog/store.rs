@@ -137,12 +137,16 @@ pub(crate) fn open_read_only(dir: &Path) -> Result<Store> {
 
 /// The status that an application would get. The files stand in for an owner that is not running or does not answer.
 pub(crate) fn status(dir: &Path) -> Result<Status> {
-    status_of_owner(dir).map_or_else(|| open_read_only(dir)?.status(&Patience::ENDLESS), Ok)
+    status_of_owner(dir)
+        .unwrap_or_default()
+        .map_or_else(|| open_read_only(dir)?.status(&Patience::ENDLESS), Ok)
 }
 
 /// As [`status`], for a caller that has opened the `files` already.
 pub(crate) fn status_with(dir: &Path, files: &Store) -> Result<Status> {
-    status_of_owner(dir).map_or_else(|| files.status(&Patience::ENDLESS), Ok)
+    status_of_owner(dir)
+        .unwrap_or_default()
+        .map_or_else(|| files.status(&Patience::ENDLESS), Ok)
 }
 
 /// Passes all jobs that match to `visit`, page by page.
@@ -219,6 +223,11 @@ pub(crate) fn jobs_json(group: &GroupStatus) -> Value {
         "dead": group.dead,
         "oldest_age_ms": group.oldest_age_ms,
         "blocked": group.blocked,
+        "members": group.members,
+        "oldest_due_ms": group.oldest_due_ms,
+        "finished_jobs": group.finished_jobs,
+        "failed_attempts": group.failed_attempts,
+        "dead_letters": group.dead_letters,
     })
 }
 
@@ -226,4 +235,21 @@ pub(crate) fn jobs_json(group: &GroupStatus) -> Value {
 pub(crate) fn topics_with_jobs(status: &Status) -> impl Iterator<Item = &TopicStatus> {
     let all = status.topics.iter();
     all.filter(|topic| !is_dead_letter_queue(&topic.name) || !topic.groups.is_empty())
+}
+
+/// How many records a queue still stores although all its groups have finished them, at least.
+pub(crate) fn finished_records(topic: &TopicStatus) -> u64 {
+    let needed: u64 = topic
+        .groups
+        .iter()
+        .map(|group| group.lag + group.dead)
+        .sum();
+    if topic.kind == Some(TopicKind::Queue)
+        && !topic.groups.is_empty()
+        && !is_dead_letter_queue(&topic.name)
+    {
+        topic.records.saturating_sub(needed)
+    } else {
+        0
+    }
 }

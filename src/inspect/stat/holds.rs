@@ -86,9 +86,14 @@ fn cleaning_state(
             Cleaning::TooYoung
         };
         let text = if state == Cleaning::ActiveOnly {
+            let (key, age_ms) = if config.max_compaction_lag_ms < config.segment_ms {
+                ("max.compaction.lag.ms", config.max_compaction_lag_ms)
+            } else {
+                ("segment.ms", config.segment_ms)
+            };
             format!(
-                "nothing is dirty below the active segment at {active}, which is never cleaned: it rolls by segment.bytes={} or segment.ms={}",
-                config.segment_bytes, config.segment_ms
+                "nothing is dirty below the active segment at {active}, which is never cleaned: it rolls by segment.bytes={} or {key}={age_ms}, but only at an append; `klog clean --roll` compacts it now",
+                config.segment_bytes
             )
         } else if state == Cleaning::Unstable {
             format!(

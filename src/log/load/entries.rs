@@ -58,7 +58,7 @@ fn is_fixed_name(name: &std::ffi::OsStr) -> bool {
         || plain == writer_history::FILE
         || plain == crate::format::outdated::FILE
         || crate::format::group_file::is_own(plain.as_ref())
-        || name == log_properties::NEW_FILE
+        || plain == log_properties::NEW_FILE
         || name == partition_metadata::CORRUPT_FILE
 }
 

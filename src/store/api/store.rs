@@ -304,7 +304,12 @@ impl Store {
 
     /// Lists the topics and their groups.
     pub fn status(&self, patience: &Patience<'_>) -> Result<Status> {
-        match self.call(&Request::Status, patience)? {
+        let reply = match self.call(&Request::StatusWithFigures, patience) {
+            Err(e) if e.kind() == ErrorKind::Unsupported => self.call(&Request::Status, patience),
+            reply => reply,
+        };
+        match reply? {
+            Reply::StatusWithFigures(status, figures) => Ok(figures.added_to(status)),
             Reply::Status(status) => Ok(status),
             _ => Err(unexpected_reply()),
         }

@@ -1,6 +1,6 @@
 //! How full a store is: the one figure that its metrics, the command and the report show.
 //!
-//! It is 0 for an empty store, and reaches 1 when a send to the largest queue finds no space under the size limit or on the disk.
+//! It is in thousandths: 0 for an empty store, and 1000 when a send to the largest queue finds no space under the size limit or on the disk.
 
 use std::sync::Arc;
 
@@ -68,7 +68,7 @@ impl<'a> Fullness<'a> {
     }
 
     /// Returns `None` if the store has no limit, and the free space of its disk is unknown.
-    pub(crate) fn ratio(&self) -> Option<f64> {
+    pub(crate) fn thousandths(&self) -> Option<u32> {
         let logs = self.context.manager().logs();
         let topics = logs.chunk_by(|a, b| a.partition().topic == b.partition().topic);
         let largest = Backlog::of(topics.map(queued_bytes).max().unwrap_or(0));
@@ -92,11 +92,11 @@ impl<'a> Fullness<'a> {
         let on_disk = free
             .and_then(|free| self.space.whole_disk_usage(free))
             .map(|usage| disk_ratio(usage, margin(usage)));
-        limited.into_iter().chain(on_disk).reduce(f64::max)
+        limited.max(on_disk)
     }
 }
 
-fn disk_ratio(usage: Usage, margin: u64) -> f64 {
+fn disk_ratio(usage: Usage, margin: u64) -> u32 {
     let ceiling = usage.ceiling(Rank::Plain, margin);
     let left = ceiling.saturating_sub(usage.taken);
     // The budget of a disk has the size of the volume, or the store's limit if that is lower.
@@ -109,7 +109,8 @@ fn disk_ratio(usage: Usage, margin: u64) -> f64 {
 }
 
 /// The part of `all` that is not `left`.
-#[expect(clippy::cast_precision_loss, reason = "the figure has three digits")]
-fn ratio(left: u64, all: u64) -> f64 {
-    1.0 - left as f64 / all.max(1) as f64
+fn ratio(left: u64, all: u64) -> u32 {
+    let all = u128::from(all.max(1));
+    let left = (u128::from(left) * 1000 + all / 2) / all;
+    1000 - u32::try_from(left.min(1000)).unwrap_or(0)
 }

@@ -12,7 +12,6 @@ use crate::format::group_notes::{MemberId, Phase};
 use crate::format::timer;
 use crate::log::Log;
 use crate::manager::{GroupOffset, read_stored_limit};
-use crate::service::metrics::escaped;
 use crate::sorted::{OrderBy, SortedSet};
 use crate::store::owner::context::Context;
 use crate::store::owner::fullness::Fullness;
@@ -24,14 +23,6 @@ use crate::store::owner::timers::Timers;
 use crate::store::owner::topics::{Catalog, is_own_dead_letters};
 use crate::store::{GroupStatus, JobState, Status, TopicStatus};
 use crate::types::Offset;
-
-/// A group's status, and a figure that only the metrics have.
-#[derive(Default)]
-struct Described {
-    status: GroupStatus,
-    /// How long the oldest job that is due has waited.
-    oldest_due_ms: u64,
-}
 
 pub(crate) struct Reports {
     context: Arc<Context>,
@@ -61,24 +52,8 @@ impl Reports {
     /// The status and the manager's metrics as OpenMetrics text.
     pub(crate) fn metrics(&self) -> Result<String> {
         let mut text = String::new();
-        let mut due = "# TYPE klog_store_oldest_due_ms gauge\n# HELP klog_store_oldest_due_ms How long the oldest waiting record has been due.\n".to_owned();
-        let status = self.gather(&mut |topic, group| {
-            let (name, age) = (escaped(&group.status.name), group.oldest_due_ms);
-            // Writing to a string cannot fail.
-            let _ = writeln!(
-                due,
-                "klog_store_oldest_due_ms{{topic=\"{topic}\",group=\"{name}\"}} {age}"
-            );
-        })?;
-        let _ = status.write_metrics(&mut text);
-        text += &due;
-        text += "# TYPE klog_store_full_ratio gauge\n# HELP klog_store_full_ratio How full the store is. At 1 its limit or its disk refuses sends.\n";
-        if let Some(ratio) = Fullness::of(&self.context, self.limit())
-            .ok()
-            .and_then(|counted| counted.ratio())
-        {
-            let _ = writeln!(text, "klog_store_full_ratio {ratio:.3}");
-        }
+        // Writing to a string cannot fail.
+        let _ = self.status()?.write_metrics(&mut text);
         text += "# TYPE klog_store_key_waits gauge\n# HELP klog_store_key_waits The calls of all processes that wait for a key.\n";
         if !self.context.is_read_only() {
             let topics = self.catalog.loaded();
@@ -92,11 +67,6 @@ impl Reports {
     }
 
     pub(crate) fn status(&self) -> Result<Status> {
-        self.gather(&mut |_, _| {})
-    }
-
-    /// Also passes each group to `visit`, with the name of its topic.
-    fn gather(&self, visit: &mut dyn FnMut(&str, &Described)) -> Result<Status> {
         self.catalog.refresh()?;
         // A failure here, like any of one topic, is shown with the topics. The status is needed most when something is broken.
         let offsets = self.context.manager().group_offsets(None);
@@ -107,7 +77,7 @@ impl Reports {
                 ..TopicStatus::default()
             };
             topic.error = self
-                .describe_topic(&offsets, &mut topic, visit)
+                .describe_topic(&offsets, &mut topic)
                 .err()
                 .map(|error| error.to_string());
             if topic.partitions > 0 || topic.error.is_some() {
@@ -126,8 +96,8 @@ impl Reports {
         });
         let timer_bytes: u64 = timers.iter().map(|log| log.size_bytes()).sum();
         let max_bytes = self.limit();
-        let counted =
-            max_bytes.and_then(|_| Fullness::of(&self.context, max_bytes).ok()?.used_bytes());
+        let fullness = Fullness::of(&self.context, max_bytes).ok();
+        let counted = max_bytes.and_then(|_| fullness.as_ref()?.used_bytes());
         Ok(Status {
             bytes: counted.unwrap_or_else(|| {
                 topics.iter().map(|topic| topic.bytes).sum::<u64>() + timer_bytes
@@ -135,6 +105,7 @@ impl Reports {
             max_bytes,
             owner: (!self.context.is_read_only()).then(std::process::id),
             topics,
+            full_thousandths: fullness.and_then(|fullness| fullness.thousandths()),
         })
     }
 
@@ -150,7 +121,6 @@ impl Reports {
         &self,
         offsets: &Result<Vec<GroupOffset>>,
         status: &mut TopicStatus,
-        visit: &mut dyn FnMut(&str, &Described),
     ) -> Result<()> {
         let Some(topic) = self.catalog.find(&status.name)? else {
             return Ok(());
@@ -194,16 +164,20 @@ impl Reports {
                 Some(described) => described,
                 None => self.describe_group(&handle, &handle.read_stored()?),
             };
-            visit(topic.name(), &described);
-            status.groups.push(described.status);
+            status.groups.push(described);
         }
         Ok(())
     }
 
-    fn describe_group(&self, handle: &GroupHandle<'_>, group: &Group) -> Described {
+    fn describe_group(&self, handle: &GroupHandle<'_>, group: &Group) -> GroupStatus {
         let members = handle.live_members(group);
-        let mut described = Described::default();
-        let status = &mut described.status;
+        let mut status = GroupStatus::default();
+        handle
+            .stored()
+            .topic()
+            .counters()
+            .of(handle.stored().name())
+            .copy_to(&mut status);
         handle.stored().name().clone_into(&mut status.name);
         status.members = members.len() as u64;
         match group.mode() {
@@ -223,25 +197,19 @@ impl Reports {
                 }
                 status.waiting = status.lag;
                 status.blocked = group.is_paused().then(|| PAUSED.to_owned());
-                described.oldest_due_ms = status.oldest_age_ms.unwrap_or(0);
+                status.oldest_due_ms = status.oldest_age_ms.unwrap_or(0);
             }
             Mode::Parallel(queue) => {
                 status.dead = queue.dead().count();
                 status.blocked = queue.blocker(group.is_paused());
-                self.add_jobs(&mut described, queue, &members);
+                self.add_jobs(&mut status, queue, &members);
             }
         }
-        described
+        status
     }
 
     /// Adds the jobs in the partitions, and the dead letters that were put back.
-    fn add_jobs(
-        &self,
-        described: &mut Described,
-        queue: &WorkQueue,
-        members: &SortedSet<MemberId>,
-    ) {
-        let status = &mut described.status;
+    fn add_jobs(&self, status: &mut GroupStatus, queue: &WorkQueue, members: &SortedSet<MemberId>) {
         for source in queue.jobs().sources() {
             let log = queue.log(source);
             let lag = queue.dead().lag_of(source);
@@ -277,7 +245,7 @@ impl Reports {
                 _ => self.age_of_first(log, first_undelayed..unread.end),
             };
             let waited_ms = now_ms.abs_diff(due_ms).max(undelayed_ms.unwrap_or(0));
-            described.oldest_due_ms = described.oldest_due_ms.max(waited_ms);
+            status.oldest_due_ms = status.oldest_due_ms.max(waited_ms);
         }
     }
 

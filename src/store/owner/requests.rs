@@ -24,6 +24,7 @@ use crate::store::owner::topics::{Catalog, declare};
 use crate::store::owner::upkeep::Upkeep;
 use crate::store::owner::views;
 use crate::store::owner::write::Writes;
+use crate::store::protocol::Figures;
 use crate::store::protocol::{Call, JobsRequest, REVISION, Reply, Request, outcome_unknown};
 
 /// The parts of the *engine*, which executes a store's requests. This struct has no state of its own.
@@ -149,6 +150,12 @@ impl Requests {
             Request::Status => {
                 self.recovery.check_recovered()?;
                 self.reports.status().map(Reply::Status)
+            }
+            Request::StatusWithFigures => {
+                self.recovery.check_recovered()?;
+                let status = self.reports.status()?;
+                let figures = Figures::of(&status);
+                Ok(Reply::StatusWithFigures(status, figures))
             }
             Request::Metrics => {
                 self.recovery.check_recovered()?;

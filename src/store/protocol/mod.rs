@@ -5,6 +5,7 @@
 //! remembered singly, until [`Request::EndKeyWaits`].
 
 mod call;
+mod figures;
 pub(super) mod receipt;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ use crate::keys::{Direction, KeyRange, Page, PageSize};
 use crate::types::Offset;
 
 pub(super) use call::{Call, Contender, DeferredSends, OwnedCall, Sender, Stretch, Ticket, View};
+pub(super) use figures::Figures;
 
 /// Processes of two versions refuse each other, so it never changes. Additions raise [`REVISION`].
 pub(super) const VERSION: u32 = 1;
@@ -344,6 +346,7 @@ pub(super) enum Request {
     },
     Leave(Arc<Reader>),
     Status,
+    StatusWithFigures,
     Metrics,
     DeleteTopic {
         topic: String,
@@ -431,6 +434,7 @@ pub(super) enum Reply {
         progress: Progress,
     },
     Status(Status),
+    StatusWithFigures(Status, Figures),
     Text(String),
     Count(u64),
     /// As `Found`, for a call that wants a view.
@@ -514,6 +518,7 @@ impl Request {
             } => Some((2, "scan keys or read the records of one in reverse")),
             Self::WaitForKey(_) | Self::EndKeyWaits(_) => Some((2, "wait for a key")),
             Self::EndOffsets { .. } => Some((1, "return end offsets")),
+            Self::StatusWithFigures => Some((3, "count jobs")),
             Self::Salvage => Some((1, "salvage for another process")),
             Self::Holds { .. } => Some((1, "take back the records whose answers were lost")),
             // `Negotiate` is sent before the owner's revision is known.
@@ -562,7 +567,7 @@ impl Request {
     pub(super) fn awaits_recovery(&self) -> bool {
         !matches!(
             self,
-            Self::Status | Self::Metrics | Self::Leave(_) | Self::Sync(_)
+            Self::Status | Self::StatusWithFigures | Self::Metrics | Self::Leave(_) | Self::Sync(_)
         )
     }
 
@@ -605,6 +610,7 @@ impl Request {
             | Self::Answer { .. }
             | Self::Leave(_)
             | Self::Status
+            | Self::StatusWithFigures
             | Self::Metrics
             | Self::SetLimit { .. }
             | Self::Admin {
@@ -672,6 +678,7 @@ impl Request {
             | Self::EndOffsets { .. }
             | Self::IsHeld { .. }
             | Self::Status
+            | Self::StatusWithFigures
             | Self::Metrics
             | Self::Negotiate { .. }
             | Self::Jobs {

@@ -103,6 +103,7 @@ fn status() -> Status {
         dead: 39,
         oldest_age_ms: Some(40),
         blocked: Some("corrupt".into()),
+        ..GroupStatus::default()
     };
     let topic = TopicStatus {
         name: "jobs".into(),
@@ -116,6 +117,7 @@ fn status() -> Status {
         groups: vec![group],
     };
     Status {
+        full_thousandths: None,
         bytes: 46,
         max_bytes: Some(47),
         owner: Some(48),
@@ -727,6 +729,22 @@ fn the_sender_of_revision_3_keeps_its_bytes() {
         contender: None,
     };
     check("revision-3/call", vec![("write", call)]);
+}
+
+#[test]
+fn the_figures_of_revision_3_keep_their_bytes() {
+    let mut full = status();
+    full.full_thousandths = Some(1);
+    let group = &mut full.topics[0].groups[0];
+    (group.oldest_due_ms, group.finished_jobs) = (2, 3);
+    (group.failed_attempts, group.dead_letters) = (4, 5);
+    assert_eq!(super::Figures::of(&full).added_to(status()), full);
+    check(
+        "revision-3/status/request",
+        vec![("status", Request::StatusWithFigures)],
+    );
+    let reply = Reply::StatusWithFigures(Status::default(), super::Figures::of(&full));
+    check("revision-3/status/reply", vec![("status", reply)]);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::figures::{Figures, GroupFigures};
 use super::receipt::{Appended, Intent, Sent};
 use super::{
     Admin, Call, Condition, Contender, DeferredSends, Greeting, Hello, JobsRequest, KeyWait,
@@ -311,14 +312,14 @@ macro_rules! converted {
 }
 
 macro_rules! structs {
-    ($($name:ident { $($field:ident),* })*) => {$(
+    ($($name:ident { $($field:ident),* $(; ..$rest:expr)? })*) => {$(
         impl Wire for $name {
             fn put(&self, out: &mut Vec<u8>) {
                 $(self.$field.put(out);)*
             }
 
             fn get(input: &mut Input<'_>) -> Option<Self> {
-                Some(Self { $($field: Wire::get(input)?),* })
+                Some(Self { $($field: Wire::get(input)?,)* $(..$rest)? })
             }
         }
     )*};
@@ -401,9 +402,11 @@ structs! {
     SubscribeOptions { start, work, stop_at_end, skip_corrupt }
     KeyWait { topic, key, after, view, number }
     Retries { attempts, delays, time_limit }
-    Status { bytes, max_bytes, owner, topics }
+    Status { bytes, max_bytes, owner, topics; ..Status::default() }
     TopicStatus { name, kind, partitions, bytes, records, max_bytes, max_age_ms, error, groups }
-    GroupStatus { name, members, lag, waiting, running, delayed, dead, oldest_age_ms, blocked }
+    GroupStatus { name, members, lag, waiting, running, delayed, dead, oldest_age_ms, blocked; ..GroupStatus::default() }
+    Figures { full_thousandths, groups }
+    GroupFigures { oldest_due_ms, finished_jobs, failed_attempts, dead_letters }
 }
 
 enums! {
@@ -449,6 +452,7 @@ enums! {
         24 Exchange { reader, acks, take },
         25 WaitForKey(a),
         26 EndKeyWaits(a),
+        27 StatusWithFigures,
     }
     Reply {
         0 Done,
@@ -472,6 +476,7 @@ enums! {
         18 Positions(a),
         19 NoRecordIn(a),
         20 Absorbed { offset, stretch },
+        21 StatusWithFigures(a, b),
     }
     When { 0 At(a), 1 After(a), 2 Every(a), 3 Cron(a, b) }
     TimerAction { 0 Keep, 1 Cancel, 2 Set(a, b), 3 Restart(a, b) }

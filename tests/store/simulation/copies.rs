@@ -109,7 +109,7 @@ fn a_backup_follows_deletions_and_keeps_what_the_store_has_lost() {
             let process = sim.start();
             let limit = if kind == History { 1 << 20 } else { 256 << 10 };
             let topic = declare(process.store(), "t", kind, |options| {
-                options.max_bytes = Setting::Limit(limit)
+                options.max_bytes = Setting::Limit(limit);
             })
             .unwrap();
             let member = worker(&topic, &retries(1, 0));

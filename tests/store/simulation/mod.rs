@@ -23,6 +23,7 @@ mod space;
 mod suspects;
 mod syncs;
 mod timers;
+mod turns;
 mod unique;
 mod world;
 

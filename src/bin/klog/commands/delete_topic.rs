@@ -7,7 +7,7 @@ use klog::unstable::{home_topic, is_dead_letter_queue};
 
 use crate::options::args::DirArgs;
 use crate::output::Exit;
-use crate::output::terminal::shell_word;
+use crate::output::terminal::{shell_word, topic_with};
 use crate::plan::upkeep::Invocation;
 use crate::plan::{broker_topic, carry_out, note_deleted, remove_deleted};
 use crate::select::{self, Name};
@@ -70,8 +70,9 @@ fn delete_topic(args: &DeleteTopicArgs) -> Exit {
         }
         if has_timers {
             notes.push(format!(
-                "a topic is deleted with its scheduled sends; `klog jobs {} {topic} --state scheduled` lists them",
-                shell_word(&args.dir.dir)
+                "a topic is deleted with its scheduled sends; `klog jobs {} {}` lists them",
+                shell_word(&args.dir.dir),
+                topic_with(topic, "--state scheduled")
             ));
         }
         let line = |info: klog::log::LogInfo, partition| {
@@ -113,8 +114,9 @@ fn check_no_broker(run: &Invocation<'_>, topic: &str) -> Result<()> {
     let text = format!(
         "topic {topic} {why}, whose metadata would bring it back empty. Start the broker and run \
          `kafka-topics.sh --bootstrap-server HOST:PORT --delete --topic {topic}`. To free its space now, run \
-         `klog delete-records {} {topic} --before end`",
-        shell_word(&run.args.dir)
+         `klog delete-records {} {}`",
+        shell_word(&run.args.dir),
+        topic_with(topic, "--before end")
     );
     Err(Error::new(ErrorKind::Unsupported, text))
 }

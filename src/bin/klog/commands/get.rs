@@ -292,7 +292,7 @@ fn get(args: &GetArgs) -> Exit {
         ));
     }
     let text = args.key.as_deref().unwrap_or_default();
-    let (typed, name) = (text.display(), &args.log.name);
+    let (typed, name) = (klog::log::escape(&text.to_string_lossy()), &args.log.name);
     let key = args.decode(text)?;
     let unescaped = unescaped_key(&key).filter(|_| !args.base64);
     let range = args.range()?;
@@ -372,7 +372,11 @@ fn get(args: &GetArgs) -> Exit {
     };
     let Some(found) = found else {
         let searched = describe(&partitions, &name.text);
-        eprintln!("klog: the key {typed} is absent from {searched}");
+        if args.from.is_some() || args.before.is_some() {
+            eprintln!("klog: the key {typed} has no record at those offsets of {searched}");
+        } else {
+            eprintln!("klog: the key {typed} is absent from {searched}");
+        }
         return Ok(ExitCode::from(ABSENT));
     };
     if !args.history {

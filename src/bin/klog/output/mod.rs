@@ -12,6 +12,6 @@ pub(crate) mod units;
 pub(crate) mod verdict;
 pub(crate) mod warnings;
 
-pub(crate) use columns::write_columns;
+pub(crate) use columns::{write_columns, write_fitted};
 pub(crate) use failure::{Exit, Failure, output_error, until_pipe_closes};
 pub(crate) use findings::{tell, tell_done};

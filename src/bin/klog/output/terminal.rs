@@ -112,3 +112,13 @@ pub(crate) fn shell_word(path: &Path) -> String {
     }
     format!("'{}'", text.replace('\'', r"'\''"))
 }
+
+/// The end of a printed command: a topic and its `options`. A topic that looks like an option must follow `--`.
+pub(crate) fn topic_with(topic: &str, options: &str) -> String {
+    let words = if topic.starts_with('-') {
+        format!("{options} -- {topic}")
+    } else {
+        format!("{topic} {options}")
+    };
+    words.trim().to_owned()
+}

@@ -187,12 +187,18 @@ impl Assignment {
         let log_index = token.log_index as usize;
         let next = Offset(token.offset).saturating_next();
         group.store(&group.topic().logs()[log_index], Some(next), &[])?;
-        self.note_commit(log_index, next);
+        self.note_commit(group, log_index, next);
         Ok(())
     }
 
     /// Must follow the write of a commit.
-    pub(super) fn note_commit(&mut self, log_index: usize, offset: Offset) {
+    pub(super) fn note_commit(&mut self, group: StoredGroup<'_>, log_index: usize, offset: Offset) {
+        let first = self.committed[log_index].max(group.topic().logs()[log_index].start_offset());
+        group
+            .topic()
+            .counters()
+            .of(group.name())
+            .add_finished((offset - first).max(0).unsigned_abs());
         self.committed[log_index] = offset;
     }
 }

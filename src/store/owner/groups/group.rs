@@ -293,7 +293,7 @@ impl Group {
         for (index, offsets) in finishing.by_log() {
             match (&mut self.mode, offsets.last()) {
                 (Mode::Ordered(assignment), Some(last)) => {
-                    assignment.note_commit(index, last.saturating_next());
+                    assignment.note_commit(stored, index, last.saturating_next());
                 }
                 (Mode::Parallel(queue), _) => {
                     queue.complete(stored, queue.jobs().source(index), offsets);

@@ -54,6 +54,9 @@ impl JobRequests {
         stored.wake();
         stored.note_commit();
         let count = changed?;
+        if action == Action::Discard && count > 0 {
+            self.catalog.groups().adopt_unlisted(stored.topic())?;
+        }
         stored.sync_all().map(|()| count)
     }
 

@@ -123,10 +123,7 @@ fn unmoved_letter(stored: &StoredJobs, mover: &LetterMover) -> Option<String> {
 fn suspect(stored: &StoredJobs) -> Option<String> {
     let jobs = stored.jobs();
     let id = jobs.selection().suspect()?;
-    let has_unread = jobs
-        .sources()
-        .any(|source| jobs.state_of(source).next() < stored.end_of(source));
-    (has_unread || jobs.selection().next_ready().is_some()).then(|| {
+    (stored.has_unread() || jobs.selection().next_ready().is_some()).then(|| {
         format!(
             "the job at {} must run alone in its process, because its worker died",
             describe(stored, id)

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use super::dead::DeadJobs;
 use super::expiry::Expiry;
+use super::holds::Holds;
 use super::letters::restore_identity;
 use super::prefetch::Prefetch;
 use super::state::{Candidate, KeyHash};
@@ -80,6 +81,7 @@ pub(super) struct Dispatcher {
     cursors: Arc<Cursors>,
     expiry: Expiry,
     prefetch: Prefetch,
+    holds: Holds,
     /// The number of the source that is read next.
     next_source: usize,
 }
@@ -90,6 +92,7 @@ impl Dispatcher {
             cursors: Arc::clone(cursors),
             expiry: Expiry::new(sources),
             prefetch: Prefetch::default(),
+            holds: Holds::default(),
             next_source: 0,
         }
     }
@@ -154,12 +157,10 @@ impl Dispatcher {
         loop {
             let Some(Candidate { id, is_suspect }) = change.jobs_mut().choose(process) else {
                 // More jobs would not help a process that waits for a job which must run alone.
-                if change
-                    .jobs()
-                    .selection()
-                    .suspect_holding_up(process)
-                    .is_some()
-                {
+                if let Some(suspect) = change.jobs().selection().suspect_holding_up(process) {
+                    if self.holds.end_if_overdue(group, change, worker, suspect) {
+                        continue;
+                    }
                     change.waits_mut().note_idle_worker();
                     return Ok(None);
                 }
@@ -245,8 +246,7 @@ impl Dispatcher {
         records: usize,
     ) -> Result<bool> {
         // An idle group must not compact for a window that it has no use for.
-        let is_unread = |source| change.jobs().state_of(source).next() < change.end_of(source);
-        if !change.jobs().sources().any(is_unread) {
+        if !change.has_unread() {
             return Ok(false);
         }
         let records = window::open_for(change, records);

@@ -99,7 +99,12 @@ pub(super) fn load(
         }
         sources.push((state, keys));
     }
-    let mut jobs = Jobs::new(sources, &extras, Now::of(&**context.manager().clock()));
+    let mut jobs = Jobs::new(
+        sources,
+        &extras,
+        group.topic().counters().of(group.name()),
+        Now::of(&**context.manager().clock()),
+    );
     let mut missed = 0;
     for (id, is_missed) in erased {
         jobs.finish(id);

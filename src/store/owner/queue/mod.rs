@@ -29,6 +29,7 @@
 //! | `dead` | The rules for a dead job, which are the same before and after that |
 //! | `operator`, `chosen`, `copy` | Retry, discard, skip and rename |
 //! | `alerts`, `waits` | The warnings and why a group is blocked. What waits for a job to end |
+//! | `holds` | How long a suspect holds back its own group |
 //! | `stall` | When the handlers in a full store have waited too long |
 
 mod alerts;
@@ -38,6 +39,7 @@ mod dead;
 mod dispatch;
 mod expiry;
 mod finishing;
+mod holds;
 mod id;
 mod letters;
 mod load;
@@ -250,7 +252,9 @@ impl WorkQueue {
 
     /// Finishes a held job.
     pub(crate) fn acknowledge(&mut self, group: StoredGroup<'_>, id: JobId) -> Result<()> {
-        self.stored.finish(group, id.source, &[id.offset]).map(drop)
+        self.stored.finish(group, id.source, &[id.offset])?;
+        self.jobs().counters().add_finished(1);
+        Ok(())
     }
 
     /// Finishes held jobs, as [`Self::take`] does, without starting any.
@@ -277,6 +281,7 @@ impl WorkQueue {
     /// Removes the jobs that [`Self::prepare`] has acknowledged from memory, after the write has succeeded.
     pub(crate) fn complete(&mut self, group: StoredGroup<'_>, source: Source, offsets: &[Offset]) {
         self.stored.complete(group, source, offsets);
+        self.jobs().counters().add_finished(offsets.len() as u64);
     }
 
     /// Ends the attempt of a held job without finishing it.
@@ -367,8 +372,7 @@ impl WorkQueue {
     /// That job may free space. If all workers waited instead, none would take it, and no space would ever come.
     pub(crate) fn give_way(&mut self, group: StoredGroup<'_>, own: &[JobId]) -> Result<bool> {
         let jobs = self.jobs();
-        let is_unread = |source| jobs.state_of(source).next() < self.end_of(source);
-        let can_read = || jobs.sources().any(is_unread) && !window::is_used_up(&self.stored);
+        let can_read = || self.stored.has_unread() && !window::is_used_up(&self.stored);
         if jobs.selection().next_ready().is_none() && !can_read() {
             return Ok(false);
         }

@@ -143,6 +143,12 @@ impl StoredJobs {
         }
     }
 
+    pub(super) fn has_unread(&self) -> bool {
+        self.jobs
+            .sources()
+            .any(|source| self.jobs.state_of(source).next() < self.end_of(source))
+    }
+
     pub(super) fn held_state(&self) -> &HeldState {
         &self.held_state
     }
@@ -174,6 +180,7 @@ impl StoredJobs {
     ) -> Result<T> {
         for (index, offsets) in finishing.by_log() {
             let source = self.jobs.source(index);
+            self.jobs.counters().add_finished(offsets.len() as u64);
             for offset in offsets {
                 self.jobs.finish(source.job(*offset));
             }

@@ -1,6 +1,6 @@
 //! Lets a *suspect*, a job that may have killed its worker's process, run alone in that process.
 //!
-//! Its own group starts no other job there. This file holds back the other groups, first until their running jobs have ended and then
+//! Its own group holds back its jobs by itself. This file holds back the other groups, first until their running jobs have ended and then
 //! while the suspect runs. Both waits are bounded, because a handler may be waiting for a job of another group. After the bound the jobs
 //! run side by side, and a death then proves nothing about the suspect. After each hold the other groups run for at least as long, so
 //! that many suspects in a row take at most half of their time.
@@ -22,6 +22,11 @@ const HOLD_MS: i64 = 10_000;
 const DOUBLINGS_MAX: u32 = 6;
 /// How much longer than those of other groups the next suspect of the same group waits after a hold. Workers poll more often than that.
 const PAUSE_MS: i64 = 200;
+
+/// How long a suspect with so many attempts beyond its last may hold back other jobs.
+pub(crate) fn hold_ms(extra_attempts: u32) -> i64 {
+    HOLD_MS << extra_attempts.min(DOUBLINGS_MAX)
+}
 
 /// A group of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -147,11 +152,10 @@ impl State {
         stage: Stage,
         now_ms: i64,
     ) {
-        let doublings = suspect.map_or(0, |suspect| suspect.extra_attempts.min(DOUBLINGS_MAX));
         let previous = self.by_process.get(&process);
         let until_ms = match (stage, previous) {
             (Stage::Pause, Some(hold)) => hold.turn_end_ms(now_ms) + PAUSE_MS,
-            _ => now_ms + (HOLD_MS << doublings),
+            _ => now_ms + hold_ms(suspect.map_or(0, |suspect| suspect.extra_attempts)),
         };
         self.last_version += 1;
         let isolation = Isolation {

@@ -20,7 +20,7 @@ use crate::sorted::SortedMap;
 use crate::store::owner::context::Host;
 use crate::store::protocol::Hello;
 
-pub(crate) use isolation::{Admission, GroupName, Isolations, Suspect, Task};
+pub(crate) use isolation::{Admission, GroupName, Isolations, Suspect, Task, hold_ms};
 pub(crate) use session::{Peer, Session};
 
 /// What has become of a subscription with a group.

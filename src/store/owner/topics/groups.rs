@@ -94,13 +94,40 @@ impl ListedGroups<'_> {
         }
     }
 
+    /// Lists all groups of a queue that lists none, and so keeps even the records that they have finished.
+    pub(crate) fn adopt_unlisted(self, topic: &Topic) -> Result<()> {
+        let _no_change = self.0.block_changes();
+        if topic.kind() != Some(TopicKind::Queue) || !self.of(topic.first_log()).is_empty() {
+            return Ok(());
+        }
+        let mut groups = SortedSet::new();
+        for log in topic.logs() {
+            groups.extend(self.all(log)?);
+        }
+        // The list could not keep the records of a group that it cannot name.
+        if groups
+            .iter()
+            .any(|group| super::check_group(topic.name(), group).is_err())
+        {
+            return Ok(());
+        }
+        self.store(topic, &Vec::from_iter(groups))
+    }
+
     pub(crate) fn remove(self, topic: &Topic, group: &str) -> Result<()> {
         let _no_change = self.0.block_changes();
         let mut groups = self.of(topic.first_log());
+        topic.counters().remove(group);
         if groups.iter().all(|listed| listed != group) {
             return Ok(());
         }
         groups.retain(|listed| listed != group);
+        if groups.is_empty() && topic.kind() == Some(TopicKind::Queue) {
+            self.0.context.warn(format_args!(
+                "queue {} has no group left, so it keeps all records for its next one; `klog delete-records` drops them",
+                topic.name()
+            ));
+        }
         self.store(topic, &groups)
     }
 
@@ -190,7 +217,7 @@ impl ListedGroups<'_> {
         let mut count = 0;
         for log in topic.logs() {
             let mut most = 0;
-            for other in self.of(log) {
+            for other in self.all(log)? {
                 most = most.max(self.count_finished(log, &other)?);
             }
             count += most;

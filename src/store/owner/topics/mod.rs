@@ -6,6 +6,7 @@
 //! The *owner* is the one process that writes the store. *Declaring* a topic stores its partition count and its *kind*: queue, ring,
 //! history or table.
 
+mod counters;
 mod declare;
 mod groups;
 mod names;
@@ -26,6 +27,7 @@ use crate::sorted::{SortedMap, SortedSet};
 use crate::store::owner::context::Context;
 use crate::store::protocol::Reader;
 
+pub(crate) use counters::Counters;
 pub(crate) use declare::{ANY_RECORD_BYTES, declare, ensure_dead_letters, ensure_own_topic};
 pub(crate) use names::{
     check_group, check_work_group, dead_letter_origin, dead_letters_of, is_internal,

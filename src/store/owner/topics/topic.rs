@@ -10,6 +10,7 @@ use std::any::Any;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 
+use super::counters::GroupCounters;
 use super::pins::Pins;
 use super::quota::{self, Claim, Quota, TopicWrite};
 use crate::config::{LogConfig, TopicKind};
@@ -30,6 +31,7 @@ pub(crate) struct Topic {
     signal: Arc<Signal>,
     quota: Quota,
     pins: Pins,
+    counters: GroupCounters,
     /// The index for lookups by key. A queue has one only if it takes unique sends, and a ring has none.
     keys: OnceLock<Arc<KeyIndex>>,
     index_tail_bytes: u64,
@@ -63,6 +65,7 @@ impl Topic {
             signal: Signal::new(name),
             quota: Quota::default(),
             pins: Pins::default(),
+            counters: GroupCounters::default(),
             unkeyed_sends: AtomicUsize::new(0),
             groups: OnceLock::new(),
         };
@@ -95,6 +98,10 @@ impl Topic {
     /// The signal that wakes the sessions that wait for the topic's records.
     pub(crate) fn signal(&self) -> &Arc<Signal> {
         &self.signal
+    }
+
+    pub(crate) fn counters(&self) -> &GroupCounters {
+        &self.counters
     }
 
     pub(crate) fn pins(&self) -> &Pins {

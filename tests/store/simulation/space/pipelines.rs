@@ -158,6 +158,8 @@ impl Pipeline {
         });
         if is_sent {
             self.expect(stage, self.last_name);
+        } else {
+            self.machine.assert_status_names_refusal();
         }
         is_sent
     }

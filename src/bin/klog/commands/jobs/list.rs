@@ -13,7 +13,7 @@ use klog::{Patience, Result};
 use serde_json::{Value, json};
 
 use super::JobsArgs;
-use crate::output::{Exit, output_error, terminal, units, write_columns};
+use crate::output::{Exit, output_error, terminal, units, write_columns, write_fitted};
 
 const STATES: [JobState; 5] = [
     JobState::Dead,
@@ -23,6 +23,8 @@ const STATES: [JobState; 5] = [
     JobState::Scheduled,
 ];
 const SHOWN_CHARS: usize = 40;
+/// The columns that a narrow terminal shortens: the key, the value and the error. The others name a job in a command.
+const SHRINKING: [usize; 3] = [4, 5, 9];
 
 pub(super) struct Row {
     pub(super) topic: String,
@@ -68,6 +70,9 @@ pub(super) fn run(args: &JobsArgs, dir: &Path, filter: &JobFilter) -> Exit {
             }));
         }
     }
+    if !args.json {
+        rows.sort_by_key(|row| STATES.iter().position(|state| *state == row.job.state));
+    }
     print(&rows, args.json)?;
     if rows.is_empty() {
         notes.push("no job matches".to_owned());
@@ -104,12 +109,15 @@ fn parts(topic: &TopicStatus, filter: &JobFilter) -> Vec<JobFilter> {
 }
 
 fn continuation(topic: &TopicStatus, part: &JobFilter, next: &str) -> String {
-    let group = part.group.as_ref().map(|group| format!(" --group {group}"));
-    format!(
-        "more may follow: {}{} --state {} --after {next}",
-        topic.name,
+    let group = part.group.as_ref().map(|group| format!("--group {group} "));
+    let options = format!(
+        "{}--state {} --after {next}",
         group.unwrap_or_default(),
         part.state.map_or("", JobState::name)
+    );
+    format!(
+        "more may follow: {}",
+        terminal::topic_with(&topic.name, &options)
     )
 }
 
@@ -132,7 +140,16 @@ pub(super) fn print(rows: &[Row], is_json: bool) -> Result<()> {
             .iter()
             .try_for_each(|row| writeln!(out, "{}", as_json(row))),
         [] => Ok(()),
-        _ => write_columns(&mut out, header, &rows.iter().map(cells)),
+        _ => match console::Term::stdout().size_checked() {
+            Some((_, width)) => write_fitted(
+                &mut out,
+                header,
+                rows.iter().map(cells),
+                &SHRINKING,
+                width.into(),
+            ),
+            None => write_columns(&mut out, header, &rows.iter().map(cells)),
+        },
     };
     written.map_err(|e| output_error(&e))
 }

@@ -105,6 +105,14 @@ fn states() -> impl TypedValueParser<Value = JobState> {
     })
 }
 
+/// Lists the `names` that the user may have meant.
+fn known(what: &str, names: &[&str]) -> String {
+    match names {
+        [] => format!("there are no {what} yet"),
+        _ => format!("the {what} are: {}", names.join(", ")),
+    }
+}
+
 impl Verb for JobsArgs {
     fn loads(&self) -> Loads<'_> {
         Loads::dirs(&[&self.dir]).groups(true)
@@ -147,10 +155,7 @@ impl JobsArgs {
         let named: Vec<_> = all.iter().copied().filter(is_named).collect();
         if let Some(name) = self.topic.as_ref().filter(|_| named.is_empty()) {
             let names: Vec<_> = all.iter().map(|topic| topic.name.as_str()).collect();
-            let text = format!(
-                "no topic {name} has jobs; the topics are: {}",
-                names.join(", ")
-            );
+            let text = format!("no topic {name} has jobs; {}", known("topics", &names));
             return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
         }
         let mut groups = named
@@ -163,10 +168,7 @@ impl JobsArgs {
                     && !groups.clone().any(|group| group.name == *name) =>
             {
                 let names: Vec<_> = groups.by_ref().map(|group| group.name.as_str()).collect();
-                let text = format!(
-                    "there is no group {name}; the groups are: {}",
-                    names.join(", ")
-                );
+                let text = format!("there is no group {name}; {}", known("groups", &names));
                 Err(Error::invalid_argument(text))
             }
             _ => Ok(named),

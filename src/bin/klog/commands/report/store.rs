@@ -49,11 +49,13 @@ pub(crate) struct StoreFacts {
 impl StoreFacts {
     pub(crate) fn read(dir: &Path, now_ms: i64) -> Result<Self> {
         let store = store::open_read_only(dir)?;
-        let status = store::status_with(dir, &store)?;
-        let Attention {
-            full_ratio,
-            findings,
-        } = Attention::of(dir, &store, &status, now_ms);
+        let (
+            status,
+            Attention {
+                full_ratio,
+                findings,
+            },
+        ) = Attention::read(dir, &store, now_ms)?;
         let mut facts = Self {
             attention: findings,
             full_ratio,

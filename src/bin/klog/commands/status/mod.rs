@@ -12,7 +12,7 @@ use klog::inspect::{self, Selection};
 use klog::io::{Clock, FileSystem, Holder, RealFs, SystemClock, free_bytes};
 use klog::log::escape;
 use klog::store::{GroupStatus, Status, TopicStatus};
-use klog::unstable::SortedMap;
+use klog::unstable::{SortedMap, has_dead_letters_of};
 use klog::{FindingKind, Log, Manager, Result};
 use serde_json::{Value, json};
 
@@ -69,6 +69,10 @@ impl Section {
         self.lines
             .extend(group.blocked.iter().map(|why| format!("  blocked: {why}")));
         self.json["jobs"] = store::jobs_json(group);
+        self.json["members"] = group.members.into();
+        if group.members > 0 {
+            self.json["consumer_process_running"] = true.into();
+        }
     }
 }
 
@@ -185,10 +189,7 @@ fn summarize(dir: &Path, status: &Status, attention: &Attention) -> Exit {
 
 /// The status of a store, and what needs attention in it.
 fn read_store(dir: &Path) -> Result<(Status, Attention)> {
-    let store = store::open_read_only(dir)?;
-    let status = store::status_with(dir, &store)?;
-    let attention = Attention::of(dir, &store, &status, SystemClock.now().0);
-    Ok((status, attention))
+    Attention::read(dir, &store::open_read_only(dir)?, SystemClock.now().0)
 }
 
 fn bytes_of(logs: &[Arc<Log>]) -> u64 {
@@ -274,6 +275,12 @@ fn topic(
         lines.push(format!("kind: {kind}"));
         json["kind"] = kind.name().into();
     }
+    if let Some(finished @ 1..) = declared.map(store::finished_records) {
+        lines.push(format!(
+            "finished: {finished} of its records; they stay until their segment is deleted"
+        ));
+        json["finished_records"] = finished.into();
+    }
     for (key, reason) in [
         (
             "retention",
@@ -311,6 +318,10 @@ fn topic(
     }
     for (name, positions) in by_group {
         let mut section = group(manager, name, &positions)?;
+        // There the group's offset only keeps track of its letters.
+        if has_dead_letters_of(largest, name) && section.json["lag"] == 0 {
+            continue;
+        }
         if let Some(jobs) =
             declared.and_then(|topic| topic.groups.iter().find(|group| group.name == *name))
         {

@@ -9,7 +9,7 @@ use klog::store::{GroupStatus, Status, TopicStatus, admin};
 
 use crate::attention::Attention;
 use crate::output::{units, write_columns};
-use crate::store::topics_with_jobs;
+use crate::store::{finished_records, topics_with_jobs};
 
 const HEADER: [&str; 11] = [
     "TOPIC", "KIND", "RECORDS", "SIZE", "GROUP", "MEMBERS", "WAITING", "RUNNING", "DELAYED",
@@ -36,7 +36,18 @@ pub(super) fn write(
     if rows.is_empty() {
         return writeln!(out, "The store has no topics.");
     }
-    write_columns(out, HEADER, &rows.iter().cloned())
+    write_columns(out, HEADER, &rows.iter().cloned())?;
+    if status
+        .topics
+        .iter()
+        .any(|topic| finished_records(topic) > 0)
+    {
+        writeln!(
+            out,
+            "\nRECORDS and SIZE include finished jobs until their segment is deleted."
+        )?;
+    }
+    Ok(())
 }
 
 fn space(dir: &Path, status: &Status, full_ratio: Option<f64>) -> String {

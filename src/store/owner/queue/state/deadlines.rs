@@ -151,15 +151,13 @@ impl Deadlines {
         self.delays.len()
     }
 
-    /// Adds a time limit, and converts its end to the monotonic clock. The `countdown` is in wall time because it is stored, and the next
-    /// process that owns the store must be able to continue it.
+    /// Starts a time limit, unless the job has one. A new owner starts it again, because it cannot tell the time that has passed
+    /// from a step of the clock.
     pub(super) fn add_limit(&mut self, slot: JobSlot, countdown: Countdown, now: Now) {
-        // The wall clock may have been set back since the countdown started.
-        let left_ms = countdown
-            .due_ms
-            .saturating_sub(now.wall_ms)
-            .min(countdown.length_ms);
-        let due_ms = now.monotonic_ms.saturating_add(left_ms);
+        if self.limit_of.contains_key(&slot) {
+            return;
+        }
+        let due_ms = now.monotonic_ms.saturating_add(countdown.length_ms);
         self.limits.insert((due_ms, slot));
         let limit = Limit {
             due_ms,

@@ -11,6 +11,7 @@ use klog::store::{JobFilter, JobInfo};
 use klog::types::TopicPartition;
 
 use crate::commands::push::Pusher;
+use crate::output::terminal::topic_with;
 use crate::output::units;
 
 /// The pending timers of a topic.
@@ -86,9 +87,9 @@ impl Leftovers {
         for (log, groups) in &self.repeats {
             for (group, count) in groups {
                 eprintln!(
-                    "klog: warning: {log}: a Kafka consumer of group {group} would repeat {}, because it starts at the first unfinished one. `klog jobs DIR {} --group {group}` lists the unfinished ones",
+                    "klog: warning: {log}: a Kafka consumer of group {group} would repeat {}, because it starts at the first unfinished one. `klog jobs DIR {}` lists the unfinished ones",
                     units::counted(*count, "finished job", "finished jobs"),
-                    log.topic
+                    topic_with(&log.topic, &format!("--group {group}"))
                 );
             }
         }
@@ -103,7 +104,8 @@ impl Leftovers {
                 let _ = write!(text, "; the next is {}, at {due}", escape(&first.id));
             }
             eprintln!(
-                "klog: warning: {topic}: Kafka will not fire {text}. `klog jobs DIR {topic}` lists them"
+                "klog: warning: {topic}: Kafka will not fire {text}. `klog jobs DIR {}` lists them",
+                topic_with(topic, "")
             );
         }
     }

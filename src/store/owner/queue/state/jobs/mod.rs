@@ -29,6 +29,7 @@ use crate::format::group_notes::{
 use crate::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::store::owner::clock::Now;
 use crate::store::owner::queue::{JobId, Source, TokenState};
+use crate::store::owner::topics::Counters;
 use crate::store::{Nack, Retries, Token};
 use crate::types::{Offset, to_usize};
 
@@ -74,6 +75,7 @@ pub(crate) struct Jobs {
     last_reason: Arc<str>,
     /// How many bytes of error texts each source may keep.
     error_bytes_max: usize,
+    counters: Arc<Counters>,
     now: Now,
 }
 
@@ -82,11 +84,13 @@ impl Jobs {
     pub(crate) fn new(
         sources: Vec<(SourceState, Vec<KeyHash>)>,
         extras: &Extras,
+        counters: Arc<Counters>,
         now: Now,
     ) -> Self {
         let mut jobs = Self {
             last_reason: REASON_LOST.into(),
             deadlines: Deadlines::new(extras.provisional),
+            counters,
             now,
             ..Self::default()
         };
@@ -145,6 +149,10 @@ impl Jobs {
 
     pub(crate) fn state_of(&self, source: Source) -> &SourceState {
         &self.sources[source.index()]
+    }
+
+    pub(crate) fn counters(&self) -> &Counters {
+        &self.counters
     }
 
     pub(crate) fn selection(&self) -> &Selection {
@@ -334,6 +342,7 @@ impl Jobs {
             return;
         };
         self.remove_from_indexes(slot);
+        self.deadlines.remove_limit(slot);
         if !self.at(slot).is_some_and(is_dead) {
             self.leave_key(slot);
         }
@@ -582,6 +591,7 @@ impl Jobs {
             &self.last_reason,
             self.error_bytes_max,
         );
+        self.counters.add_failure(verdict == Verdict::Dead);
         self.unreported.push(Failure {
             id,
             attempt: self.get(id).map_or(0, |job| job.attempts),
@@ -605,6 +615,9 @@ impl Jobs {
     /// Changes a job in memory only.
     fn set(&mut self, slot: JobSlot, job: Job) {
         self.remove_from_indexes(slot);
+        if !matches!(job.phase, Phase::Held { .. }) {
+            self.deadlines.remove_limit(slot);
+        }
         self.sources[slot.source()].set(slot.slot(), job);
         self.add_to_indexes(slot);
     }
@@ -648,10 +661,7 @@ impl Jobs {
             Phase::Waiting => _ = self.selection.remove_ready(candidate.id),
             // A heap cannot remove its entry, which is ignored when it is due.
             Phase::Delayed(_) => {}
-            Phase::Held { member, .. } => {
-                self.selection.remove_held(member, candidate.id);
-                self.deadlines.remove_limit(slot);
-            }
+            Phase::Held { member, .. } => self.selection.remove_held(member, candidate.id),
             Phase::Failed => _ = self.failed.remove(&candidate.id),
             Phase::Letter => self.letters -= 1,
         }

@@ -1,0 +1,165 @@
+//! The status of a store leaves nothing out, and the commands that it prints work.
+
+use klog::store::{Message, Nack};
+use klog::{Patience, Store, TopicKind};
+
+use crate::store::Site;
+use crate::support::child::{Worker, say, wait_for_the_end, work_dir};
+
+const NOW: &Patience<'_> = &Patience::NONE;
+
+/// Runs the command that the status prints after `lead`.
+fn follow_advice(site: &Site, lead: &str) -> String {
+    let status = site.feed("status d", "", 0, lead);
+    let command = status
+        .split_once(lead)
+        .unwrap()
+        .1
+        .split('`')
+        .nth(1)
+        .unwrap();
+    site.feed(&command["klog ".len()..].replace("SIZE", "1MB"), "", 0, "")
+}
+
+fn worker(store: &Store, queue: &str) -> klog::store::Subscription {
+    let mut options = klog::store::SubscribeOptions::default();
+    options.work = Some(klog::store::Retries::default());
+    let queue = store.topic(queue, TopicKind::Queue).unwrap();
+    queue.send("k", "job").unwrap();
+    queue.subscribe_with(Some("w"), &options, NOW).unwrap()
+}
+
+#[test]
+fn a_topic_at_its_own_limit_needs_attention_unless_it_is_a_ring() {
+    let (site, store) = Site::new();
+    for key in 0..100 {
+        for topic in ["users", "samples"] {
+            let _ = store
+                .named(topic)
+                .send_all(vec![Message::new(key.to_string(), [0; 1000])], NOW);
+        }
+    }
+    follow_advice(&site, "attention: topic users");
+    assert!(!site.feed("status d", "", 0, "").contains("attention"));
+}
+
+#[test]
+fn an_owner_that_does_not_answer_needs_attention() {
+    if let Some(dir) = work_dir() {
+        let _store = Store::open(dir).unwrap();
+        say("open");
+        return wait_for_the_end();
+    }
+    let (site, _) = Site::new();
+    let mut owner = Worker::start(
+        "attention::an_owner_that_does_not_answer_needs_attention",
+        &site.path("d"),
+        &[],
+    );
+    owner.next_line();
+    let process = i32::try_from(site.open().status(NOW).unwrap().owner.unwrap()).unwrap();
+    // SAFETY: the process is this test's child, and the status may be null.
+    unsafe {
+        libc::kill(process, libc::SIGSTOP);
+        libc::waitpid(process, std::ptr::null_mut(), libc::WUNTRACED);
+    }
+    let status = site.feed("status d", "", 0, "");
+    // SAFETY: as above.
+    unsafe { libc::kill(process, libc::SIGCONT) };
+    owner.end();
+    assert!(
+        status.contains("attention: the owner does not answer"),
+        "{status}"
+    );
+}
+
+#[test]
+fn members_finished_jobs_and_dead_ones_are_shown() {
+    let (site, store) = Site::new();
+    site.feed("jobs d --group w", "", 1, "there are no groups yet");
+    let [_waiting, dead, done] = ["-a", "-q", "done"].map(|queue| worker(&store, queue));
+    store
+        .nack(
+            dead.receive(NOW).unwrap().token,
+            Nack::Reject("bad".into()),
+            NOW,
+        )
+        .unwrap();
+    store.ack(done.receive(NOW).unwrap().token, NOW).unwrap();
+    assert!(follow_advice(&site, "1 dead job").contains("bad"));
+    assert!(
+        site.feed("jobs d", "", 0, "")
+            .lines()
+            .nth(1)
+            .unwrap()
+            .starts_with("-q")
+    );
+    let status: serde_json::Value =
+        serde_json::from_str(&site.feed("status d --json", "", 0, "")).unwrap();
+    let topic = |name: &str| {
+        status["topics"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|topic| topic["topic"] == name)
+            .unwrap()
+    };
+    let group = &topic("done")["groups"][0];
+    assert!(
+        group["members"] == 1
+            && group["consumer_process_running"] == true
+            && group["jobs"]["finished_jobs"] == 1
+    );
+    assert_eq!(topic("done")["finished_records"], 1);
+    assert_eq!(topic("done.dead.w")["groups"], serde_json::json!([]));
+}
+
+#[test]
+fn a_discard_frees_a_queue_that_only_cat_has_read() {
+    let (site, store) = Site::new();
+    for _ in 0..3 {
+        store
+            .topic("q", TopicKind::Queue)
+            .unwrap()
+            .send("k", vec![b'x'; 600_000])
+            .unwrap();
+    }
+    store.close().unwrap();
+    site.feed("cat d q-0 --group c --count 1", "", 0, "");
+    site.feed(
+        "jobs d q --state waiting --discard --apply",
+        "",
+        0,
+        "jobs=2",
+    );
+    site.feed("retain d q-0", "", 0, "");
+    assert!(!site.path(&format!("d/q-0/{:020}.log", 0)).exists());
+    site.feed(
+        "groups d --group c --topic q --delete-offsets --apply",
+        "",
+        0,
+        "has no group left",
+    );
+}
+
+#[test]
+fn a_key_without_a_result_is_described_exactly() {
+    let (site, store) = Site::new();
+    store
+        .topic("h", TopicKind::History)
+        .unwrap()
+        .send("k", "v")
+        .unwrap();
+    site.feed(
+        "get d h k --history --from 5",
+        "",
+        3,
+        "no record at those offsets",
+    );
+    site.feed(
+        "get d h a\nb --wait --timeout 1ms",
+        "",
+        3,
+        "the key a\\nb had",
+    );
+}
