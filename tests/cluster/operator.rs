@@ -10,7 +10,7 @@ use klog::TopicKind::{History, Queue, Table};
 use klog::store::{JobFilter, JobState, KeyRange, Message, Nack, StoreOptions, Transaction, When};
 use klog::{Patience, Store};
 
-use crate::site::Site;
+use crate::site::{Site, noise};
 use crate::stores::*;
 use crate::support::random::Random;
 
@@ -146,7 +146,10 @@ impl Operator {
     /// Runs the application in `dir` for one transaction, or to reject a job.
     fn work(&mut self, dir: &str) {
         self.number += 1;
-        let (value, store) = (self.number.to_string(), open(&self.site, dir));
+        let (value, store) = (
+            format!("{}-{}", self.number, noise(0, 200)),
+            open(&self.site, dir),
+        );
         let topic = |name, kind| store.topic(&self.topic(name), kind).unwrap();
         let (events, table, queue) = (
             topic("events", History),
@@ -162,7 +165,8 @@ impl Operator {
         let [written, deleted, timer] = [0; 3].map(|_| self.random.below(6).to_string());
         let rejects = job.as_ref().filter(|_| self.random.once_in(3));
         self.trace.push(format!(
-            "work {value} in {dir}, rejecting {}",
+            "work {} in {dir}, rejecting {}",
+            self.number,
             rejects.is_some()
         ));
         let book = |tx: &mut Transaction| {
@@ -455,12 +459,11 @@ impl Operator {
         ]);
         let topic = self.random.pick(&topics).clone();
         self.trace.push(format!("the cluster refuses {topic}"));
-        let allow_age =
-            |ms: i64| format!("alter TOPIC {topic} message.timestamp.before.max.ms {ms}");
+        let limit_to = |bytes: u32| format!("alter TOPIC {topic} max.message.bytes {bytes}");
         if topic.ends_with("banned") {
             open(&self.site, "d").topic(&topic, History).unwrap();
         } else {
-            self.site.kafka(&allow_age(0));
+            self.site.kafka(&limit_to(200));
         }
         self.work("d");
         if self
@@ -474,7 +477,7 @@ impl Operator {
         if topic.ends_with("banned") {
             open(&self.site, "d").delete_topic(&topic, WAIT).unwrap();
         } else {
-            self.site.kafka(&allow_age(i64::MAX));
+            self.site.kafka(&limit_to(1 << 20));
         }
     }
 
@@ -525,7 +528,8 @@ impl Operator {
 fn operate(seed: u64) {
     let mut operator = Operator {
         site: Site::new(),
-        name: format!("seed{seed}"),
+        // With this name, a push cannot raise the limit of its timers.
+        name: format!("unalterable{seed}"),
         random: Random::new(seed),
         number: 0,
         had: Vec::new(),

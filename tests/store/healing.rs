@@ -386,3 +386,33 @@ fn the_answers_of_a_stopped_worker_do_not_outlast_a_paused_owner() {
     );
     store.ack(held[1].token, &Patience::ENDLESS).unwrap();
 }
+
+#[test]
+fn power_loss_does_not_undo_the_first_configuration_of_a_log_once_it_was_loaded() {
+    use klog::{Access, FileSystem};
+
+    let sim = Sim::new();
+    let process = sim.start();
+    send(&process.store().topic("t", History).unwrap(), "a");
+    process.store().close().unwrap();
+    sim.fs
+        .remove_file("/data/t-0/klog.properties".as_ref())
+        .unwrap();
+    sim.fs.sync_dir("/data/t-0".as_ref()).unwrap();
+    let (manager, mut set) = (sim.manager(Access::Own, &[]), klog::ConfigSet::topic());
+    set.set("retention.ms", "12345").unwrap();
+    sim.fs
+        .inject(Fault::once(OpKind::SyncDir, "t-0", libc::EMFILE));
+    manager
+        .alter_topic_config("t", &set.topic_overrides().unwrap(), &[])
+        .unwrap_err();
+
+    let restarted = sim.with_disk(sim.fs.after_kill());
+    let loaded = restarted.manager(Access::Own, &[]);
+    let age_in = |manager: &klog::Manager| manager.logs()[0].config().retention_ms;
+    assert_eq!(age_in(&loaded), Some(12345));
+    for seed in 0..20 {
+        let cut = sim.with_disk(restarted.fs.after_power_cut(seed));
+        assert_eq!(age_in(&cut.manager(Access::Own, &[])), Some(12345));
+    }
+}

@@ -21,19 +21,20 @@ public final class ManagedPolicy implements CreateTopicPolicy, AlterConfigPolicy
 
     @Override
     public void validate(CreateTopicPolicy.RequestMetadata request) {
-        check(request.topic(), request.configs(), "banned");
+        check(request.topic(), request.configs());
     }
 
     @Override
     public void validate(AlterConfigPolicy.RequestMetadata request) {
-        check(request.resource().name(), request.configs(), "unalterable");
+        check(request.resource().name(), request.configs());
     }
 
-    private static void check(String topic, Map<String, String> config, String refusedWord) {
-        if (topic.contains(refusedWord)) {
+    private static void check(String topic, Map<String, String> config) {
+        long messageBytes = Long.parseLong(config.getOrDefault("max.message.bytes", "0"));
+        if (topic.contains("banned") || topic.contains("-timers-unalterable") && messageBytes > 1 << 20) {
             throw new PolicyViolationException("ask the platform team");
         }
-        if (topic.contains("capped") && Long.parseLong(config.getOrDefault("max.message.bytes", "0")) > MESSAGE_BYTES_MAX) {
+        if (topic.contains("capped") && messageBytes > MESSAGE_BYTES_MAX) {
             throw new PolicyViolationException("max.message.bytes may be 8 MiB at most");
         }
     }
