@@ -3,12 +3,12 @@
 import math
 import os
 import threading
-import time
 from collections.abc import Callable
 from typing import TypeVar
 
 from . import _native
 from ._arguments import Duration, timeout_ms
+from ._clock import monotonic
 from ._errors import check, convert, error, new_error
 from ._native import ffi, lib
 
@@ -98,10 +98,10 @@ def request(
 def acquire(lock: "threading.RLock", limit_ms: int) -> None:
     """Takes a lock that other threads hold during their calls. It waits no longer than a call waits for the owner."""
     seconds = math.inf if limit_ms < 0 else limit_ms / 1000 + _GRACE_SECONDS if limit_ms else _REPLY_SECONDS
-    deadline = time.monotonic() + seconds
+    deadline = monotonic() + seconds
     token: Token | None = getattr(_thread, "token", None)
     while not lock.acquire(timeout=_TOKEN_POLL_SECONDS):
         if token and token.is_cancelled:
             raise error(lib.KLOG_ERR_CANCELLED, "the call was cancelled")
-        if time.monotonic() > deadline:
+        if monotonic() > deadline:
             raise error(lib.KLOG_ERR_TIMED_OUT, "the call timed out: the store's owner has not answered another thread")

@@ -13,7 +13,6 @@ import math
 import os
 import select
 import threading
-import time
 import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -22,6 +21,7 @@ from queue import Empty, SimpleQueue
 from typing import NamedTuple, TypeVar
 
 from . import _text
+from ._clock import monotonic
 from ._errors import Error, TimedOutError, WouldBlock, check
 from ._native import ffi, lib
 
@@ -44,7 +44,7 @@ handled_delivery: ContextVar[bytes | None] = ContextVar("handled_delivery", defa
 
 def left_ms(timeout_ms: int, started: float) -> int:
     """Returns the rest of a timeout that began at a monotonic time: at least 1, as 0 gives the owner 30 seconds."""
-    return timeout_ms if timeout_ms <= 0 else max(1, timeout_ms - int((time.monotonic() - started) * 1000))
+    return timeout_ms if timeout_ms <= 0 else max(1, timeout_ms - int((monotonic() - started) * 1000))
 
 
 def tries(subject: Subject, timeout_ms: int) -> Iterator[tuple[int, float]]:
@@ -54,11 +54,11 @@ def tries(subject: Subject, timeout_ms: int) -> Iterator[tuple[int, float]]:
     gets 1, so that the library reports what the call was waiting for. A handler's wait for space also ends when its
     work stops.
     """
-    started = time.monotonic()
+    started = monotonic()
     deadline = math.inf if timeout_ms < 0 else started + timeout_ms / 1000
     is_stopping = work_is_stopping.get() if subject == SPACE else None
     while True:
-        left = 0 if is_stopping and is_stopping() else deadline - time.monotonic()
+        left = 0 if is_stopping and is_stopping() else deadline - monotonic()
         yield (left_ms(timeout_ms, started), min(left, 3600)) if left > 0 else (1 if timeout_ms else 0, 0)
 
 

@@ -4,11 +4,11 @@ There may be thousands of waits. With threads of their own, neither a burst of t
 calls.
 """
 
-import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
+from ._clock import monotonic
 from ._errors import TimedOutError
 
 T = TypeVar("T")
@@ -24,14 +24,14 @@ class KeyWaitThreads:
         self._silent_since: float | None = None
 
     def run(self, attempt: Callable[[int], T], limit_ms: int) -> T:
-        started = time.monotonic()
+        started = monotonic()
         self._silent_since = self._silent_since or started
         is_answered = True
         try:
             return attempt(limit_ms)
         except TimedOutError:
             # A wait's last try reports its timeout at once.
-            is_answered = time.monotonic() - started < REPLY_SECONDS / 2
+            is_answered = monotonic() - started < REPLY_SECONDS / 2
             raise
         finally:
             if is_answered:
@@ -40,4 +40,4 @@ class KeyWaitThreads:
     def is_owner_silent(self) -> bool:
         """Tells a hanging owner from a long line of tries, which still moves."""
         since = self._silent_since
-        return since is not None and time.monotonic() - since >= REPLY_SECONDS
+        return since is not None and monotonic() - since >= REPLY_SECONDS

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import sys
-import time
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from . import _arguments, _native
 from ._arguments import Duration
 from ._calls import request_once
+from ._clock import monotonic
 from ._errors import BufferTooSmall, error
 from ._events import left_ms
 from ._native import ffi, lib
@@ -157,7 +157,7 @@ def read_key(
     """Joins the pages of the function of a store or of a transaction. `waits` is as for `request_once`."""
     args = handle, *topic._name(), *required(key)
     most = _most(limit)
-    started = time.monotonic()
+    started = monotonic()
     records: list[StoredRecord] = []
     start, reverse = origin
     while True:

@@ -1,12 +1,12 @@
 """A job while its handler runs. It is *revoked* if an operator retries or discards it meanwhile."""
 
 import threading
-import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 
 from ._calls import request
+from ._clock import monotonic
 from ._errors import Error
 from ._native import ffi, lib
 from ._records import StoredRecord
@@ -18,7 +18,7 @@ CHECK_SECONDS = 0.5
 class RunningJob:
     def __init__(self, job: StoredRecord) -> None:
         self.job = job
-        self.started = time.monotonic()
+        self.started = monotonic()
         self.revoked_at: float | None = None
         # One entry for each running change of jobs by the handler, and for one that has revoked this job.
         self._own_changes: list[None] = []
@@ -29,11 +29,11 @@ class RunningJob:
         return self._is_settled.acquire(blocking=False)
 
     def is_doubtful(self) -> bool:
-        return self.revoked_at is None and time.monotonic() - self.started >= CHECK_SECONDS
+        return self.revoked_at is None and monotonic() - self.started >= CHECK_SECONDS
 
     def check(self) -> None:
         if self._is_revoked() and not self._own_changes:
-            self.revoked_at = time.monotonic()
+            self.revoked_at = monotonic()
 
     def _is_revoked(self) -> bool:
         revoked, store = ffi.new("uint32_t *"), self.job._topic.store._handle().store

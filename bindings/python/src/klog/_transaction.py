@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from datetime import datetime
 from typing import TYPE_CHECKING
@@ -11,6 +10,7 @@ from . import _arguments, _keys, _native, _positions
 from ._arguments import Duration
 from ._c_record import c_record
 from ._calls import request_once
+from ._clock import monotonic
 from ._errors import Conflict, Error, check, error
 from ._events import handled_delivery, left_ms
 from ._later import LaterSend, When, ask
@@ -30,7 +30,7 @@ class Transaction:
     def __init__(self, store: Store, timeout: Duration | None) -> None:
         self._store = store
         self._timeout_ms = _arguments.timeout_ms(timeout)
-        self._started = time.monotonic()
+        self._started = monotonic()
         self._txn = ffi.new("klog_txn *")
         check(lib.klog_txn_begin, store._handle().store, self._txn)
 

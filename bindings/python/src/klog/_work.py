@@ -1,7 +1,6 @@
 """The loop around a handler."""
 
 import threading
-import time
 from collections.abc import Callable
 from concurrent.futures import wait
 from contextlib import closing, suppress
@@ -12,6 +11,7 @@ from typing import Generic, Protocol
 from . import _arguments
 from ._background import Background
 from ._calls import Token
+from ._clock import monotonic
 from ._errors import Cancelled, EndError, TimedOutError
 from ._events import SPACE, work_is_stopping
 from ._outcomes import HUNG_AFTER_SECONDS, Outcome, Outcomes
@@ -98,7 +98,7 @@ class _Crew:
         self._numbers = count()
         self._failures: list[BaseException] = []
         self._ended: SimpleQueue[None] = SimpleQueue()
-        self._checked = time.monotonic()
+        self._checked = monotonic()
         self._inquiry: threading.Thread | None = None
 
     def run(self) -> None:
@@ -159,9 +159,9 @@ class _Crew:
         running = [job for worker in self._workers if (job := worker.running)]
         to_spare = running if self._receiver.time_limit is not None and self._jobs.is_stopping() else []
         doubtful = []
-        if time.monotonic() - self._checked >= CHECK_SECONDS:
+        if monotonic() - self._checked >= CHECK_SECONDS:
             doubtful = [job for job in running if job.is_doubtful()]
-            self._checked = time.monotonic()
+            self._checked = monotonic()
 
         def inquire() -> None:
             spare_attempts(to_spare)
@@ -174,7 +174,7 @@ class _Crew:
     def _is_hung(self, running: RunningJob) -> bool:
         limit = self._receiver.time_limit
         lost_at = running.revoked_at or (limit and running.started + limit)
-        return lost_at is not None and time.monotonic() - lost_at >= HUNG_AFTER_SECONDS
+        return lost_at is not None and monotonic() - lost_at >= HUNG_AFTER_SECONDS
 
     def _replace(self, worker: _Worker, running: RunningJob) -> None:
         worker.is_replaced = running.settle()

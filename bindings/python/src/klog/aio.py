@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import sys
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from datetime import datetime
@@ -20,6 +19,7 @@ from . import _arguments, _native, _store, _tasks, _topic, _transaction, _work
 from ._arguments import Duration, Path, timeout_ms
 from ._background import Background
 from ._c_record import c_record
+from ._clock import monotonic
 from ._errors import EndError
 from ._events import SPACE, handled_delivery, left_ms
 from ._handle import Handle
@@ -441,7 +441,7 @@ class Subscription:
         self._receiver = receiver
 
     async def receive(self, timeout: Duration | None = None) -> Message:
-        receiver, limit, started = self._receiver, timeout_ms(timeout), time.monotonic()
+        receiver, limit, started = self._receiver, timeout_ms(timeout), monotonic()
         # Only the task takes the record, so that it stays in the receiver after a cancellation.
         while (message := receiver.pop()) is None:
             executor = _tasks.executor_for(receiver.handle, timeout)
@@ -453,7 +453,7 @@ class Subscription:
         receiver = self._receiver
         most = batch_size(max)
         limit = timeout_ms(timeout)
-        started = time.monotonic()
+        started = monotonic()
         fill = partial(receiver.fill, most=most)
         while not (messages := receiver.pop_many(most)):
             executor = _tasks.executor_for(receiver.handle, timeout)
