@@ -79,9 +79,8 @@ static PyObject *invoke(PyObject *Py_UNUSED(module), PyObject *args) {
 }
 
 static PyObject *set_token(PyObject *Py_UNUSED(module), PyObject *token) {
-    uint64_t previous = thread_token;
     thread_token = PyLong_AsUnsignedLongLong(token);
-    return PyErr_Occurred() ? NULL : PyLong_FromUnsignedLongLong(previous);
+    return PyErr_Occurred() ? NULL : Py_NewRef(Py_None);
 }
 
 static PyObject *set_main_thread(PyObject *Py_UNUSED(module), PyObject *ident) {

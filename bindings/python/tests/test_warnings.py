@@ -38,7 +38,7 @@ def test_the_logging_thread_starts_with_the_first_warning(tmp_path, caplog):
     with klog.open(tmp_path) as store:
         assert started() == 0
         for message in "first", "second":
-            store._handle().events._queue_warning(message)
+            store._handle().events.warnings.add(message)
         until(lambda: caplog.messages == ["first", "second"])
         assert started() == 1
     until(lambda: started() == 0)

@@ -4,6 +4,7 @@ import math
 import os
 import threading
 from collections.abc import Callable
+from contextvars import ContextVar
 from typing import TypeVar
 
 from . import _native
@@ -19,8 +20,8 @@ _GRACE_SECONDS = 2
 _REPLY_SECONDS = 30
 _TOKEN_POLL_SECONDS = 0.1
 
-# Its `token` is that of the thread's calls.
-_thread = threading.local()
+# The token of this thread's or greenlet's calls.
+_token: "ContextVar[Token | None]" = ContextVar("token", default=None)
 
 if not lib.add_record_functions():
     raise ImportError("cannot initialize klog._native")
@@ -42,14 +43,15 @@ class Token:
 
     def run(self, function: Callable[..., T], *args: object) -> T:
         """Gives this token to the calls that `function` makes on this thread."""
-        outer = getattr(_thread, "token", None)
-        previous = _native.set_token(self._id)
+        outer = _token.get()
         try:
-            _thread.token = self
+            _token.set(self)
+            _native.set_token(self._id)
             return function(*args)
         finally:
-            _thread.token = outer
-            _native.set_token(previous)
+            _token.set(outer)
+            # The thread's previous token may be that of another greenlet, whose call has ended since.
+            _native.set_token(outer._id if outer else 0)
 
     def cancel(self) -> None:
         self.is_cancelled = True
@@ -99,7 +101,7 @@ def acquire(lock: "threading.RLock", limit_ms: int) -> None:
     """Takes a lock that other threads hold during their calls. It waits no longer than a call waits for the owner."""
     seconds = math.inf if limit_ms < 0 else limit_ms / 1000 + _GRACE_SECONDS if limit_ms else _REPLY_SECONDS
     deadline = monotonic() + seconds
-    token: Token | None = getattr(_thread, "token", None)
+    token = _token.get()
     while not lock.acquire(timeout=_TOKEN_POLL_SECONDS):
         if token and token.is_cancelled:
             raise error(lib.KLOG_ERR_CANCELLED, "the call was cancelled")

@@ -1,40 +1,34 @@
 """Waiting for records and space.
 
 Calls do not wait in the library, where neither Ctrl-C nor asyncio could end them. They raise WouldBlock, and are
-repeated after an event. One thread for each store takes the events and wakes the waiters. Another logs the warnings,
-because a logging handler may itself wait for the store.
+repeated after an event. One thread for each store takes the events and wakes the waiters.
 
 The waiters of one subscription form a line. An event wakes only the first, and each wakes the next when it leaves.
 """
 
 import io
-import logging
 import math
 import os
 import select
 import threading
-import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
-from queue import Empty, SimpleQueue
 from typing import NamedTuple, TypeVar
 
 from . import _text
 from ._clock import monotonic
 from ._errors import Error, TimedOutError, WouldBlock, check
+from ._gevent import start_daemon
 from ._native import ffi, lib
+from ._wakeup import Wakeup
+from ._warnings import Warnings, logger
 
 T = TypeVar("T")
 
 # The subject of a wait is a topic's name, the id of a wait for a key, or SPACE.
 Subject = str | int
 SPACE = ""
-
-# Further warnings are dropped while this many wait for the logger.
-_WARNINGS_MAX = 1000
-
-logger = logging.getLogger("klog")
 
 # Set only in a handler. Returns whether its workers are stopping.
 work_is_stopping: ContextVar[Callable[[], bool] | None] = ContextVar("work_is_stopping", default=None)
@@ -75,60 +69,42 @@ class Events:
         self._waiters: dict[Callable[[], object], _Wait] = {}
         # These are apart, so that no event searches through thousands of them.
         self._key_waiters: dict[int, Callable[[], object]] = {}
-        self._warnings: SimpleQueue[str | None] = SimpleQueue()
-        # The queues of the threads that log a warning themselves, with the text by which each knows it.
-        self._claims: dict[SimpleQueue[str], str] = {}
-        self._has_logging_thread = False
+        self.warnings = Warnings()
         self.flush()
         descriptor = ffi.new("int32_t *")
         check(lib.klog_store_fd, [store], descriptor)
         # The store closes its own descriptor, possibly while the thread polls.
         self._ready = io.FileIO(os.dup(descriptor[0]))
         self._stopped, self._stop = map(io.FileIO, os.pipe(), "rw")
-        threading.Thread(target=self._run, name="klog-events", daemon=True).start()
+        self._greenlet = start_daemon(self._run, "klog-events")
 
     def _run(self) -> None:
         # After an error, each waiter learns the cause from its own call.
         with self._ready, self._stopped, suppress(Error):
-            poll = select.poll()
-            poll.register(self._ready, select.POLLIN)
-            poll.register(self._stopped, select.POLLIN)
-            while poll.poll():
-                self._dispatch(self._queue_warning)
+            while self._poll():
+                self._dispatch(self.warnings.add)
         self.wake()
 
-    def _log_warnings(self) -> None:
-        while (message := self._warnings.get()) is not None:
-            try:
-                logger.warning("%s", message)
-            except Exception:
-                traceback.print_exc()
+    def _poll(self) -> bool:
+        # After a late patch by gevent, the logger is a greenlet of this thread, and runs only in the patched poll.
+        poll = select.poll()
+        poll.register(self._ready, select.POLLIN)
+        poll.register(self._stopped, select.POLLIN)
+        return bool(poll.poll())
 
     def flush(self) -> None:
         """Logs the pending warnings on this thread. Call it before `stop`."""
-        pending: list[str | None] = []
-        with suppress(Empty):
-            while True:
-                pending.append(self._warnings.get_nowait())
+        pending = list(self.warnings.take_pending())
         self._dispatch(pending.append)
         for message in pending:
             logger.warning("%s", message)
-
-    def _queue_warning(self, message: str) -> None:
-        if self._warnings.qsize() < _WARNINGS_MAX:
-            self._warnings.put(message)
-        if not self._has_logging_thread:
-            # If no thread can start, the next warning tries again, and the close logs what is left.
-            with suppress(RuntimeError):
-                threading.Thread(target=self._log_warnings, name="klog-warnings", daemon=True).start()
-                self._has_logging_thread = True
 
     def _dispatch(self, warn: Callable[[str], None]) -> None:
         with suppress(TimedOutError):
             while True:
                 for line in _text.lines(_text.fetch(lib.klog_store_events, [self._store], 0)):
                     match line:
-                        case ["warning", message, *_] if not self._hand_over(message):
+                        case ["warning", message, *_] if not self.warnings.hand_over(message):
                             warn(message)
                         case ["records", topic, *_]:
                             self.wake(topic)
@@ -136,23 +112,6 @@ class Events:
                             waiter()
                         case ["space", *_]:
                             self.wake(SPACE)
-
-    @contextmanager
-    def claim_warning(self, text: str) -> Iterator[SimpleQueue[str]]:
-        """Yields a queue that gets the next warning with this text, instead of the logger."""
-        claimed: SimpleQueue[str] = SimpleQueue()
-        try:
-            self._claims[claimed] = text
-            yield claimed
-        finally:
-            self._claims.pop(claimed, None)
-
-    def _hand_over(self, message: str) -> bool:
-        for claimed, text in self._claims.copy().items():
-            if text in message and self._claims.pop(claimed, None) is not None:
-                claimed.put(message)
-                return True
-        return False
 
     def wake(self, subject: str | None = None) -> None:
         woken: set[object] = set()
@@ -191,28 +150,36 @@ class Events:
         try:
             return attempt(timeout_ms)
         except WouldBlock:
-            woken: SimpleQueue[None] = SimpleQueue()
+            wakeup = Wakeup()
         schedule = tries(subject, timeout_ms)
         # A signal handler may keep the main thread from waking the next in line.
         shared = None if threading.current_thread() is threading.main_thread() else line
-        with self.watch(subject, lambda: woken.put(None) if woken.empty() else None, shared):
+        with self.watch(subject, wakeup.wake, shared):
             while True:
                 limit, pause = next(schedule)
                 with suppress(WouldBlock):
                     return attempt(limit)
-                with suppress(Empty):
-                    woken.get(timeout=pause)
+                wakeup.wait(pause)
 
     def stop(self) -> None:
         """Ends the threads and the waits, after the store has closed."""
         self._stop.close()
-        self._warnings.put(None)
+        self.warnings.stop()
         self.wake()
 
     def abandon(self) -> None:
         """Releases the descriptors in a forked child, which has neither the thread nor the waiters."""
         self._waiters.clear()
         self._key_waiters.clear()
-        self._warnings = SimpleQueue()
-        for file in self._ready, self._stopped, self._stop:
-            file.close()
+        self.warnings.abandon()
+        self._stop.close()
+        if self._greenlet is None:
+            self._close_polled()
+        else:
+            # gevent aborts the process if a descriptor closes while a greenlet polls it.
+            self._greenlet.rawlink(lambda _: self._close_polled())
+            self._greenlet.kill(block=False)
+
+    def _close_polled(self) -> None:
+        self._ready.close()
+        self._stopped.close()

@@ -13,10 +13,11 @@ from contextlib import suppress
 from . import _arguments
 from ._calls import request
 from ._errors import Error, check, exiting
-from ._events import Events, logger
+from ._events import Events
 from ._key_wait_threads import KeyWaitThreads
 from ._last_job import LastJob
 from ._native import ffi, forks, lib
+from ._warnings import logger
 
 _open: weakref.WeakValueDictionary[int, Handle] = weakref.WeakValueDictionary()
 

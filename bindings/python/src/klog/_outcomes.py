@@ -4,16 +4,14 @@ import inspect
 import sys
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
-from contextlib import suppress
-from queue import Empty
 from typing import TypeVar
 
 from . import _arguments
 from ._errors import Cancelled, FullError, NotHeldError, error
-from ._events import logger
 from ._native import lib
 from ._records import StoredRecord
 from ._running import RunningJob
+from ._warnings import logger
 
 _Job = TypeVar("_Job", bound=StoredRecord)
 
@@ -71,10 +69,10 @@ def _retry_with_traceback(job: StoredRecord, failure: BaseException) -> None:
     reason = _arguments.text(describe(failure), "reason")[0].decode()
     message = f"attempt {job.attempt} of the job at {_place(job)} failed: {reason}"
     try:
-        with job._topic.store._handle().events.claim_warning(f": {reason[:_REASON_PREFIX]}") as claimed:
+        with job._topic.store._handle().events.warnings.claim(f": {reason[:_REASON_PREFIX]}") as claim:
             job._nack(lib.KLOG_NACK_RETRY, reason, 0)
-            with suppress(Empty):
-                message = claimed.get(timeout=_WARNING_SECONDS)
+            claim.arrival.wait(_WARNING_SECONDS)
+            message = claim.message or message
     finally:
         logger.warning("%s", message, exc_info=failure)
 

@@ -3,9 +3,8 @@
 import threading
 from collections.abc import Callable
 from concurrent.futures import wait
-from contextlib import closing, suppress
+from contextlib import closing
 from itertools import count
-from queue import Empty, SimpleQueue
 from typing import Generic, Protocol
 
 from . import _arguments
@@ -18,6 +17,7 @@ from ._outcomes import HUNG_AFTER_SECONDS, Outcome, Outcomes
 from ._records import Message, enter_handler, leave_handler
 from ._running import CHECK_SECONDS, RunningJob, check_all, running_job, spare_attempts
 from ._subscription import M, Receiver
+from ._wakeup import Wakeup
 
 _STOP_POLL_SECONDS = 0.05
 
@@ -97,7 +97,7 @@ class _Crew:
         self._workers: list[_Worker] = []
         self._numbers = count()
         self._failures: list[BaseException] = []
-        self._ended: SimpleQueue[None] = SimpleQueue()
+        self._ended = Wakeup()
         self._checked = monotonic()
         self._inquiry: threading.Thread | None = None
 
@@ -142,11 +142,10 @@ class _Crew:
         except BaseException as failure:
             self._failures.append(failure)
         worker.has_ended = True
-        self._ended.put(None)
+        self._ended.wake()
 
     def _supervise(self) -> None:
-        with suppress(Empty):
-            self._ended.get(timeout=self._poll_seconds)
+        self._ended.wait(self._poll_seconds)
         if not (self._inquiry and self._inquiry.is_alive()):
             self._start_inquiry()
         for worker in self._workers.copy():
