@@ -5,11 +5,11 @@ calls.
 """
 
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
 from ._clock import monotonic
 from ._errors import TimedOutError
+from ._pool import Pool
 
 T = TypeVar("T")
 
@@ -19,7 +19,7 @@ REPLY_SECONDS = 2
 
 class KeyWaitThreads:
     def __init__(self) -> None:
-        self.executor = ThreadPoolExecutor(2, "klog-key-waits")
+        self.executor = Pool(2, "klog-key-waits")
         # When the first try began since the last one that the owner answered.
         self._silent_since: float | None = None
 

@@ -19,6 +19,7 @@ from ._key_wait import KeyWait
 from ._key_wait_threads import REPLY_SECONDS, KeyWaitThreads
 from ._native import lib
 from ._outcomes import HUNG_AFTER_SECONDS, Outcome, Outcomes
+from ._pool import Pool
 from ._records import StoredRecord, enter_handler, leave_handler
 from ._running import CHECK_SECONDS, RunningJob, check_all, running_job, spare_attempts
 from ._subscription import M, Receiver
@@ -38,7 +39,7 @@ def executor_for(handle: Handle, timeout: object) -> Executor | None:
     """
     if timeout is not None or not handle.is_usable:
         return None
-    executor = handle.executor or ThreadPoolExecutor(thread_name_prefix="klog-subscriptions")
+    executor = handle.executor or Pool(thread_name_prefix="klog-subscriptions")
     handle.executor = executor
     return executor
 
@@ -84,8 +85,13 @@ async def call_on(executor: Executor | None, function: Callable[[], T]) -> T:
 async def close(function: Callable[[], None]) -> None:
     """Closing ends the calls that may occupy every thread of an executor. A cancellation does not stop it."""
     executor = ThreadPoolExecutor(1, "klog-close")
-    closing = asyncio.get_running_loop().run_in_executor(executor, function)
-    executor.shutdown(wait=False)
+    try:
+        closing = asyncio.get_running_loop().run_in_executor(executor, function)
+    except RuntimeError:
+        # No thread can start.
+        return function()
+    finally:
+        executor.shutdown(wait=False)
     await asyncio.shield(closing)
 
 

@@ -3,7 +3,7 @@
 import threading
 from collections.abc import Callable
 from concurrent.futures import wait
-from contextlib import closing
+from contextlib import closing, suppress
 from itertools import count
 from typing import Generic, Protocol
 
@@ -13,6 +13,7 @@ from ._calls import Token
 from ._clock import monotonic
 from ._errors import Cancelled, EndError, TimedOutError
 from ._events import SPACE, work_is_stopping
+from ._inquirer import Inquirer
 from ._outcomes import HUNG_AFTER_SECONDS, Outcome, Outcomes
 from ._records import Message, enter_handler, leave_handler
 from ._running import CHECK_SECONDS, RunningJob, check_all, running_job, spare_attempts
@@ -99,7 +100,12 @@ class _Crew:
         self._failures: list[BaseException] = []
         self._ended = Wakeup()
         self._checked = monotonic()
-        self._inquiry: threading.Thread | None = None
+        self._inquirer = Inquirer()
+        # The replaced workers whose successors have not started.
+        self._vacancies = 0
+
+    def close(self) -> None:
+        self._inquirer.close()
 
     def run(self) -> None:
         try:
@@ -146,15 +152,19 @@ class _Crew:
 
     def _supervise(self) -> None:
         self._ended.wait(self._poll_seconds)
-        if not (self._inquiry and self._inquiry.is_alive()):
+        if self._inquirer.is_idle:
             self._start_inquiry()
         for worker in self._workers.copy():
             job = worker.running
             if job and self._is_hung(job):
                 self._replace(worker, job)
+        # If no thread can start, the next round tries again.
+        with suppress(RuntimeError):
+            while self._vacancies and not self._jobs.is_stopping():
+                self._start_worker()
+                self._vacancies -= 1
 
     def _start_inquiry(self) -> None:
-        """Calls the owner on another thread, because signal handlers cannot run while the main thread waits for it."""
         running = [job for worker in self._workers if (job := worker.running)]
         to_spare = running if self._receiver.time_limit is not None and self._jobs.is_stopping() else []
         doubtful = []
@@ -167,8 +177,7 @@ class _Crew:
             check_all(doubtful)
 
         if to_spare or doubtful:
-            self._inquiry = threading.Thread(target=inquire, name="klog-supervisor", daemon=True)
-            self._inquiry.start()
+            self._inquirer.submit(inquire)
 
     def _is_hung(self, running: RunningJob) -> bool:
         limit = self._receiver.time_limit
@@ -185,8 +194,7 @@ class _Crew:
         except TimedOutError as failure:
             self._failures.append(failure)
             self._jobs.stop()
-        if not self._jobs.is_stopping():
-            self._start_worker()
+        self._vacancies += 1
 
 
 def run(
@@ -198,8 +206,8 @@ def run(
     """`subscribe` takes a timeout."""
     receiver = subscribe(None) if stop is None else _result_unless_stopped(Background(subscribe, None), stop)
     if receiver:
-        with closing(receiver):
-            _Crew(receiver, handler, workers, stop).run()
+        with closing(receiver), closing(_Crew(receiver, handler, workers, stop)) as crew:
+            crew.run()
 
 
 def _result_unless_stopped(call: Background[Receiver[Message]], stop: Flag) -> Receiver[Message] | None:
