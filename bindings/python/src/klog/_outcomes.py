@@ -60,6 +60,14 @@ def describe(failure: BaseException) -> str:
         return f"{type(failure).__name__}: <exception str() failed>"
 
 
+def postpone_if_full(job: StoredRecord, failure: BaseException) -> bool:
+    """A full store costs no attempt. Returns whether that has caused the failure."""
+    is_full = any(isinstance(cause, FullError) for cause in causes(failure))
+    if is_full:
+        job._nack(lib.KLOG_NACK_POSTPONE, "", _FULL_DELAY_SECONDS)
+    return is_full
+
+
 def _place(job: StoredRecord) -> str:
     return f"offset {job.offset} of {job._topic.name}-{job.partition}"
 
@@ -125,11 +133,10 @@ class Outcomes:
         return None
 
     def _nack(self, job: StoredRecord, failure: BaseException) -> None:
-        chain = list(causes(failure))
+        if postpone_if_full(job, failure):
+            return
         class_name = type(failure).__module__, type(failure).__qualname__
-        if any(isinstance(cause, FullError) for cause in chain):
-            job._nack(lib.KLOG_NACK_POSTPONE, "", _FULL_DELAY_SECONDS)
-        elif self._is_stopping() and any(isinstance(cause, Cancelled) for cause in chain):
+        if self._is_stopping() and any(isinstance(cause, Cancelled) for cause in causes(failure)):
             job._nack(lib.KLOG_NACK_POSTPONE, "", 0)
         elif class_name in self._traced:
             job._nack(lib.KLOG_NACK_RETRY, describe(failure), 0)

@@ -7,7 +7,7 @@ from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
-from . import _arguments, _jobs, _keys, _native, _positions, _text, _work
+from . import _arguments, _drain, _jobs, _keys, _native, _positions, _text, _work
 from ._arguments import Duration, timeout_ms
 from ._c_record import c_record
 from ._calls import request
@@ -264,6 +264,22 @@ class Topic:
         _work.check_arguments(handler, workers)
         options = Options(start, stop_at_end, skip_corrupt, True, attempts, delays, time_limit)
         _work.run(partial(Receiver, self, group, options, Message), handler, workers, stop)
+
+    def drain(
+        self,
+        group: str,
+        handler: Callable[[Message], object],
+        *,
+        attempts: int | None = None,
+        delays: Sequence[Duration] | None = None,
+    ) -> int:
+        """For tests: runs the jobs that are due on this thread, also those that they send here. Returns their number.
+
+        It waits for no retry and no send for later. The first exception of `handler` has the same effect on its job as
+        in `work`, and is raised. See `work` for the options.
+        """
+        _work.check_arguments(handler, 1)
+        return _drain.run(partial(Receiver, self, group, _drain.options(attempts, delays), Message, None), handler)
 
     def dead_letters(self, group: str) -> Topic:
         """Returns the queue of the records that the group's workers gave up on."""

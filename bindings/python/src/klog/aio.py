@@ -15,7 +15,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any, TypeVar
 
-from . import _arguments, _native, _store, _tasks, _topic, _transaction, _work
+from . import _arguments, _drain, _drain_tasks, _native, _store, _tasks, _topic, _transaction, _work
 from ._arguments import Duration, Path, timeout_ms
 from ._background import Background
 from ._c_record import c_record
@@ -346,6 +346,18 @@ class Topic:
             await _tasks.run(receiver, handler, workers, stop)
         finally:
             await _tasks.close(receiver.close)
+
+    async def drain(
+        self,
+        group: str,
+        handler: Callable[[Message], Awaitable[object]],
+        *,
+        attempts: int | None = None,
+        delays: Sequence[Duration] | None = None,
+    ) -> int:
+        """The handler runs in the calling task. Cancelling that costs the job no attempt."""
+        _work.check_arguments(handler, 1)
+        return await _drain_tasks.run(partial(self._receiver, group, _drain.options(attempts, delays), None), handler)
 
     def dead_letters(self, group: str) -> Topic:
         return Topic(self.store, self._topic.dead_letters(group).name)
