@@ -9,7 +9,7 @@ package io.klog;
 final class HandlerScope {
     private static final ThreadLocal<HandlerScope> CURRENT = new InheritableThreadLocal<>();
 
-    /** Null after the job, and in a receive loop. */
+    /** Null after the job, in a receive loop and in a drain. */
     private volatile Workers workers;
     /** Null after the job. */
     private volatile byte[] delivery;

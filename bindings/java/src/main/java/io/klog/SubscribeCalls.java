@@ -23,12 +23,16 @@ final class SubscribeCalls {
             throw new IllegalArgumentException("workers is " + workers + "; it must be at least 1");
         }
         Signal cancelled = cancel == null ? new Signal() : cancel.signal;
-        try (CancelToken stop = new CancelToken(); Subscription jobs = subscribeWorkers(topic, group, options, cancelled)) {
+        try (CancelToken stop = new CancelToken(); Subscription jobs = subscribeWorkers(topic, group, options, 0, cancelled)) {
             if (jobs != null) {
                 SubscribeOptions with = options == null ? new SubscribeOptions() : options;
                 new Workers("klog-" + topic.name() + "-" + group, jobs, handler, cancelled, stop, with).run(workers);
             }
         }
+    }
+
+    static Subscription subscribeToDrain(Topic topic, String group, SubscribeOptions options) throws InterruptedException {
+        return subscribeWorkers(topic, group, options, Layout.SUBSCRIBE_STOP_AT_END, new Signal());
     }
 
     private static StoreCall join(Topic topic, String group, SubscribeOptions options, int flags) {
@@ -38,9 +42,9 @@ final class SubscribeCalls {
     }
 
     /** Returns null if cancel has ended first. */
-    private static Subscription subscribeWorkers(Topic topic, String group, SubscribeOptions options, Signal cancel)
+    private static Subscription subscribeWorkers(Topic topic, String group, SubscribeOptions options, int flags, Signal cancel)
             throws InterruptedException {
-        StoreCall join = join(topic, group, options, Layout.SUBSCRIBE_WORK);
+        StoreCall join = join(topic, group, options, Layout.SUBSCRIBE_WORK | flags);
         try {
             return new Subscription(topic, Call.number((calls, frame) -> Interruption.call(join, frame, -1, 0, cancel)));
         } catch (KlogCancelledException cancelled) {

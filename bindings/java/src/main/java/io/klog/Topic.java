@@ -6,7 +6,7 @@ import java.util.Objects;
 
 /** A topic of a {@link Store}. It needs no closing. */
 public final class Topic {
-    /** Runs one job of {@link Topic#work}. */
+    /** Runs one job of {@link Topic#work} or {@link Topic#drain}. */
     @FunctionalInterface
     public interface Handler {
         /**
@@ -584,6 +584,32 @@ public final class Topic {
     public void work(String group, int workers, Handler handler, SubscribeOptions options, CancelToken cancel)
             throws InterruptedException {
         SubscribeCalls.work(this, group, workers, handler, options, cancel);
+    }
+
+    /**
+     * For tests: runs the jobs that are due on the calling thread, including those that they send to this topic. It waits for no
+     * retry and no send for later.
+     *
+     * @param group the group
+     * @param handler runs one job
+     * @return the number of jobs
+     * @throws Exception the handler's first exception or error, which has the same effect on its job as in {@link #work}
+     */
+    public long drain(String group, Handler handler) throws Exception {
+        return drain(group, handler, null);
+    }
+
+    /**
+     * As {@link #drain(String, Handler)}, with options. A time limit does not interrupt the handler.
+     *
+     * @param group the group
+     * @param handler runs one job
+     * @param options null for the defaults
+     * @return the number of jobs
+     * @throws Exception the handler's first exception or error
+     */
+    public long drain(String group, Handler handler, SubscribeOptions options) throws Exception {
+        return Drain.run(this, group, handler, options);
     }
 
     /**

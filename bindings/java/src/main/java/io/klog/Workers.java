@@ -17,7 +17,7 @@ import java.util.logging.Level;
 
 /** The threads of one call of {@link Topic#work}. When one ends, all do. The calling thread supervises them. */
 final class Workers {
-    private static final Duration FULL_STORE_DELAY = Duration.ofMillis(100);
+    static final Duration FULL_STORE_DELAY = Duration.ofMillis(100);
     /** A chain of causes can be circular. */
     private static final int MAX_CAUSES = 16;
     /** A shorter time limit is enforced this late at most. */
@@ -278,7 +278,7 @@ final class Workers {
     }
 
     /** An exception whose message cannot be computed costs an attempt like any other. */
-    private static String describe(Throwable thrown) {
+    static String describe(Throwable thrown) {
         try {
             return thrown.toString();
         } catch (RuntimeException | Error unprintable) {
@@ -286,7 +286,7 @@ final class Workers {
         }
     }
 
-    private static boolean isFull(Throwable thrown) {
+    static boolean isFull(Throwable thrown) {
         return hasCause(thrown, Status.LOG_FULL) || hasCause(thrown, Status.NO_SPACE);
     }
 
