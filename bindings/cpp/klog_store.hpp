@@ -2,6 +2,7 @@
 #ifndef KLOG_STORE_HPP
 #define KLOG_STORE_HPP
 
+#include "klog_drain.hpp"
 #include "klog_jobs.hpp"
 #include "klog_keys.hpp"
 #include "klog_status.hpp"
@@ -233,6 +234,25 @@ public:
         detail::WorkLog log{name_, group, warnings_.get(), nullptr};
         if (logger) log.warnings = log.failures = &own.emplace(std::move(logger));
         return detail::Workers<Handler>(store_, *jobs, handler, cancel, options.time_limit, log).run(workers);
+    }
+
+    /**
+     * For tests: runs the jobs that are due on the calling thread, including those that they send to this topic, and returns their
+     * number. It waits for no retry and no send for later. The handler's first failure has the same effect on its job as in work.
+     * An error is then returned, and an exception is rethrown.
+     */
+    template <class Handler>
+    Result<std::uint64_t> drain(std::string_view group, Handler &&handler, SubscribeOptions options = {}) const {
+        // With the second flag, subscribing makes the scheduled sends that are due. The handlers of a round may add more.
+        options.flags |= KLOG_SUBSCRIBE_WORK | KLOG_SUBSCRIBE_STOP_AT_END;
+        for (std::uint64_t total = 0;;) {
+            const auto jobs = subscribe(group, options);
+            if (!jobs) return jobs.error();
+            const auto count = detail::drain_round(*jobs, handler);
+            if (!count) return count.error();
+            if (*count == 0) return total;
+            total += *count;
+        }
     }
 
     /** The queue of the records that a group's workers gave up on. Headers give each record's origin and last error. */

@@ -18,6 +18,11 @@ namespace klog {
 inline namespace v0 {
 namespace detail {
 
+/** A job that fails for lack of space is postponed for this long. */
+inline constexpr std::chrono::milliseconds full_store_delay{100};
+
+inline bool is_full(klog_status status) noexcept { return status == KLOG_ERR_LOG_FULL || status == KLOG_ERR_NO_SPACE; }
+
 /** How one run of a handler has ended. */
 struct Outcome {
     klog_status status = KLOG_ERR_NO_MEMORY;
@@ -132,7 +137,6 @@ private:
         bool is_watched() const noexcept { return !is_replaced && stage == Stage::Handling; }
     };
 
-    static constexpr std::chrono::milliseconds full_store_delay{100};
     /** How long after its time limit, or after its job was revoked, a handler counts as hung. */
     static constexpr std::chrono::milliseconds hung_after{1000};
     /** How often the supervisor looks for the stop, if that must reach the owner before a time limit passes. */
@@ -323,7 +327,7 @@ private:
 
     Result<void> nack(const Message &job, const Outcome &outcome) const {
         const klog_status status = outcome.status;
-        if (status == KLOG_ERR_LOG_FULL || status == KLOG_ERR_NO_SPACE) return job.postpone(full_store_delay);
+        if (is_full(status)) return job.postpone(full_store_delay);
         if (status == KLOG_ERR_CANCELLED && running_job->is_stopping()) return job.postpone({});
         // The answer comes first, because a logger may block or exit.
         auto answered = job.retry(outcome.reason);

@@ -619,6 +619,43 @@ void a_batch_is_acknowledged_on_all_partitions(const klog::Store &store) {
     CHECK(must(store.status()).topics["batches"].groups["g"].lag == 0);
 }
 
+void drain_runs_the_due_jobs_and_their_sends(const klog::Store &store) {
+    const auto topic = queue(store, "drained", {"a"});
+    const auto caller = std::this_thread::get_id();
+    std::string seen;
+    const auto handle = [&](const klog::Message &job) {
+        CHECK(std::this_thread::get_id() == caller);
+        seen += job.value_text();
+        if (seen == "a") must(topic.send("k", "b"));
+        if (seen == "ab") must(topic.send_later("k", "c", klog::When::after(0ms)));
+        if (seen == "abc") must(job.reject("its own answer"));
+    };
+    must(topic.send_later("k", "later", klog::When::after(3600000ms)));
+    CHECK(must(topic.drain("g", handle)) == 3 && seen == "abc");
+    CHECK(must(topic.drain("g", handle)) == 0);
+}
+
+void the_first_failure_in_drain_costs_an_attempt(const klog::Store &store) {
+    const auto topic = queue(store, "refused", {"bad", "good"});
+    klog::SubscribeOptions slow;
+    slow.delays = {3600000ms};
+    const auto refuse = [](const klog::Message &) -> klog::Result<void> { return klog::Error(KLOG_ERR_BUSY); };
+    CHECK(topic.drain("g", refuse, slow).status() == KLOG_ERR_BUSY);
+    CHECK(must(topic.drain("g", [](const klog::Message &) {}, slow)) == 1);
+    CHECK(must(topic.list_jobs({"g"})).jobs.at(0).attempts == 1);
+#if defined(__cpp_exceptions)
+    must(topic.retry_jobs({"g", KLOG_JOBS_DELAYED}));
+    std::string caught;
+    try {
+        must(topic.drain("g", [](const klog::Message &) { throw std::runtime_error("thrown"); }, slow));
+    } catch (const std::runtime_error &error) {
+        caught = error.what();
+    }
+    const auto failed = must(topic.list_jobs({"g"})).jobs.at(0);
+    CHECK(caught == "thrown" && failed.error == "thrown" && failed.attempts == 2);
+#endif
+}
+
 void a_close_ends_the_waiting_workers(klog::Store &store) {
     const auto worked = queue(store, "closed", {"a"}).work("g", 4, [&](const klog::Message &) { must(store.close()); });
     CHECK(worked.status() == KLOG_ERR_CLOSED);
@@ -639,6 +676,8 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     a_backup_keeps_the_settings(store, dir / "backup");
     an_update_runs_again_after_a_conflict(store);
     work_answers_each_result(store);
+    drain_runs_the_due_jobs_and_their_sends(store);
+    the_first_failure_in_drain_costs_an_attempt(store);
     sends_are_made_later_replaced_and_cancelled(store);
     single_jobs_are_retried_and_discarded(store);
     a_scan_joins_its_pages_in_key_order(store);

@@ -140,6 +140,7 @@ fn the_libraries_have_their_names_their_symbols_and_nothing_else() {
         "klog.hpp",
         "klog_base.hpp",
         "klog_data.hpp",
+        "klog_drain.hpp",
         "klog_jobs.hpp",
         "klog_keys.hpp",
         "klog_log.hpp",
