@@ -95,6 +95,17 @@
               </sources>
             </configuration>
           </execution>
+          <execution>
+            <id>junit-sample</id>
+            <goals>
+              <goal>add-test-source</goal>
+            </goals>
+            <configuration>
+              <sources>
+                <source>${project.basedir}/examples/junit</source>
+              </sources>
+            </configuration>
+          </execution>
         </executions>
       </plugin>
       <plugin>

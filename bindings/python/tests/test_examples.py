@@ -68,6 +68,19 @@ def test_a_sample_prints_what_its_comments_say(path, name, output):
     assert run(name, path) == output
 
 
+def test_the_sender_of_a_dead_job_gets_its_last_failure(path):
+    failure, result = run("failure", path).splitlines()
+    assert "ValueError" in failure and result == "b'42'"
+    with klog.open(path) as store:
+        assert [job.state for job in store.topic("jobs").list_jobs("math").jobs] == ["dead"]
+        assert [end.offset for end in store.topic("results").end_offsets()] == [2]
+
+
+def test_a_handler_continues_the_trace_of_its_sender(path):
+    sent, delivered = (int(line.split()[-1], 16) for line in run("tracing", path).splitlines())
+    assert sent == delivered != 0
+
+
 def test_a_service_finishes_its_job_at_sigterm(path):
     with klog.open(path) as store:
         jobs = store.topic("jobs", klog.QUEUE)
