@@ -8,7 +8,7 @@ package klog
 #cgo CFLAGS: -I${SRCDIR}/../../include -I${SRCDIR}/lib
 #cgo linux,amd64 LDFLAGS: ${SRCDIR}/lib/linux_amd64_musl/libklog.a
 #cgo linux,arm64 LDFLAGS: ${SRCDIR}/lib/linux_arm64_musl/libklog.a
-#cgo LDFLAGS: -lpthread -ldl -lm
+#cgo LDFLAGS: -static-libgcc -lpthread -ldl -lm
 
 #include <limits.h>
 #if defined(__GLIBC__)

@@ -4,7 +4,7 @@ package klog
 
 // The library of this repository, linked in. `make go-lib` builds it, and writes klog_library.h beside this file: that
 // header holds the library's checksum, so that the go command, which hashes headers but not archives, links anew when
-// the library has changed.
+// the library has changed. The unwinder is linked in too, because small images have no libgcc_s.
 
 /*
 #cgo CFLAGS: -I${SRCDIR}/../../include -I${SRCDIR}/lib
@@ -12,7 +12,7 @@ package klog
 #cgo linux,arm64 LDFLAGS: ${SRCDIR}/lib/linux_arm64/libklog.a
 #cgo darwin,amd64 LDFLAGS: ${SRCDIR}/lib/darwin_amd64/libklog.a
 #cgo darwin,arm64 LDFLAGS: ${SRCDIR}/lib/darwin_arm64/libklog.a
-#cgo linux LDFLAGS: -lpthread -ldl -lm
+#cgo linux LDFLAGS: -static-libgcc -lpthread -ldl -lm
 
 #include <limits.h>
 #if defined(__linux__) && !defined(__GLIBC__) && !defined(__ANDROID__)

@@ -1,11 +1,14 @@
 package klog_test
 
 import (
+	"debug/elf"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,6 +18,18 @@ import (
 func TestTheLibraryTellsItsVersion(t *testing.T) {
 	if version := klog.LibraryVersion(); !regexp.MustCompile(`^\d+\.\d+\.\d+`).MatchString(version) {
 		t.Error(version)
+	}
+}
+
+func TestAProgramDoesNotNeedLibgcc(t *testing.T) {
+	oncePerRun(t)
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has libgcc_s")
+	}
+	program := must[*elf.File](t)(elf.Open(must[string](t)(os.Executable())))
+	defer program.Close()
+	if needed := must[[]string](t)(program.ImportedLibraries()); slices.Contains(needed, "libgcc_s.so.1") {
+		t.Error(needed)
 	}
 }
 
