@@ -29,10 +29,11 @@ jobs:
           distribution: temurin
           java-version: |
             25
+            21
             17
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile default
       # Root installs the missing tools, and mounts the file systems of tests/system.
-      - run: sudo --preserve-env env "PATH=$PATH" "JAVA25_HOME=$JAVA_HOME_25_X64" .ci/run
+      - run: sudo --preserve-env env "PATH=$PATH" "JAVA21_HOME=$JAVA_HOME_21_X64" "JAVA25_HOME=$JAVA_HOME_25_X64" .ci/run
 
   # The other tests need Linux's tools. This job has not run on a Mac yet.
   macos:
