@@ -45,7 +45,7 @@ install-lib: ## Build and install only the libraries, headers, pkg-config and CM
 	@packaging/build
 	ARCHIVE=$(BUILT)/libklog.a COMMAND= VERSION=$(VERSION) PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) packaging/install
 
-dist: ## Build release archives, jars, wheels and a Go module in target/dist: TARGETS=, GO_MODULE=, PROFILE=.
+dist: ## Build release archives, jars, wheels and a Go module in target/dist: PACKAGES=, TARGETS=, GO_MODULE=, PROFILE=.
 	@packaging/dist $(TARGETS)
 
 go-lib: ## Build the static library, and put it where bindings/go looks for it. GO_LIBRARY=FILE takes a built one.
