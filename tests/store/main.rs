@@ -16,6 +16,7 @@ mod compaction;
 mod costs;
 mod dead_jobs;
 mod deleted_keys;
+mod draining;
 mod endurance;
 mod exchanges;
 mod expiry;

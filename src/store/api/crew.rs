@@ -53,6 +53,37 @@ struct Running {
     is_spared: bool,
 }
 
+impl Running {
+    fn start(job: &Delivery) -> Self {
+        Self {
+            token: job.token,
+            position: Position {
+                partition: job.partition,
+                offset: job.offset,
+            },
+            since: Stopwatch::start(),
+            revoked_since: None,
+            is_spared: false,
+        }
+    }
+}
+
+/// Runs a job's handler outside a crew, with its writes marked as in one. `handle` must not panic.
+pub(super) fn unsupervised<T>(store: &Store, job: &Delivery, handle: impl FnOnce() -> T) -> T {
+    let worker = Worker {
+        store: store.clone(),
+        stop: None,
+        state: Mutex::new(WorkerState {
+            running: Some(Running::start(job)),
+            is_replaced: false,
+        }),
+    };
+    let outer = CURRENT.replace(Some(Arc::new(worker)));
+    let outcome = handle();
+    CURRENT.set(outer);
+    outcome
+}
+
 fn current() -> Option<Arc<Worker>> {
     CURRENT.try_with(|current| current.borrow().clone()).ok()?
 }
@@ -236,16 +267,7 @@ impl Crew<'_> {
                 }
                 received => received?,
             };
-            worker.state.lock().running = Some(Running {
-                token: job.token,
-                position: Position {
-                    partition: job.partition,
-                    offset: job.offset,
-                },
-                since: Stopwatch::start(),
-                revoked_since: None,
-                is_spared: false,
-            });
+            worker.state.lock().running = Some(Running::start(&job));
             // A handler may itself call `work`.
             let outer = CURRENT.replace(Some(Arc::clone(worker)));
             let answer = (self.answer_for)(&job);

@@ -1,11 +1,11 @@
-//! Runs a handler on several workers.
+//! Runs a handler on several workers, or on a test's own thread.
 
 use std::iter::successors;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
 
-use super::Topic;
-use super::crew::{Crew, Shift};
+use super::crew::{Crew, Shift, unsupervised};
+use super::{Store, Topic};
 use crate::error::{Error, ErrorKind, Result};
 use crate::service::{CancelToken, Ending, Patience};
 use crate::store::{Delivery, Nack, SubscribeOptions, Token};
@@ -58,7 +58,10 @@ impl Topic {
             Err(e) if e.kind() == ErrorKind::Cancelled => return Ok(()),
             subscribed => subscribed?,
         };
-        let answer_for = |job: &Delivery| answer_of(&handler, job, stop);
+        let answer_for = |job: &Delivery| {
+            let outcome = catch_unwind(AssertUnwindSafe(|| handler(job)));
+            answer_of(&outcome, Some(stop))
+        };
         let crew = Crew {
             topic: &self.name,
             subscription: &subscription,
@@ -70,16 +73,67 @@ impl Topic {
         };
         crew.run(workers)
     }
+
+    /// For tests: runs the jobs that are due on the calling thread, including those that they send to this topic, and returns their
+    /// number. It waits for no retry and no send for later.
+    ///
+    /// The handler's first failure has the same effect on its job as in [`Self::work`]. An error is then returned, and a panic
+    /// continues in the caller.
+    pub fn drain(
+        &self,
+        group: &str,
+        options: &SubscribeOptions,
+        mut handler: impl FnMut(&Delivery) -> Handled,
+    ) -> std::result::Result<u64, Box<dyn std::error::Error>> {
+        let options = SubscribeOptions {
+            work: Some(options.work.clone().unwrap_or_default()),
+            // With this, subscribing makes the scheduled sends that are due. The handlers of a round may add more.
+            stop_at_end: true,
+            ..options.clone()
+        };
+        let mut total = 0;
+        loop {
+            let before = total;
+            let jobs = self.subscribe_with(Some(group), &options, &Patience::ENDLESS)?;
+            loop {
+                let job = match jobs.receive(&Patience::NONE) {
+                    Err(e) if matches!(e.kind(), ErrorKind::End | ErrorKind::TimedOut) => break,
+                    received => received?,
+                };
+                run_in_caller(&jobs.store, &job, &mut handler)?;
+                total += 1;
+            }
+            if total == before {
+                return Ok(total);
+            }
+        }
+    }
 }
 
-/// Runs the handler. `None` acknowledges.
-fn answer_of(
-    handler: &dyn Fn(&Delivery) -> Handled,
+/// Runs and answers a job. A failure of the handler takes precedence over one of the answer.
+fn run_in_caller(
+    store: &Store,
     job: &Delivery,
-    stop: &CancelToken,
-) -> Option<Nack> {
-    let error = match catch_unwind(AssertUnwindSafe(|| handler(job))) {
-        Ok(handled) => handled.err()?,
+    handler: &mut dyn FnMut(&Delivery) -> Handled,
+) -> Handled {
+    let outcome = unsupervised(store, job, || {
+        catch_unwind(AssertUnwindSafe(|| handler(job)))
+    });
+    let answered = match answer_of(&outcome, None) {
+        None => store.ack(job.token, &Patience::ENDLESS),
+        Some(nack) => store.nack(job.token, nack, &Patience::ENDLESS),
+    };
+    outcome.unwrap_or_else(|panic| resume_unwind(panic))?;
+    match answered {
+        Err(e) if e.kind() != ErrorKind::NotHeld => Err(e.into()),
+        _ => Ok(()),
+    }
+}
+
+/// `None` acknowledges.
+fn answer_of(outcome: &std::thread::Result<Handled>, stop: Option<&CancelToken>) -> Option<Nack> {
+    let error = match outcome {
+        Ok(handled) => handled.as_ref().err()?,
         Err(panic) => {
             let text = panic
                 .downcast_ref::<&str>()
@@ -88,11 +142,12 @@ fn answer_of(
             return Some(Nack::Retry(format!("panic: {}", text.unwrap_or_default())));
         }
     };
-    let mut sources = successors(Some(&*error), |error| error.source()).take(SOURCES_MAX);
+    let mut sources = successors(Some(&**error), |error| error.source()).take(SOURCES_MAX);
     let own = sources.find_map(|source| source.downcast_ref::<Error>());
+    let is_stopping = stop.is_some_and(|stop| stop.check().is_err());
     Some(match own {
         Some(own) if own.lacks_space() => Nack::Postpone(FULL_DELAY),
-        Some(own) if own.kind() == ErrorKind::Cancelled && stop.check().is_err() => {
+        Some(own) if own.kind() == ErrorKind::Cancelled && is_stopping => {
             Nack::Postpone(Duration::ZERO)
         }
         _ => Nack::Retry(error.to_string()),
