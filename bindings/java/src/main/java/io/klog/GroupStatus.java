@@ -80,16 +80,54 @@ public final class GroupStatus {
         return fields[10];
     }
 
+    /**
+     * How long the oldest waiting job has been due.
+     *
+     * @return in ms; 0 if no job is due
+     */
+    public long oldestDueMs() {
+        return Lines.numberOr(fields, 11, 0);
+    }
+
+    /**
+     * The jobs that were finished since the present owner started.
+     *
+     * @return their number; 0 in a read-only store
+     */
+    public long finishedJobs() {
+        return Lines.numberOr(fields, 12, 0);
+    }
+
+    /**
+     * The attempts that failed since the present owner started.
+     *
+     * @return their number; 0 in a read-only store
+     */
+    public long failedAttempts() {
+        return Lines.numberOr(fields, 13, 0);
+    }
+
+    /**
+     * The jobs that became dead letters since the present owner started. {@link #dead()} counts those that exist now.
+     *
+     * @return their number; 0 in a read-only store
+     */
+    public long deadLetters() {
+        return Lines.numberOr(fields, 14, 0);
+    }
+
     JsonObject json() {
         return new JsonObject().number("members", members()).number("lag", lag()).number("waiting", waiting())
                 .number("running", running()).number("delayed", delayed()).number("dead", dead())
-                .number("oldest_age_ms", oldestAgeMs()).text("blocker", blocker());
+                .number("oldest_age_ms", oldestAgeMs()).text("blocker", blocker()).number("oldest_due_ms", oldestDueMs())
+                .number("finished_jobs", finishedJobs()).number("failed_attempts", failedAttempts()).number("dead_letters", deadLetters());
     }
 
     @Override
     public String toString() {
         return "GroupStatus(members=" + members() + ", lag=" + lag() + ", waiting=" + waiting()
                 + ", running=" + running() + ", delayed=" + delayed() + ", dead=" + dead()
-                + ", oldestAgeMs=" + oldestAgeMs() + ", blocker=" + blocker() + ")";
+                + ", oldestAgeMs=" + oldestAgeMs() + ", blocker=" + blocker() + ", oldestDueMs=" + oldestDueMs()
+                + ", finishedJobs=" + finishedJobs() + ", failedAttempts=" + failedAttempts() + ", deadLetters=" + deadLetters() + ")";
     }
 }

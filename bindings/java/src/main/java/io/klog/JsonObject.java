@@ -12,6 +12,10 @@ final class JsonObject {
         return add(name, value == -1 ? "null" : Long.toString(value));
     }
 
+    JsonObject ratio(String name, double value) {
+        return add(name, value < 0 ? "null" : Double.toString(value));
+    }
+
     JsonObject text(String name, String value) {
         return add(name, value.isEmpty() ? "null" : quote(value));
     }

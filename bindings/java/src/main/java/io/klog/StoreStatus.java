@@ -51,6 +51,16 @@ public final class StoreStatus {
     }
 
     /**
+     * How full the store is. At 1 its limit or its disk refuses sends.
+     *
+     * @return from 0 to 1; -1 if unknown
+     */
+    public double fullRatio() {
+        long thousandths = Lines.numberOr(fields, 4, -1);
+        return thousandths < 0 ? -1 : thousandths / 1000.0;
+    }
+
+    /**
      * The topics.
      *
      * @return by name
@@ -63,16 +73,16 @@ public final class StoreStatus {
      * Returns the status as a JSON object, as for a health endpoint. Its keys are the names of the methods of this class, {@link
      * TopicStatus} and {@link GroupStatus} in snake case. A value that is absent is null. Later releases may add keys.
      *
-     * @return one line, such as <code>{"bytes":4096,"max_bytes":null,"owner_pid":7,"topics":{}}</code>
+     * @return one line, such as <code>{"bytes":4096,"max_bytes":null,"owner_pid":7,"topics":{},"full_ratio":0.25}</code>
      */
     public String toJson() {
         return new JsonObject().number("bytes", bytes()).number("max_bytes", maxBytes()).number("owner_pid", ownerPid())
-                .objects("topics", topics, TopicStatus::json).toString();
+                .objects("topics", topics, TopicStatus::json).ratio("full_ratio", fullRatio()).toString();
     }
 
     @Override
     public String toString() {
         return "StoreStatus(bytes=" + bytes() + ", maxBytes=" + maxBytes() + ", ownerPid=" + ownerPid()
-                + ", topics=" + topics() + ")";
+                + ", topics=" + topics() + ", fullRatio=" + fullRatio() + ")";
     }
 }
