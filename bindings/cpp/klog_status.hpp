@@ -1,4 +1,4 @@
-/* klog_status.hpp: the result of Store::status. Include klog.hpp instead. */
+/* klog_status.hpp: the results of Store::status and Store::detailed_status. Include klog.hpp instead. */
 #ifndef KLOG_STATUS_HPP
 #define KLOG_STATUS_HPP
 
@@ -40,18 +40,46 @@ struct StoreStatus {
     std::map<std::string, TopicStatus> topics;
 };
 
+/** Describes a group in a DetailedStatus. */
+struct DetailedGroupStatus : GroupStatus {
+    /** How long the oldest waiting job has been due, or 0. */
+    std::int64_t oldest_due_ms = 0;
+    /** These count from the start of the present owner, and are 0 in a read-only store. */
+    std::int64_t finished_jobs = 0, failed_attempts = 0, dead_letters = 0;
+};
+
+/** Describes a topic in a DetailedStatus. */
+struct DetailedTopicStatus : TopicStatus {
+    std::map<std::string, DetailedGroupStatus> groups;
+};
+
+/** A StoreStatus with the figures for monitoring. Later releases may add members to it and its parts. */
+struct DetailedStatus : StoreStatus {
+    /** How full the store is, from 0 to 1, or -1 if unknown. At 1 its limit or its disk refuses sends. */
+    double full_ratio = -1;
+    std::map<std::string, DetailedTopicStatus> topics;
+};
+
 namespace detail {
 
-inline void add_status_line(StoreStatus &status, const std::vector<std::string> &line) {
-    const auto n = [&line](std::size_t i) -> std::int64_t { return std::strtoll(line[i].c_str(), nullptr, 10); };
+/** Also fills the maps of the base classes, so that a conversion to one is complete. */
+inline void add_status_line(DetailedStatus &status, const std::vector<std::string> &line) {
+    // An older library does not write the trailing fields.
+    const auto n = [&line](std::size_t i) -> std::int64_t { return i < line.size() ? std::strtoll(line[i].c_str(), nullptr, 10) : 0; };
     if (line[0] == "store") {
         status.bytes = n(1);
         status.max_bytes = n(2);
         status.owner_pid = n(3);
+        if (line.size() > 4 && n(4) >= 0) status.full_ratio = static_cast<double>(n(4)) / 1000;
     } else if (line[0] == "topic") {
-        status.topics[line[1]] = {line[2], n(3), n(4), n(5), n(6), n(7), line[8], {}};
+        const TopicStatus topic{line[2], n(3), n(4), n(5), n(6), n(7), line[8], {}};
+        status.StoreStatus::topics[line[1]] = topic;
+        status.topics[line[1]] = {topic, {}};
     } else if (line[0] == "group") {
-        status.topics[line[1]].groups[line[2]] = {n(3), n(4), n(5), n(6), n(7), n(8), n(9), line[10]};
+        const GroupStatus group{n(3), n(4), n(5), n(6), n(7), n(8), n(9), line[10]};
+        status.StoreStatus::topics[line[1]].groups[line[2]] = group;
+        status.topics[line[1]].TopicStatus::groups[line[2]] = group;
+        status.topics[line[1]].groups[line[2]] = {group, n(11), n(12), n(13), n(14)};
     }
 }
 
@@ -77,8 +105,8 @@ void each_line(std::string_view lines, F &&visit) {
 }
 
 /** Parses the text of klog_store_status. */
-inline StoreStatus parse_status(std::string_view lines) {
-    StoreStatus status;
+inline DetailedStatus parse_detailed_status(std::string_view lines) {
+    DetailedStatus status;
     each_line(lines, [&status](const std::vector<std::string> &line) { add_status_line(status, line); });
     return status;
 }

@@ -570,10 +570,16 @@ public:
 
     /** Lists the topics with their sizes, and their groups with their lag. */
     Result<StoreStatus> status(const CallOptions &options = {}) const {
+        auto detailed = detailed_status(options);
+        if (!detailed) return detailed.error();
+        return StoreStatus(std::move(*detailed));
+    }
+    /** The same, and also returns how full the store is and the job counters of each group. */
+    Result<DetailedStatus> detailed_status(const CallOptions &options = {}) const {
         const klog_call call = options.raw();
         auto lines = detail::call_for_text([&](auto... output) { return klog_store_status(raw(), &call, output...); });
         if (!lines) return lines.error();
-        return detail::parse_status(*lines);
+        return detail::parse_detailed_status(*lines);
     }
     /** Returns OpenMetrics text. */
     Result<std::string> metrics(const CallOptions &options = {}) const {

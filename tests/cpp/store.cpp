@@ -181,6 +181,27 @@ void a_handler_may_use_space_that_a_full_queue_leaves(const klog::Store &store) 
     CHECK(sent == KLOG_OK && send() == KLOG_ERR_LOG_FULL);
 }
 
+klog::DetailedStatus status_with(const std::string &store_fields, const std::string &group_fields) {
+    return klog::detail::parse_detailed_status("store\t10\t-1\t7" + store_fields + "\ntopic\tjobs\tqueue\t2\t3\t4\t5\t-1\t\n" +
+                                               "group\tjobs\tg\t1\t2\t3\t4\t5\t6\t7\t" + group_fields + "\n");
+}
+
+std::vector<std::int64_t> group_metrics(const klog::DetailedStatus &status) {
+    const klog::DetailedGroupStatus &group = status.topics.at("jobs").groups.at("g");
+    return {group.oldest_due_ms, group.finished_jobs, group.failed_attempts, group.dead_letters};
+}
+
+void the_trailing_fields_of_the_status_are_optional() {
+    CHECK(status_with("", "").full_ratio == -1 && status_with("\t-1", "").full_ratio == -1);
+    CHECK(group_metrics(status_with("", "")) == std::vector<std::int64_t>{0, 0, 0, 0});
+    const auto status = status_with("\t625\tlater", "\t8\t9\t10\t11\tlater");
+    CHECK(status.full_ratio == 0.625 && group_metrics(status) == std::vector<std::int64_t>{8, 9, 10, 11});
+    // Released programs may have structured bindings, so these must keep compiling.
+    const auto &[bytes, max_bytes, owner_pid, topics] = static_cast<const klog::StoreStatus &>(status);
+    const auto &[members, lag, waiting, running, delayed, dead, oldest_age_ms, blocker] = topics.at("jobs").groups.at("g");
+    CHECK(owner_pid == 7 && dead == 6);
+}
+
 klog::Store logging_to(const path &dir, std::string &logged) {
     return must(klog::Store::open(dir, {}, {}, [&logged](std::string_view warning) {
         logged.append(warning).append("\n");
@@ -673,6 +694,7 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
         return 0;
     }
     messages_own_every_field(store);
+    the_trailing_fields_of_the_status_are_optional();
     a_backup_keeps_the_settings(store, dir / "backup");
     an_update_runs_again_after_a_conflict(store);
     work_answers_each_result(store);
