@@ -1,8 +1,10 @@
 package io.klog;
 
 import io.klog.errors.KeyMismatchException;
+import io.klog.errors.KlogTimeoutException;
 import java.util.List;
 import java.util.function.Function;
+import java.util.function.Supplier;
 
 /** Collects the gets, sends and acknowledgements of {@link Store#update}. Not thread-safe. */
 public final class Tx {
@@ -28,6 +30,8 @@ public final class Tx {
     /** Whether this run of the function has read a key, and so may have the turn with it. */
     private boolean hasRead;
     private boolean hasAck;
+    /** Whether the latest read of this run timed out. */
+    private boolean hasTimedOut;
 
     private Tx(Store store, Deadline deadline) {
         this.deadline = deadline;
@@ -57,11 +61,12 @@ public final class Tx {
     private <E extends Exception> boolean attempt(Body<E> body) throws E, InterruptedException {
         hasRead = false;
         hasAck = false;
+        hasTimedOut = false;
         try {
             body.run(this);
         } catch (Exception failure) {
-            // The failure may rest on outdated values.
-            if (!(failure instanceof InterruptedException) && discard() == Status.KEY_MISMATCH.code()) {
+            // The failure may rest on outdated values. After a timeout, checking them would wait for the hung owner again.
+            if (!(failure instanceof InterruptedException) && !hasTimedOut && discard() == Status.KEY_MISMATCH.code()) {
                 return false;
             }
             throw failure;
@@ -76,10 +81,22 @@ public final class Tx {
     /** Only a run's first read queues with those that wait for a turn. A later one could be queuing behind its own waiters. */
     private <T> T read(Topic topic, byte[] key, Function<Backend, T> read) {
         if (hasRead) {
-            return read.apply(Library.parkingCalls(VirtualThreadCalls.isCurrentVirtual()));
+            return askOwner(() -> read.apply(Library.parkingCalls(VirtualThreadCalls.isCurrentVirtual())));
         }
         hasRead = true;
-        return store.keyGates.read(topic, key, deadline, () -> store.firstReads.run(deadline, () -> read.apply(Library.calls())));
+        return askOwner(() -> store.keyGates.read(topic, key, deadline,
+                () -> store.firstReads.run(deadline, () -> read.apply(Library.calls()))));
+    }
+
+    /** Notes a timeout here, because the function may wrap the exception. */
+    private <T> T askOwner(Supplier<T> read) {
+        hasTimedOut = false;
+        try {
+            return read.get();
+        } catch (KlogTimeoutException timeout) {
+            hasTimedOut = true;
+            throw timeout;
+        }
     }
 
     private int discard() {
@@ -303,8 +320,9 @@ public final class Tx {
      */
     public boolean sendLater(Topic topic, RecordBatchBuilder record, When when, String sendId) {
         checkSame(topic.store);
-        return Call.number((calls, frame) -> calls.txnSendLaterPacked(id, frame.put(topic.name()), frame.length(), record.packed(frame),
-                record.sizeInBytes(), when.in(frame, sendId), StoreCall.in(frame, deadline), frame.number(), frame.error())) != 0;
+        return askOwner(() -> Call.number((calls, frame) -> calls.txnSendLaterPacked(id, frame.put(topic.name()), frame.length(),
+                record.packed(frame), record.sizeInBytes(), when.in(frame, sendId), StoreCall.in(frame, deadline), frame.number(),
+                frame.error()))) != 0;
     }
 
     /**
@@ -316,8 +334,8 @@ public final class Tx {
      */
     public boolean cancelSend(Topic topic, String sendId) {
         checkSame(topic.store);
-        return Call.number((calls, frame) -> calls.txnCancelSend(id, frame.put(topic.name()), frame.length(), frame.put(sendId),
-                frame.length(), StoreCall.in(frame, deadline), frame.number(), frame.error())) != 0;
+        return askOwner(() -> Call.number((calls, frame) -> calls.txnCancelSend(id, frame.put(topic.name()), frame.length(),
+                frame.put(sendId), frame.length(), StoreCall.in(frame, deadline), frame.number(), frame.error()))) != 0;
     }
 
     /**

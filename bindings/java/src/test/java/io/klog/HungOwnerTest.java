@@ -3,12 +3,14 @@ package io.klog;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import io.klog.errors.KlogTimeoutException;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.api.io.TempDir;
@@ -81,6 +83,29 @@ class HungOwnerTest {
                 stop.cancel();
             }, null, stop));
             assertEquals(expected.get(0), outcomes.get(0).get(90, TimeUnit.SECONDS));
+        } finally {
+            owner.destroyForcibly().waitFor();
+        }
+    }
+
+    @Test
+    void anUpdateDoesNotAskTheOwnerAgainAfterAReadTimesOut(@TempDir Path dir) throws Exception {
+        Process owner = startOwner(dir);
+        try (Store store = Store.open(dir)) {
+            Topic topic = store.topic("t", TopicKind.TABLE);
+            AtomicInteger runs = new AtomicInteger();
+            assertThrows(KlogTimeoutException.class, () -> store.update(tx -> {
+                assertEquals(1, runs.incrementAndGet());
+                // Another request would find this conflict, and run the function again.
+                tx.get(topic, "changed");
+                topic.send("changed", "v");
+                pause(owner, store);
+                try {
+                    tx.get(topic, "unanswered");
+                } finally {
+                    assertEquals(0, Here.run(List.of("sh", "-c", "kill -CONT " + owner.pid())).status());
+                }
+            }, Duration.ofSeconds(2)));
         } finally {
             owner.destroyForcibly().waitFor();
         }
