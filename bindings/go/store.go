@@ -22,6 +22,9 @@ type Store struct {
 	txnHandles sync.Mutex
 	// By *Subscription, the *Message whose loop a panic has left.
 	abandoned sync.Map
+	// The gates of the admin calls. A backup or verification takes long, and a subscribe can outlast a hung owner, so
+	// neither may take the slots of the changes to topics, groups and jobs.
+	changes, fileScans, subscribes *gate
 }
 
 // StoreOptions configure OpenStore.
@@ -59,7 +62,10 @@ func OpenStore(ctx context.Context, dir string, opts *StoreOptions) (*Store, err
 		return nil, err
 	}
 	s := &Store{c: c, dir: dir}
-	outsideBubble(func() { s.events, s.reads, s.lines = startStoreEvents(c, dir), newGate(), newKeyLines() })
+	outsideBubble(func() {
+		s.events, s.reads, s.lines = startStoreEvents(c, dir), newGate(), newKeyLines()
+		s.changes, s.fileScans, s.subscribes = newGate(), newGate(), newGate()
+	})
 	return s, nil
 }
 
@@ -86,7 +92,7 @@ func (s *Store) Close() (failed error) {
 // DeleteTopic deletes a topic with its records, groups and dead letters.
 func (s *Store) DeleteTopic(ctx context.Context, name string) error {
 	at, size := requiredChars(name)
-	return callStore(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
+	return s.changes.call(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
 		return C.klog_store_delete_topic(s.c, at, size, call, err)
 	})
 }
@@ -95,14 +101,14 @@ func (s *Store) DeleteTopic(ctx context.Context, name string) error {
 // can be opened. The next backup completes a cancelled one. opts may be nil.
 func (s *Store) Backup(ctx context.Context, target string, opts *BackupOptions) error {
 	at, size := requiredChars(target)
-	return callStore(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
+	return s.fileScans.call(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
 		return C.klog_store_backup(s.c, at, size, orZero(opts).flags(), call, err)
 	})
 }
 
 // Verify checks every file of the store. It returns ErrCorruptMessage with the first corruption.
 func (s *Store) Verify(ctx context.Context) error {
-	return callStore(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
+	return s.fileScans.call(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
 		return C.klog_store_verify(s.c, call, err)
 	})
 }

@@ -54,6 +54,25 @@ func (g *gate) pass(ctx context.Context, call func() error) error {
 	return err
 }
 
+// passChange is pass for a call that reports a hung owner as ErrOutcomeUnknown. The waiting calls have changed nothing,
+// so they fail with ErrTimedOut.
+func (g *gate) passChange(ctx context.Context, change func() error) error {
+	return g.pass(ctx, func() error {
+		err := change()
+		if errors.Is(err, ErrOutcomeUnknown) && ctx.Err() == nil {
+			timeout := statusError(C.KLOG_ERR_TIMED_OUT)
+			timeout.(*Error).Msg = "the call has not started, because the owner did not answer an earlier call"
+			g.timeout.Store(&timeout)
+		}
+		return err
+	})
+}
+
+// call makes an admin call in a slot.
+func (g *gate) call(ctx context.Context, call storeCall) error {
+	return g.passChange(ctx, func() error { return callStore(ctx, call) })
+}
+
 // isOwnerHung is false for a cancellation, which concerns only its caller, even if its cause is an error of klog.
 func isOwnerHung(err error) bool { return errors.Is(err, ErrTimedOut) && !errors.Is(err, ErrCancelled) }
 

@@ -40,3 +40,23 @@ func TestOnlyAHangingOwnerFailsTheCallsThatWaitAtAGate(t *testing.T) {
 		}
 	}
 }
+
+func TestAnUnansweredChangeFailsTheWaitingOnesUnlessItWasCancelled(t *testing.T) {
+	for isCancelled, expected := range map[bool]error{false: ErrTimedOut, true: nil} {
+		g := gate{slots: make(chan struct{}, 1)}
+		running, cancel := context.WithCancel(t.Context())
+		waiting, ended := waitingContext{t.Context(), make(chan struct{})}, make(chan error)
+		unanswered := g.passChange(running, func() error {
+			go func() { ended <- g.passChange(waiting, func() error { return nil }) }()
+			<-waiting.isWaiting
+			if isCancelled {
+				cancel()
+			}
+			return ErrOutcomeUnknown
+		})
+		cancel()
+		if err := <-ended; !errors.Is(err, expected) || !errors.Is(unanswered, ErrOutcomeUnknown) {
+			t.Error("cancelled:", isCancelled, "the running call:", unanswered, "the waiting call:", err)
+		}
+	}
+}

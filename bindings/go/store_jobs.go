@@ -131,7 +131,7 @@ func (t *Topic) changeJobs(ctx context.Context, filter JobFilter, discards C.int
 	at, size := chars(t.name)
 	defer spareOwnJob(ctx)()
 	var count C.uint64_t
-	err = callStore(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
+	err = t.store.changes.call(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
 		return C.klog_go_change_jobs(t.store.c, at, size, raw, terminated(filter.Group), terminated(filter.ID), first(filter.Key),
 			discards, call, &count, err)
 	})
@@ -157,7 +157,7 @@ func (t *Topic) ResumeGroup(ctx context.Context, group string) error { return t.
 func (t *Topic) pause(ctx context.Context, group string, paused C.uint32_t) error {
 	at, size := chars(t.name)
 	groupAt, groupSize := requiredChars(group)
-	return callStore(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
+	return t.store.changes.call(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
 		return C.klog_store_pause_group(t.store.c, at, size, groupAt, groupSize, paused, call, err)
 	})
 }
@@ -168,7 +168,7 @@ func (t *Topic) RenameGroup(ctx context.Context, group, name string) error {
 	at, size := chars(t.name)
 	groupAt, groupSize := requiredChars(group)
 	nameAt, nameSize := requiredChars(name)
-	return callStore(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
+	return t.store.changes.call(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
 		return C.klog_store_rename_group(t.store.c, at, size, groupAt, groupSize, nameAt, nameSize, call, err)
 	})
 }

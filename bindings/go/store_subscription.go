@@ -87,7 +87,7 @@ func (t *Topic) Subscribe(ctx context.Context, group string, opts *SubscribeOpti
 	outsideBubble(func() { s.turn, s.answers = make(chan struct{}, 1), newGate() })
 	at, size := chars(t.name)
 	groupAt, groupSize := requiredChars(group)
-	if err := callStore(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
+	if err := t.store.subscribes.call(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
 		return C.klog_go_subscribe(t.store.c, at, size, groupAt, groupSize, with, unsafe.SliceData(delays), call, &s.c, err)
 	}); err != nil {
 		return nil, err

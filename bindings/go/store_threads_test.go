@@ -58,6 +58,13 @@ func TestABurstOfCallsTakesABoundedNumberOfThreads(t *testing.T) {
 			}
 			return jobs[n].Ack()
 		}},
+		{"declare", 100, func(int) error { return errorOf(store.Topic(ctx, "queue", klog.KindQueue, nil)) }},
+		{"resume", 100, func(int) error { return queue.ResumeGroup(ctx, "g") }},
+		{"requeue", 100, func(int) error { return errorOf(queue.Requeue(ctx, "g")) }},
+		{"discard", 100, func(int) error {
+			return errorOf(queue.DiscardJobs(ctx, klog.JobFilter{Group: "g", State: klog.JobDead}))
+		}},
+		{"subscribe", 100, func(int) error { return errorOf(stock.Subscribe(ctx, "", nil)) }},
 		{"update one key", 270, update(1)},
 		{"update 50 keys", 270, update(50)},
 		{"update different keys", 270, update(count)},

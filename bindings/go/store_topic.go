@@ -94,7 +94,7 @@ func (s *Store) Topic(ctx context.Context, name string, kind TopicKind, opts *To
 	}
 	at, size := requiredChars(name)
 	groups, _ := chars(strings.Join(o.Groups, ",") + "\x00")
-	if err := callStore(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
+	if err := s.changes.call(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
 		return C.klog_go_declare(s.c, at, size, C.uint32_t(kind), with, groups, first(append(config, 0)), call, err)
 	}); err != nil {
 		return nil, err
@@ -162,7 +162,7 @@ func (t *Topic) Requeue(ctx context.Context, group string) (int64, error) {
 	var count C.uint64_t
 	at, size := chars(t.name)
 	groupAt, groupSize := requiredChars(group)
-	err := callStore(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
+	err := t.store.changes.call(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
 		return C.klog_store_requeue(t.store.c, at, size, groupAt, groupSize, call, &count, err)
 	})
 	return int64(count), err
@@ -173,7 +173,7 @@ func (t *Topic) Requeue(ctx context.Context, group string) (int64, error) {
 func (t *Topic) DeleteGroup(ctx context.Context, group string) error {
 	at, size := chars(t.name)
 	groupAt, groupSize := requiredChars(group)
-	return callStore(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
+	return t.store.changes.call(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
 		return C.klog_store_delete_group(t.store.c, at, size, groupAt, groupSize, call, err)
 	})
 }
