@@ -219,7 +219,8 @@ public:
      *
      * logger gets each error or exception that fails an attempt, and the warning about hung handlers. The threads of the work call
      * it. The store also reports failed attempts and dead letters, at a bounded rate, to the logger of Store::open or to standard
-     * error. Without a logger, the warning about hung handlers goes there too.
+     * error. Without a logger, the warning about hung handlers goes there too. The logger of Store::open does not get the lines
+     * that this logger gets.
      */
     template <class Handler>
     Result<void> work(std::string_view group, int workers, Handler &&handler, SubscribeOptions options = {},
@@ -231,7 +232,7 @@ public:
         auto jobs = subscribe(group, options, waiting);
         if (!jobs) return jobs.status() == KLOG_ERR_CANCELLED ? Result<void>() : jobs.error();
         std::optional<detail::WarningSink> own;
-        detail::WorkLog log{name_, group, warnings_.get(), nullptr};
+        detail::WorkLog log{name_, group, warnings_.get(), nullptr, warnings_.get()};
         if (logger) log.warnings = log.failures = &own.emplace(std::move(logger));
         return detail::Workers<Handler>(store_, *jobs, handler, cancel, options.time_limit, log).run(workers);
     }

@@ -2,8 +2,10 @@
 #ifndef KLOG_WARNINGS_HPP
 #define KLOG_WARNINGS_HPP
 
+#include <algorithm>
 #include <atomic>
 #include <cstdio>
+#include <deque>
 #include <functional>
 #include <memory>
 #include <mutex>
@@ -24,12 +26,44 @@ using Logger = std::function<void(std::string_view)>;
 
 namespace detail {
 
+/** The latest failures that the logger of a work has taken. The library reports them too. Thread-safe. */
+class LoggedFailures {
+public:
+    void add(std::string_view text) {
+        const std::lock_guard<std::mutex> lock(mutex_);
+        // The library limits the rate of its warnings, so some entries are never removed otherwise.
+        if (texts_.size() == count_max) texts_.pop_front();
+        texts_.emplace_back(text.substr(0, compared_bytes));
+    }
+
+    /** Returns whether the warning was among them. */
+    bool remove(std::string_view warning) {
+        const std::lock_guard<std::mutex> lock(mutex_);
+        const auto found = std::find(texts_.begin(), texts_.end(), warning.substr(0, compared_bytes));
+        if (found == texts_.end()) return false;
+        texts_.erase(found);
+        return true;
+    }
+
+private:
+    static constexpr std::size_t count_max = 1024;
+    /** The library truncates a reason to this size. */
+    static constexpr std::size_t compared_bytes = 512;
+
+    std::mutex mutex_;
+    std::deque<std::string> texts_;
+};
+
 /** The logger of a store or of one work. A store's topics share it, because work may outlive the Store. */
 class WarningSink {
 public:
     explicit WarningSink(Logger logger) : logger_(std::move(logger)) {}
 
+    /** Drops the next warning with this text. It does not wait for the logger. */
+    void skip_once(std::string_view text) { skipped_.add(text); }
+
     void warn(std::string_view text) {
+        if (skipped_.remove(text)) return;
         const std::lock_guard<std::mutex> lock(mutex_);
         caller_ = std::this_thread::get_id();
 #if defined(__cpp_exceptions)
@@ -49,6 +83,7 @@ private:
     std::mutex mutex_;
     std::atomic<std::thread::id> caller_{std::thread::id()};
     Logger logger_;
+    LoggedFailures skipped_;
 };
 
 /** Without a sink, the warning goes to standard error like those of the library. */

@@ -69,16 +69,26 @@ struct WorkLog {
     WarningSink *warnings;
     /** Null unless the work has its own logger. The store's logger already gets failures from the library. */
     WarningSink *failures;
+    /** Null unless the store has a logger. */
+    WarningSink *of_store;
 
     std::string place(std::int32_t partition, std::int64_t offset) const {
         return "offset " + std::to_string(offset) + " of " + std::string(topic) + "-" + std::to_string(partition);
     }
 
     /** The text has the form of the library's warning. */
+    std::string failure_text(const Message &job, const std::string &reason) const {
+        return "group " + std::string(group) + ": attempt " + std::to_string(job.attempt()) + " of the job at " +
+               place(job.partition(), job.offset()) + (reason.empty() ? " failed" : " failed: ") + reason;
+    }
+
+    /** Keeps the store's logger from repeating a failure. It must precede the answer, which causes the library's warning. */
+    void claim_failure(const Message &job, const std::string &reason) const {
+        if (failures != nullptr && of_store != nullptr) of_store->skip_once(failure_text(job, reason));
+    }
+
     void note_failure(const Message &job, const std::string &reason) const {
-        if (failures == nullptr) return;
-        failures->warn("group " + std::string(group) + ": attempt " + std::to_string(job.attempt()) + " of the job at " +
-                       place(job.partition(), job.offset()) + " failed: " + reason);
+        if (failures != nullptr) failures->warn(failure_text(job, reason));
     }
 };
 
@@ -329,6 +339,7 @@ private:
         const klog_status status = outcome.status;
         if (is_full(status)) return job.postpone(full_store_delay);
         if (status == KLOG_ERR_CANCELLED && running_job->is_stopping()) return job.postpone({});
+        log_.claim_failure(job, outcome.reason);
         // The answer comes first, because a logger may block or exit.
         auto answered = job.retry(outcome.reason);
         log_.note_failure(job, outcome.reason);

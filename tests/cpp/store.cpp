@@ -252,6 +252,27 @@ void the_logger_of_a_work_has_each_failure_of_its_handler(const path &dir) {
     CHECK(of_store.find("so it is a dead letter") != std::string::npos);
 }
 
+void the_logger_of_the_store_repeats_no_line_of_a_work(const path &dir) {
+    std::string of_store;
+    auto store = logging_to(dir, of_store);
+    const auto handler = [](const klog::Message &job) -> klog::Result<void> {
+        if (job.attempt() == 1) return klog::Error(KLOG_ERR_BUSY);
+#if defined(__cpp_exceptions)
+        if (job.attempt() == 3) throw std::runtime_error(std::string(2000, 'x'));
+        if (job.attempt() == 4) throw std::runtime_error("");
+        if (job.attempt() == 5) throw std::runtime_error("two\nlines");
+#endif
+        return job.attempt() == 2 ? job.retry("only the store reports this") : klog::Result<void>();
+    };
+    std::string of_work;
+    const auto logger = [&of_work](std::string_view text) { of_work += text; };
+    auto jobs = queue(store, "jobs", {"a"});
+    must(jobs.work("g", 1, handler, {KLOG_SUBSCRIBE_STOP_AT_END, KLOG_START_EARLIEST, 0, 6, {0ms}}, nullptr, logger));
+    must(store.close());
+    CHECK(of_work.find("attempt 1 of the job") != std::string::npos);
+    CHECK(of_store == "group g: attempt 2 of the job at offset 0 of jobs-0 failed: only the store reports this\n");
+}
+
 /** Runs in a child, which the logger of the store or of the work ends. */
 void exit_in_a_logger(const path &dir, bool is_of_store) {
     static std::promise<void> has_worked;
@@ -714,6 +735,7 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     a_handler_may_use_space_that_a_full_queue_leaves(store);
     the_logger_has_every_warning_when_its_store_ends(dir / "logged");
     the_logger_of_a_work_has_each_failure_of_its_handler(dir / "failing");
+    the_logger_of_the_store_repeats_no_line_of_a_work(dir / "once");
     a_logger_may_exit_beside_a_static_store(argv[0], dir);
     a_close_ends_the_wait_of_a_logger_that_sends(dir / "alerting");
     a_forked_child_replaces_a_store_that_has_a_logger(dir / "forked");
