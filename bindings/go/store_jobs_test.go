@@ -65,3 +65,14 @@ func TestSingleJobs(t *testing.T) {
 	expectError(t, jobs.ResumeGroup(ctx, "h"), nil)
 	expectTrue(t, group().Blocker == "", group())
 }
+
+func TestTheStatusCountsJobs(t *testing.T) {
+	store := storeAt(t, t.TempDir(), nil)
+	worker := subscribed(t, topicOf(t, store, "jobs", klog.KindQueue, "good", "bad"), "g", &klog.SubscribeOptions{Work: true})
+	expectError(t, received(t, worker).Ack(), nil)
+	expectError(t, received(t, worker).Reject("bad input"), nil)
+	status := must[klog.DetailedStatus](t)(store.DetailedStatus(ctx))
+	group := status.Topics["jobs"].Groups["g"]
+	expectTrue(t, group.OldestDue == 0 && group.FinishedJobs == 1 && group.FailedAttempts == 1 && group.DeadLetters == 1, group)
+	expectTrue(t, status.FullRatio >= 0 && status.FullRatio <= 1, status.FullRatio)
+}

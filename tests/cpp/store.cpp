@@ -202,6 +202,16 @@ void the_trailing_fields_of_the_status_are_optional() {
     CHECK(owner_pid == 7 && dead == 6);
 }
 
+void the_status_counts_jobs(const path &dir) {
+    const auto store = must(klog::Store::open(dir));
+    const auto worker = must(queue(store, "jobs", {"good", "bad"}).subscribe("g", {KLOG_SUBSCRIBE_WORK}));
+    must(present(worker.receive()).ack());
+    must(present(worker.receive()).reject("bad input"));
+    const auto status = must(store.detailed_status());
+    CHECK(group_metrics(status) == std::vector<std::int64_t>{0, 1, 1, 1});
+    CHECK(status.full_ratio >= 0 && status.full_ratio <= 1);
+}
+
 klog::Store logging_to(const path &dir, std::string &logged) {
     return must(klog::Store::open(dir, {}, {}, [&logged](std::string_view warning) {
         logged.append(warning).append("\n");
@@ -751,4 +761,5 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     cancelled_work_finishes_its_running_jobs(store);
     a_second_process_wakes_an_event_loop(store, argv[0], dir);
     a_close_ends_the_waiting_workers(store);
+    the_status_counts_jobs(dir / "counted");
 }

@@ -37,3 +37,14 @@ def test_the_metrics_change_no_comparison_and_no_tuple() -> None:
     assert group == klog.GroupStatus(1, 2, 3, 4, 5, 6, None, None)
     assert status == klog.Status(10, None, 7, status.topics)
     assert (len(astuple(status)), len(astuple(group))) == (4, 8)
+
+
+def test_the_status_counts_jobs(store: klog.Store, jobs: klog.Topic) -> None:
+    jobs.send("good")
+    jobs.send("bad")
+    with jobs.subscribe("g", work=True) as worker:
+        worker.receive(60).ack()
+        worker.receive(60).reject("bad input")
+        status = store.status()
+    assert group_metrics(status) == (0, 1, 1, 1)
+    assert 0 <= status.full_ratio <= 1

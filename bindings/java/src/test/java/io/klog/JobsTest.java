@@ -11,6 +11,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.List;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
@@ -47,6 +48,24 @@ class JobsTest {
             assertFalse(jobs.sendLater("k", "v", When.cron("0 7 1 1 *", "Europe/Berlin"), "s"));
             assertThrows(RuntimeException.class, () -> jobs.sendLater("k", "v", When.cron("@daily", "Mars/Olympus"), "s"));
             assertThrows(IllegalArgumentException.class, () -> jobs.sendLater("k", "v", When.after(HOUR), "a\0b"));
+        }
+    }
+
+    @Test
+    void theStatusCountsJobs() throws InterruptedException {
+        try (Store store = Store.open(dir)) {
+            Topic jobs = store.topic("jobs", TopicKind.QUEUE);
+            jobs.send("a", "good");
+            jobs.send("b", "bad");
+            try (Subscription worker = jobs.subscribe("g", new SubscribeOptions().work(true))) {
+                worker.receive().ack();
+                worker.receive().reject("bad input");
+                StoreStatus status = store.status();
+                GroupStatus group = status.topics().get("jobs").groups().get("g");
+                assertEquals(List.of(0L, 1L, 1L, 1L),
+                        List.of(group.oldestDueMs(), group.finishedJobs(), group.failedAttempts(), group.deadLetters()));
+                assertTrue(status.fullRatio() >= 0 && status.fullRatio() <= 1);
+            }
         }
     }
 
