@@ -36,7 +36,7 @@ pub(super) type Verified = SortedMap<Offset, ((FileIdentity, u64), Read)>;
 /// How the segments of a copy change. The lists hold base offsets in ascending order.
 #[derive(Default)]
 pub(super) struct Layout {
-    /// All segments that the copy has afterwards.
+    /// All segments that the copy has afterwards, apart from empty ones.
     pub(super) kept: Vec<Offset>,
     /// The segments of the copy after the end of the source.
     pub(super) beyond: Vec<Offset>,
@@ -165,7 +165,12 @@ impl Prefix {
                 .max()
                 .unwrap_or(Offset::NONE),
             intact_below: self.end,
-            kept: self.parts.iter().map(base).collect(),
+            kept: self
+                .parts
+                .iter()
+                .filter(|part| part.read.valid_bytes > 0)
+                .map(base)
+                .collect(),
             ..Layout::default()
         };
         // A part of the new records is a state of the source only if compaction has removed none of them.

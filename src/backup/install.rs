@@ -15,7 +15,7 @@ use super::target::{STAGED, TAIL, Target};
 use crate::error::{Error, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::writer_history::{self, WriterHistory};
-use crate::format::{epoch_checkpoint, log_properties, manifest, partition_metadata, roll_marker};
+use crate::format::{epoch_checkpoint, log_properties, partition_metadata, roll_marker};
 use crate::io::{
     EntryKind, FileSystem, OpenMode, append_range, has_same_bytes, read_parsed,
     remove_file_if_exists, replace_file,
@@ -244,9 +244,7 @@ fn store_manifest(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
         .segments
         .retain(|base| layout.kept.binary_search(base).is_ok());
     wanted.lost.clone_from(&staged.lost);
-    let is_first =
-        staged.config.kind().is_some() && !crate::io::exists(fs, &dir.join(manifest::FILE))?;
-    if wanted != held || is_first {
+    if wanted != held {
         manifest_file::store(fs, dir, &wanted)?;
     }
     Ok(())

@@ -15,7 +15,7 @@ use crate::format::manifest::LostSegment;
 use crate::format::names::{CLUSTER_METADATA_TOPIC, SegmentFileKind};
 use crate::format::uuid::Uuid;
 use crate::format::writer_history::{WriterHistory, WrittenBy};
-use crate::format::{epoch_checkpoint, partition_metadata, snapshot};
+use crate::format::{epoch_checkpoint, partition_metadata, snapshot, store_file};
 use crate::inspect::view::{Listing, View};
 use crate::io::{
     Audience, FileIdentity, FileSystem, ManualClock, OverlayFs, SMALL_FILE_BYTES_MAX, copy_to_file,
@@ -489,6 +489,13 @@ impl<'a> Stager<'a> {
         let ids = match topic_id.and_then(Result::ok).zip(log.topic_id()) {
             Some(ids) => Some(("topic", ids)),
             None if !existing.has_batches => return Ok(None),
+            // A clean-up of old files takes this one first, and perhaps the manifest with it.
+            None if PropertiesFile::read(&*view.files, &view.dir)?.is_none()
+                && log_id(fs, &self.dir)?.is_some()
+                && exists(fs, &self.target.path.join(store_file::FILE))? =>
+            {
+                return Ok(Some("the source has lost its klog.properties".to_owned()));
+            }
             None => log_id(fs, &self.dir)?
                 .zip(log_id(&*view.files, &view.dir)?)
                 .map(|ids| ("log", ids)),

@@ -44,11 +44,9 @@ pub(crate) struct Manifest {
 }
 
 impl Manifest {
-    /// Makes a loss of each listed segment that is not `present`, and forgets the loss of one that was put back.
+    /// Makes a loss of each listed segment that is not `present`. A stored loss stays even if its file returns, because groups and
+    /// compaction may have passed it since.
     pub(crate) fn reconcile(&mut self, present: &SortedSet<Offset>) {
-        self.lost.retain(|lost| {
-            lost.offsets.end == Offset::MAX || !present.contains(&lost.offsets.start)
-        });
         let missing: Vec<_> = self.segments.difference(present).copied().collect();
         for start in missing {
             let next_in =

@@ -7,8 +7,7 @@ use crate::error::Result;
 use crate::format::manifest::{FILE, LostSegment, Manifest};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::io::{
-    FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, exists, read_parsed, remove_file_if_exists,
-    replace_file,
+    FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, read_parsed, remove_file_if_exists, replace_file,
 };
 use crate::sorted::SortedSet;
 use crate::types::Offset;
@@ -55,27 +54,74 @@ pub(super) fn unlist(
     }
 }
 
-/// The base offsets of the segments among `files`. A swap is the only file of its segment for a moment.
-fn present_in(files: &[SegmentFile]) -> SortedSet<Offset> {
+/// The manifest of a log with these `files`, with the losses that it has not stored yet.
+fn reconciled(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    mut manifest: Manifest,
+    files: &[SegmentFile],
+    evidence: Evidence,
+) -> Result<Manifest> {
     let is_segment = |file: &&SegmentFile| {
         file.kind == SegmentFileKind::Log && matches!(file.state, FileState::Live | FileState::Swap)
     };
-    files
+    let mut present: SortedSet<_> = files
         .iter()
         .filter(is_segment)
         .map(|file| file.offset)
-        .collect()
+        .collect();
+    let last = present.last().copied();
+    if evidence == Evidence::LeftoverIndexes
+        && files.iter().all(|file| file.state != FileState::Swap)
+    {
+        let last_listed = manifest.segments.last().copied();
+        for of_segment in files.chunk_by(|a, b| a.offset == b.offset) {
+            let base = of_segment[0].offset;
+            // A power cut can leave the index of a new last segment without its log.
+            if last_listed < Some(base)
+                && Some(base) < last
+                && of_segment.contains(&SegmentFile::live(base, SegmentFileKind::OffsetIndex))
+                && of_segment
+                    .iter()
+                    .all(|file| file.kind != SegmentFileKind::Log)
+            {
+                manifest.segments.insert(base);
+            }
+        }
+    }
+    // Recovery may empty the last segment.
+    for base in manifest.segments.iter().filter(|base| Some(**base) != last) {
+        if has_bytes(fs, dir, *base)? {
+            present.insert(*base);
+        } else {
+            present.remove(base);
+        }
+    }
+    manifest.reconcile(&present);
+    Ok(manifest)
 }
 
-/// Stores the losses of a log that is being loaded and has these `files`, before a new segment can take a lost one's name.
+/// Whether a segment exists, and has not been emptied. While it is replaced, the swap is its only file for a moment.
+fn has_bytes(fs: &dyn FileSystem, dir: &Path, base: Offset) -> Result<bool> {
+    for state in [FileState::Live, FileState::Swap, FileState::Live] {
+        let file = SegmentFile::live(base, SegmentFileKind::Log).in_state(state);
+        match fs.stat(&dir.join(file.name())) {
+            Err(e) if e.is_not_found() => {}
+            stat => return Ok(stat?.len > 0),
+        }
+    }
+    Ok(false)
+}
+
+/// Stores the losses of a log that is being loaded and has these `files`, before the load removes the evidence.
 pub(super) fn record_losses(
     fs: &dyn FileSystem,
     dir: &Path,
     files: &[SegmentFile],
+    evidence: Evidence,
 ) -> Result<Vec<LostSegment>> {
     let stored = read(fs, dir)?;
-    let mut manifest = stored.clone();
-    manifest.reconcile(&present_in(files));
+    let manifest = reconciled(fs, dir, stored.clone(), files, evidence)?;
     if manifest != stored {
         // Only an open log can free space. The next load finds the same segments missing.
         store(fs, dir, &manifest).or_else(|e| if e.lacks_space() { Ok(()) } else { Err(e) })?;
@@ -85,8 +131,7 @@ pub(super) fn record_losses(
 
 /// Marks the losses of a closed log as accepted.
 pub(crate) fn accept_losses(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
-    let mut manifest = read(fs, dir)?;
-    manifest.reconcile(&present_in(&list_segment_files(fs, dir)?));
+    let mut manifest = read_reconciled(fs, dir, Evidence::Manifest)?;
     if manifest.lost.iter().all(|lost| lost.is_accepted) {
         return Ok(());
     }
@@ -111,10 +156,10 @@ pub fn lost_segments(
     dir: &Path,
     evidence: Evidence,
 ) -> Result<Vec<LostSegment>> {
-    let mut lost = find_losses(fs, dir, evidence)?;
+    let mut lost = read_reconciled(fs, dir, evidence)?.lost;
     if !lost.is_empty() {
         // The owner unlists a segment before it deletes it, so a second reading does not miss the same one.
-        let again = find_losses(fs, dir, evidence)?;
+        let again = read_reconciled(fs, dir, evidence)?.lost;
         lost.retain(|lost| {
             again
                 .iter()
@@ -124,43 +169,13 @@ pub fn lost_segments(
     Ok(lost)
 }
 
-fn find_losses(fs: &dyn FileSystem, dir: &Path, evidence: Evidence) -> Result<Vec<LostSegment>> {
-    let mut manifest = read(fs, dir)?;
-    let files = match list_segment_files(fs, dir) {
+fn read_reconciled(fs: &dyn FileSystem, dir: &Path, evidence: Evidence) -> Result<Manifest> {
+    let stored = read(fs, dir)?;
+    match list_segment_files(fs, dir) {
         // The whole log has just been deleted or moved.
-        Err(e) if e.is_not_found() => return Ok(Vec::new()),
-        files => files?,
-    };
-    let mut present = present_in(&files);
-    if evidence == Evidence::LeftoverIndexes
-        && files.iter().all(|file| file.state != FileState::Swap)
-    {
-        let last_listed = manifest.segments.last().copied();
-        for of_segment in files.chunk_by(|a, b| a.offset == b.offset) {
-            let base = of_segment[0].offset;
-            // A power cut can leave the index of a new last segment without its log.
-            if last_listed < Some(base)
-                && present.last() > Some(&base)
-                && of_segment.contains(&SegmentFile::live(base, SegmentFileKind::OffsetIndex))
-                && of_segment
-                    .iter()
-                    .all(|file| file.kind != SegmentFileKind::Log)
-            {
-                manifest.segments.insert(base);
-            }
-        }
+        Err(e) if e.is_not_found() => Ok(Manifest::default()),
+        files => reconciled(fs, dir, stored, &files?, evidence),
     }
-    // A listing can miss a file that is renamed meanwhile.
-    for base in &manifest.segments {
-        for state in [FileState::Swap, FileState::Live] {
-            let file = SegmentFile::live(*base, SegmentFileKind::Log).in_state(state);
-            if !present.contains(base) && exists(fs, &dir.join(file.name()))? {
-                present.insert(*base);
-            }
-        }
-    }
-    manifest.reconcile(&present);
-    Ok(manifest.lost)
 }
 
 /// Describes the losses that no repair has accepted, as a sentence about "it", the log. Returns `None` if there are none.

@@ -77,13 +77,42 @@ fn a_loss_is_reported_until_a_repair_and_kept_out_of_the_backup_until_it_is_forc
 }
 
 #[test]
-fn a_segment_that_is_put_back_is_no_longer_lost() {
+fn a_segment_can_be_put_back_until_the_next_start() {
     let (site, segments) = backed_up();
-    fs::rename(&segments[1], site.path("aside")).unwrap();
-    assert_ne!(warnings_at_open(&site), "");
-    fs::rename(site.path("aside"), &segments[1]).unwrap();
-    assert_eq!(warnings_at_open(&site), "");
-    site.feed("copy d b", "", 0, "");
+    for (is_started, code) in [(false, 0), (true, 1)] {
+        fs::rename(&segments[1], site.path("aside")).unwrap();
+        if is_started {
+            site.open();
+        }
+        fs::rename(site.path("aside"), &segments[1]).unwrap();
+        site.feed("copy d b", "", code, "");
+    }
+}
+
+#[test]
+fn an_open_adopts_neither_an_emptied_segment_nor_a_loss_under_an_earlier_release() {
+    for is_emptied in [false, true] {
+        let (site, segments) = backed_up();
+        if is_emptied {
+            fs::write(&segments[0], "").unwrap();
+        } else {
+            fs::remove_file(site.path(MANIFEST)).unwrap();
+            fs::remove_file(&segments[0]).unwrap();
+        }
+        assert!(warnings_at_open(&site).contains("has lost"));
+        site.feed("copy d b", "", 1, "a segment that the source has lost");
+    }
+}
+
+#[test]
+fn a_clean_up_by_age_does_not_hide_itself() {
+    let (site, _) = backed_up();
+    let manifest = fs::File::open(site.path(MANIFEST)).unwrap();
+    manifest.set_modified(std::time::UNIX_EPOCH).unwrap();
+    site.open();
+    assert!(manifest.metadata().unwrap().modified().unwrap() > std::time::UNIX_EPOCH);
+    fs::remove_file(site.path("d/samples-0/klog.properties")).unwrap();
+    site.feed("copy d b", "", 1, "has lost its klog.properties");
 }
 
 #[test]

@@ -90,3 +90,31 @@ fn a_state_says_its_age_and_a_repeated_pull_spares_the_store_that_has_taken_over
     site.run(&format!("push e {cluster} --create --groups"));
     site.run(&format!("pull f {cluster} --groups"));
 }
+
+#[test]
+fn no_loss_passes_in_silence_in_the_commits_in_unsent_records_or_in_a_standby() {
+    let (site, cluster) = (Site::new(), cluster("holes"));
+    let push = format!("push d {cluster} --create --groups");
+    worker(&open(&site, "d").topic("holes", Queue).unwrap(), "holes");
+    for value in ["sent", "lost", "later"] {
+        open(&site, "d").named("holes").send("k", value).unwrap();
+        roll_all(&site);
+        if value == "sent" {
+            site.run(&push);
+        }
+    }
+    let pull = format!("pull e {cluster} --groups");
+    site.run(&pull);
+    for (log, base, line) in [
+        ("d/__consumer_offsets", 0, &push),
+        ("d/holes", 1, &push),
+        ("e/holes", 0, &pull),
+    ] {
+        let segment = site.path(&format!("{log}-0/{base:020}.log"));
+        fs::rename(&segment, site.path("aside")).unwrap();
+        site.expect(line, 1, " lost ");
+        fs::rename(site.path("aside"), &segment).unwrap();
+    }
+    site.run(&push);
+    site.assert_committed("holes-0", "sent lost later");
+}

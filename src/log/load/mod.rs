@@ -10,6 +10,7 @@ mod corruption;
 mod entries;
 mod layout;
 mod leftovers;
+mod lost_segments;
 mod lost_start;
 mod progress;
 mod quarantine;
@@ -41,7 +42,7 @@ use crate::config::{LogConfig, OnCorruption};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::uuid::Uuid;
-use crate::format::{epoch_checkpoint, manifest, roll_marker};
+use crate::format::{epoch_checkpoint, roll_marker};
 use crate::io::{Clock, FileSystem, OverlayFs};
 use crate::segment::{
     Consumer, IndexFiles, Scanned, Segment, SegmentOptions, SegmentWriter, rename_files,
@@ -51,6 +52,7 @@ use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TimestampMs};
 pub(super) use entries::list_segment_files;
 use entries::{note_foreign_entries, read_topic_id, segment_files};
+use lost_segments::check_manifest;
 
 pub use progress::RecoveryProgress;
 
@@ -237,22 +239,16 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         super::properties::PropertiesFile::finish_change(&**fs, dir, &entries)?;
     }
     let files = segment_files(&entries);
+    let (has_manifest, loss) = check_manifest(source, &entries, &files)?;
+    if let Some(text) = &loss {
+        notes.note(FindingKind::Ignored, text);
+    }
     let mut changed = leftovers::settle(&**fs, dir, files.clone(), &mut notes)?;
     let files = if changed {
         list_segment_files(&**fs, dir)?
     } else {
         files
     };
-    // Beside a running owner, the listing may be older than the manifest.
-    let has_manifest = !matches!(source.rules.custody, Custody::ReadOnly | Custody::DryRun(_))
-        && entries.iter().any(|entry| entry.name == manifest::FILE);
-    let mut loss = None;
-    if has_manifest {
-        loss = manifest_file::describe_losses(&manifest_file::record_losses(&**fs, dir, &files)?);
-    }
-    if let Some(text) = &loss {
-        notes.note(FindingKind::Ignored, text);
-    }
 
     let (mut epochs, epoch_state) = EpochFile::open(fs, dir)?;
     if options.new_name.is_none() && may_never_have_been_flushed(options) {

@@ -1,9 +1,9 @@
-//! Keeps the manifest of a store's log true: every listed segment exists, also after a power cut.
+//! Keeps the manifest of a store's log true: every listed segment exists and is not empty, also after a power cut.
 //!
 //! So a segment is unlisted durably before it is deleted, and listed only once it has a flushed record. Listing it late hides
 //! no more than its own loss, so that is left to the background and needs no sync.
 
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::SeqCst};
 
 use parking_lot::{Mutex, MutexGuard};
 
@@ -14,6 +14,11 @@ use crate::io::{Request, replace_file_loosely, replace_file_unnamed};
 use crate::log::manifest_file;
 use crate::types::Offset;
 
+/// How often the file is checked although there is no new segment. Another program may have removed it.
+const CHECK_INTERVAL_MS: i64 = 60_000;
+/// An older file gets a new modification time, so that a clean-up by age does not take it together with the old segments.
+const AGE_MS_MAX: i64 = 3_600_000;
+
 #[derive(Debug)]
 pub(super) struct ManifestState {
     /// Whether the log was loaded with a manifest. It then keeps it up to date outside a store too.
@@ -22,6 +27,8 @@ pub(super) struct ManifestState {
     listed_to: Mutex<Option<Offset>>,
     /// The number of [`Unlisted`] guards.
     deletions: AtomicUsize,
+    /// On the monotonic clock.
+    next_check_ms: AtomicI64,
 }
 
 impl ManifestState {
@@ -30,6 +37,7 @@ impl ManifestState {
             was_loaded,
             listed_to: Mutex::default(),
             deletions: AtomicUsize::new(0),
+            next_check_ms: AtomicI64::new(0),
         }
     }
 }
@@ -45,7 +53,9 @@ impl Drop for Unlisted<'_> {
 
 impl Remover {
     fn keeps_manifest(&self) -> bool {
-        self.manifest.was_loaded || self.local.health().space().is_store()
+        self.manifest.was_loaded
+            || self.local.config().kind().is_some()
+            || self.local.health().space().is_store()
     }
 
     /// Keeps the file unchanged while the log's directory is renamed.
@@ -86,9 +96,15 @@ impl Remover {
         let kept = list.from_floor(self.published.start_offset());
         let flushed = &kept[..kept.partition_point(|segment| segment.base_offset() < flushed_end)];
         let last = flushed.last().map(|segment| segment.base_offset());
-        if last > *listed_to {
+        let now_ms = self.local.clock().monotonic().0;
+        let is_due = is_closing || now_ms >= self.manifest.next_check_ms.load(SeqCst);
+        if last > *listed_to || is_due && last.is_some() {
+            self.manifest
+                .next_check_ms
+                .store(now_ms.saturating_add(CHECK_INTERVAL_MS), SeqCst);
             let bases: Vec<_> = flushed
                 .iter()
+                .filter(|segment| segment.size_bytes() > 0)
                 .map(|segment| segment.base_offset())
                 .collect();
             if matches!(self.add_to_manifest(&bases), Ok(true)) {
@@ -103,6 +119,14 @@ impl Remover {
         let (fs, dir, health) = (self.local.fs(), self.local.dir(), self.local.health());
         let mut manifest = manifest_file::read(fs, &dir)?;
         if bases.iter().all(|base| manifest.segments.contains(base)) {
+            let (path, now) = (dir.join(FILE), self.local.clock().now());
+            if fs
+                .stat(&path)
+                .is_ok_and(|stat| now.0.saturating_sub(stat.modified.0) > AGE_MS_MAX)
+            {
+                // Only the user who has written the file may do this.
+                let _ = fs.set_modified(&path, now);
+            }
             return Ok(true);
         }
         if manifest == Manifest::default()

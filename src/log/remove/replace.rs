@@ -94,7 +94,9 @@ impl Remover {
         let has = |segments: &[Arc<Segment>], base| {
             segments.iter().any(|segment| segment.base_offset() == base)
         };
-        let is_deleted = |base| has(old, base) && !has(new, base);
+        let mut filled = new.to_vec();
+        filled.retain(|segment| segment.size_bytes() > 0);
+        let is_deleted = |base| has(old, base) && !has(&filled, base);
         let _early = self.unlist(&is_deleted)?;
         // The flush lock excludes truncation, retention and moves. Appends only touch later segments, so they continue.
         let (flush, writer) = self.lock_for_deletion(Offset::ZERO)?;

@@ -76,7 +76,7 @@ impl Remover {
         // Read first, so that an unreadable segment fails the call without a change.
         let plan = kept.plan_cut(target)?;
         let (aborted, first_removed) = (plan.aborted(), plan.first_removed());
-        let _unlisted = self.unlist(&|base| base >= target)?;
+        let _unlisted = self.unlist(&|base| base >= kept.base_offset())?;
         let list = segments.without_above(kept.base_offset());
         let above = &segments.as_slice()[list.len()..];
         let (start, high_watermark) = (

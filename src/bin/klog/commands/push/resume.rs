@@ -1,7 +1,10 @@
 //! Finds where each log continues, from the progress topic.
 
 use klog::error::{Error, ErrorKind, Result};
+use klog::types::Offset;
+use klog::unstable::{Evidence, describe_losses, lost_segments};
 
+use super::args::Loss;
 use super::stream::Stream;
 use super::{Pusher, source};
 use crate::cluster::client::Client;
@@ -119,7 +122,25 @@ impl Pusher<'_> {
         }
         stream.is_dirty |=
             unreadable.is_some() || stored.is_none_or(|(_, place)| place != self.place);
-        Ok(resumed)
+        Ok(resumed.and_then(|()| self.check_unsent(stream)))
+    }
+
+    /// Fails if a stream would skip a lost segment, whose file may still be put back.
+    fn check_unsent(&self, stream: &Stream) -> Result<()> {
+        if self.args.continue_after.contains(&Loss::Deleted) || stream.state.timers.is_some() {
+            return Ok(());
+        }
+        let mut lost = lost_segments(&klog::RealFs, &stream.log.dir(), Evidence::Manifest)?;
+        lost.retain(|lost| {
+            stream.progress.next < lost.offsets.end && lost.offsets.end < Offset::MAX
+        });
+        describe_losses(&lost).map_or(Ok(()), |text| {
+            let text = format!(
+                "{}: {text}. --continue-after deleted sends the later records",
+                stream.log.partition()
+            );
+            Err(Error::new(ErrorKind::OffsetOutOfRange, text))
+        })
     }
 }
 

@@ -7,6 +7,7 @@ use klog::log::Log;
 use klog::store::admin::{Restore, timer_topic};
 use klog::types::{Offset, TimestampMs, TopicPartition};
 use klog::unstable::Layout;
+use klog::unstable::{Evidence, lost_segments};
 use rdkafka::message::Message;
 
 use super::plan::LogPlan;
@@ -136,6 +137,9 @@ impl Puller<'_> {
         };
         if log.topic_id().is_none() || log.topic_id() != plan.state.target_id {
             return Err(diverged(&log, "the local log is not a copy of it").into());
+        }
+        if let Some(lost) = lost_segments(&klog::RealFs, &log.dir(), Evidence::Manifest)?.first() {
+            return Err(diverged(&log, &format!("the local log has lost {lost}")).into());
         }
         if log.end_offset() > plan.offsets.end {
             let why = format!(

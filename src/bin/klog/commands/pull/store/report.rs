@@ -133,6 +133,11 @@ fn warn_of_log(plan: &LogPlan<'_>) {
             units::counted(plan.lost_jobs, "unfinished job", "unfinished jobs")
         );
     }
+    if !plan.state.lost.is_empty() {
+        eprintln!(
+            "klog: warning: {name} had lost segments when it was pushed, and may lack their records"
+        );
+    }
     if plan.lineage.has_diverged {
         eprintln!(
             "klog: warning: {name} may differ from the lost log: its push has skipped records, missed tombstones or resumed at another offset"

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use klog::error::{Error, ErrorKind, Result};
 use klog::format::uuid::Uuid;
@@ -23,9 +24,13 @@ use crate::commands::push::args::Loss;
 use crate::commands::push::stream::Stream;
 use crate::output::terminal::warn_once;
 
-/// The logs that the next state must continue.
+/// What the next state must continue.
 #[derive(Default)]
-pub(in crate::commands::push) struct Baseline(BTreeMap<TopicPartition, Extent>);
+pub(in crate::commands::push) struct Baseline {
+    logs: BTreeMap<TopicPartition, Extent>,
+    /// The committed offsets, unless their loss is accepted. A state has only their latest values.
+    offsets_logs: Vec<Arc<Log>>,
+}
 
 impl Baseline {
     /// Moves on to the `next` state. If that lacks anything, the session ends, and the next one names the remedy.
@@ -35,15 +40,30 @@ impl Baseline {
             .iter()
             .map(|(name, log)| (name.clone(), extent_of(log)))
             .collect();
-        for (name, old) in &self.0 {
+        for (name, old) in &self.logs {
             if !shortfall(old, next.get(name)).is_empty() {
                 return Err(Fault::Transient(format!(
                     "{name} has lost records of the store's state"
                 )));
             }
         }
-        self.0 = next;
+        if let Some(name) = self.lost_commits()? {
+            return Err(Fault::Transient(format!("{name} has lost segments")));
+        }
+        self.logs = next;
         Ok(())
+    }
+
+    fn lost_commits(&self) -> Result<Option<&TopicPartition>> {
+        for log in &self.offsets_logs {
+            if lost_segments(&RealFs, &log.dir(), Evidence::Manifest)?
+                .iter()
+                .any(|lost| !lost.is_accepted)
+            {
+                return Ok(Some(log.partition()));
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -139,13 +159,21 @@ impl Pusher<'_> {
             };
             for lacking in shortfall(&old, new.as_ref()) {
                 let is_gone = matches!(lacking, Shortfall::Missing | Shortfall::Replaced);
-                if !(self.accepts(name, lacking) || is_gone && self.has_deleted(name, &pushed)?) {
+                if is_gone && self.has_deleted(name, &pushed)? {
+                    continue;
+                }
+                if !self.accepts(name, lacking) {
                     refused.push((name, lacking));
+                } else if &*name.topic == TIMERS_TOPIC {
+                    warn_once(
+                        "lost timers",
+                        format_args!("the timers that the store has lost leave its state"),
+                    );
                 }
             }
             if let (Some(new), Ok(log)) = (new, self.manager.log(name)) {
                 let offsets = old.offsets.start..old.offsets.end.min(log.end_offset());
-                baseline.0.insert(
+                baseline.logs.insert(
                     name.clone(),
                     Extent {
                         id: None,
@@ -155,6 +183,17 @@ impl Pusher<'_> {
                 );
             }
         }
+        if !self.args.continue_after.contains(&Loss::Omitted) {
+            baseline.offsets_logs = self.manager.logs();
+            baseline
+                .offsets_logs
+                .retain(|log| &*log.partition().topic == crate::select::OFFSETS_TOPIC);
+        }
+        refused.extend(
+            baseline
+                .lost_commits()?
+                .map(|name| (name, Shortfall::Segment(Offset::ZERO))),
+        );
         if refused.is_empty() {
             Ok(baseline)
         } else {
@@ -164,8 +203,9 @@ impl Pusher<'_> {
 
     fn accepts(&self, name: &TopicPartition, lacking: Shortfall) -> bool {
         // No argument can name the timers, which return to a backup together with the other logs.
-        let is_resumed = |(only, _): &(Option<TopicPartition>, Offset)| {
-            &*name.topic == TIMERS_TOPIC || only.as_ref().is_none_or(|only| only == name)
+        let is_resumed = |(only, _): &(Option<TopicPartition>, Offset)| match &*name.topic {
+            TIMERS_TOPIC => lacking != Shortfall::Replaced,
+            _ => only.as_ref().is_none_or(|only| only == name),
         };
         let accepted = &self.args.continue_after;
         match lacking {
@@ -200,7 +240,7 @@ impl Pusher<'_> {
 
     /// Whether the store has a log that the arguments do not name.
     fn is_left_out(&self, name: &TopicPartition) -> bool {
-        &*name.topic != TIMERS_TOPIC && !self.is_wanted(name) && self.manager.log(name).is_ok()
+        !name.topic.starts_with("__") && !self.is_wanted(name) && self.manager.log(name).is_ok()
     }
 
     fn refuse_replacement(&self, source: &str, refused: &[(&TopicPartition, Shortfall)]) -> Error {

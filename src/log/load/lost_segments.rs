@@ -1,0 +1,31 @@
+//! Keeps a load from taking lost segments for deleted ones.
+
+use super::Source;
+use crate::error::Result;
+use crate::format::manifest;
+use crate::format::names::SegmentFile;
+use crate::io::DirEntry;
+use crate::log::manifest_file::{Evidence, describe_losses, record_losses};
+use crate::log::{Custody, Shutdown};
+
+/// Returns whether the load must keep a manifest true, and describes the log's losses.
+pub(super) fn check_manifest(
+    source: Source<'_>,
+    entries: &[DirEntry],
+    files: &[SegmentFile],
+) -> Result<(bool, Option<String>)> {
+    let evidence = match source.rules.custody {
+        // Beside a running owner, the listing may be older than the manifest.
+        Custody::ReadOnly | Custody::DryRun(_) => return Ok((false, None)),
+        _ if entries.iter().any(|entry| entry.name == manifest::FILE) => Evidence::Manifest,
+        // As after an earlier release. A crash could have left the indexes of a deleted segment.
+        _ if source.options.config.kind().is_some()
+            && source.options.shutdown == Shutdown::Clean =>
+        {
+            Evidence::LeftoverIndexes
+        }
+        _ => return Ok((false, None)),
+    };
+    let lost = record_losses(&**source.fs, source.dir, files, evidence)?;
+    Ok((true, describe_losses(&lost)))
+}
