@@ -132,7 +132,12 @@ fn a_discard_frees_a_queue_that_only_cat_has_read() {
         0,
         "jobs=2",
     );
-    site.feed("retain d q-0", "", 0, "");
+    site.feed(
+        "retain d q-0 --config klog.unmanaged.topics=manage",
+        "",
+        0,
+        "",
+    );
     assert!(!site.path(&format!("d/q-0/{:020}.log", 0)).exists());
     site.feed(
         "groups d --group c --topic q --delete-offsets --apply",

@@ -261,9 +261,15 @@ fn status_prints_the_metrics() {
             "status d --metrics",
             "\nklog_store_dead_records{topic=\"jobs\",group=\"mail\"} 1\n",
         );
-        assert!(
-            text.ends_with("\n# EOF\n") && !text.contains("counter"),
-            "{text}"
+        assert!(text.ends_with("\n# EOF\n"), "{text}");
+        let counters: Vec<_> = text
+            .lines()
+            .filter(|line| line.contains("counter"))
+            .collect();
+        let of_groups = ["finished_jobs", "failed_attempts", "dead_letters"];
+        assert_eq!(
+            counters,
+            of_groups.map(|name| format!("# TYPE klog_store_{name} counter"))
         );
     });
 }

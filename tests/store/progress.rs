@@ -235,15 +235,16 @@ fn failures_are_logged_by_the_worker_at_a_bounded_rate() {
 #[test]
 fn a_blocked_group_is_logged_once_a_minute() {
     let sim = Sim::new();
-    let process = sim.start_with(recording());
+    let mut options = limited(1 << 20);
+    options.on_warning = recording().on_warning;
+    let process = sim.start_with(options);
     let queue = process.store().topic("stuck", Queue).unwrap();
-    send(&queue, "a b");
-    let options = retries(1, 0);
-    let victim = sim.start();
-    let lost = worker(&victim.store().named("stuck"), &options);
-    lost.receive(NOW).unwrap();
-    victim.kill();
-    let jobs = worker(&queue, &options);
+    // The jobs of one key fill the group's window.
+    for _ in 0..20 {
+        let records = vec![Message::new("a", "a"); 1000];
+        queue.send_all(records, NOW).unwrap();
+    }
+    let jobs = worker(&queue, &retries(1, 0));
     assert_eq!(texts(&drain(&jobs)), "a");
     for (ms, count) in [(9999, 0), (1, 1), (59_999, 1), (1, 2)] {
         sim.clock.advance(ms);

@@ -357,6 +357,10 @@ impl Trial {
                 .may_refuse("refill", || self.send(data, &items, NOW))
             {
                 count += 1;
+                // A new store writes its manifests in the background, and the emptied one has them already.
+                if count % 20 == 0 {
+                    self.machine.pass(1000);
+                }
             } else {
                 refusals += 1;
                 self.machine.pass(1000);
