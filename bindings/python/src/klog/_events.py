@@ -86,7 +86,7 @@ class Events:
         self.wake()
 
     def _poll(self) -> bool:
-        # After a late patch by gevent, the logger is a greenlet of this thread, and runs only in the patched poll.
+        # After a late patch by gevent, the greenlets of this thread run only in the patched poll.
         poll = select.poll()
         poll.register(self._ready, select.POLLIN)
         poll.register(self._stopped, select.POLLIN)

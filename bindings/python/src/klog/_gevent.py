@@ -30,6 +30,20 @@ def _is_patched(module: str) -> bool:
     return bool(is_patched and is_patched(module))
 
 
+def threads_are_greenlets() -> bool:
+    return _is_patched("threading")
+
+
+def let_greenlets_run() -> None:
+    # With 0, gevent would look at its sockets and timers only once in 50 calls.
+    sys.modules["gevent"].sleep(1e-6)
+
+
+def is_gevent_timeout(failure: BaseException) -> bool:
+    """It is an ordinary failure, although it is no Exception."""
+    return isinstance(failure, getattr(sys.modules.get("gevent.timeout"), "Timeout", ()))
+
+
 def new_lock() -> threading.Lock:
     """A wait for it lets other greenlets run, even after `patch_all(thread=False)`."""
     if _is_patched("queue"):
@@ -39,7 +53,19 @@ def new_lock() -> threading.Lock:
 
 def start_daemon(function: Callable[[], None], name: str) -> Greenlet | None:
     """Starts a thread, or returns the greenlet that takes its place. Unlike a thread, that survives a fork."""
-    if _is_patched("threading"):
+    if not threads_are_greenlets():
+        _Thread(target=function, name=name, daemon=True).start()
+    elif sys.modules["gevent"].get_hub().main_hub:
         return cast(Greenlet, sys.modules["gevent"].spawn(function))
-    _Thread(target=function, name=name, daemon=True).start()
+    else:
+        # A thread of gevent's pool runs no greenlets between its tasks.
+        sys.modules["gevent.monkey"].get_original("_thread", "start_new_thread")(_run_with_hub, (function,))
     return None
+
+
+def _run_with_hub(function: Callable[[], None]) -> None:
+    hub = sys.modules["gevent"].get_hub()
+    try:
+        function()
+    finally:
+        hub.destroy(destroy_loop=True)

@@ -8,6 +8,7 @@ from typing import TypeVar
 
 from . import _arguments
 from ._errors import Cancelled, FullError, NotHeldError, error
+from ._gevent import is_gevent_timeout
 from ._native import lib
 from ._records import StoredRecord
 from ._running import RunningJob
@@ -50,6 +51,10 @@ def causes(failure: BaseException | None) -> Iterator[BaseException]:
 def is_task_cancellation(failure: BaseException) -> bool:
     """Whether it is asyncio's CancelledError. asyncio is slow to import, so klog leaves that to the program."""
     return isinstance(failure, getattr(sys.modules.get("asyncio.exceptions"), "CancelledError", ()))
+
+
+def _ends_work(failure: BaseException) -> bool:
+    return not (isinstance(failure, Exception) or is_task_cancellation(failure) or is_gevent_timeout(failure))
 
 
 def describe(failure: BaseException) -> str:
@@ -128,7 +133,7 @@ class Outcomes:
                 job._ack()
         except NotHeldError:
             pass  # The handler has answered, or the job is no longer its own.
-        if failure is not None and not isinstance(failure, Exception) and not is_task_cancellation(failure):
+        if failure is not None and _ends_work(failure):
             raise failure
         return None
 

@@ -13,6 +13,7 @@ from ._calls import Token
 from ._clock import monotonic
 from ._errors import Cancelled, EndError, TimedOutError
 from ._events import SPACE, work_is_stopping
+from ._gevent import let_greenlets_run, threads_are_greenlets
 from ._inquirer import Inquirer
 from ._outcomes import HUNG_AFTER_SECONDS, Outcome, Outcomes
 from ._records import Message, enter_handler, leave_handler
@@ -135,6 +136,7 @@ class _Crew:
     def _work(self, worker: _Worker) -> None:
         jobs, receiver = self._jobs, self._receiver
         work_is_stopping.set(jobs.is_stopping)
+        is_greenlet = threads_are_greenlets()
         job: Message | None = None
         try:
             while job := job or receiver.handle.events.wait(receiver.topic.name, jobs.claim, -1, line=jobs):
@@ -144,7 +146,11 @@ class _Crew:
                 worker.running = None
                 if not running.settle():
                     return
-                job = self._outcomes.answer(job, outcome, None if jobs.is_stopping() else receiver.ack_and_claim)
+                ack_and_claim = None if is_greenlet or jobs.is_stopping() else receiver.ack_and_claim
+                job = self._outcomes.answer(job, outcome, ack_and_claim)
+                if is_greenlet:
+                    # It holds no job here, so the others use up no time limit.
+                    let_greenlets_run()
         except BaseException as failure:
             self._failures.append(failure)
         worker.has_ended = True
