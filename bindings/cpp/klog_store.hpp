@@ -240,12 +240,13 @@ public:
     /**
      * For tests: runs the jobs that are due on the calling thread, including those that they send to this topic, and returns their
      * number. It waits for no retry and no send for later. The handler's first failure has the same effect on its job as in work.
-     * An error is then returned, and an exception is rethrown.
+     * An error is then returned, and an exception is rethrown. The time limit is ignored.
      */
     template <class Handler>
     Result<std::uint64_t> drain(std::string_view group, Handler &&handler, SubscribeOptions options = {}) const {
         // With the second flag, subscribing makes the scheduled sends that are due. The handlers of a round may add more.
         options.flags |= KLOG_SUBSCRIBE_WORK | KLOG_SUBSCRIBE_STOP_AT_END;
+        options.time_limit = {};
         for (std::uint64_t total = 0;;) {
             const auto jobs = subscribe(group, options);
             if (!jobs) return jobs.error();

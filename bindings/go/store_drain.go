@@ -16,7 +16,7 @@ import (
 // The handler's first error has the same effect on its job as in Work. Drain returns that error, and the number of jobs
 // before it. A panic or t.Fatal also costs an attempt, and then continues in the caller.
 //
-// The handler's context is a child of ctx, and does not end at opts.TimeLimit. opts may be nil.
+// The handler's context is a child of ctx. opts may be nil, and its TimeLimit is ignored.
 func (t *Topic) Drain(ctx context.Context, group string, handler Handler, opts *SubscribeOptions) (int64, error) {
 	if handler == nil {
 		return 0, invalidArgument("Drain needs a handler")
@@ -24,6 +24,7 @@ func (t *Topic) Drain(ctx context.Context, group string, handler Handler, opts *
 	o := orZero(opts)
 	// With StopAtEnd, subscribing makes the scheduled sends that are due. The handlers of a round may add more.
 	o.Work, o.StopAtEnd = true, true
+	o.TimeLimit = 0
 	var total int64
 	for {
 		count, err := t.drainRound(ctx, group, handler, &o)

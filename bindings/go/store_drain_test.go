@@ -62,3 +62,12 @@ func TestTheFirstFailureInDrainCostsAnAttemptAndReachesTheCaller(t *testing.T) {
 		}
 	})
 }
+
+func TestDrainIgnoresTheTimeLimit(t *testing.T) {
+	limited := &klog.SubscribeOptions{TimeLimit: time.Millisecond, Delays: []time.Duration{0}}
+	slow := func(context.Context, *klog.Message) error { time.Sleep(200 * time.Millisecond); return nil }
+	asOwnerAndClient(t, func(t *testing.T, store *klog.Store) {
+		jobs := topicOf(t, store, "jobs", klog.KindQueue, "slow")
+		expectEqual(t, must[int64](t)(jobs.Drain(within(t), "g", slow, limited)), 1)
+	})
+}

@@ -32,7 +32,8 @@ final class SubscribeCalls {
     }
 
     static Subscription subscribeToDrain(Topic topic, String group, SubscribeOptions options) throws InterruptedException {
-        return subscribeWorkers(topic, group, options, Layout.SUBSCRIBE_STOP_AT_END, new Signal());
+        SubscribeOptions unlimited = options == null ? null : options.withoutTimeLimit();
+        return subscribeWorkers(topic, group, unlimited, Layout.SUBSCRIBE_STOP_AT_END, new Signal());
     }
 
     private static StoreCall join(Topic topic, String group, SubscribeOptions options, int flags) {

@@ -134,6 +134,17 @@ public final class SubscribeOptions {
         return this;
     }
 
+    SubscribeOptions withoutTimeLimit() {
+        SubscribeOptions copy = new SubscribeOptions();
+        copy.flags = flags;
+        copy.start = start;
+        copy.startAt = startAt;
+        copy.attempts = attempts;
+        copy.threadFactory = threadFactory;
+        copy.delaysMs = delaysMs;
+        return copy;
+    }
+
     long in(Frame frame, int moreFlags) {
         long options = frame.in(Layout.SUBSCRIBE_OPTIONS_SIZE);
         frame.inInt(Layout.SUBSCRIBE_OPTIONS_FLAGS, flags | moreFlags);

@@ -600,7 +600,7 @@ public final class Topic {
     }
 
     /**
-     * As {@link #drain(String, Handler)}, with options. A time limit does not interrupt the handler.
+     * As {@link #drain(String, Handler)}, with options. Their time limit is ignored.
      *
      * @param group the group
      * @param handler runs one job

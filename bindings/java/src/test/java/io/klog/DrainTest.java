@@ -58,4 +58,13 @@ class DrainTest extends OwnerAndClient {
         assertEquals(List.of(1L, 1L), left.stream().map(JobInfo::attempts).toList());
         assertEquals("java.io.IOException: refused", left.get(1).error());
     }
+
+    @ParameterizedTest
+    @EnumSource
+    void itIgnoresTheTimeLimit(Role role) throws Exception {
+        Topic jobs = store(role).topic("jobs", TopicKind.QUEUE);
+        SubscribeOptions limited = new SubscribeOptions().timeLimit(Duration.ofMillis(1)).delays(Duration.ZERO);
+        jobs.send("k", "slow");
+        assertEquals(1, jobs.drain("g", job -> Thread.sleep(200), limited));
+    }
 }
