@@ -80,3 +80,19 @@ fn only_the_handler_has_its_share_of_a_full_queue() {
         assert!(!fits());
     });
 }
+
+#[test]
+fn a_slow_handler_runs_once_despite_a_time_limit() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let queue = process.store().topic("q", Queue).unwrap();
+    send(&queue, "slow");
+    let mut options = retries(3, 0);
+    options.work.as_mut().unwrap().time_limit = Some(std::time::Duration::from_secs(1));
+    let count = queue.drain("w", &options, |_| {
+        sim.clock.advance(5000);
+        Ok(())
+    });
+    assert_eq!(count.unwrap(), 1);
+    assert_eq!(group_status(process.store()).failed_attempts, 0);
+}

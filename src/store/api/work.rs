@@ -75,7 +75,7 @@ impl Topic {
     }
 
     /// For tests: runs the jobs that are due on the calling thread, including those that they send to this topic, and returns their
-    /// number. It waits for no retry and no send for later.
+    /// number. It waits for no retry and no send for later, and ignores a time limit.
     ///
     /// The handler's first failure has the same effect on its job as in [`Self::work`]. An error is then returned, and a panic
     /// continues in the caller.
@@ -85,8 +85,11 @@ impl Topic {
         options: &SubscribeOptions,
         mut handler: impl FnMut(&Delivery) -> Handled,
     ) -> std::result::Result<u64, Box<dyn std::error::Error>> {
+        let mut retries = options.work.clone().unwrap_or_default();
+        // Nothing could interrupt the handler, so its job would fail and run again unnoticed.
+        retries.time_limit = None;
         let options = SubscribeOptions {
-            work: Some(options.work.clone().unwrap_or_default()),
+            work: Some(retries),
             // With this, subscribing makes the scheduled sends that are due. The handlers of a round may add more.
             stop_at_end: true,
             ..options.clone()
