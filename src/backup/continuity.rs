@@ -46,7 +46,13 @@ pub fn shortfall(old: &Extent, new: Option<&Extent>) -> Vec<Shortfall> {
         return vec![Shortfall::Replaced];
     }
     let mut found = Vec::new();
-    for lost in new.lost.iter().filter(|lost| !old.lost.contains(lost)) {
+    let mut known = old.lost.clone();
+    for lost in &new.lost {
+        // The same offsets can be lost twice, so each earlier loss explains only one.
+        if let Some(at) = known.iter().position(|earlier| earlier == lost) {
+            known.swap_remove(at);
+            continue;
+        }
         let first = lost.start.max(old.offsets.start);
         if first < lost.end.min(old.offsets.end) {
             found.push(Shortfall::Segment(first));

@@ -489,8 +489,8 @@ impl<'a> Stager<'a> {
         let ids = match topic_id.and_then(Result::ok).zip(log.topic_id()) {
             Some(ids) => Some(("topic", ids)),
             None if !existing.has_batches => return Ok(None),
-            // A clean-up of old files takes this one first, and perhaps the manifest with it.
-            None if PropertiesFile::read(&*view.files, &view.dir)?.is_none()
+            // A clean-up of old files takes this one first, and perhaps the manifest with it. A declaration does not restore the id.
+            None if log_id(&*view.files, &view.dir)?.is_none()
                 && log_id(fs, &self.dir)?.is_some()
                 && exists(fs, &self.target.path.join(store_file::FILE))? =>
             {

@@ -45,7 +45,7 @@ pub(crate) struct Manifest {
 
 impl Manifest {
     /// Makes a loss of each listed segment that is not `present`. A stored loss stays even if its file returns, because groups and
-    /// compaction may have passed it since.
+    /// compaction may have passed it since. If it is lost again, it gets a second entry, because a copy may have it by then.
     pub(crate) fn reconcile(&mut self, present: &SortedSet<Offset>) {
         let missing: Vec<_> = self.segments.difference(present).copied().collect();
         for start in missing {
@@ -55,7 +55,6 @@ impl Manifest {
                 Some(next) => next_in(&self.segments).map_or(next, |listed| listed.min(next)),
                 None => Offset::MAX,
             };
-            self.lost.retain(|lost| lost.offsets != (start..end));
             self.lost.push(LostSegment {
                 offsets: start..end,
                 is_accepted: false,

@@ -80,6 +80,7 @@ fn reconciled(
             // A power cut can leave the index of a new last segment without its log.
             if last_listed < Some(base)
                 && Some(base) < last
+                && manifest.lost.iter().all(|lost| lost.offsets.start != base)
                 && of_segment.contains(&SegmentFile::live(base, SegmentFileKind::OffsetIndex))
                 && of_segment
                     .iter()

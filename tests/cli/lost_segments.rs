@@ -87,6 +87,10 @@ fn a_segment_can_be_put_back_until_the_next_start() {
         fs::rename(site.path("aside"), &segments[1]).unwrap();
         site.feed("copy d b", "", code, "");
     }
+    site.open();
+    site.feed("copy d b --force", "", 0, "");
+    fs::remove_file(&segments[1]).unwrap();
+    site.feed("copy d b", "", 1, "a segment that the source has lost");
 }
 
 #[test]
@@ -112,6 +116,8 @@ fn a_clean_up_by_age_does_not_hide_itself() {
     site.open();
     assert!(manifest.metadata().unwrap().modified().unwrap() > std::time::UNIX_EPOCH);
     fs::remove_file(site.path("d/samples-0/klog.properties")).unwrap();
+    site.feed("copy d b", "", 1, "has lost its klog.properties");
+    site.feed("config d samples --kind ring", "", 0, "");
     site.feed("copy d b", "", 1, "has lost its klog.properties");
 }
 

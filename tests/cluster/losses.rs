@@ -117,4 +117,17 @@ fn no_loss_passes_in_silence_in_the_commits_in_unsent_records_or_in_a_standby() 
     }
     site.run(&push);
     site.assert_committed("holes-0", "sent lost later");
+
+    let commits = site.path("d/__consumer_offsets-0");
+    for is_whole_log in [false, true] {
+        if is_whole_log {
+            fs::remove_dir_all(&commits).unwrap();
+        } else {
+            fs::remove_file(commits.join(format!("{:020}.log", 0))).unwrap();
+            site.run("repair d --apply");
+        }
+        site.expect(&push, 1, "its lost committed offsets");
+        site.run(&format!("{push} --continue-after omitted"));
+        site.run(&push);
+    }
 }

@@ -13,7 +13,7 @@ use klog::format::uuid::Uuid;
 use klog::io::{Clock, SystemClock};
 use klog::store::admin::{Declaration, GroupProgress, LogSnapshot, Unfinished};
 use klog::types::{Offset, TimestampMs, TopicPartition};
-use klog::unstable::Identity;
+use klog::unstable::{Extent, Identity};
 use serde_json::{Value, json};
 use siphasher::sip::SipHasher13;
 
@@ -53,6 +53,17 @@ pub(crate) struct State {
     /// The topics that the cluster can never take under their names.
     pub(crate) lacks_topics: Vec<String>,
     pub(crate) logs: BTreeMap<TopicPartition, LogState>,
+    /// The logs that the committed offsets were read from. A take-over starts new ones, so they belong to one generation.
+    pub(crate) offsets_logs: BTreeMap<TopicPartition, Extent>,
+}
+
+/// A state has only the latest commits, which may be at any offset of their log.
+pub(crate) fn offsets_log(id: Option<String>, lost: Vec<Range<Offset>>) -> Extent {
+    Extent {
+        id,
+        offsets: Offset::ZERO..Offset::MAX,
+        lost,
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -165,11 +176,7 @@ impl LogState {
             "target_end": self.target_end,
         });
         if !self.lost.is_empty() {
-            log["lost_segments"] = self
-                .lost
-                .iter()
-                .map(|lost| json!([lost.start.0, lost.end.0]))
-                .collect();
+            log["lost_segments"] = encode_lost(&self.lost);
         }
         self.counts.encode(&mut log);
         self.gaps.encode(self.target_end, &mut log);
@@ -217,11 +224,8 @@ impl LogState {
                 .collect::<Option<_>>()?,
             groups: texts(&value["listed"])?,
         };
-        let lost = value["lost_segments"].as_array().into_iter().flatten();
         Some(Self {
-            lost: lost
-                .map(|pair| Some(offset(&pair[0])?..offset(&pair[1])?))
-                .collect::<Option<_>>()?,
+            lost: decode_lost(&value["lost_segments"])?,
             snapshot: LogSnapshot {
                 offsets: offset(&value["start"])?..offset(&value["end"])?,
                 declaration,
@@ -278,6 +282,19 @@ impl LogState {
             _ => None,
         }
     }
+}
+
+fn encode_lost(lost: &[Range<Offset>]) -> Value {
+    lost.iter()
+        .map(|lost| json!([lost.start.0, lost.end.0]))
+        .collect()
+}
+
+fn decode_lost(value: &Value) -> Option<Vec<Range<Offset>>> {
+    let pairs = value.as_array().into_iter().flatten();
+    pairs
+        .map(|pair| Some(Offset(number(&pair[0])?)..Offset(pair[1].as_i64()?)))
+        .collect()
 }
 
 fn page_of(offset: Offset) -> i64 {
@@ -406,6 +423,13 @@ impl State {
             head["lacks_topics"] = json!(self.lacks_topics);
         }
         set_identity(&mut head, self.identity);
+        for (name, log) in &self.offsets_logs {
+            head["offsets_logs"][name.to_string()] = json!({
+                "generation": head["generation"],
+                "id": log.id,
+                "lost_segments": encode_lost(&log.lost),
+            });
+        }
         parts.insert(HEAD.to_owned(), head.to_string());
         parts
     }
@@ -436,7 +460,15 @@ impl State {
         for group in logs.values_mut().flat_map(|log| &mut log.snapshot.groups) {
             group.unfinished.sort_unstable_by_key(|(offset, _)| *offset);
         }
+        let mut offsets_logs = BTreeMap::new();
+        for (name, log) in head["offsets_logs"].as_object().into_iter().flatten() {
+            if log["generation"] == head["generation"] {
+                let extent = offsets_log(text(&log["id"]), decode_lost(&log["lost_segments"])?);
+                offsets_logs.insert(parse_topic_partition(name)?, extent);
+            }
+        }
         Some(Self {
+            offsets_logs,
             time: TimestampMs(head["time"].as_i64()?),
             identity: identity_in(head),
             max_bytes: head["max_bytes"].as_u64(),

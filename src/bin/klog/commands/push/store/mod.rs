@@ -290,8 +290,13 @@ impl States {
             let (name, snapshot) = goal.snapshot.logs.remove_entry(stream.log.partition())?;
             logs.insert(name, self.log_state(stream, snapshot)?);
         }
+        let offsets_logs = pusher
+            .offsets_logs()
+            .map_err(|error| self.error = Some(error))
+            .ok()?;
         self.attempts = 0;
         let mut state = State {
+            offsets_logs,
             time: self
                 .latest
                 .as_ref()

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
 
 use klog::error::{Error, ErrorKind, Result};
 use klog::format::uuid::Uuid;
@@ -16,20 +15,20 @@ use klog::types::{Offset, TopicPartition};
 use klog::unstable::{Evidence, Extent, Shortfall, describe_losses, lost_segments, shortfall};
 
 use super::scope::topics_of;
+use crate::cluster::continuity::Writers;
 use crate::cluster::fault::{Fault, Outcome};
 use crate::cluster::ledger::{Ledger, Progress, progress_key};
-use crate::cluster::state::{LogState, State};
+use crate::cluster::state::{LogState, State, offsets_log};
 use crate::commands::push::Pusher;
 use crate::commands::push::args::Loss;
 use crate::commands::push::stream::Stream;
 use crate::output::terminal::warn_once;
+use crate::select::OFFSETS_TOPIC;
 
 /// What the next state must continue.
 #[derive(Default)]
 pub(in crate::commands::push) struct Baseline {
     logs: BTreeMap<TopicPartition, Extent>,
-    /// The committed offsets, unless their loss is accepted. A state has only their latest values.
-    offsets_logs: Vec<Arc<Log>>,
 }
 
 impl Baseline {
@@ -39,6 +38,7 @@ impl Baseline {
             .logs
             .iter()
             .map(|(name, log)| (name.clone(), extent_of(log)))
+            .chain(next.offsets_logs.clone())
             .collect();
         for (name, old) in &self.logs {
             if !shortfall(old, next.get(name)).is_empty() {
@@ -47,23 +47,8 @@ impl Baseline {
                 )));
             }
         }
-        if let Some(name) = self.lost_commits()? {
-            return Err(Fault::Transient(format!("{name} has lost segments")));
-        }
         self.logs = next;
         Ok(())
-    }
-
-    fn lost_commits(&self) -> Result<Option<&TopicPartition>> {
-        for log in &self.offsets_logs {
-            if lost_segments(&RealFs, &log.dir(), Evidence::Manifest)?
-                .iter()
-                .any(|lost| !lost.is_accepted)
-            {
-                return Ok(Some(log.partition()));
-            }
-        }
-        Ok(None)
     }
 }
 
@@ -183,22 +168,42 @@ impl Pusher<'_> {
                 );
             }
         }
-        if !self.args.continue_after.contains(&Loss::Omitted) {
-            baseline.offsets_logs = self.manager.logs();
-            baseline
-                .offsets_logs
-                .retain(|log| &*log.partition().topic == crate::select::OFFSETS_TOPIC);
+        let present = self.offsets_logs()?;
+        let unlisted = present
+            .keys()
+            .filter(|name| !state.offsets_logs.contains_key(name));
+        let without_loss = offsets_log(None, Vec::new());
+        for name in state.offsets_logs.keys().chain(unlisted) {
+            let old = state.offsets_logs.get(name).unwrap_or(&without_loss);
+            for lacking in shortfall(old, present.get(name)) {
+                if !self.accepts(name, lacking) {
+                    refused.push((name, lacking));
+                }
+            }
         }
-        refused.extend(
-            baseline
-                .lost_commits()?
-                .map(|name| (name, Shortfall::Segment(Offset::ZERO))),
-        );
+        baseline.logs.extend(present.clone());
         if refused.is_empty() {
             Ok(baseline)
         } else {
             Err(self.refuse_replacement(source, &refused).into())
         }
+    }
+
+    /// The logs that have, or have lost, committed offsets.
+    pub(super) fn offsets_logs(&self) -> Result<BTreeMap<TopicPartition, Extent>> {
+        let mut found = BTreeMap::new();
+        for log in self.manager.logs() {
+            if &*log.partition().topic != OFFSETS_TOPIC {
+                continue;
+            }
+            let lost = lost_segments(&RealFs, &log.dir(), Evidence::Manifest)?;
+            if log.end_offset() > Offset::ZERO || !lost.is_empty() {
+                let lost = lost.into_iter().map(|lost| lost.offsets).collect();
+                let id = Writers::new(&log)?.log_id(&log);
+                found.insert(log.partition().clone(), offsets_log(id, lost));
+            }
+        }
+        Ok(found)
     }
 
     fn accepts(&self, name: &TopicPartition, lacking: Shortfall) -> bool {
@@ -210,6 +215,10 @@ impl Pusher<'_> {
         let accepted = &self.args.continue_after;
         match lacking {
             _ if accepted.contains(&Loss::Omitted) => true,
+            // The store may have returned to a backup from before its first commit.
+            Shortfall::Missing | Shortfall::Replaced if &*name.topic == OFFSETS_TOPIC => {
+                accepted.contains(&Loss::LostTail) || !self.resume_at.is_empty()
+            }
             Shortfall::Tail(_) if accepted.contains(&Loss::LostTail) => true,
             Shortfall::Tail(_) | Shortfall::Replaced => self.resume_at.iter().any(is_resumed),
             Shortfall::Missing | Shortfall::Segment(_) => false,
@@ -261,7 +270,9 @@ impl Pusher<'_> {
         let (mut parts, mut overrides) = (Vec::new(), Vec::new());
         for (name, lacking) in refused {
             let is_timers = &*name.topic == TIMERS_TOPIC;
+            let is_offsets = &*name.topic == OFFSETS_TOPIC;
             parts.push(match lacking {
+                _ if is_offsets => "its lost committed offsets".to_owned(),
                 Shortfall::Missing | Shortfall::Replaced if is_timers => "its timers".to_owned(),
                 _ if is_timers => "some of its timers".to_owned(),
                 Shortfall::Missing => name.topic.to_string(),
@@ -270,6 +281,9 @@ impl Pusher<'_> {
                 Shortfall::Tail(_) => format!("the last records of {name}"),
             });
             overrides.push(match lacking {
+                Shortfall::Missing | Shortfall::Replaced if is_offsets => {
+                    "--continue-after lost-tail".to_owned()
+                }
                 Shortfall::Replaced if !is_timers => format!("--resume-at {name}=start"),
                 Shortfall::Tail(_) => "--continue-after lost-tail".to_owned(),
                 _ => "--continue-after omitted".to_owned(),
