@@ -235,3 +235,25 @@ fn a_job_that_another_group_needs_leaves_space_for_one_that_it_has_finished() {
     assert!(sends_of(&behind[1], &queue) > 0);
     assert!(sends_of(&behind[0], &queue) > 0);
 }
+
+#[test]
+fn many_handlers_that_send_twice_finish_their_jobs() {
+    let sim = Sim::new();
+    let process = sim.start_with(limited(16 << 20));
+    let queue = process.store().topic("q", Queue).unwrap();
+    let jobs = worker(&queue, &retries(5, 0));
+    fill(&queue, 8000, NOW);
+    let sends = |job: &Delivery| send_one(&queue, 3500, &Patience::NONE.for_job(job.token)).is_ok();
+    let mut running = Vec::new();
+    while let Some(job) = Some(jobs.receive(NOW).unwrap()).filter(sends) {
+        running.push(job);
+    }
+    for _ in 0..100 {
+        sim.clock.advance(250);
+        process.tick();
+        for job in running.extract_if(.., |job| sends(job)) {
+            process.store().ack(job.token, NOW).unwrap();
+        }
+    }
+    assert_eq!(running.len(), 0);
+}

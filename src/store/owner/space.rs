@@ -79,6 +79,8 @@ pub(crate) struct Backlog {
     /// Whether the writer's own job is among them.
     pub(crate) is_own: bool,
     pub(crate) standing: Standing,
+    /// Whether that job is the one that its waiting group must finish first.
+    pub(crate) is_favoured: bool,
 }
 
 impl Backlog {
@@ -88,6 +90,7 @@ impl Backlog {
         Self {
             bytes,
             is_own: false,
+            is_favoured: false,
             standing: Standing::Last,
         }
     }
@@ -147,7 +150,13 @@ impl WriteKind {
                     }
                     Standing::Last => share / 4,
                 };
-                let margin = backlog.bytes.min(most);
+                let favour = match backlog.standing {
+                    _ if !backlog.is_favoured => 0,
+                    Standing::Last => share / 32,
+                    // Enough for one job's output, and less than the step to the next standing.
+                    _ => share / 128,
+                };
+                let margin = backlog.bytes.min(most - favour);
                 // Its own jobs must be able to continue after other handlers have filled its queue.
                 if backlog.is_own { margin / 2 } else { margin }
             }

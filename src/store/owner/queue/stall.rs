@@ -47,7 +47,11 @@ impl Stall {
 
     /// Whether writes have been refused for five seconds or more, and still are.
     pub(crate) fn is_long(&self, now: TimestampMs) -> bool {
-        self.lasts(now) && self.last_ms >= Some(self.first_ms + STALL_MS)
+        self.has_lasted(now, STALL_MS)
+    }
+
+    pub(crate) fn has_lasted(&self, now: TimestampMs, ms: i64) -> bool {
+        self.lasts(now) && self.last_ms >= Some(self.first_ms + ms)
     }
 
     /// Records a refused write. Returns whether the group has stalled, in which case the caller calls [`Self::end`].

@@ -34,6 +34,7 @@ impl Writes {
         let standing = jobs
             .first()
             .and_then(|(reader, token)| self.standing(reader, *token));
+        let is_favoured = jobs.iter().any(|(_, token)| self.favoured.contains(*token));
         let now_ms = self.context.now().0;
         // Timers that are due after the handler's own need not fire to let those pass.
         let mut within_ms = SOON_MS;
@@ -54,8 +55,10 @@ impl Writes {
             } else {
                 vec![addition.topic.name().to_owned()]
             };
-            addition.backlog =
-                Some(self.backlog_of(queues, &own, standing.unwrap_or(Standing::Last), within_ms));
+            addition.backlog = Some(Backlog {
+                is_favoured,
+                ..self.backlog_of(queues, &own, standing.unwrap_or(Standing::Last), within_ms)
+            });
         }
     }
 

@@ -119,7 +119,7 @@ fn give_way(
 }
 
 /// Fails a handler's refused send if its group has stalled, and has a ready job that fewer other groups need. The lines keep space
-/// for that job, but it also needs a worker.
+/// for that job, but it also needs a worker. Before that, the send's own job may become the favoured one.
 fn fail_for_lower_line(plan: &Plan<'_>, refusal: &Error) -> Result<()> {
     let Some((reader, token)) = plan.call.sender.and_then(|sender| sender.job.as_ref()) else {
         return Ok(());
@@ -129,6 +129,14 @@ fn fail_for_lower_line(plan: &Plan<'_>, refusal: &Error) -> Result<()> {
     plan.writes
         .with_held_job(plan.session, reader, *token, |group, queue, id| {
             queue.stall().note_refusal(now);
+            if queue.stall().has_lasted(now, super::favoured::AFTER_MS) {
+                let manager = plan.writes.context.manager();
+                outcome = plan
+                    .writes
+                    .favoured
+                    .propose(manager, group, queue, *token)
+                    .map(|()| false);
+            }
             if queue.stall().is_long(now) && group.topic().config().retention_groups.len() > 1 {
                 outcome = queue.prefer_lower_line(group, id);
             }

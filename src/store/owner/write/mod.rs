@@ -7,6 +7,7 @@
 
 mod backlog;
 mod effect;
+mod favoured;
 mod full;
 mod plan;
 mod turns;
@@ -30,6 +31,7 @@ use crate::store::owner::upkeep::Upkeep;
 use crate::store::protocol::{Call, Reply, Write};
 
 pub(crate) use effect::effect_of_batch;
+use favoured::FavouredJobs;
 use plan::Plan;
 use turns::Turns;
 
@@ -43,6 +45,7 @@ pub(crate) struct Writes {
     uniques: Arc<Uniques>,
     timers: Arc<Timers>,
     turns: Turns,
+    favoured: FavouredJobs,
 }
 
 impl Writes {
@@ -70,6 +73,7 @@ impl Writes {
             uniques: Arc::clone(uniques),
             timers: Arc::clone(timers),
             turns: Turns::default(),
+            favoured: FavouredJobs::default(),
         }
     }
 
