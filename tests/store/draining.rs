@@ -88,7 +88,7 @@ fn a_slow_handler_runs_once_despite_a_time_limit() {
     let queue = process.store().topic("q", Queue).unwrap();
     send(&queue, "slow");
     let mut options = retries(3, 0);
-    options.work.as_mut().unwrap().time_limit = Some(std::time::Duration::from_secs(1));
+    options.work.as_mut().unwrap().time_limit = Some(Duration::from_secs(1));
     let count = queue.drain("w", &options, |_| {
         sim.clock.advance(5000);
         Ok(())

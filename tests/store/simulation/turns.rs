@@ -167,3 +167,47 @@ fn a_step_of_the_clock_before_a_takeover_ends_no_time_limit() {
         assert_eq!(texts(&drain(&member)), "slow");
     }
 }
+
+#[test]
+fn the_holds_of_several_suspects_do_not_add_up() {
+    let sim = Sim::new();
+    let owner = sim.start();
+    let queue = owner.store().topic("q", Queue).unwrap();
+    send(&queue, "a b c");
+    for _ in 0..2 {
+        let process = sim.start();
+        let member = worker(&process.store().named("q"), &retries(9, 0));
+        assert_eq!(texts(&drain(&member)), "a b c");
+        process.kill();
+    }
+    send(&queue, "d");
+    let member = worker(&queue, &retries(9, 0));
+    assert_eq!(texts(&drain(&member)), "a");
+    sim.clock.advance(10_000);
+    assert_eq!(texts(&drain(&member)), "b c d");
+}
+
+#[test]
+fn short_lived_workers_reach_every_postponed_job() {
+    let sim = Sim::new();
+    let records = vec![Message::unkeyed("x"); 30];
+    sim.start()
+        .store()
+        .topic("q", Queue)
+        .unwrap()
+        .send_all(records, NOW)
+        .unwrap();
+    let mut last_runs = [0; 30];
+    for run in 0..30 {
+        let process = sim.start();
+        let member = worker(&process.store().named("q"), &retries(9, 0));
+        for _ in 0..10 {
+            let job = member.receive(NOW).unwrap();
+            last_runs[usize::try_from(job.offset.0).unwrap()] = run;
+            let later = Nack::Postpone(Duration::from_millis(200));
+            process.store().nack(job.token, later, NOW).unwrap();
+        }
+        sim.clock.advance(300);
+    }
+    assert!(last_runs.iter().all(|run| *run >= 25), "{last_runs:?}");
+}

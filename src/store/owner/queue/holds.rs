@@ -54,6 +54,12 @@ impl Holds {
             return false;
         }
         change.jobs_mut().share_process(suspect);
+        // Each of the other suspects would wait as long again for the same running job.
+        while let Some(next) = change.jobs().selection().next_ready()
+            && next.is_suspect
+        {
+            change.jobs_mut().share_process(next.id);
+        }
         group.wake();
         true
     }

@@ -32,6 +32,9 @@ pub(crate) struct Selection {
     new: BTreeSet<JobId>,
     this_round: BTreeSet<JobId>,
     next_round: BTreeSet<JobId>,
+    /// Rounds are not stored. So the first one after a load begins at the job that has been due the longest, which returns first.
+    first_returned: Option<JobId>,
+    has_started_job: bool,
     /// Whether the job that started last had returned.
     is_turn_of_new: bool,
     /// The number of the source whose turn is next.
@@ -76,7 +79,12 @@ impl Selection {
 
     /// Must follow the end of a job's delay.
     pub(super) fn note_return(&mut self, id: JobId) {
-        if self.new.remove(&id) {
+        if !self.new.remove(&id) {
+            return;
+        }
+        if !self.has_started_job && id >= *self.first_returned.get_or_insert(id) {
+            self.this_round.insert(id);
+        } else {
             self.next_round.insert(id);
         }
     }
@@ -115,6 +123,7 @@ impl Selection {
 
     /// Passes the turn on. Must precede the start of a ready job.
     pub(super) fn note_start(&mut self, id: JobId) {
+        self.has_started_job = true;
         self.next_source = id.source.index() + 1;
         if self.this_round.is_empty() {
             std::mem::swap(&mut self.this_round, &mut self.next_round);
