@@ -127,10 +127,23 @@ fn a_discard_frees_a_queue_that_only_cat_has_read() {
     store.close().unwrap();
     site.feed("cat d q-0 --group c --count 1", "", 0, "");
     site.feed(
+        "jobs d q --state waiting --id 0:1 --discard --apply",
+        "",
+        0,
+        "jobs=1",
+    );
+    site.feed(
+        "retain d q-0 --config klog.unmanaged.topics=manage",
+        "",
+        0,
+        "",
+    );
+    assert!(site.path(&format!("d/q-0/{:020}.log", 0)).exists());
+    site.feed(
         "jobs d q --state waiting --discard --apply",
         "",
         0,
-        "jobs=2",
+        "jobs=1",
     );
     site.feed(
         "retain d q-0 --config klog.unmanaged.topics=manage",

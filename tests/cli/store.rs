@@ -262,6 +262,10 @@ fn status_prints_the_metrics() {
             "\nklog_store_dead_records{topic=\"jobs\",group=\"mail\"} 1\n",
         );
         assert!(text.ends_with("\n# EOF\n"), "{text}");
+        assert!(
+            !text.contains("finished_jobs_total{topic=\"jobs\",group=\"mail\"} 0"),
+            "{text}"
+        );
         let counters: Vec<_> = text
             .lines()
             .filter(|line| line.contains("counter"))

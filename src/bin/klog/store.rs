@@ -168,9 +168,18 @@ pub(crate) fn each_job(
 
 /// The store's own metrics as OpenMetrics text. Those of its logs count what the owner has done, which the files do not tell.
 pub(crate) fn metrics(dir: &Path) -> Result<String> {
-    let all = metrics_of_owner(dir)
-        .map_or_else(|| open_read_only(dir)?.metrics(&Patience::ENDLESS), Ok)?;
+    let of_owner = metrics_of_owner(dir);
+    // While the owner is only slow, a counter of 0 would look like a restart.
+    let has_counts = of_owner.is_some();
+    let all = of_owner.map_or_else(|| open_read_only(dir)?.metrics(&Patience::ENDLESS), Ok)?;
     let is_own = |line: &&str| {
+        if !has_counts
+            && line
+                .split_once('{')
+                .is_some_and(|(name, _)| name.ends_with("_total"))
+        {
+            return false;
+        }
         let name = ["# TYPE ", "# HELP ", "# UNIT "]
             .iter()
             .find_map(|lead| line.strip_prefix(lead));

@@ -25,8 +25,8 @@ impl JobRequests {
         let scan = Scan::new(&self.cursors, handle, filter)?;
         let mut locked = handle.lock();
         let group = locked.load()?;
-        let is_all_dead =
-            filter.state == Some(JobState::Dead) && filter.key.is_none() && filter.id.is_none();
+        let is_all = filter.key.is_none() && filter.id.is_none();
+        let is_all_dead = is_all && filter.state == Some(JobState::Dead);
         let changed = match group.queue() {
             None if action == Action::Retry => return Ok(0),
             // Changed one by one, dead jobs and the requeued ones before them would count towards the group's limit of unfinished jobs.
@@ -54,7 +54,8 @@ impl JobRequests {
         stored.wake();
         stored.note_commit();
         let count = changed?;
-        if action == Action::Discard && count > 0 {
+        // The discard of a single job must not give up the records that a group has only looked at.
+        if action == Action::Discard && is_all && count > 0 {
             self.catalog.groups().adopt_unlisted(stored.topic())?;
         }
         stored.sync_all().map(|()| count)
