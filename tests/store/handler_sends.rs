@@ -244,10 +244,9 @@ fn many_handlers_that_send_twice_finish_their_jobs() {
     let jobs = worker(&queue, &retries(5, 0));
     fill(&queue, 8000, NOW);
     let sends = |job: &Delivery| send_one(&queue, 3500, &Patience::NONE.for_job(job.token)).is_ok();
-    let mut running = Vec::new();
-    while let Some(job) = Some(jobs.receive(NOW).unwrap()).filter(sends) {
-        running.push(job);
-    }
+    let mut running: Vec<_> = (0..700).map(|_| jobs.receive(NOW).unwrap()).collect();
+    running.retain(sends);
+    assert!(running.len() < 700, "the first sends must reach the line");
     for _ in 0..100 {
         sim.clock.advance(250);
         process.tick();

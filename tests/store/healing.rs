@@ -401,18 +401,24 @@ fn power_loss_does_not_undo_the_first_configuration_of_a_log_once_it_was_loaded(
     sim.fs.sync_dir("/data/t-0".as_ref()).unwrap();
     let (manager, mut set) = (sim.manager(Access::Own, &[]), klog::ConfigSet::topic());
     set.set("retention.ms", "12345").unwrap();
-    sim.fs
-        .inject(Fault::once(OpKind::SyncDir, "t-0", libc::EMFILE));
+    sim.fs.record_moments();
     manager
         .alter_topic_config("t", &set.topic_overrides().unwrap(), &[])
-        .unwrap_err();
+        .unwrap();
 
-    let restarted = sim.with_disk(sim.fs.after_kill());
-    let loaded = restarted.manager(Access::Own, &[]);
-    let age_in = |manager: &klog::Manager| manager.logs()[0].config().retention_ms;
-    assert_eq!(age_in(&loaded), Some(12345));
-    for seed in 0..20 {
-        let cut = sim.with_disk(restarted.fs.after_power_cut(seed));
-        assert_eq!(age_in(&cut.manager(Access::Own, &[])), Some(12345));
+    let has_change =
+        |manager: &klog::Manager| manager.logs()[0].config().retention_ms == Some(12345);
+    let mut changed_loads = 0;
+    for moment in sim.fs.take_moments() {
+        let restarted = sim.with_disk(moment.after_kill());
+        let loaded = restarted.manager(Access::Own, &[]);
+        if has_change(&loaded) {
+            changed_loads += 1;
+            for seed in 0..20 {
+                let cut = sim.with_disk(restarted.fs.after_power_cut(seed));
+                assert!(has_change(&cut.manager(Access::Own, &[])));
+            }
+        }
     }
+    assert!(changed_loads > 1);
 }
