@@ -63,9 +63,9 @@ fn a_backup_that_lacks_only_timers_needs_an_override() {
 
 #[test]
 fn a_state_says_its_age_and_a_repeated_pull_spares_the_store_that_has_taken_over() {
-    let (site, cluster) = (Site::new(), cluster("twice"));
-    let queue = |dir| open(&site, dir).topic("twice", Queue).unwrap();
-    worker(&queue("d"), "twice");
+    let (site, cluster) = (Site::new(), cluster("retaken"));
+    let queue = |dir| open(&site, dir).topic("retaken", Queue).unwrap();
+    worker(&queue("d"), "retaken");
     queue("d").send("k", "job").unwrap();
     site.run(&format!("push d {cluster} --create --groups"));
     site.expect(&format!("push d {cluster}"), 0, "--groups is missing");
@@ -75,17 +75,17 @@ fn a_state_says_its_age_and_a_repeated_pull_spares_the_store_that_has_taken_over
     assert!(first["state_age_ms"].as_u64() > Some(0));
 
     // An operator has cleaned up the empty topic.
-    site.kafka("delete twice.dead.twice");
+    site.kafka("delete retaken.dead.retaken");
     site.run(&format!("pull e {cluster} --groups"));
     site.expect(
         &format!("pull e {cluster} --take-over"),
         0,
         "needs none of its records",
     );
-    site.run("jobs e twice --group twice --state waiting --discard --apply");
+    site.run("jobs e retaken --group retaken --state waiting --discard --apply");
     for mode in ["--take-over", "--groups"] {
         site.expect(&format!("pull e {cluster} {mode}"), 0, "is left unchanged");
-        assert_eq!(jobs(&queue("e"), Some("twice"), None), [""; 0]);
+        assert_eq!(jobs(&queue("e"), Some("retaken"), None), [""; 0]);
     }
     site.run(&format!("push e {cluster} --create --groups"));
     site.run(&format!("pull f {cluster} --groups"));

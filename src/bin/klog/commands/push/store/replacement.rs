@@ -173,10 +173,26 @@ impl Pusher<'_> {
             .keys()
             .filter(|name| !state.offsets_logs.contains_key(name));
         let without_loss = offsets_log(None, Vec::new());
-        for name in state.offsets_logs.keys().chain(unlisted) {
+        let has_groups = state
+            .logs
+            .values()
+            .any(|log| !log.snapshot.groups.is_empty());
+        for name in state
+            .offsets_logs
+            .keys()
+            .chain(unlisted)
+            .filter(|_| has_groups)
+        {
             let old = state.offsets_logs.get(name).unwrap_or(&without_loss);
             for lacking in shortfall(old, present.get(name)) {
-                if !self.accepts(name, lacking) {
+                if self.accepts(name, lacking) {
+                    warn_once(
+                        "lost offsets",
+                        format_args!(
+                            "the committed offsets that the store has lost leave its state"
+                        ),
+                    );
+                } else {
                     refused.push((name, lacking));
                 }
             }
