@@ -143,7 +143,7 @@ fn a_discard_frees_a_queue_that_only_cat_has_read() {
         "jobs d q --state waiting --discard --apply",
         "",
         0,
-        "jobs=1",
+        "keeps only the unread records of c",
     );
     site.feed(
         "retain d q-0 --config klog.unmanaged.topics=manage",

@@ -111,7 +111,14 @@ impl ListedGroups<'_> {
         {
             return Ok(());
         }
-        self.store(topic, &Vec::from_iter(groups))
+        let groups = Vec::from_iter(groups);
+        self.store(topic, &groups)?;
+        self.0.context.warn(format_args!(
+            "queue {} now keeps only the unread records of {}, so a later group may miss the others",
+            topic.name(),
+            groups.join(", ")
+        ));
+        Ok(())
     }
 
     pub(crate) fn remove(self, topic: &Topic, group: &str) -> Result<()> {

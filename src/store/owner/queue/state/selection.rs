@@ -15,6 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::format::group_notes::{MemberId, ProcessId};
+use crate::sorted::SortedMap;
 use crate::store::owner::queue::JobId;
 
 /// A job that is ready or held.
@@ -32,8 +33,8 @@ pub(crate) struct Selection {
     new: BTreeSet<JobId>,
     this_round: BTreeSet<JobId>,
     next_round: BTreeSet<JobId>,
-    /// Rounds are not stored. So the first one after a load begins at the job that has been due the longest, which returns first.
-    first_returned: Option<JobId>,
+    /// Rounds are not stored. So the first one after a load begins at each source's job that has been due the longest.
+    first_returned: SortedMap<usize, JobId>,
     has_started_job: bool,
     /// Whether the job that started last had returned.
     is_turn_of_new: bool,
@@ -82,7 +83,9 @@ impl Selection {
         if !self.new.remove(&id) {
             return;
         }
-        if !self.has_started_job && id >= *self.first_returned.get_or_insert(id) {
+        if !self.has_started_job
+            && id >= *self.first_returned.entry(id.source.index()).or_insert(id)
+        {
             self.this_round.insert(id);
         } else {
             self.next_round.insert(id);
