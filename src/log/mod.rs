@@ -118,7 +118,6 @@ pub struct Log {
     key_files: KeyFiles,
     link: Link,
     counters: LogCounters,
-    loss_at_load: Option<Box<str>>,
 }
 
 impl LogPlace {
@@ -188,13 +187,12 @@ impl Log {
         ));
         let published = Arc::new(Published::new(&local, &loaded, options));
         let key_files = KeyFiles::new(&local, loaded.has_key_files, published.version());
-        let (has_manifest, loss_at_load) =
-            (loaded.has_manifest, loaded.loss.take().map(Into::into));
+        let (has_manifest, loss) = (loaded.has_manifest, loaded.loss.take());
         let writer = Arc::new(Writer::new(&local, &published, loaded, options));
         let flusher = Arc::new(Flusher::new(&local, &published, &writer));
         let log = Self {
             reader: Reader::new(&local, &published),
-            remover: Remover::new(&local, &published, &writer, &flusher, has_manifest),
+            remover: Remover::new(&local, &published, &writer, &flusher, has_manifest, loss),
             local,
             published,
             writer,
@@ -203,7 +201,6 @@ impl Log {
             key_files,
             link: Link::default(),
             counters: LogCounters::default(),
-            loss_at_load,
         };
         (log, notes)
     }

@@ -173,7 +173,7 @@ impl Log {
 
     /// The warning about segments that were missing when the owner loaded the log.
     pub(crate) fn loss_at_load(&self) -> Option<&str> {
-        self.loss_at_load.as_deref()
+        self.remover.loss_at_load()
     }
 
     /// Completes a swap or a truncation that has failed halfway. The caller holds no lock of the log.

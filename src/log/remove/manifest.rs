@@ -5,6 +5,7 @@
 
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::SeqCst};
 
+use once_cell::race::OnceBox;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::Remover;
@@ -19,10 +20,12 @@ const CHECK_INTERVAL_MS: i64 = 60_000;
 /// An older file gets a new modification time, so that a clean-up by age does not take it together with the old segments.
 const AGE_MS_MAX: i64 = 3_600_000;
 
-#[derive(Debug)]
+/// It is allocated when it is first needed, because most partitions of a broker never need it.
+#[derive(Debug, Default)]
 pub(super) struct ManifestState {
     /// Whether the log was loaded with a manifest. It then keeps it up to date outside a store too.
     was_loaded: bool,
+    loss_at_load: Option<String>,
     /// Held while the file is used. It has the last segment up to which all are known to be listed.
     listed_to: Mutex<Option<Offset>>,
     /// The number of [`Unlisted`] guards.
@@ -32,13 +35,15 @@ pub(super) struct ManifestState {
 }
 
 impl ManifestState {
-    pub(super) fn new(was_loaded: bool) -> Self {
-        Self {
-            was_loaded,
-            listed_to: Mutex::default(),
-            deletions: AtomicUsize::new(0),
-            next_check_ms: AtomicI64::new(0),
+    pub(super) fn at_load(was_loaded: bool, loss_at_load: Option<String>) -> OnceBox<Self> {
+        if !was_loaded {
+            return OnceBox::new();
         }
+        OnceBox::with_value(Box::new(Self {
+            was_loaded,
+            loss_at_load,
+            ..Self::default()
+        }))
     }
 }
 
@@ -52,23 +57,31 @@ impl Drop for Unlisted<'_> {
 }
 
 impl Remover {
+    fn manifest(&self) -> &ManifestState {
+        self.manifest.get_or_init(Box::default)
+    }
+
+    pub(crate) fn loss_at_load(&self) -> Option<&str> {
+        self.manifest.get()?.loss_at_load.as_deref()
+    }
+
     fn keeps_manifest(&self) -> bool {
-        self.manifest.was_loaded
+        self.manifest.get().is_some_and(|state| state.was_loaded)
             || self.local.config().kind().is_some()
             || self.local.health().space().is_store()
     }
 
     /// Keeps the file unchanged while the log's directory is renamed.
     pub(crate) fn freeze_manifest(&self) -> MutexGuard<'_, Option<Offset>> {
-        let mut listed_to = self.manifest.listed_to.lock();
+        let mut listed_to = self.manifest().listed_to.lock();
         *listed_to = None;
         listed_to
     }
 
     /// Must precede a deletion, under the flush lock. A call before that lock keeps appends from waiting for its syncs.
     pub(super) fn unlist(&self, is_deleted: &dyn Fn(Offset) -> bool) -> Result<Unlisted<'_>> {
-        self.manifest.deletions.fetch_add(1, SeqCst);
-        let unlisted = Unlisted(&self.manifest);
+        self.manifest().deletions.fetch_add(1, SeqCst);
+        let unlisted = Unlisted(self.manifest());
         if self.keeps_manifest() {
             let _file = self.freeze_manifest();
             self.local.check_changeable()?;
@@ -81,15 +94,14 @@ impl Remover {
 
     /// Adds the new segments to the manifest. After a failure, the next call does.
     pub(crate) fn list_new_segments(&self, is_closing: bool) {
-        let Some(mut listed_to) = self.manifest.listed_to.try_lock() else {
+        if !self.keeps_manifest() {
+            return;
+        }
+        let Some(mut listed_to) = self.manifest().listed_to.try_lock() else {
             return;
         };
         let is_usable = is_closing || self.local.check_changeable().is_ok();
-        if !is_usable
-            || self.manifest.deletions.load(SeqCst) > 0
-            || self.writer.is_suspended()
-            || !self.keeps_manifest()
-        {
+        if !is_usable || self.manifest().deletions.load(SeqCst) > 0 || self.writer.is_suspended() {
             return;
         }
         let (flushed_end, list) = (self.published.recovery_point(), self.published.segments());
@@ -97,9 +109,9 @@ impl Remover {
         let flushed = &kept[..kept.partition_point(|segment| segment.base_offset() < flushed_end)];
         let last = flushed.last().map(|segment| segment.base_offset());
         let now_ms = self.local.clock().monotonic().0;
-        let is_due = is_closing || now_ms >= self.manifest.next_check_ms.load(SeqCst);
+        let is_due = is_closing || now_ms >= self.manifest().next_check_ms.load(SeqCst);
         if last > *listed_to || is_due && last.is_some() {
-            self.manifest
+            self.manifest()
                 .next_check_ms
                 .store(now_ms.saturating_add(CHECK_INTERVAL_MS), SeqCst);
             let bases: Vec<_> = flushed

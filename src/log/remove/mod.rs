@@ -43,7 +43,7 @@ pub(super) struct Remover {
     unfinished: Mutex<Option<Box<resume::Unfinished>>>,
     /// The base offsets that may have `.cleaned` files.
     cleaned: Mutex<SortedSet<Offset>>,
-    manifest: manifest::ManifestState,
+    manifest: once_cell::race::OnceBox<manifest::ManifestState>,
 }
 
 impl Remover {
@@ -53,6 +53,7 @@ impl Remover {
         writer: &Arc<Writer>,
         flusher: &Arc<Flusher>,
         has_manifest: bool,
+        loss: Option<String>,
     ) -> Self {
         Self {
             local: Arc::clone(local),
@@ -62,7 +63,7 @@ impl Remover {
             retired: Mutex::default(),
             unfinished: Mutex::default(),
             cleaned: Mutex::default(),
-            manifest: manifest::ManifestState::new(has_manifest),
+            manifest: manifest::ManifestState::at_load(has_manifest, loss),
         }
     }
 
