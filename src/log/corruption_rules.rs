@@ -17,6 +17,8 @@ use crate::types::TopicPartition;
 pub(crate) struct CorruptionRules {
     pub(crate) policy: OnCorruption,
     pub(crate) verifies: bool,
+    /// Whether a store runs the manager.
+    pub(crate) is_for_store: bool,
     pub(crate) active_scan: ActiveScan,
     pub(crate) store_rule: StoreRule,
     pub(crate) custody: Custody,
@@ -29,6 +31,8 @@ pub(crate) struct CorruptionRules {
 pub(crate) enum ActiveScan {
     /// Recovery may skip the synced part of a large segment, and so leaves corruption there to its readers.
     Unsynced,
+    /// As `Unsynced`, in a read-only log too, because the caller verifies every batch.
+    LeftToCaller,
     /// Recovery scans all of it.
     #[default]
     AfterCrash,
@@ -55,6 +59,7 @@ impl CorruptionRules {
         Self {
             policy: broker.on_corruption,
             verifies: broker.verify_on_open,
+            is_for_store: broker.is_for_store,
             active_scan,
             store_rule,
             custody,

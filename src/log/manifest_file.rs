@@ -35,23 +35,28 @@ pub(crate) fn store(fs: &dyn FileSystem, dir: &Path, manifest: &Manifest) -> Res
 }
 
 /// Must precede the deletion of the segments whose base offsets pass `is_deleted`. It needs no space.
+///
+/// `is_synced` says that the last call for this log succeeded. A call that failed or was killed may have unlisted the segments
+/// only in the page cache, and a power cut would list them again.
 pub(super) fn unlist(
     fs: &dyn FileSystem,
     dir: &Path,
     is_deleted: &dyn Fn(Offset) -> bool,
+    is_synced: bool,
 ) -> Result<()> {
     let mut manifest = read(fs, dir)?;
-    if !manifest.segments.iter().any(|base| is_deleted(*base)) {
+    if is_synced && !manifest.segments.iter().any(|base| is_deleted(*base)) {
         return Ok(());
     }
-    manifest.segments.retain(|base| !is_deleted(*base));
-    match store(fs, dir, &manifest) {
-        Err(e) if e.lacks_space() => {
-            remove_file_if_exists(fs, &dir.join(FILE))?;
-            fs.sync_dir(dir)
+    if manifest != Manifest::default() {
+        manifest.segments.retain(|base| !is_deleted(*base));
+        match store(fs, dir, &manifest) {
+            Err(e) if e.lacks_space() => {}
+            stored => return stored,
         }
-        stored => stored,
     }
+    remove_file_if_exists(fs, &dir.join(FILE))?;
+    fs.sync_dir(dir)
 }
 
 /// The manifest of a log with these `files`, with the losses that it has not stored yet.

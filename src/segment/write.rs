@@ -83,6 +83,16 @@ impl SegmentWriter {
         self
     }
 
+    /// Counts the index interval from the last entry. Kafka counts it from the load, so short runs never add an entry.
+    pub(crate) fn resume_index_interval(&mut self) -> Result<()> {
+        let last = self
+            .segment
+            .with_indexes(|indexes| indexes.floor_offset(crate::types::Offset::MAX))?;
+        let indexed = last.map_or(0, |entry| u64::from(entry.position));
+        self.bytes_since_entry = self.segment.size_bytes().saturating_sub(indexed);
+        Ok(())
+    }
+
     /// With a file that was given this length beforehand.
     pub(super) fn preallocated(mut self, bytes: u64) -> Self {
         self.room = Room::of_bytes(bytes);

@@ -503,7 +503,7 @@ impl Loader<'_> {
                 .restart_at(self.options.log_start)?;
         }
         self.had_segments = !self.segments.is_empty();
-        let writer = match (writer, self.segments.last()) {
+        let mut writer = match (writer, self.segments.last()) {
             (Some(writer), _) => writer,
             (None, Some(last)) => Arc::clone(last).into_writer()?,
             (None, None) => {
@@ -511,6 +511,9 @@ impl Loader<'_> {
                 self.create_segment(self.options.log_start)?
             }
         };
+        if self.rules.is_for_store || self.options.config.kind().is_some() {
+            writer.resume_index_interval()?;
+        }
         self.segments
             .retain(|s| s.base_offset() != writer.segment().base_offset());
         self.segments.push(Arc::clone(writer.segment()));
@@ -532,7 +535,7 @@ impl Loader<'_> {
     fn retire(&mut self, segment: &Arc<Segment>) -> Result<()> {
         let base = segment.base_offset();
         if self.has_manifest {
-            manifest_file::unlist(&**self.fs, self.dir, &|listed| listed == base)?;
+            manifest_file::unlist(&**self.fs, self.dir, &|listed| listed == base, false)?;
         }
         rename_files(
             &**self.fs,

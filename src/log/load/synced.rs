@@ -34,6 +34,11 @@ impl Loader<'_> {
         let Some(end) = snapshot.filter(|end| *end > segment.base_offset() && *end < limit) else {
             return Ok(None);
         };
+        let may_skip = match self.rules.active_scan {
+            ActiveScan::Unsynced => matches!(self.rules.custody, Custody::Quarantine),
+            ActiveScan::LeftToCaller => true,
+            ActiveScan::AfterCrash | ActiveScan::Always => false,
+        };
         let indexed = match self.rules.custody {
             Custody::ReadOnly | Custody::DryRun(_)
                 if segment.size_bytes() >= SEGMENT_BYTES_MIN
@@ -42,10 +47,9 @@ impl Loader<'_> {
                 Ok(end)
             }
             // Power loss may have shortened the indexes. That would go unnoticed in the transaction index.
-            Custody::Quarantine
-                if self.rules.active_scan == ActiveScan::Unsynced
-                    && segment.size_bytes() >= RECOVERED_BYTES_MIN
-                    && producers.is_snapshot_empty(end)? =>
+            _ if may_skip
+                && segment.size_bytes() >= RECOVERED_BYTES_MIN
+                && producers.is_snapshot_empty(end)? =>
             {
                 segment.timed_end().map(|timed| timed.min(end))
             }

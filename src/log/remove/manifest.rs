@@ -3,7 +3,7 @@
 //! So a segment is unlisted durably before it is deleted, and listed only once it has a flushed record. Listing it late hides
 //! no more than its own loss, so that is left to the background and needs no sync.
 
-use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::SeqCst};
 
 use once_cell::race::OnceBox;
 use parking_lot::{Mutex, MutexGuard};
@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::Remover;
 use crate::error::Result;
 use crate::format::manifest::{FILE, Manifest};
-use crate::io::{Request, replace_file_loosely, replace_file_unnamed};
+use crate::io::{Request, remove_file_if_exists, replace_file_loosely, replace_file_unnamed};
 use crate::log::manifest_file;
 use crate::types::Offset;
 
@@ -28,6 +28,8 @@ pub(super) struct ManifestState {
     loss_at_load: Option<String>,
     /// Held while the file is used. It has the last segment up to which all are known to be listed.
     listed_to: Mutex<Option<Offset>>,
+    /// Whether no power cut can bring back a segment that has been unlisted.
+    is_synced: AtomicBool,
     /// The number of [`Unlisted`] guards.
     deletions: AtomicUsize,
     /// On the monotonic clock.
@@ -86,8 +88,10 @@ impl Remover {
             let _file = self.freeze_manifest();
             self.local.check_changeable()?;
             self.local.health().check()?;
-            manifest_file::unlist(self.local.fs(), &self.local.dir(), is_deleted)
+            let is_synced = self.manifest().is_synced.swap(false, SeqCst);
+            manifest_file::unlist(self.local.fs(), &self.local.dir(), is_deleted, is_synced)
                 .map_err(|e| self.local.record_error(e))?;
+            self.manifest().is_synced.store(true, SeqCst);
         }
         Ok(unlisted)
     }
@@ -153,6 +157,8 @@ impl Remover {
             }
         }
         manifest.segments.extend(bases.iter().copied());
+        // A crash may have left an earlier list there. If that file were reused, a power cut could bring its content back.
+        remove_file_if_exists(fs, &dir.join(format!("{FILE}.tmp")))?;
         // A power cut must not take the record of a loss.
         let replace = if manifest.lost.is_empty() {
             replace_file_loosely
