@@ -131,3 +131,40 @@ fn no_loss_passes_in_silence_in_the_commits_in_unsent_records_or_in_a_standby() 
         site.run(&push);
     }
 }
+
+#[test]
+fn a_store_that_lacks_only_commits_needs_an_override() {
+    let (site, cluster) = (Site::new(), cluster("undone"));
+    let push = format!("push d {cluster} --create --groups");
+    let finish_one = || {
+        let store = open(&site, "d");
+        let member = worker(&store.named("undone"), "undone");
+        let job = member.receive(WAIT).unwrap();
+        store.ack(job.token, WAIT).unwrap();
+    };
+    for value in ["1", "2", "3", "4"] {
+        open(&site, "d")
+            .topic("undone", Queue)
+            .unwrap()
+            .send("k", value)
+            .unwrap();
+    }
+    site.run("copy d unread");
+    finish_one();
+    site.run("copy d begun");
+    finish_one();
+    site.run(&push);
+    for backup in ["begun", "unread"] {
+        fs::remove_dir_all(site.path("d")).unwrap();
+        site.run(&format!("copy {backup} d"));
+        site.expect(&push, 1, "its lost committed offsets");
+        site.run(&format!("{push} --continue-after lost-tail"));
+        finish_one();
+        site.run(&push);
+    }
+
+    fs::remove_dir_all(site.path("d")).unwrap();
+    site.run(&format!("pull d {cluster} --take-over"));
+    fs::remove_dir_all(site.path("d/__consumer_offsets-0")).unwrap();
+    site.expect(&push, 1, "its lost committed offsets");
+}

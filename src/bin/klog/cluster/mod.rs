@@ -14,6 +14,7 @@ pub(crate) mod lineage;
 pub(crate) mod native;
 pub(crate) mod new_topic;
 pub(crate) mod offset_map;
+pub(crate) mod offsets_logs;
 pub(crate) mod ranges;
 mod reach;
 pub(crate) mod sender;

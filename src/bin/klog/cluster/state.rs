@@ -13,11 +13,12 @@ use klog::format::uuid::Uuid;
 use klog::io::{Clock, SystemClock};
 use klog::store::admin::{Declaration, GroupProgress, LogSnapshot, Unfinished};
 use klog::types::{Offset, TimestampMs, TopicPartition};
-use klog::unstable::{Extent, Identity};
+use klog::unstable::Identity;
 use serde_json::{Value, json};
 use siphasher::sip::SipHasher13;
 
 use super::offset_map::{OffsetMap, Place, Run};
+use super::offsets_logs::{self, OffsetsLogs};
 use super::ranges::{Counts, Gaps, number};
 use crate::output::units;
 
@@ -53,17 +54,8 @@ pub(crate) struct State {
     /// The topics that the cluster can never take under their names.
     pub(crate) lacks_topics: Vec<String>,
     pub(crate) logs: BTreeMap<TopicPartition, LogState>,
-    /// The logs that the committed offsets were read from. A take-over starts new ones, so they belong to one generation.
-    pub(crate) offsets_logs: BTreeMap<TopicPartition, Extent>,
-}
-
-/// A state has only the latest commits, which may be at any offset of their log.
-pub(crate) fn offsets_log(id: Option<String>, lost: Vec<Range<Offset>>) -> Extent {
-    Extent {
-        id,
-        offsets: Offset::ZERO..Offset::MAX,
-        lost,
-    }
+    /// The logs that the committed offsets were read from.
+    pub(crate) offsets_logs: OffsetsLogs,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -284,13 +276,13 @@ impl LogState {
     }
 }
 
-fn encode_lost(lost: &[Range<Offset>]) -> Value {
+pub(super) fn encode_lost(lost: &[Range<Offset>]) -> Value {
     lost.iter()
         .map(|lost| json!([lost.start.0, lost.end.0]))
         .collect()
 }
 
-fn decode_lost(value: &Value) -> Option<Vec<Range<Offset>>> {
+pub(super) fn decode_lost(value: &Value) -> Option<Vec<Range<Offset>>> {
     let pairs = value.as_array().into_iter().flatten();
     pairs
         .map(|pair| Some(Offset(number(&pair[0])?)..Offset(pair[1].as_i64()?)))
@@ -371,10 +363,15 @@ pub(crate) fn identity_of(head: &str) -> Option<Identity> {
     identity_in(&serde_json::from_str(head).ok()?)
 }
 
-/// The first part of a state, for another generation. The digest does not cover it.
-pub(crate) fn with_identity(head: &str, identity: Identity) -> Option<String> {
+/// The first part of a state, for another generation and its `offsets_logs`. The digest does not cover it.
+pub(crate) fn with_identity(
+    head: &str,
+    identity: Identity,
+    offsets_logs: &OffsetsLogs,
+) -> Option<String> {
     let mut head = Value::Object(serde_json::from_str(head).ok()?);
     set_identity(&mut head, Some(identity));
+    offsets_logs::encode(offsets_logs, &mut head);
     Some(head.to_string())
 }
 
@@ -423,13 +420,7 @@ impl State {
             head["lacks_topics"] = json!(self.lacks_topics);
         }
         set_identity(&mut head, self.identity);
-        for (name, log) in &self.offsets_logs {
-            head["offsets_logs"][name.to_string()] = json!({
-                "generation": head["generation"],
-                "id": log.id,
-                "lost_segments": encode_lost(&log.lost),
-            });
-        }
+        offsets_logs::encode(&self.offsets_logs, &mut head);
         parts.insert(HEAD.to_owned(), head.to_string());
         parts
     }
@@ -460,15 +451,8 @@ impl State {
         for group in logs.values_mut().flat_map(|log| &mut log.snapshot.groups) {
             group.unfinished.sort_unstable_by_key(|(offset, _)| *offset);
         }
-        let mut offsets_logs = BTreeMap::new();
-        for (name, log) in head["offsets_logs"].as_object().into_iter().flatten() {
-            if log["generation"] == head["generation"] {
-                let extent = offsets_log(text(&log["id"]), decode_lost(&log["lost_segments"])?);
-                offsets_logs.insert(parse_topic_partition(name)?, extent);
-            }
-        }
         Some(Self {
-            offsets_logs,
+            offsets_logs: offsets_logs::decode(head)?,
             time: TimestampMs(head["time"].as_i64()?),
             identity: identity_in(head),
             max_bytes: head["max_bytes"].as_u64(),
@@ -530,7 +514,7 @@ mod tests {
         let mut parts = state.encode();
         parts.insert(
             HEAD.to_owned(),
-            with_identity(&parts[HEAD], identity).unwrap(),
+            with_identity(&parts[HEAD], identity, &OffsetsLogs::new()).unwrap(),
         );
         for field in [
             r#""foreign":[8020,3,77,1]"#,

@@ -28,6 +28,7 @@ use crate::cluster::fault::{Activity, Fault, Outcome, fatal};
 use crate::cluster::ledger::Ledger;
 use crate::cluster::lineage::Lineage;
 use crate::cluster::native::Operation;
+use crate::cluster::offsets_logs;
 use crate::cluster::ranges::{Counts, Gaps, RANGES_MAX};
 use crate::cluster::state::State;
 use crate::output::terminal::warn_once;
@@ -382,7 +383,12 @@ impl Puller<'_> {
             for copied in &copies {
                 restored.push(copied.as_pushed()?);
             }
-            take_over.finish(&ledger, identity, restored)?;
+            take_over.finish(
+                &ledger,
+                identity,
+                restored,
+                &offsets_logs::read(&self.manager)?,
+            )?;
             for copied in &copies {
                 copied.later.append_corrections(&copied.log)?;
             }

@@ -18,6 +18,7 @@ use crate::cluster::fingerprint::last_record;
 use crate::cluster::ledger::{Ledger, Progress, claim_id, encode_claim, place_of, progress_key};
 use crate::cluster::lineage::Lineage;
 use crate::cluster::native::TopicIds;
+use crate::cluster::offsets_logs::OffsetsLogs;
 use crate::cluster::sender::Sender;
 use crate::cluster::settings::Settings;
 use crate::cluster::state::{HEAD, with_identity};
@@ -107,6 +108,7 @@ impl<'a> TakeOver<'a> {
         ledger: &Ledger,
         identity: Identity,
         logs: Vec<Restored>,
+        offsets_logs: &OffsetsLogs,
     ) -> Outcome<()> {
         let mut records = BTreeMap::new();
         // The application will create the logs that are younger than the state again.
@@ -154,7 +156,7 @@ impl<'a> TakeOver<'a> {
         }
         let head = ledger
             .head_of(&self.source)
-            .and_then(|head| with_identity(head, identity));
+            .and_then(|head| with_identity(head, identity, offsets_logs));
         self.sender.transaction(|| {
             if let Some(head) = &head {
                 self.sender.send_text(

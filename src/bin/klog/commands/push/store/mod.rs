@@ -30,6 +30,7 @@ use crate::cluster::client::Client;
 use crate::cluster::fault::{Fault, Outcome, Stopwatch};
 use crate::cluster::ledger::Ledger;
 use crate::cluster::native::Operation;
+use crate::cluster::offsets_logs;
 use crate::cluster::ranges::overlap;
 use crate::cluster::sender::Sender;
 use crate::cluster::state::{LogState, Parts, State, drops_finished, named_offsets};
@@ -290,8 +291,7 @@ impl States {
             let (name, snapshot) = goal.snapshot.logs.remove_entry(stream.log.partition())?;
             logs.insert(name, self.log_state(stream, snapshot)?);
         }
-        let offsets_logs = pusher
-            .offsets_logs()
+        let offsets_logs = offsets_logs::read(&pusher.manager)
             .map_err(|error| self.error = Some(error))
             .ok()?;
         self.attempts = 0;

@@ -3,7 +3,7 @@
 //! A session compares the directory with the cluster's state before it sends anything, because later values would let the cluster
 //! compact those of that state away. Only there do overrides apply. Each new state is then compared with the one before.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use klog::error::{Error, ErrorKind, Result};
@@ -12,13 +12,15 @@ use klog::io::RealFs;
 use klog::log::Log;
 use klog::store::admin::TIMERS_TOPIC;
 use klog::types::{Offset, TopicPartition};
-use klog::unstable::{Evidence, Extent, Shortfall, describe_losses, lost_segments, shortfall};
+use klog::unstable::{
+    Evidence, Extent, Shortfall, describe_losses, is_dead_letter_queue, lost_segments, shortfall,
+};
 
 use super::scope::topics_of;
-use crate::cluster::continuity::Writers;
 use crate::cluster::fault::{Fault, Outcome};
 use crate::cluster::ledger::{Ledger, Progress, progress_key};
-use crate::cluster::state::{LogState, State, offsets_log};
+use crate::cluster::offsets_logs::{self, OffsetsLog, OffsetsLogs};
+use crate::cluster::state::{LogState, State};
 use crate::commands::push::Pusher;
 use crate::commands::push::args::Loss;
 use crate::commands::push::stream::Stream;
@@ -38,7 +40,7 @@ impl Baseline {
             .logs
             .iter()
             .map(|(name, log)| (name.clone(), extent_of(log)))
-            .chain(next.offsets_logs.clone())
+            .chain(offsets_logs::extents(&next.offsets_logs))
             .collect();
         for (name, old) in &self.logs {
             if !shortfall(old, next.get(name)).is_empty() {
@@ -144,7 +146,10 @@ impl Pusher<'_> {
             };
             for lacking in shortfall(&old, new.as_ref()) {
                 let is_gone = matches!(lacking, Shortfall::Missing | Shortfall::Replaced);
-                if is_gone && self.has_deleted(name, &pushed)? {
+                // A group's first worker creates its dead-letter queue again, so the loss of one that never had a letter is none.
+                let is_unused =
+                    is_dead_letter_queue(&name.topic) && old.offsets.end == Offset::ZERO;
+                if is_gone && (is_unused || self.has_deleted(name, &pushed)?) {
                     continue;
                 }
                 if !self.accepts(name, lacking) {
@@ -168,36 +173,18 @@ impl Pusher<'_> {
                 );
             }
         }
-        let present = self.offsets_logs()?;
-        let unlisted = present
-            .keys()
-            .filter(|name| !state.offsets_logs.contains_key(name));
-        let without_loss = offsets_log(None, Vec::new());
-        let has_groups = state
-            .logs
-            .values()
-            .any(|log| !log.snapshot.groups.is_empty());
-        for name in state
-            .offsets_logs
-            .keys()
-            .chain(unlisted)
-            .filter(|_| has_groups)
-        {
-            let old = state.offsets_logs.get(name).unwrap_or(&without_loss);
-            for lacking in shortfall(old, present.get(name)) {
-                if self.accepts(name, lacking) {
-                    warn_once(
-                        "lost offsets",
-                        format_args!(
-                            "the committed offsets that the store has lost leave its state"
-                        ),
-                    );
-                } else {
-                    refused.push((name, lacking));
-                }
+        let present = offsets_logs::read(&self.manager)?;
+        for (name, lacking) in self.lost_commits(&state, &present) {
+            if self.accepts(name, lacking) {
+                warn_once(
+                    "lost offsets",
+                    format_args!("the committed offsets that the store has lost leave its state"),
+                );
+            } else {
+                refused.push((name, lacking));
             }
         }
-        baseline.logs.extend(present.clone());
+        baseline.logs.extend(offsets_logs::extents(&present));
         if refused.is_empty() {
             Ok(baseline)
         } else {
@@ -205,21 +192,35 @@ impl Pusher<'_> {
         }
     }
 
-    /// The logs that have, or have lost, committed offsets.
-    pub(super) fn offsets_logs(&self) -> Result<BTreeMap<TopicPartition, Extent>> {
-        let mut found = BTreeMap::new();
-        for log in self.manager.logs() {
-            if &*log.partition().topic != OFFSETS_TOPIC {
-                continue;
-            }
-            let lost = lost_segments(&RealFs, &log.dir(), Evidence::Manifest)?;
-            if log.end_offset() > Offset::ZERO || !lost.is_empty() {
-                let lost = lost.into_iter().map(|lost| lost.offsets).collect();
-                let id = Writers::new(&log)?.log_id(&log);
-                found.insert(log.partition().clone(), offsets_log(id, lost));
-            }
+    /// What the `present` logs lack of those from which the `state` has its groups.
+    fn lost_commits<'a>(
+        &self,
+        state: &'a State,
+        present: &'a OffsetsLogs,
+    ) -> Vec<(&'a TopicPartition, Shortfall)> {
+        let mut found = Vec::new();
+        if state
+            .logs
+            .values()
+            .all(|log| log.snapshot.groups.is_empty())
+        {
+            return found;
         }
-        Ok(found)
+        let without_loss = OffsetsLog::default();
+        let names: BTreeSet<_> = state.offsets_logs.keys().chain(present.keys()).collect();
+        for name in names {
+            let old = state.offsets_logs.get(name).unwrap_or(&without_loss);
+            let new = present.get(name).map(OffsetsLog::extent);
+            let mut lacking = shortfall(&old.extent(), new.as_ref());
+            if let Ok(log) = self.manager.log(name)
+                && lacking.is_empty()
+                && log.end_offset() < old.durable_end
+            {
+                lacking.push(Shortfall::Tail(log.end_offset()));
+            }
+            found.extend(lacking.into_iter().map(|lacking| (name, lacking)));
+        }
+        found
     }
 
     fn accepts(&self, name: &TopicPartition, lacking: Shortfall) -> bool {
@@ -231,8 +232,10 @@ impl Pusher<'_> {
         let accepted = &self.args.continue_after;
         match lacking {
             _ if accepted.contains(&Loss::Omitted) => true,
-            // The store may have returned to a backup from before its first commit.
-            Shortfall::Missing | Shortfall::Replaced if &*name.topic == OFFSETS_TOPIC => {
+            // The store may have returned to a backup, even to one from before its first commit.
+            Shortfall::Missing | Shortfall::Replaced | Shortfall::Tail(_)
+                if &*name.topic == OFFSETS_TOPIC =>
+            {
                 accepted.contains(&Loss::LostTail) || !self.resume_at.is_empty()
             }
             Shortfall::Tail(_) if accepted.contains(&Loss::LostTail) => true,

@@ -66,7 +66,11 @@ impl Stream {
         resume_at: &ResumeAt,
         accepted: &[Loss],
     ) -> Result<()> {
-        let is_other_log = stored.log_id.is_some() && stored.log_id != self.progress.log_id;
+        // After a return to a backup, a worker may have created its dead-letter queue again. If the old one sent nothing, nothing is lost.
+        let was_unused = stored.next == Offset::ZERO
+            && klog::unstable::is_dead_letter_queue(&self.log.partition().topic);
+        let is_other_log =
+            !was_unused && stored.log_id.is_some() && stored.log_id != self.progress.log_id;
         if is_other_log && self.is_copy_of_target() && resume_at.is_empty() {
             return Err(self.copy_refusal());
         }
