@@ -31,6 +31,8 @@ pub(crate) const MARKS: u32 = 3 << 16;
 pub(crate) const MEMBERSHIP: u32 = MARKS + 1;
 /// The number of a group's [`Moves`], in its first partition.
 pub(crate) const MOVES: u32 = MARKS + 2;
+/// The number of a group's [`FirstTurn`], in its first partition.
+pub(crate) const FIRST_TURN: u32 = MARKS + 3;
 /// The most jobs in one page.
 pub(crate) const PAGE_JOBS: usize = 16;
 
@@ -313,6 +315,32 @@ impl Extras {
             missed,
             died,
             provisional,
+        })
+    }
+}
+
+/// What starts first after a group's next load. Each load passes these turns on, or workers that take one job and leave would
+/// always get the same kind.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct FirstTurn {
+    /// Whether a new job precedes those that have returned from a delay.
+    pub(crate) is_of_new: bool,
+    /// The log that is read first.
+    pub(crate) log_index: usize,
+}
+
+impl FirstTurn {
+    /// Returns `None` if there is nothing to store.
+    pub(crate) fn write(self) -> Option<Vec<u8>> {
+        let fields = [self.is_of_new.into(), self.log_index.try_into().ok()?];
+        (self != Self::default()).then(|| begin(&fields))
+    }
+
+    pub(crate) fn parse(value: &[u8]) -> Option<Self> {
+        let mut fields = Reader::new(value)?;
+        Some(Self {
+            is_of_new: fields.long()? != 0,
+            log_index: fields.long()?.try_into().ok()?,
         })
     }
 }
@@ -630,6 +658,17 @@ mod tests {
         assert_eq!(membership.write().unwrap(), [1, 2, 8, 6]);
         assert_eq!(Membership::parse(&[1, 2, 8, 6]), Some(membership));
         assert_eq!(Membership::parse(&[1, 2, 8]), None);
+    }
+
+    #[test]
+    fn the_first_turn_is_read_and_written() {
+        let turn = FirstTurn {
+            is_of_new: true,
+            log_index: 3,
+        };
+        assert_eq!(turn.write(), Some(vec![1, 2, 6]));
+        assert_eq!(FirstTurn::parse(&[1, 2, 6]), Some(turn));
+        assert_eq!(FirstTurn::parse(&[1, 2, 1]), None);
     }
 
     #[test]

@@ -315,6 +315,11 @@ impl Cursor {
             || self.batch_at < self.filled
     }
 
+    /// The size of its buffers.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.buffer.len() + self.decoder.inflated().len()
+    }
+
     /// Moves to `offset`, which the next call checks. Earlier truncations are no longer reported.
     pub fn seek(&mut self, offset: Offset) {
         self.set_truncations(self.log.published.truncations());

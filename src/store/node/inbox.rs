@@ -41,7 +41,7 @@ pub(in crate::store) struct Inbox {
     bell: Arc<Bell>,
     on_warning: Option<fn(&str)>,
     /// Counts all wake-ups, so that a call notices one that came during its attempt.
-    wakes: Bell,
+    pub(super) wakes: Bell,
     channels: Mutex<SortedMap<String, Arc<Channel>>>,
     pub(super) key_waits: OpenWaits,
     events: Option<Events>,

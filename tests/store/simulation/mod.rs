@@ -13,6 +13,7 @@ mod clocks;
 mod command;
 mod copies;
 mod faults;
+mod idle_workers;
 mod key_waits;
 mod keys;
 mod model;

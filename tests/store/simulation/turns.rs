@@ -35,6 +35,8 @@ fn take_turns(seed: u64) {
     let endless_every = *random.pick(&[1, 3, 50]);
     let (mut jobs, mut sent) = (BTreeMap::<usize, Job>::new(), 0);
     let (mut finished, mut failed, mut dead) = (0, 0, 0);
+    // A group without workers is unloaded.
+    let jobs_per_worker = [500, 1, 3][seed as usize % 3];
     for _ in 0..1000 {
         while jobs.len() < size {
             let key = random.once_in(3).then(|| random.below(8));
@@ -52,7 +54,7 @@ fn take_turns(seed: u64) {
             sent += 1;
         }
         sim.clock.advance(random.below(10) as i64);
-        if random.once_in(500) {
+        if random.once_in(jobs_per_worker) {
             drop(member);
             member = worker(&queue, &retries(ATTEMPTS, delay_ms));
         }
@@ -121,7 +123,7 @@ fn take_turns(seed: u64) {
 
 #[test]
 fn every_due_job_gets_its_turn_and_is_counted() {
-    Seeds::run(30, take_turns).check();
+    Seeds::run(45, take_turns).check();
 }
 
 #[test]
@@ -210,4 +212,26 @@ fn short_lived_workers_reach_every_postponed_job() {
         sim.clock.advance(300);
     }
     assert!(last_runs.iter().all(|run| *run >= 25), "{last_runs:?}");
+}
+
+#[test]
+fn workers_of_one_job_reach_every_partition() {
+    let sim = Sim::new();
+    let owner = sim.start();
+    let queue = declare(owner.store(), "q", Queue, |options| {
+        options.partitions = Some(3);
+    })
+    .unwrap();
+    let mut runs = [0; 12];
+    for key in 0..runs.len() {
+        queue.send(key.to_string(), key.to_string()).unwrap();
+    }
+    for _ in 0..3 * runs.len() {
+        let member = worker(&queue, &retries(9, 0));
+        let job = member.receive(NOW).unwrap();
+        runs[text(&job).parse::<usize>().unwrap()] += 1;
+        queue.send(text(&job), text(&job)).unwrap();
+        owner.store().ack(job.token, NOW).unwrap();
+    }
+    assert_eq!(runs, [3; 12]);
 }

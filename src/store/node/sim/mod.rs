@@ -229,6 +229,13 @@ impl SimProcess {
         self.store.node().inbox.key_waits.is_woken(id)
     }
 
+    /// Returns a function that says whether the process has been woken since this call, as a waiting subscription would be.
+    pub fn watch_wake_ups(&self) -> impl Fn() -> bool + use<> {
+        let inbox = Arc::clone(&self.store.node().inbox);
+        let heard = inbox.wakes.listen();
+        move || inbox.wakes.listen() != heard
+    }
+
     /// Cancels a wait for a key. The owner learns that at this process's next [`Self::tick`].
     pub fn end_wait(&self, id: u64) {
         // A process that has died has no waits.

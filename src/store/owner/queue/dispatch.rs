@@ -87,13 +87,13 @@ pub(super) struct Dispatcher {
 }
 
 impl Dispatcher {
-    pub(super) fn new(cursors: &Arc<Cursors>, sources: usize) -> Self {
+    pub(super) fn new(cursors: &Arc<Cursors>, stored: &StoredJobs) -> Self {
         Self {
             cursors: Arc::clone(cursors),
-            expiry: Expiry::new(sources),
+            expiry: Expiry::new(stored.logs().len()),
             prefetch: Prefetch::default(),
             holds: Holds::default(),
-            next_source: 0,
+            next_source: stored.first_source(),
         }
     }
 
@@ -218,9 +218,13 @@ impl Dispatcher {
         }
         // A job that is retried usually has no ready jobs near it, and reading further records would be wasted. That differs if many jobs
         // have failed together.
-        let has_neighbours = jobs.selection().has_ready_after(id, PREFETCH_RECORDS)
-            || jobs.get(id).is_some_and(|job| job.attempts == 0);
-        let count = if has_neighbours { PREFETCH_RECORDS } else { 1 };
+        let count = if jobs.selection().has_ready_after(id, PREFETCH_RECORDS) {
+            PREFETCH_RECORDS
+        } else if jobs.get(id).is_some_and(|job| job.attempts == 0) {
+            PREFETCH_RECORDS.min(self.prefetch.share(jobs.selection().running()))
+        } else {
+            1
+        };
         let end = jobs
             .state_of(source)
             .next()
@@ -233,7 +237,7 @@ impl Dispatcher {
         let unfinished = read
             .into_iter()
             .filter(|record| jobs.get(source.job(record.offset)).is_some());
-        self.prefetch.add(source, unfinished);
+        self.prefetch.add_again(source, unfinished);
         Ok(self.prefetch.take(id))
     }
 
@@ -295,7 +299,8 @@ impl Dispatcher {
                     );
                 }
                 change.hold_state();
-                self.prefetch.add(source, read);
+                change.note_read(source);
+                self.prefetch.add_new(source, read);
                 self.next_source = index + 1;
                 return Ok(true);
             }

@@ -12,7 +12,7 @@ use super::Source;
 use super::state::{Jobs, KeyHash, SOURCES_MAX, SourceState, is_dead};
 use super::stored::{StoredJobs, counts_as_missed};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::group_notes::{ACTIVE, Extras, HEAD, Job, Phase};
+use crate::format::group_notes::{ACTIVE, Extras, FIRST_TURN, FirstTurn, HEAD, Job, Phase};
 use crate::log::{CursorOptions, Log};
 use crate::manager::Noted;
 use crate::store::owner::clock::Now;
@@ -60,6 +60,11 @@ pub(super) fn load(
         .get(&ACTIVE)
         .and_then(|note| Extras::parse(note));
     let extras = extras.unwrap_or_default();
+    let first_turn = noted[0]
+        .notes
+        .get(&FIRST_TURN)
+        .and_then(|note| FirstTurn::parse(note))
+        .unwrap_or_default();
     let mut sources = Vec::new();
     let mut erased = Vec::new();
     for (log, Noted { position, notes }) in logs.iter().zip(noted) {
@@ -102,6 +107,7 @@ pub(super) fn load(
     let mut jobs = Jobs::new(
         sources,
         &extras,
+        first_turn.is_of_new,
         group.topic().counters().of(group.name()),
         Now::of(&**context.manager().clock()),
     );
@@ -110,7 +116,9 @@ pub(super) fn load(
         jobs.finish(id);
         missed += u64::from(is_missed);
     }
-    Ok(StoredJobs::new(context, jobs, logs, extras, missed))
+    Ok(StoredJobs::new(
+        context, jobs, logs, extras, first_turn, missed,
+    ))
 }
 
 /// Reads the keys of the records at ascending `offsets`, in one forward scan. `None` stands for a missing record. A corrupt one is treated

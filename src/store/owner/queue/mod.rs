@@ -126,7 +126,7 @@ impl WorkQueue {
         let stored = load::load(context, group, noted, dead_letters.first_log(), purpose)?;
         Ok(Box::new(Self {
             cursors: Arc::clone(cursors),
-            dispatcher: Dispatcher::new(cursors, stored.logs().len()),
+            dispatcher: Dispatcher::new(cursors, &stored),
             stored,
             mover: LetterMover::new(cursors, dead_letters),
             blockage: BlockageAlert::default(),
@@ -171,6 +171,11 @@ impl WorkQueue {
         let jobs = self.jobs();
         let is_read = |source| jobs.state_of(source).next() >= self.end_of(source);
         jobs.unfinished() == self.dead().count_tracked() && jobs.sources().all(is_read)
+    }
+
+    /// Returns false only if no worker could start a job now.
+    pub(crate) fn may_have_ready_job(&self) -> bool {
+        self.jobs().selection().next_ready().is_some() || self.stored.has_unread()
     }
 
     /// Describes all reasons why jobs that are due cannot start. Returns `None` if the group is not blocked.

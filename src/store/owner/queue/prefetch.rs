@@ -8,11 +8,44 @@ use std::collections::BTreeMap;
 use super::{JobId, Source};
 use crate::store::Delivery;
 
-/// A cache beyond this size is emptied before the next records are added.
+/// A pool beyond this size is emptied before the next records are added.
 const BYTES_MAX: usize = 2 << 20;
 
+/// A search for ready jobs can pass megabytes of blocked ones. It has its own pool, so that it evicts nothing of the running keys.
 #[derive(Default)]
 pub(super) struct Prefetch {
+    read_ahead: Pool,
+    read_again: Pool,
+    /// The size of the latest record that was taken.
+    record_bytes: usize,
+}
+
+impl Prefetch {
+    /// Keeps the records of new jobs.
+    pub(super) fn add_new(&mut self, source: Source, records: Vec<Delivery>) {
+        self.read_ahead.add(source, records);
+    }
+
+    /// Keeps the records that were read for a job which the cache lacked.
+    pub(super) fn add_again(&mut self, source: Source, records: impl Iterator<Item = Delivery>) {
+        self.read_again.add(source, records);
+    }
+
+    pub(super) fn take(&mut self, id: JobId) -> Option<Delivery> {
+        let record = self.read_ahead.take(id).or(self.read_again.take(id))?;
+        self.record_bytes = bytes_of(&record);
+        Some(record)
+    }
+
+    /// How many records to read for one key, if the keys of `running` other jobs need as many. Half of the pool is left for
+    /// records that turn out larger.
+    pub(super) fn share(&self, running: usize) -> usize {
+        (BYTES_MAX / 2 / (running + 1) / self.record_bytes.max(1)).max(1)
+    }
+}
+
+#[derive(Default)]
+struct Pool {
     records: BTreeMap<JobId, Delivery>,
     bytes: usize,
 }
@@ -21,9 +54,8 @@ fn bytes_of(record: &Delivery) -> usize {
     record.bytes() + size_of::<Delivery>()
 }
 
-impl Prefetch {
-    /// Keeps the records of one read from a log.
-    pub(super) fn add(&mut self, source: Source, records: impl IntoIterator<Item = Delivery>) {
+impl Pool {
+    fn add(&mut self, source: Source, records: impl IntoIterator<Item = Delivery>) {
         // A record is removed when it is delivered. The remaining ones thus belong to blocked jobs, which may wait for long, so all of them
         // are evicted.
         if self.bytes > BYTES_MAX {
@@ -36,7 +68,7 @@ impl Prefetch {
         }
     }
 
-    pub(super) fn take(&mut self, id: JobId) -> Option<Delivery> {
+    fn take(&mut self, id: JobId) -> Option<Delivery> {
         let record = self.records.remove(&id)?;
         self.bytes -= bytes_of(&record);
         Some(record)

@@ -21,7 +21,7 @@ use super::waits::Waits;
 use super::window::HeldState;
 use super::{Finishing, JobId, Source};
 use crate::error::Result;
-use crate::format::group_notes::{ACTIVE, Extras, MemberId};
+use crate::format::group_notes::{ACTIVE, Extras, FIRST_TURN, FirstTurn, MemberId};
 use crate::log::Log;
 use crate::manager::WriteBatch;
 use crate::store::Retries;
@@ -43,6 +43,9 @@ pub(super) struct StoredJobs {
     missed: u64,
     /// What was last stored of `missed`, of the jobs whose worker's process has died once, and of the provisional start of delays.
     stored_extras: Extras,
+    stored_turn: FirstTurn,
+    /// The source at which the next load begins to read. The first read of this one decides it.
+    next_first_source: Option<usize>,
     waits: Waits,
     held_state: HeldState,
     #[cfg(debug_assertions)]
@@ -60,6 +63,18 @@ impl Change<'_> {
     /// Must follow the reading of new jobs, because one request can read many times before they are stored.
     pub(super) fn hold_state(&mut self) {
         self.0.held_state.update(self.0.jobs.unfinished());
+    }
+
+    /// Must follow the reading of new jobs from a source.
+    pub(super) fn note_read(&mut self, source: Source) {
+        if self.next_first_source.is_none() {
+            let next = self
+                .jobs
+                .sources()
+                .skip(source.index() + 1)
+                .find(|later| self.has_unread_in(*later));
+            self.0.next_first_source = Some(next.map_or(0, Source::index));
+        }
     }
 
     pub(super) fn add_missed(&mut self, count: u64) {
@@ -103,11 +118,14 @@ impl StoredJobs {
         jobs: Jobs,
         logs: Vec<Arc<Log>>,
         extras: Extras,
+        first_turn: FirstTurn,
         erased: u64,
     ) -> Self {
         Self {
             context: Arc::clone(context),
             held_state: HeldState::new(context.manager().space(), jobs.unfinished()),
+            stored_turn: first_turn,
+            next_first_source: None,
             jobs,
             logs,
             missed: extras.missed + erased,
@@ -144,9 +162,16 @@ impl StoredJobs {
     }
 
     pub(super) fn has_unread(&self) -> bool {
-        self.jobs
-            .sources()
-            .any(|source| self.jobs.state_of(source).next() < self.end_of(source))
+        self.jobs.sources().any(|source| self.has_unread_in(source))
+    }
+
+    fn has_unread_in(&self, source: Source) -> bool {
+        self.jobs.state_of(source).next() < self.end_of(source)
+    }
+
+    /// The number of the source that a group reads first when it has been loaded.
+    pub(super) fn first_source(&self) -> usize {
+        self.stored_turn.log_index % self.logs.len()
     }
 
     pub(super) fn held_state(&self) -> &HeldState {
@@ -241,6 +266,14 @@ impl StoredJobs {
             // The note `ACTIVE` names the reading member of a group that reads in order. A group of workers has none, and reuses it.
             group.store(&self.logs[0], None, &[(ACTIVE, extras.write())])?;
             self.stored_extras = extras;
+        }
+        let turn = FirstTurn {
+            is_of_new: self.jobs.selection().is_new_first(),
+            log_index: self.next_first_source.unwrap_or(self.stored_turn.log_index),
+        };
+        if turn != self.stored_turn {
+            group.store(&self.logs[0], None, &[(FIRST_TURN, turn.write())])?;
+            self.stored_turn = turn;
         }
         // Acknowledgements come first, so that a crash in between does not charge a worker for both its old job and its new one.
         for (index, _) in finishing.by_log() {

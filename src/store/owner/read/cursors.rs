@@ -3,7 +3,7 @@
 //! The process that owns the store keeps nothing for a reader, so that its successor can serve the next request. The reader brings a
 //! `Place` instead: its next `offset` in one log, the `end` at which it stops for good, and a count of `missed` records to report.
 //!
-//! All readers share a few cursors. A reader that continues where it has stopped usually finds its cursor again, with what that has
+//! All readers share the cursors. A reader that continues where it has stopped usually finds its cursor again, with what that has
 //! read ahead.
 
 use std::ops::Range;
@@ -18,7 +18,11 @@ use crate::store::protocol::Place;
 use crate::store::{Delivery, SubscribeOptions};
 use crate::types::{Offset, to_usize};
 
-const CURSORS_MAX: usize = 32;
+/// So many of the latest cursors are always kept.
+const RECENT_CURSORS: usize = 32;
+/// Older ones are kept within these bounds if they are amid what they have read, which would otherwise be read again.
+const OLDER_CURSORS_MAX: usize = 224;
+const OLDER_BYTES_MAX: usize = 48 << 20;
 
 /// The cursors that were used last, oldest first.
 #[derive(Default)]
@@ -203,10 +207,21 @@ impl Cursors {
 
     fn put(&self, cursor: Box<Cursor>) {
         let mut all = self.0.lock();
-        if all.len() == CURSORS_MAX {
-            all.remove(0);
-        }
         all.push(cursor);
+        let Some(last_older) = all.len().checked_sub(RECENT_CURSORS + 1) else {
+            return;
+        };
+        if !all[last_older].has_read_ahead() {
+            all.remove(last_older);
+            return;
+        }
+        let mut bytes = 0;
+        let mut kept = 0;
+        for older in all[..=last_older].iter().rev().take(OLDER_CURSORS_MAX) {
+            bytes += older.memory_bytes();
+            kept += usize::from(bytes <= OLDER_BYTES_MAX);
+        }
+        all.drain(..last_older + 1 - kept);
     }
 }
 

@@ -135,7 +135,7 @@ impl Sends {
     pub(crate) fn note_stored(&self, targets: &[Target<'_>]) {
         for target in targets {
             let signal = target.topic.signal();
-            signal.wake();
+            self.upkeep.wake_for_send(signal);
             let keys = target.chunks.iter().flat_map(Chunk::keys_with_values);
             signal.key_waiters().wake_keys(keys);
         }

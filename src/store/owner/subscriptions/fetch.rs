@@ -57,7 +57,7 @@ impl Subscriptions {
         if let Some(handle) = &handle
             && !may_receive(handle, session, reader, &mut progress, has_moved)?
         {
-            return self.wait(&topic, session, version);
+            return self.wait(&topic, session, version, None);
         }
         let mut records = Vec::new();
         let mut bytes = 0;
@@ -120,7 +120,7 @@ impl Subscriptions {
         if let Some(handle) = handle.as_ref().filter(|_| !records.is_empty())
             && !hand_over(handle, &records, &progress)
         {
-            return self.wait(&topic, session, version);
+            return self.wait(&topic, session, version, None);
         }
         // The next fetch starts with the partitions that this one has not reached.
         progress.places.rotate_left(visited);
@@ -149,7 +149,7 @@ impl Subscriptions {
             _ if has_moved => Ok(Reply::Records { records, progress }),
             Some(error) => Err(error),
             None if is_at_end => Err(at_end()),
-            None => self.wait(&topic, session, version),
+            None => self.wait(&topic, session, version, None),
         }
     }
 }

@@ -102,8 +102,12 @@ impl Subscriptions {
             None
         };
         queue.report_blockage(stored, session, blocked);
+        let has_more = queue.may_have_ready_job();
+        self.upkeep
+            .note_take(topic.signal(), stored.name(), version, has_more);
+        let idle_in = (!has_more && !reader.options.stop_at_end).then(|| stored.name());
         match taken? {
-            records if records.is_empty() => self.wait(&topic, session, version),
+            records if records.is_empty() => self.wait(&topic, session, version, idle_in),
             records => Ok(Reply::Records {
                 records,
                 progress: Progress::default(),

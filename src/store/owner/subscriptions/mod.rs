@@ -128,9 +128,16 @@ impl Subscriptions {
     }
 
     /// Replies that there is no record, and has the session woken by the first change of the topic after its signal's `version`.
-    fn wait(&self, topic: &Topic, session: &Arc<Session>, version: u64) -> Result<Reply> {
+    /// A worker names the group in which it is idle, if any other worker of that could take its next job as well.
+    fn wait(
+        &self,
+        topic: &Topic,
+        session: &Arc<Session>,
+        version: u64,
+        idle_in: Option<&str>,
+    ) -> Result<Reply> {
         topic.first_log().dir_health().check()?;
-        topic.signal().enlist(session, version);
+        topic.signal().enlist(session, version, idle_in);
         if self.context.is_read_only() {
             // Another process makes the writes, so the background thread is woken to watch the files for them.
             self.upkeep.ring();

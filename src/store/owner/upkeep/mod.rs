@@ -5,6 +5,7 @@
 //!
 //! Requests only note what is due. One thread does it, and never waits for a group or a compaction, so that the syncs are on time.
 
+mod idle_workers;
 mod key_waiters;
 mod signal;
 
@@ -22,6 +23,7 @@ use crate::store::owner::sessions::Session;
 use crate::store::protocol::SPACE;
 use crate::types::TopicPartition;
 
+use idle_workers::ANSWER_TIME;
 pub(crate) use signal::Signal;
 
 /// A deferred write is promised to be durable within 100 ms. This leaves half of that for the sync itself.
@@ -53,7 +55,7 @@ struct Due {
     /// When all the `unsynced` logs are synced together.
     sync: Option<Deadline>,
     unsynced: SortedMap<TopicPartition, Unsynced>,
-    /// At most one for each signal: the earliest.
+    /// At most one for each signal and audience: the earliest.
     wakes: Vec<Wake>,
 }
 
@@ -66,6 +68,14 @@ struct Unsynced {
 struct Wake {
     at: Deadline,
     signal: Arc<Signal>,
+    audience: Audience,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Audience {
+    All,
+    /// The idle workers of the groups in which a call has had no answer.
+    Unanswered,
 }
 
 impl Upkeep {
@@ -109,18 +119,43 @@ impl Upkeep {
         }
     }
 
+    /// Wakes the readers of a topic that has new records, and one idle worker of each group.
+    pub(crate) fn wake_for_send(&self, signal: &Arc<Signal>) {
+        if signal.wake_for_send() {
+            self.schedule(signal, ANSWER_TIME, Audience::Unanswered);
+        }
+    }
+
+    /// Follows a request for work that began at the signal's `version`. If the group `has_more` jobs, another worker is woken.
+    pub(crate) fn note_take(
+        &self,
+        signal: &Arc<Signal>,
+        group: &str,
+        version: u64,
+        has_more: bool,
+    ) {
+        if signal.pass_on(group, version, has_more) {
+            self.schedule(signal, ANSWER_TIME, Audience::Unanswered);
+        }
+    }
+
     pub(crate) fn wake_within(&self, signal: &Arc<Signal>, time: Duration) {
+        self.schedule(signal, time, Audience::All);
+    }
+
+    fn schedule(&self, signal: &Arc<Signal>, time: Duration, audience: Audience) {
         let at = Deadline::within(time);
         let wakes = &mut self.due.lock().wakes;
         match wakes
             .iter_mut()
-            .find(|wake| Arc::ptr_eq(&wake.signal, signal))
+            .find(|wake| Arc::ptr_eq(&wake.signal, signal) && wake.audience == audience)
         {
             Some(earlier) if earlier.at <= at => return,
             Some(later) => later.at = at,
             None => wakes.push(Wake {
                 at,
                 signal: Arc::clone(signal),
+                audience,
             }),
         }
         self.ring();
@@ -141,7 +176,7 @@ impl Upkeep {
     ) -> Duration {
         self.refused_ns.fetch_add(took_ns, SeqCst);
         // Passing `version` would wake the session at once after a change since its attempt. It must pause first, as arranged below.
-        self.space.enlist(session, self.space.version());
+        self.space.enlist(session, self.space.version(), None);
         let pause = Duration::from_nanos(took_ns) * PAUSE_PER_REFUSAL_COST;
         self.wake_within(&self.space, SPACE_RECHECK.max(pause));
         if self.space.version() != version {
@@ -169,11 +204,17 @@ impl Upkeep {
             None => SortedMap::new(),
         };
         drop(due);
-        for Wake { signal, .. } in wakes {
+        for Wake {
+            signal, audience, ..
+        } in wakes
+        {
             if Arc::ptr_eq(&signal, &self.space) {
                 self.refused_ns.store(0, SeqCst);
             }
-            signal.wake();
+            match audience {
+                Audience::All => signal.wake(),
+                Audience::Unanswered => signal.wake_unanswered(),
+            }
         }
         self.sync(context, unsynced.into_values());
         let due = self.due.lock();
@@ -186,7 +227,9 @@ impl Upkeep {
         let outcomes = Log::flush_together(&logs, |index, log| {
             let flushed = log.flush_appended(log.end_offset());
             // The readers of one log do not wait for the syncs of the others.
-            readers[index].as_ref().inspect(|signal| signal.wake());
+            readers[index]
+                .as_ref()
+                .inspect(|signal| self.wake_for_send(signal));
             flushed
         });
         for ((log, readers), outcome) in logs.iter().zip(&readers).zip(outcomes) {

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
+use super::idle_workers::IdleWorkers;
 use super::key_waiters::KeyWaiters;
 use crate::store::owner::sessions::Session;
 
@@ -17,8 +18,15 @@ pub(crate) struct Signal {
     version: AtomicU64,
     /// Lets a change skip the lock while nobody waits.
     has_waiters: AtomicBool,
-    waiting: Mutex<Vec<Weak<Session>>>,
+    waiting: Mutex<Waiting>,
     key_waiters: KeyWaiters,
+}
+
+#[derive(Default)]
+struct Waiting {
+    /// Every change wakes all of these.
+    sessions: Vec<Weak<Session>>,
+    workers: IdleWorkers,
 }
 
 impl Signal {
@@ -42,11 +50,17 @@ impl Signal {
         self.version.load(SeqCst)
     }
 
-    /// Wakes the session once, at the first change after `version`.
-    pub(crate) fn enlist(&self, session: &Arc<Session>, version: u64) {
+    /// Wakes the session once, at the first change after `version`. If it is `idle_in` a group, a send may call another instead.
+    pub(crate) fn enlist(&self, session: &Arc<Session>, version: u64, idle_in: Option<&str>) {
         let mut waiting = self.waiting.lock();
-        waiting.retain(|other| other.strong_count() > 0 && other.as_ptr() != Arc::as_ptr(session));
-        waiting.push(Arc::downgrade(session));
+        if let Some(group) = idle_in {
+            waiting.workers.enlist(group, session);
+        } else {
+            let sessions = &mut waiting.sessions;
+            sessions
+                .retain(|other| other.strong_count() > 0 && other.as_ptr() != Arc::as_ptr(session));
+            sessions.push(Arc::downgrade(session));
+        }
         self.has_waiters.store(true, SeqCst);
         drop(waiting);
         // A change between the attempt and now has found nobody to wake.
@@ -57,12 +71,56 @@ impl Signal {
 
     pub(crate) fn wake(&self) {
         self.note_change();
-        if self.has_waiters.swap(false, SeqCst) {
-            let waiting = std::mem::take(&mut *self.waiting.lock());
-            for session in waiting.iter().filter_map(Weak::upgrade) {
-                session.peer().wake(&self.channel);
+        self.wake_chosen(|waiting, woken| {
+            woken.append(&mut waiting.sessions);
+            waiting.workers.take_all(woken);
+        });
+    }
+
+    /// As [`Self::wake`], but calls only one idle worker of each group. Returns whether [`Self::wake_unanswered`] must follow.
+    pub(super) fn wake_for_send(&self) -> bool {
+        self.note_change();
+        self.wake_chosen(|waiting, woken| {
+            woken.append(&mut waiting.sessions);
+            waiting.workers.call(None, woken)
+        })
+    }
+
+    /// Calls the next idle worker if the group `has_more` jobs. Returns as [`Self::wake_for_send`].
+    pub(super) fn pass_on(&self, group: &str, version: u64, has_more: bool) -> bool {
+        self.wake_chosen(|waiting, woken| {
+            // The request says nothing about a later send, whose call stays open.
+            if !has_more && self.version() == version {
+                waiting.workers.settle(group);
             }
+            has_more && waiting.workers.call(Some(group), woken)
+        })
+    }
+
+    pub(super) fn wake_unanswered(&self) {
+        self.wake_chosen(|waiting, woken| waiting.workers.take_unanswered(woken));
+    }
+
+    /// Wakes the sessions that `choose` moves to its second argument.
+    fn wake_chosen<T: Default>(
+        &self,
+        choose: impl FnOnce(&mut Waiting, &mut Vec<Weak<Session>>) -> T,
+    ) -> T {
+        if !self.has_waiters() {
+            return T::default();
         }
+        let mut woken = Vec::new();
+        let mut waiting = self.waiting.lock();
+        let result = choose(&mut waiting, &mut woken);
+        self.has_waiters.store(
+            !waiting.sessions.is_empty() || !waiting.workers.is_empty(),
+            SeqCst,
+        );
+        drop(waiting);
+        for session in woken.iter().filter_map(Weak::upgrade) {
+            session.peer().wake(&self.channel);
+        }
+        result
     }
 
     /// Counts a change without waking anybody. The caller calls [`Self::wake`] later, to make refused writers pause.

@@ -38,6 +38,8 @@ pub(crate) struct Selection {
     has_started_job: bool,
     /// Whether the job that started last had returned.
     is_turn_of_new: bool,
+    /// Whether the first job after the latest load had returned. It is stored, for workers that take one job and leave.
+    is_new_first: bool,
     /// The number of the source whose turn is next.
     next_source: usize,
     /// The running jobs by member, each with whether it is a suspect.
@@ -47,6 +49,18 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
+    pub(super) fn new(is_new_first: bool) -> Self {
+        Self {
+            is_turn_of_new: is_new_first,
+            is_new_first,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn is_new_first(&self) -> bool {
+        self.is_new_first
+    }
+
     fn ready_sets(&self) -> [&BTreeSet<JobId>; 4] {
         [
             &self.preferred,
@@ -82,6 +96,9 @@ impl Selection {
     pub(super) fn note_return(&mut self, id: JobId) {
         if !self.new.remove(&id) {
             return;
+        }
+        if !self.has_started_job && self.first_returned.is_empty() {
+            self.next_source = id.source.index();
         }
         if !self.has_started_job
             && id >= *self.first_returned.entry(id.source.index()).or_insert(id)
@@ -126,12 +143,14 @@ impl Selection {
 
     /// Passes the turn on. Must precede the start of a ready job.
     pub(super) fn note_start(&mut self, id: JobId) {
-        self.has_started_job = true;
         self.next_source = id.source.index() + 1;
         if self.this_round.is_empty() {
             std::mem::swap(&mut self.this_round, &mut self.next_round);
         }
         self.is_turn_of_new = self.this_round.contains(&id);
+        if !std::mem::replace(&mut self.has_started_job, true) {
+            self.is_new_first = self.is_turn_of_new;
+        }
     }
 
     /// Whether new jobs lose their turn unless the group reads some.
@@ -190,6 +209,10 @@ impl Selection {
         self.ready_sets()
             .iter()
             .any(|set| set.range(first..=last).next().is_some())
+    }
+
+    pub(crate) fn running(&self) -> usize {
+        self.held.len()
     }
 
     /// The member of each running job.

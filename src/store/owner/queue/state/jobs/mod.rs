@@ -84,12 +84,14 @@ impl Jobs {
     pub(crate) fn new(
         sources: Vec<(SourceState, Vec<KeyHash>)>,
         extras: &Extras,
+        is_new_first: bool,
         counters: Arc<Counters>,
         now: Now,
     ) -> Self {
         let mut jobs = Self {
             last_reason: REASON_LOST.into(),
             deadlines: Deadlines::new(extras.provisional),
+            selection: Selection::new(is_new_first),
             counters,
             now,
             ..Self::default()
