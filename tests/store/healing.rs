@@ -422,3 +422,21 @@ fn power_loss_does_not_undo_the_first_configuration_of_a_log_once_it_was_loaded(
     }
     assert!(changed_loads > 1);
 }
+
+#[test]
+fn a_transaction_waits_only_once_for_a_paused_owner() {
+    let sim = Sim::new();
+    let _owner = sim.start();
+    let client = sim.start();
+    let table = client.store().topic("t", klog::TopicKind::Table).unwrap();
+    let pause = Some(SimMishap::PauseBeforeRead);
+    let outcome = client.store().update(NOW, |tx| {
+        tx.get(&table, "first", NOW)?;
+        client.set_mishap(pause);
+        let second = tx.get(&table, "second", NOW);
+        assert_eq!(client.set_mishap(pause), None);
+        second
+    });
+    fails(outcome, ErrorKind::TimedOut, "paused");
+    assert_eq!(client.set_mishap(None), pause);
+}

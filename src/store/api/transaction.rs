@@ -39,6 +39,8 @@ pub struct Transaction {
     own_conflicts: u32,
     /// Names it when it takes turns with others.
     number: u64,
+    /// Whether its latest read has waited for the owner in vain.
+    has_timed_out: bool,
 }
 
 #[derive(Debug, Default)]
@@ -80,6 +82,7 @@ impl Store {
             known: HashMap::new(),
             own_conflicts: 0,
             number: self.node().number_transaction(),
+            has_timed_out: false,
         }
     }
 }
@@ -163,7 +166,9 @@ impl Transaction {
             key: key.clone(),
         };
         patience.check()?;
-        let (found, view) = match get_in_turn(self.store.node(), self.number, &request, patience)? {
+        let reply = get_in_turn(self.store.node(), self.number, &request, patience);
+        self.has_timed_out = is_timeout(&reply);
+        let (found, view) = match reply? {
             Reply::Found(found) => (found, None),
             Reply::FoundIn { found, view } => (found, Some(view)),
             _ => return Err(unexpected_reply()),
@@ -249,8 +254,9 @@ impl Transaction {
             request: read,
         };
         patience.check()?;
-        let reply = get_in_turn(self.store.node(), self.number, &request, patience)?;
-        let Reply::PageIn { page, latest, view } = reply else {
+        let reply = get_in_turn(self.store.node(), self.number, &request, patience);
+        self.has_timed_out = is_timeout(&reply);
+        let Reply::PageIn { page, latest, view } = reply? else {
             return Err(unexpected_reply());
         };
         self.known.entry(topic.name.clone()).or_default();
@@ -412,8 +418,9 @@ impl Transaction {
                 };
                 return Ok(was_pending);
             }
-            let count = topic.count(JobsRequest::IsPending { id: id.to_owned() }, patience)?;
-            change.was_pending = Some(count > 0);
+            let count = topic.count(JobsRequest::IsPending { id: id.to_owned() }, patience);
+            self.has_timed_out = is_timeout(&count);
+            change.was_pending = Some(count? > 0);
         }
         let was_pending = change.was_pending == Some(true);
         self.write.timers.push(change);
@@ -441,6 +448,7 @@ impl Transaction {
         let known = std::mem::take(&mut self.known);
         let send_order = std::mem::take(&mut self.send_order);
         self.positions.clear();
+        self.has_timed_out = false;
         let mut views = std::mem::take(&mut self.condition_views);
         views.append(&mut self.ack_views);
         let contender = Contender {
@@ -519,8 +527,12 @@ impl Transaction {
         }
     }
 
-    /// Checks only what it has read.
+    /// Checks only what it has read. After a timeout it checks nothing, because that would wait for the owner again.
     pub(crate) fn discard(&mut self, patience: &Patience<'_>) -> Result<()> {
+        if self.has_timed_out {
+            *self = self.store.begin();
+            return Ok(());
+        }
         self.write.sends.clear();
         self.write.uniques.clear();
         self.send_order.clear();
@@ -532,6 +544,12 @@ impl Transaction {
         self.ack_views.clear();
         self.commit(patience)
     }
+}
+
+fn is_timeout<T>(outcome: &Result<T>) -> bool {
+    outcome
+        .as_ref()
+        .is_err_and(|e| e.kind() == ErrorKind::TimedOut)
 }
 
 /// The record of a send for later, which says whether that is unique.
