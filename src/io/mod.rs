@@ -306,6 +306,10 @@ pub trait FileSystem: Send + Sync + Debug {
     fn volume(&self, _dir: &Path) -> Option<Volume> {
         None
     }
+    /// The bytes that the volume of `dir` has free, if that is known.
+    fn free_bytes(&self, dir: &Path) -> Option<u64> {
+        self.uses_descriptors().then(|| free_bytes(dir)).flatten()
+    }
     /// Creates or resizes a file so that it takes `len` bytes on the disk. If they do not fit, it keeps its length.
     fn allocate(&self, path: &Path, len: u64) -> Result<()> {
         allocate_by_writing(&*self.open(path, OpenMode::Create)?, len)

@@ -336,6 +336,10 @@ impl FileSystem for WatchedFs {
         self.base.set_mode(path, mode)
     }
 
+    fn free_bytes(&self, dir: &Path) -> Option<u64> {
+        self.base.free_bytes(dir)
+    }
+
     fn volume(&self, dir: &Path) -> Option<Volume> {
         self.base.volume(dir)
     }

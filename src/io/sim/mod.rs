@@ -438,6 +438,10 @@ fn os_error(action: &str, path: &Path, errno: i32) -> Error {
 }
 
 impl FileSystem for SimFs {
+    fn free_bytes(&self, dir: &Path) -> Option<u64> {
+        Some(self.shared.lock().bytes_free_for(dir)).filter(|free| *free < u64::MAX)
+    }
+
     fn volume(&self, _dir: &Path) -> Option<super::Volume> {
         self.shared.lock().volume
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::config::TopicKind;
 use crate::error::Result;
-use crate::io::{Demand, Hold, Rank, Space, Usage, free_bytes};
+use crate::io::{Demand, Hold, Rank, Space, Usage};
 use crate::log::Log;
 use crate::manager::count_files;
 use crate::store::owner::context::Context;
@@ -84,11 +84,7 @@ impl<'a> Fullness<'a> {
             let ceiling = usage.ceiling(Rank::Plain, margin(usage));
             ratio(ceiling.saturating_sub(taken), ceiling)
         });
-        let fs = self.context.fs();
-        let free = fs
-            .uses_descriptors()
-            .then(|| free_bytes(self.context.dir()))
-            .flatten();
+        let free = self.context.fs().free_bytes(self.context.dir());
         let on_disk = free
             .and_then(|free| self.space.whole_disk_usage(free))
             .map(|usage| disk_ratio(usage, margin(usage)));

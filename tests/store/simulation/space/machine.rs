@@ -162,17 +162,15 @@ impl Machine {
             .is_ok()
     }
 
-    /// Must follow the refusal of an ordinary send. A simulated disk reports no free space, so the command's tests cover a full one.
+    /// Must follow the refusal of an ordinary send.
     pub(super) fn assert_status_names_refusal(&self) {
         use klog::unstable::{is_near_own_limit, is_nearly_full};
 
-        if matches!(self.bound, Bound::Limit | Bound::TopicLimits) {
-            let status = self.store().status(NOW).unwrap();
-            assert!(
-                is_nearly_full(&status) || status.topics.iter().any(is_near_own_limit),
-                "{status:?}"
-            );
-        }
+        let status = self.store().status(NOW).unwrap();
+        assert!(
+            is_nearly_full(&status) || status.topics.iter().any(is_near_own_limit),
+            "{status:?}"
+        );
     }
 
     /// Makes a call that must never fail for lack of space.
