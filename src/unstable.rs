@@ -12,8 +12,8 @@ pub use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
 pub use crate::sorted::{OrderBy, SortedMap, SortedSet};
 pub use crate::store::for_command::{
     check_can_commit, check_not_paused, dead_letters, describe_incomplete, expired_times,
-    has_dead_letters_of, home_topic, is_dead_letter_queue, is_job_id, key_reader, metrics_of_owner,
-    status_of_owner,
+    has_dead_letters_of, home_topic, is_dead_letter_queue, is_job_id, key_reader, lists_groups,
+    metrics_of_owner, status_of_owner,
 };
 pub use crate::store::owner::{
     Layout, backlog_start, identify, prepare_topic, requeued_count, restored_letter_header,

@@ -16,13 +16,23 @@ use super::protocol::{Reply, Request};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::RealFs;
 use crate::keys::{Direction, KeyReader};
-use crate::log::{Log, escape};
+use crate::log::{Log, PropertiesFile, escape};
 use crate::manager::Manager;
 use crate::types::TopicPartition;
 
 /// The timestamps of the records that a store no longer returns from a log, because of its topic's `max_age`.
 pub fn expired_times(log: &Log) -> Range<i64> {
     MaxAge::of(log).expired()
+}
+
+/// Whether a queue of the store in `dir` lists groups, whose finished records it deletes.
+pub fn lists_groups(dir: &Path, queue: &str) -> Result<bool> {
+    let Some(file) = PropertiesFile::read(&RealFs, &dir.join(format!("{queue}-0")))? else {
+        return Ok(false);
+    };
+    let stored = crate::format::log_properties::parse(&file.content)?.topic;
+    let groups = stored.and_then(|topic| topic.settings.overrides.get("klog.retention.groups"));
+    Ok(groups.is_some_and(|groups| !groups.is_empty()))
 }
 
 /// As [`KeyReader::new`], without the records that have expired by now. With `is_reverse`, its scans and its reads of one key are

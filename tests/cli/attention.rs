@@ -127,6 +127,12 @@ fn a_discard_frees_a_queue_that_only_cat_has_read() {
     store.close().unwrap();
     site.feed("cat d q-0 --group c --count 1", "", 0, "");
     site.feed(
+        "jobs d q --state waiting --discard",
+        "",
+        0,
+        "a later group may miss them",
+    );
+    site.feed(
         "jobs d q --state waiting --id 0:1 --discard --apply",
         "",
         0,

@@ -66,6 +66,9 @@ pub(super) fn run(args: &JobsArgs, dir: &Path, mut filter: JobFilter) -> Exit {
         });
     }
     if !args.apply {
+        if args.discard && !is_scheduled && filter.key.is_none() && filter.id.is_none() {
+            warn_of_unlisted_groups(dir, topic)?;
+        }
         eprintln!("klog: {ONLY_A_PLAN}");
     }
     Ok(ExitCode::SUCCESS)
@@ -141,6 +144,19 @@ fn check_rename(args: &JobsArgs, topic: &TopicStatus, group: &GroupStatus) -> Re
         eprintln!(
             "klog: warning: group {} has members, so --apply fails until they are stopped",
             group.name
+        );
+    }
+    Ok(())
+}
+
+/// A discard of all jobs in a state frees their space, so a queue without listed groups then stops keeping finished records.
+fn warn_of_unlisted_groups(dir: &std::path::Path, topic: &TopicStatus) -> Result<()> {
+    if topic.kind == Some(klog::TopicKind::Queue)
+        && !klog::unstable::lists_groups(dir, &topic.name)?
+    {
+        eprintln!(
+            "klog: warning: after --apply, queue {} also deletes the records that its present groups have read, so a later group may miss them",
+            topic.name
         );
     }
     Ok(())
