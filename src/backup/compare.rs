@@ -7,7 +7,7 @@ use crate::format::batch::BatchHeader;
 use crate::format::check;
 use crate::io::FileIdentity;
 use crate::log::{Log, is_filler, with_limits};
-use crate::segment::{BatchReader, Consumer, Scanned, Segment, Step};
+use crate::segment::{BatchReader, Consumer, IndexCheck, Scanned, Segment, Step};
 use crate::sorted::SortedMap;
 use crate::types::Offset;
 
@@ -28,6 +28,8 @@ pub(super) struct Read {
     same_end: Offset,
     /// Whether the other valid bytes have a record for every offset, so that compaction has removed none.
     is_dense: bool,
+    /// Whether the copy lacks some batches, and has the right indexes for the others.
+    can_extend_indexes: bool,
 }
 
 /// The intact source segments that were read, by base offset, with their identity and size.
@@ -42,6 +44,8 @@ pub(super) struct Layout {
     pub(super) beyond: Vec<Offset>,
     /// The last segment of the copy, if records are appended to it.
     pub(super) extended: Option<Offset>,
+    /// Whether its indexes are intact.
+    pub(super) can_extend_indexes: bool,
     /// The new segments with the records that follow those.
     pub(super) appended: Vec<Offset>,
     /// The segments that replace everything between the first and the last of them in one swap.
@@ -118,6 +122,8 @@ impl Prefix {
 
     fn verify(&mut self, segment: &Segment, limit: Offset, twin: Option<&Segment>) -> Result<Read> {
         let mut reader = segment.reader(limit, Consumer::Inspection);
+        let shorter = twin.filter(|twin| twin.size_bytes() < segment.size_bytes());
+        let mut indexes = shorter.map(|_| IndexCheck::new(segment));
         let mut twin = twin.map(|twin| twin.reader(limit, Consumer::Inspection));
         let mut read = Read {
             valid_bytes: 0,
@@ -125,6 +131,7 @@ impl Prefix {
             same_bytes: 0,
             same_end: segment.base_offset(),
             is_dense: true,
+            can_extend_indexes: false,
         };
         loop {
             match reader.step()? {
@@ -133,6 +140,9 @@ impl Prefix {
                     match twin.as_mut().map(BatchReader::step).transpose()? {
                         Some(Step::Batch(held)) if held.header == header => {
                             (read.same_bytes, read.same_end) = (batch.end(), end);
+                            if let Some(indexes) = &mut indexes {
+                                indexes.add(&held);
+                            }
                         }
                         _ => {
                             twin = None;
@@ -147,7 +157,12 @@ impl Prefix {
                     self.corruption = Some(segment.error_of(&lost));
                     return Ok(read);
                 }
-                Step::End => return Ok(read),
+                Step::End => {
+                    if let Some((indexes, twin)) = indexes.zip(shorter) {
+                        read.can_extend_indexes = indexes.matches(twin)?;
+                    }
+                    return Ok(read);
+                }
             }
         }
     }
@@ -192,6 +207,7 @@ impl Prefix {
             {
                 layout.extended =
                     Some(base(first)).filter(|_| first.read.valid_bytes > first.read.same_bytes);
+                layout.can_extend_indexes = first.read.can_extend_indexes;
                 layout.appended = rest.iter().map(base).collect();
                 layout.intact_below = first.read.same_end;
             }

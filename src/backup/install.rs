@@ -15,9 +15,9 @@ use super::target::{STAGED, TAIL, Target};
 use crate::error::{Error, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::writer_history::{self, WriterHistory};
-use crate::format::{epoch_checkpoint, log_properties, partition_metadata, roll_marker};
+use crate::format::{epoch_checkpoint, log_properties, manifest, partition_metadata, roll_marker};
 use crate::io::{
-    EntryKind, FileSystem, OpenMode, append_range, has_same_bytes, read_parsed,
+    EntryKind, FileSystem, OpenMode, append_range, exists, has_same_bytes, read_parsed,
     remove_file_if_exists, replace_file,
 };
 use crate::log::{
@@ -244,7 +244,9 @@ fn store_manifest(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
         .segments
         .retain(|base| layout.kept.binary_search(base).is_ok());
     wanted.lost.clone_from(&staged.lost);
-    if wanted != held {
+    // A killed copy may have unlisted them without a sync.
+    let removes_segments = !layout.obsolete.is_empty() || !layout.beyond.is_empty();
+    if wanted != held || removes_segments && exists(fs, &dir.join(manifest::FILE))? {
         manifest_file::store(fs, dir, &wanted)?;
     }
     Ok(())
@@ -276,6 +278,10 @@ fn change_segments(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
     }
     layout.beyond.iter().rev().try_for_each(remove)?;
     if let Some(base) = layout.extended {
+        // The recovery of a store's log continues its indexes, as after a kill.
+        if staged.config.kind().is_none() || !layout.can_extend_indexes {
+            remove_indexes(fs, dir, base)?;
+        }
         extend(fs, dir, base)?;
     }
     for base in &layout.appended {
@@ -317,13 +323,17 @@ fn change_segments(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
     layout.obsolete.iter().try_for_each(remove)
 }
 
+fn remove_indexes(fs: &dyn FileSystem, dir: &Path, base: Offset) -> Result<()> {
+    let [_log, indexes @ ..] = SegmentFileKind::OF_SEGMENT;
+    for kind in indexes {
+        remove_file_if_exists(fs, &path_of(dir, base, kind))?;
+    }
+    fs.sync_dir(dir)
+}
+
 /// Appends its staged tail to a segment.
 fn extend(fs: &dyn FileSystem, dir: &Path, base: Offset) -> Result<()> {
-    let [log, indexes @ ..] = SegmentFileKind::OF_SEGMENT.map(|kind| path_of(dir, base, kind));
-    for index in indexes {
-        remove_file_if_exists(fs, &index)?;
-    }
-    fs.sync_dir(dir)?;
+    let log = path_of(dir, base, SegmentFileKind::Log);
     let path = staged_path(dir, base, TAIL);
     let (tail, segment) = (
         fs.open(&path, OpenMode::Read)?,

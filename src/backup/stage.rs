@@ -81,11 +81,15 @@ pub(super) fn staged_path(dir: &Path, base: Offset, suffix: &str) -> PathBuf {
 /// Where and how a log is loaded outside a manager. At time 0 no producer expires.
 pub(super) fn loading(
     fs: Arc<dyn FileSystem>,
-    health: DirHealth,
+    mut health: DirHealth,
     dir: &Path,
     partition: &TopicPartition,
     config: &Arc<LogConfig>,
 ) -> (LogPlace, LoadOptions) {
+    // The comparison reads both sides. A broker's logs are still scanned, because their leader epochs may be stored late.
+    if config.kind().is_some() {
+        health.leave_verifying_to_caller();
+    }
     let place = LogPlace {
         partition: partition.clone(),
         dir: dir.to_path_buf(),

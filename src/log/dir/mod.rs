@@ -164,6 +164,13 @@ impl DirHealth {
         Self::watched(path, Arc::new(shared))
     }
 
+    /// Lets loads skip the synced part of a large active segment. No manager may share the directory.
+    pub(crate) fn leave_verifying_to_caller(&mut self) {
+        if let Some(shared) = Arc::get_mut(&mut self.shared) {
+            shared.corruption.active_scan = super::corruption_rules::ActiveScan::LeftToCaller;
+        }
+    }
+
     /// An online directory of a manager.
     pub(crate) fn watched(path: PathBuf, shared: Arc<Shared>) -> Self {
         Self {

@@ -1,0 +1,52 @@
+//! Checks index files for a caller that reads all batches of their segment anyway.
+
+use super::index::GrowingIndexes;
+use super::open::EntriesDue;
+use super::{IndexCapacity, Scanned, Segment};
+use crate::error::Result;
+use crate::format::names::SegmentFileKind;
+use crate::io::read_parsed;
+
+/// The entries that recovery would write for the batches so far.
+pub(crate) struct IndexCheck {
+    derived: GrowingIndexes,
+    entries: EntriesDue,
+}
+
+impl IndexCheck {
+    /// For `segment`, or a copy of it.
+    pub(crate) fn new(segment: &Segment) -> Self {
+        let capacity = IndexCapacity::of_bytes(segment.options.index_bytes_max);
+        Self {
+            derived: GrowingIndexes::new(segment.base_offset, capacity),
+            entries: EntriesDue::new(segment.base_offset, segment.options.index_interval_bytes),
+        }
+    }
+
+    pub(crate) fn add(&mut self, batch: &Scanned) {
+        self.entries
+            .batch(&self.derived, &batch.header, batch.position);
+    }
+
+    /// Whether the files of `segment` have exactly these entries.
+    pub(crate) fn matches(self, segment: &Segment) -> Result<bool> {
+        self.entries.finish(&self.derived);
+        let (offsets, times) = self.derived.encode();
+        for (kind, expected) in [
+            (SegmentFileKind::OffsetIndex, offsets),
+            (SegmentFileKind::TimeIndex, times),
+        ] {
+            let compare = |stored: &[u8]| Ok(stored == expected);
+            let found = read_parsed(
+                &*segment.fs,
+                &segment.path(kind),
+                expected.len() as u64,
+                compare,
+            )?;
+            if !matches!(found, Some(Ok(true))) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
