@@ -2,11 +2,11 @@
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
-use std::ops::Range;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use super::gaps::Gaps;
-use super::merge::{Merged, Sorted};
+use super::merge::Merged;
 use super::range::Span;
 use super::run::Run;
 use super::state::{Runs, State};
@@ -126,8 +126,15 @@ impl Snapshot {
 
     /// For [`Self::latest`].
     pub(super) fn for_latest(lane: usize, state: &State, stem: &[u8], end: Offset) -> Self {
-        let span = Span::of_key(stem, Offset::ZERO);
-        Self::new(lane, state, in_tail(state, &span, end).next())
+        let from_key = state
+            .tail
+            .range::<[u8], _>((Bound::Included(stem), Bound::Unbounded));
+        let mut of_key = from_key.take_while(|(sort_key, _)| stem_of(sort_key) == stem);
+        Self::new(
+            lane,
+            state,
+            of_key.find(|(sort_key, _)| offset_of(sort_key) < end),
+        )
     }
 
     /// For [`Self::records`] and [`Self::latest`].
@@ -177,15 +184,13 @@ impl Snapshot {
             return Ok(Some(self.hit_in_tail(entry)));
         }
         let hash = KeyHash::of(stem);
-        let mut sort_key = Vec::new();
         for (index, run) in self.runs.iter().enumerate().rev() {
             if !self.may_have(index, stem, hash)? {
                 continue;
             }
-            let span = Span::of_key(stem, self.origin.version.start);
-            if let Some(locator) = run.read(span).next(&mut sort_key)? {
+            if let Some((offset, locator)) = run.latest(stem, self.origin.version.start)? {
                 return Ok(Some(Hit {
-                    offset: offset_of(&sort_key),
+                    offset,
                     locator,
                     origin: self.origin_of(run),
                 }));

@@ -4,6 +4,7 @@
 
 mod build;
 mod content;
+mod decoded;
 mod direction;
 mod fetch;
 mod follow;

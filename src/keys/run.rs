@@ -11,13 +11,14 @@ use tantivy_common::{HasLen, OwnedBytes};
 use tantivy_sstable::{Dictionary, Reader, SSTable};
 
 use super::content::{Content, Entries, Locators, Pages};
+use super::decoded::Decoded;
 use super::merge::Sorted;
 use super::range::{Span, successor};
 use super::reverse::ReverseReader;
 use super::{Direction, Fault, Outcome};
 use crate::error::Error;
 use crate::format::key_index::filter::{self, KeyHash};
-use crate::format::key_index::{Footer, Locator, RunId, TRAILER_BYTES};
+use crate::format::key_index::{Footer, Locator, RunId, TRAILER_BYTES, offset_of};
 use crate::log::Log;
 use crate::types::{Offset, to_usize};
 
@@ -33,6 +34,7 @@ pub(super) struct Run {
     pub(super) is_new: bool,
     /// For each section, what lookups have needed so far.
     loaded: Box<[Loaded]>,
+    decoded: Decoded,
     /// Whether compaction has removed or moved some of its records.
     is_stale: AtomicBool,
     /// Unless it is part of an index, its file is removed with it.
@@ -86,6 +88,7 @@ impl Run {
             log: Arc::clone(log),
             content: Arc::new(content),
             loaded: footer.sections.iter().map(|_| Loaded::default()).collect(),
+            decoded: Decoded::default(),
             footer,
             is_new,
             is_stale: false.into(),
@@ -159,6 +162,16 @@ impl Run {
             .get_or_try_init(|| self.content.read(range).map(Box::new))
             .map_err(|e| fault(self.id(), e))?;
         Ok(filter::may_contain(bits, hash))
+    }
+
+    /// The latest entry of a key, unless that is below `start`.
+    pub(super) fn latest(&self, stem: &[u8], start: Offset) -> Outcome<Option<(Offset, Locator)>> {
+        if let Some(entries) = self.decoded.for_get(self) {
+            return Ok(entries.get(stem).filter(|(offset, _)| *offset >= start));
+        }
+        let mut sort_key = Vec::new();
+        let locator = self.read(Span::of_key(stem, start)).next(&mut sort_key)?;
+        Ok(locator.map(|locator| (offset_of(&sort_key), locator)))
     }
 
     pub(super) fn read(&self, span: Span) -> RunReader<'_> {

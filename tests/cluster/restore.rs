@@ -465,3 +465,32 @@ fn a_topic_is_restored_with_its_own_codec() {
     let bytes = |store: &Store| store.status(WAIT).unwrap().topics[0].bytes;
     assert!(bytes(&open(&site, "e")) <= bytes(&store) / 10 * 11);
 }
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
+fn a_get_in_a_restored_history_reads_little() {
+    let (site, cluster) = (Site::new(), cluster("looked-up"));
+    let history = open(&site, "d").topic("looked-up", History).unwrap();
+    let record = |key: u64| klog::store::Message::new(key.to_string(), noise(key, 200));
+    history
+        .send_all((0..2000).map(record).collect(), WAIT)
+        .unwrap();
+    site.run(&format!("push d {cluster} --create --groups"));
+    let bytes_read = || -> u64 {
+        let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        counts.split_whitespace().nth(1).unwrap().parse().unwrap()
+    };
+    for (dir, option, bytes_max) in [("e", "", 32_000), ("f", " --codec none", 4000)] {
+        site.run(&format!("pull {dir} {cluster} --groups{option}"));
+        let restored = open(&site, dir).named("looked-up");
+        let get = |key: u64| restored.get(key.to_string(), WAIT).unwrap().unwrap();
+        get(0);
+        let before = bytes_read();
+        for key in 1..=20 {
+            assert_eq!(get(97 * key).message.value, record(97 * key).value);
+        }
+        let per_get = (bytes_read() - before) / 20;
+        println!("{per_get} bytes for each get{option}");
+        assert!(per_get < bytes_max, "{per_get}{option}");
+    }
+}

@@ -64,6 +64,9 @@ pub(crate) fn check_finished(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     Err(Error::new(ErrorKind::CorruptState, text))
 }
 
+/// A get in a compressed history reads a whole batch.
+const HISTORY_BATCH_BYTES: usize = 4 << 10;
+
 /// How a store divides the records of a topic.
 #[derive(Clone, Copy, Debug)]
 pub struct Layout {
@@ -93,7 +96,11 @@ pub fn prepare_topic(
     let within_store = max_bytes.map_or(u32::MAX, segment_bytes_within);
     let layout = Layout {
         segment_bytes: first.config().roll_bytes().min(within_store).into(),
-        batch_bytes: (declaration.kind == Some(TopicKind::Table)).then_some(TABLE_BATCH_BYTES),
+        batch_bytes: match declaration.kind {
+            Some(TopicKind::Table) => Some(TABLE_BATCH_BYTES),
+            Some(TopicKind::History) => Some(HISTORY_BATCH_BYTES),
+            _ => None,
+        },
     };
     restore.lift_topic_limit(first).map(|()| layout)
 }
