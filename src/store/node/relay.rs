@@ -2,6 +2,7 @@
 //!
 //! It parks the connections meanwhile. If the request takes long after all, a second thread takes them over, and the two swap roles.
 
+use std::os::fd::RawFd;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -15,6 +16,34 @@ const TICK: Duration = Duration::from_millis(1);
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 const CALM: Duration = Duration::from_millis(50);
+
+/// The latest requests that came one at a time from one connection. A write waits for its sync, so it counts as quick only while no
+/// other caller is likely to wait for it, or to share that sync.
+#[derive(Default)]
+pub(super) struct Streak {
+    connection: RawFd,
+    length: u64,
+}
+
+impl Streak {
+    const LENGTH_MIN: u64 = 8;
+
+    /// Adds a request. Returns whether its connection seems to be the only caller.
+    pub(super) fn extend(&mut self, connection: RawFd) -> bool {
+        if connection != self.connection {
+            *self = Self {
+                connection,
+                length: 0,
+            };
+        }
+        self.length += 1;
+        self.sole_caller().is_some()
+    }
+
+    pub(super) fn sole_caller(&self) -> Option<RawFd> {
+        (self.length >= Self::LENGTH_MIN).then_some(self.connection)
+    }
+}
 
 pub(super) struct Relay<T> {
     state: Mutex<State<T>>,

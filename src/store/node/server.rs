@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::connection::{CHUNK_BYTES, Incoming, Outgoing};
 use super::link::Listener;
-use super::relay::Relay;
+use super::relay::{Relay, Streak};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::socket::{EagerPoll, Interest, Socket, poll};
@@ -20,7 +20,9 @@ use crate::io::thread::Permit;
 use crate::io::{Deadline, EventFd, FileIdentity, FileSystem, default_max_open, thread};
 use crate::store::owner::{Engine, Host, Peer, Session};
 use crate::store::protocol::wire::{Wire, decode, first_number};
-use crate::store::protocol::{Greeting, Hello, OwnedCall, REQUEST_BYTES_MAX, Response, VERSION};
+use crate::store::protocol::{
+    Greeting, Hello, OwnedCall, REQUEST_BYTES_MAX, Request, Response, VERSION,
+};
 
 const CONNECTIONS_MAX: usize = 1024;
 const THREADS_MAX: usize = 32;
@@ -32,6 +34,10 @@ const UNSENT_BYTES_MAX: usize = 1 << 20;
 const BYTES_MAX: usize = 4 * REQUEST_BYTES_MAX;
 /// The time for a hello, and for taking the last replies.
 const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Polling many connections takes longer than a quick request. So if only one of them calls, the others are polled at this interval.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_micros(500);
+const FEW_CONNECTIONS: usize = 16;
 
 /// Dropping it replies to the running requests, and tells each client that the others were not executed.
 pub(super) struct Server {
@@ -70,6 +76,8 @@ struct Poller {
     interests: Vec<Interest>,
     chunk: Vec<u8>,
     eager: EagerPoll,
+    streak: Streak,
+    poll_all_by: Deadline,
 }
 
 #[derive(Default)]
@@ -153,6 +161,18 @@ impl Connection {
     fn end(&mut self) {
         self.line.is_ending.store(true, SeqCst);
         self.incoming = Incoming::default();
+    }
+
+    /// Writes and reads what the socket is ready for.
+    fn transfer(&mut self, chunk: &mut [u8]) {
+        let line = &self.line;
+        line.outgoing.lock().flush(&line.socket);
+        if line.takes_requests()
+            && !self.incoming.has_frame()
+            && !self.incoming.fill(&line.socket, chunk)
+        {
+            self.end();
+        }
     }
 
     fn refuse(&self, number: Option<u64>, kind: ErrorKind, what: &str) {
@@ -363,6 +383,12 @@ impl Poller {
     /// Polls until there is a request for this thread to execute. Returns `None` once the server has stopped.
     fn serve(&mut self, shared: &Arc<Shared>, mut expects_request: bool) -> Option<Task> {
         let mut ready = Vec::new();
+        if expects_request {
+            self.listen_to_sole_caller(shared, &mut ready);
+            if let Some(task) = self.take_quick(shared, &mut ready) {
+                return Some(task);
+            }
+        }
         loop {
             let is_stopping = shared.is_stopping.load(SeqCst);
             for connection in &mut self.all {
@@ -375,19 +401,52 @@ impl Poller {
             shed(&mut self.all);
             self.all
                 .retain_mut(|connection| connection.is_alive(&shared.engine));
-            if let [only] = &ready[..]
-                && only.call.request.is_quick()
-                && shared.running.load(SeqCst) == 1
-                && shared.relay.is_ready()
-            {
-                return ready.pop();
+            if let Some(task) = self.take_quick(shared, &mut ready) {
+                return Some(task);
             }
             ready.drain(..).for_each(|task| shared.submit(task));
             if is_stopping && self.all.is_empty() {
                 return None;
             }
             self.wait(shared, is_stopping, std::mem::take(&mut expects_request));
+            self.poll_all_by = Deadline::within(IDLE_POLL_INTERVAL);
             self.transfer(shared);
+        }
+    }
+
+    /// Returns the request that is `ready`, if it is the only one and this thread should execute it.
+    fn take_quick(&mut self, shared: &Shared, ready: &mut Vec<Task>) -> Option<Task> {
+        let first = ready.first()?;
+        if shared.running.load(SeqCst) > 1 {
+            self.streak = Streak::default();
+            return None;
+        }
+        let is_sole_caller = self.streak.extend(first.line.socket.raw_fd());
+        let request = &first.call.request;
+        let is_quick = request.is_quick() || is_sole_caller && matches!(request, Request::Write(_));
+        ready.pop_if(|_| is_quick && shared.relay.is_ready())
+    }
+
+    /// Waits briefly for the one among many connections that keeps calling, and adds its requests to `ready`.
+    fn listen_to_sole_caller(&mut self, shared: &Shared, ready: &mut Vec<Task>) {
+        if self.all.len() <= FEW_CONNECTIONS || self.poll_all_by.has_passed() {
+            return;
+        }
+        let Some(fd) = self.streak.sole_caller() else {
+            return;
+        };
+        let Some(connection) = self
+            .all
+            .iter_mut()
+            .find(|one| one.line.socket.raw_fd() == fd)
+        else {
+            return;
+        };
+        let mut interests = [fd, shared.event.raw_fd()].map(|fd| Interest::new(fd, true, false));
+        self.eager.poll(&mut interests, self.poll_all_by);
+        if interests[0].is_ready() && !interests[1].is_ready() {
+            connection.transfer(&mut self.chunk);
+            connection.dispatch(shared, ready);
         }
     }
 
@@ -427,14 +486,7 @@ impl Poller {
         }
         let polled = self.all.iter_mut().zip(&self.interests[2..]);
         for (connection, _) in polled.filter(|(_, interest)| interest.is_ready()) {
-            let line = &connection.line;
-            line.outgoing.lock().flush(&line.socket);
-            if line.takes_requests()
-                && !connection.incoming.has_frame()
-                && !connection.incoming.fill(&line.socket, &mut self.chunk)
-            {
-                connection.end();
-            }
+            connection.transfer(&mut self.chunk);
         }
         match self.interests[1].is_ready().then(|| self.listener.accept()) {
             Some(Ok(socket)) => {
@@ -492,6 +544,8 @@ impl Server {
             interests: Vec::new(),
             chunk: vec![0; CHUNK_BYTES],
             eager: EagerPoll::default(),
+            streak: Streak::default(),
+            poll_all_by: Deadline::AT_ONCE,
         });
         server.identity = Some(host.fs.stat(&server.path)?.identity);
         let serve = move || shared.serve(Some(poller));
