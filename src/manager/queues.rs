@@ -299,10 +299,7 @@ impl Queues {
             .lock()
             .retain(|partition, _| is_listed(partition));
         let mut outcome = Ok(());
-        for log in logs
-            .iter()
-            .filter(|log| is_compacted(log) && self.is_due(log))
-        {
+        for log in logs.iter().filter(|log| self.is_due(log)) {
             let compacted = self.compact_cheap(log);
             let now = self.context.clock().monotonic();
             self.with_memory(log, |memory| {
@@ -321,13 +318,15 @@ impl Queues {
     }
 
     fn is_due(&self, log: &Log) -> bool {
-        let now = self.context.clock().monotonic();
         let count = log.segments().len();
+        if count <= LOOK_SEGMENTS || !is_compacted(log) {
+            return false;
+        }
+        let now = self.context.clock().monotonic();
         let look = self.with_memory(log, |memory| memory.look);
-        count > LOOK_SEGMENTS
-            && look.is_none_or(|(then, before)| {
-                now.0 - then.0 >= LOOK_INTERVAL_MS || count >= before + LOOK_SEGMENTS
-            })
+        look.is_none_or(|(then, before)| {
+            now.0 - then.0 >= LOOK_INTERVAL_MS || count >= before + LOOK_SEGMENTS
+        })
     }
 
     fn compact_cheap(&self, log: &Log) -> Result<()> {

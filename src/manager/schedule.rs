@@ -1,5 +1,7 @@
 //! The periodic tasks, under Kafka's names, and when each is due. Implements manager.md 4.
 
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+
 use parking_lot::Mutex;
 
 use crate::config::BrokerConfig;
@@ -85,6 +87,7 @@ impl Task {
 pub(super) struct Schedule {
     started: TimestampMs,
     entries: Mutex<Vec<Entry>>,
+    checkpoints: AtomicI64,
 }
 
 struct Entry {
@@ -109,6 +112,7 @@ impl Schedule {
         Self {
             started: now,
             entries: Mutex::new(entries.collect()),
+            checkpoints: AtomicI64::new(0),
         }
     }
 
@@ -152,6 +156,23 @@ impl Schedule {
         {
             entry.due = due;
         }
+    }
+
+    /// Makes a task due at `due`, unless it is due earlier.
+    pub(super) fn bring_forward(&self, task: Task, due: TimestampMs) {
+        if let Some(entry) = self
+            .entries
+            .lock()
+            .iter_mut()
+            .find(|entry| entry.task == task)
+        {
+            entry.due = entry.due.min(due);
+        }
+    }
+
+    /// Counts a checkpoint, and returns how many came before it.
+    pub(super) fn count_checkpoint(&self) -> i64 {
+        self.checkpoints.fetch_add(1, Relaxed)
     }
 
     pub(super) fn cancel(&self, task: Task) {

@@ -17,6 +17,10 @@ use crate::types::TimestampMs;
 /// How long files may wait beyond their time when none was waiting at the last look, or after a failed removal.
 const DELETE_FILES_IDLE_MS: i64 = 1000;
 
+/// A store runs its tasks far more often than Kafka does. So that thousands of idle topics cost little, it visits only so many logs
+/// per period on average.
+const LOGS_PER_PERIOD: usize = 128;
+
 /// What a tick did.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TickResult {
@@ -70,10 +74,14 @@ impl Manager {
         first.map(|()| done)
     }
 
-    /// Has the background thread write the checkpoints now, so that a recovery reads less.
+    /// Has the background thread write the checkpoints now, so that a recovery reads less. That follows many writes, so
+    /// retention also returns to its usual period.
     pub(crate) fn checkpoint_soon(&self) {
         let now = self.clock().monotonic();
         self.schedule.reschedule(Task::Checkpoint, now);
+        let period_ms = self.config().broker.retention_check_interval_ms;
+        self.schedule
+            .bring_forward(Task::Retention, later(now, period_ms));
         self.context.syncs().wake().ring();
     }
 
@@ -120,6 +128,15 @@ impl Manager {
         }
     }
 
+    /// How many periods a task waits before it visits all logs again.
+    fn periods_per_visit(&self) -> i64 {
+        if !self.config().broker.is_for_store {
+            return 1;
+        }
+        let periods = self.logs().len().div_ceil(LOGS_PER_PERIOD).max(1);
+        periods.try_into().unwrap_or(1)
+    }
+
     /// Milliseconds until the next task is due.
     pub(crate) fn next_task_in_ms(&self) -> Option<i64> {
         let due = self.next_due()?;
@@ -139,6 +156,11 @@ impl Manager {
         }
         match task {
             Task::Retention => {
+                if let periods @ 2.. = self.periods_per_visit() {
+                    let pause_ms = periods * self.config().broker.retention_check_interval_ms;
+                    self.schedule
+                        .reschedule(task, later(self.clock().monotonic(), pause_ms));
+                }
                 self.reclaim.on_roll().retain_unopened(None);
                 let retained = self.retention.retain_all(Pass::Apply).map(drop);
                 let compacted = self.reclaim.queues().compact_in_background(&self.logs());
@@ -156,7 +178,9 @@ impl Manager {
                 }
                 let open = self.context.check_open();
                 let stored = open.and_then(|()| self.dirs.checkpoint_all(Urgency::IfChanged));
-                if task == Task::Checkpoint {
+                if task == Task::Checkpoint
+                    && self.schedule.count_checkpoint() % self.periods_per_visit() == 0
+                {
                     self.fold_group_files();
                 }
                 written.and(stored)

@@ -22,6 +22,7 @@ mod exchanges;
 mod expiry;
 mod formats;
 mod gate;
+mod growth;
 mod handler_sends;
 mod handler_writes;
 mod handlers;

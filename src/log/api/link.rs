@@ -213,6 +213,29 @@ impl Log {
             .map_or(Offset::MAX, |(position, _)| position)
     }
 
+    /// As [`Self::first_unconsumed`], but only exact to the segment. One group in the first segment saves asking the others.
+    pub(crate) fn consumed_segments_end(&self) -> Offset {
+        let Some(consumers) = self.link.consumers.get() else {
+            return Offset::MAX;
+        };
+        let start = self.start_offset();
+        let end = self.end_offset();
+        let first_end = self
+            .segments()
+            .from_floor(start)
+            .get(1)
+            .map_or(end, |second| second.base_offset());
+        let mut slowest = Offset::MAX;
+        for group in &self.config().retention_groups {
+            let position = consumers.durable_position(self, group).ok().flatten();
+            slowest = slowest.min(position.unwrap_or(start));
+            if slowest < first_end {
+                return start;
+            }
+        }
+        slowest
+    }
+
     /// The offset from which a store's `max_age` deletes nothing, because a dead job there has no dead letter yet.
     pub(crate) fn first_dead_job(&self) -> Offset {
         let consumers = self.link.consumers.get();

@@ -21,8 +21,11 @@ impl Log {
 
     /// As [`Self::expired`], with the limits of `config`.
     pub(crate) fn expired_under(&self, config: &LogConfig) -> Result<Expired> {
-        self.remover
-            .expired(config, || self.first_unconsumed(), || self.first_dead_job())
+        self.remover.expired(
+            config,
+            || self.consumed_segments_end(),
+            || self.first_dead_job(),
+        )
     }
 
     /// The first step of retention: raises the log start offset past the expired segments. Returns whether there are any.

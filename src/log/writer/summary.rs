@@ -23,11 +23,16 @@ impl WriterGuard<'_> {
     /// Writes the files that a clean shutdown would, if enough became durable since they were last written. The caller syncs them.
     pub(crate) fn summarize(&mut self) -> Result<Option<Summary>> {
         let segment = Arc::clone(self.active());
-        let in_segment = |at: &Offset| *at > segment.base_offset();
+        let segments = self.published.segments();
+        let is_summary = |at: &Offset| {
+            segments
+                .floor(*at)
+                .is_none_or(|floor| floor.base_offset() != *at)
+        };
         let snapshots = self.state.producers.snapshots_upto(Offset::MAX);
-        let mut earlier: Vec<_> = snapshots.filter(in_segment).collect();
-        // The last one stays, because the checkpoint does not cover the new one yet.
-        let last = earlier.pop();
+        let mut earlier: Vec<_> = snapshots.filter(is_summary).collect();
+        // The last one of this segment stays, because the checkpoint does not cover the new one yet.
+        let last = earlier.pop_if(|at| *at > segment.base_offset());
         let position = |offset| {
             segment.with_indexes(|indexes| {
                 let entry = indexes.floor_offset(offset)?;

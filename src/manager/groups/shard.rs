@@ -30,6 +30,10 @@ const COMMIT_BYTES: usize = 76;
 /// The same for a note, which usually shares its batch.
 const NOTE_BYTES: usize = 32;
 
+/// Each atomic write is replayed. Its commit and notes are usually within these bounds, and need no larger buffer.
+const WRITE_RECORDS: i64 = 8;
+const WRITE_BYTES: usize = 1000;
+
 /// A larger batch may exceed `max.message.bytes`.
 const LARGE_BATCH_BYTES: usize = 512 << 10;
 
@@ -215,7 +219,9 @@ impl Shard {
                 ..Self::default()
             };
         }
+        let is_one_write = log.end_offset().0 - self.next <= WRITE_RECORDS;
         let options = CursorOptions {
+            read_bytes: if is_one_write { WRITE_BYTES } else { 0 },
             control_records: ControlRecords::Show,
             ..CursorOptions::default()
         };

@@ -38,11 +38,13 @@ use crate::store::for_command::describe_incomplete;
 use crate::store::{Setting, StoreOptions};
 
 /// Kafka's defaults suit a broker that runs for months. A store must return space within seconds, and recover quickly after a kill.
-const CONFIG: [(&str, &str); 4] = [
+const CONFIG: [(&str, &str); 5] = [
     ("log.segment.delete.delay.ms", "0"),
     ("log.initial.task.delay.ms", "1000"),
     ("log.retention.check.interval.ms", "1000"),
     ("log.flush.offset.checkpoint.interval.ms", "10000"),
+    // The checkpoint above includes the high watermarks.
+    ("replica.high.watermark.checkpoint.interval.ms", "3600000"),
 ];
 
 /// Whether a Kafka broker uses the directory. A store then only reads it.

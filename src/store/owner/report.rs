@@ -69,7 +69,10 @@ impl Reports {
     pub(crate) fn status(&self) -> Result<Status> {
         self.catalog.refresh()?;
         // A failure here, like any of one topic, is shown with the topics. The status is needed most when something is broken.
-        let offsets = self.context.manager().group_offsets(None);
+        let mut offsets = self.context.manager().group_offsets(None);
+        if let Ok(offsets) = &mut offsets {
+            offsets.order_by(|a, b| a.partition.topic.cmp(&b.partition.topic));
+        }
         let mut topics = Vec::new();
         for name in self.catalog.names() {
             let mut topic = TopicStatus {
@@ -117,6 +120,7 @@ impl Reports {
             .or_else(|| read_stored_limit(context.fs(), context.dir()).ok()?)
     }
 
+    /// The `offsets` are sorted by topic.
     fn describe_topic(
         &self,
         offsets: &Result<Vec<GroupOffset>>,
@@ -141,11 +145,11 @@ impl Reports {
             );
         }
         topic.first_log().dir_health().check()?;
-        let committed = offsets
-            .as_ref()
-            .map_err(Clone::clone)?
+        let offsets = offsets.as_ref().map_err(Clone::clone)?;
+        let first = offsets.partition_point(|at| *at.partition.topic < *topic.name());
+        let committed = offsets[first..]
             .iter()
-            .filter(|at| *at.partition.topic == *topic.name());
+            .take_while(|at| *at.partition.topic == *topic.name());
         let names: SortedSet<_> = committed
             .map(|at| &at.group)
             .chain(&config.retention_groups)
