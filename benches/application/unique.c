@@ -1,6 +1,7 @@
 /*
  * Unique sends beside plain ones, each to a queue with a backlog of distinct keys and one group that has not started. A record has a
  * key of 36 bytes and a value of 100. The plain sends are also compared with those in a store that has never had a unique send.
+ * SQLite does the same with `insert or ignore` and a unique index.
  *
  * Usage: unique DIR [BACKLOG]
  */
@@ -13,6 +14,7 @@ static long backlog;
 static long next;
 /* The store without unique sends. */
 static klog_store untouched;
+static sqlite3_stmt *insert;
 
 static klog_record job(char *key, long n) {
     char text[KEY_BYTES + 1];
@@ -48,6 +50,36 @@ static void send_unique(long n) {
     uint32_t stored = 0;
     OK(klog_store_send_unique(store, "q", KLOG_NTS, &record, NULL, &stored, &err));
     require(stored == (n >= backlog), "send_unique", "wrong result");
+}
+
+static void insert_unique(long n) {
+    char key[KEY_BYTES];
+    const klog_record record = job(key, n);
+    sqlite3_bind_blob(insert, 1, key, KEY_BYTES, SQLITE_TRANSIENT);
+    sqlite3_bind_blob(insert, 2, record.value, VALUE_BYTES, SQLITE_STATIC);
+    step(insert);
+}
+
+static void fill_database(void) {
+    execute(&db, "create table jobs(id integer primary key, key blob unique, value blob); begin");
+    insert = prepare(&db, "insert or ignore into jobs(key, value) values(?, ?)");
+    for (long n = 0; n < backlog; n++) {
+        insert_unique(n);
+    }
+    execute(&db, "commit; pragma wal_checkpoint(truncate)");
+}
+
+static void measure_sqlite(const char *stored, const char *absorbed, int sends) {
+    double own = 0;
+    double other = 0;
+    for (int round = 0; round < ROUNDS; round++) {
+        MEASURE(own, sends, send_unique(next++));
+        MEASURE(other, sends, insert_unique(next++));
+        add_round(stored, 0, own, other);
+        MEASURE(own, sends, send_unique(random() % backlog));
+        MEASURE(other, sends, insert_unique(random() % backlog));
+        add_round(absorbed, 0, own, other);
+    }
 }
 
 /* Opens the store without unique sends, in a directory beside the other. */
@@ -86,7 +118,8 @@ int main(int argc, char **argv) {
     root = argv[1];
     next = backlog;
     make_events();
-    begin("off");
+    begin("full");
+    fill_database();
     fill("q");
     fill("plain");
     open_untouched(NULL);
@@ -98,6 +131,7 @@ int main(int argc, char **argv) {
     add_round("the first unique send, which builds the index, ms", 0, first / 1e6, 0);
     sync();
     measure("stored / a plain send, ns", "absorbed / a plain send, ns", "plain / in a store without unique sends, ns", 0.7, SYNCED_SENDS);
+    measure_sqlite("stored / SQLite, ns", "absorbed / SQLite, ns", SYNCED_SENDS);
     close_store();
     OK(klog_store_close(untouched, &err));
     klog_store_options options = KLOG_INIT(klog_store_options);
@@ -106,6 +140,8 @@ int main(int argc, char **argv) {
     open_untouched(&options);
     measure("with defer_sync: stored / a plain send, ns", "with defer_sync: absorbed / a plain send, ns",
             "with defer_sync: plain / in a store without, ns", 0, DEFERRED_SENDS);
+    execute(&db, "pragma synchronous=off");
+    measure_sqlite("with defer_sync: stored / SQLite, ns", "with defer_sync: absorbed / SQLite, ns", DEFERRED_SENDS);
     OK(klog_store_close(untouched, &err));
     end();
     return report();
