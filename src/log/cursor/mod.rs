@@ -315,6 +315,12 @@ impl Cursor {
             || self.batch_at < self.filled
     }
 
+    /// As [`Self::has_read_ahead`], but false after the last record of a batch that it has not left yet.
+    pub(crate) fn has_buffered_records(&self) -> bool {
+        let is_amid_batch = |batch: Current| self.position() < batch.next_offset;
+        self.current.is_some_and(is_amid_batch) || self.batch_at < self.filled
+    }
+
     /// The size of its buffers.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.buffer.len() + self.decoder.inflated().len()

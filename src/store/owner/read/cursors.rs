@@ -211,7 +211,7 @@ impl Cursors {
         let Some(last_older) = all.len().checked_sub(RECENT_CURSORS + 1) else {
             return;
         };
-        if !all[last_older].has_read_ahead() {
+        if !all[last_older].has_buffered_records() {
             all.remove(last_older);
             return;
         }
