@@ -134,17 +134,17 @@ fn no_loss_passes_in_silence_in_the_commits_in_unsent_records_or_in_a_standby() 
 
 #[test]
 fn a_store_that_lacks_only_commits_needs_an_override() {
-    let (site, cluster) = (Site::new(), cluster("undone"));
+    let (site, cluster) = (Site::new(), cluster("recommit"));
     let push = format!("push d {cluster} --create --groups");
     let finish_one = || {
         let store = open(&site, "d");
-        let member = worker(&store.named("undone"), "undone");
+        let member = worker(&store.named("recommit"), "recommit");
         let job = member.receive(WAIT).unwrap();
         store.ack(job.token, WAIT).unwrap();
     };
     for value in ["1", "2", "3", "4"] {
         open(&site, "d")
-            .topic("undone", Queue)
+            .topic("recommit", Queue)
             .unwrap()
             .send("k", value)
             .unwrap();
