@@ -18,7 +18,7 @@ use crate::types::TopicPartition;
 
 impl Topics {
     pub(crate) fn set_config(&self, changes: &ConfigSet) -> Result<()> {
-        self.reconfigure(|topics, logs| {
+        self.reconfigure(None, |topics, logs| {
             let before = self.config();
             let after = Arc::new(before.with_changes(changes)?);
             after.broker.check_dirs(&self.given_dirs)?;
@@ -177,12 +177,13 @@ impl Topics {
         change: impl Fn(&mut StoredTopics, &Logs) -> Result<()>,
     ) -> Result<()> {
         self.on_roll
-            .retrying_if_full(Some(topic), || self.reconfigure(&change))
+            .retrying_if_full(Some(topic), || self.reconfigure(Some(topic), &change))
     }
 
-    /// Runs a change while no log is created, moved, deleted or closed.
+    /// Runs a change of one `topic`, or of all, while no log is created, moved, deleted or closed.
     fn reconfigure(
         &self,
+        topic: Option<&str>,
         change: impl FnOnce(&mut StoredTopics, &Logs) -> Result<()>,
     ) -> Result<()> {
         let _one_at_a_time = self.reconfiguring.lock();
@@ -192,8 +193,14 @@ impl Topics {
             self.context.check_open()?;
             change(&mut self.stored.lock(), &logs)?;
         }
+        let changed = match topic {
+            Some(topic) => partitions_of(&self.registry.read(), topic)
+                .cloned()
+                .collect(),
+            None => self.registry.logs(),
+        };
         // Aborts the passes over logs that are no longer compacted.
-        for log in self.registry.logs() {
+        for log in changed {
             let partition = log.partition();
             if !log.config().cleanup_policy.compact && self.cleaning.progress(partition).is_some() {
                 drop(self.cleaning.hold(partition)?);
