@@ -24,9 +24,10 @@ pub(crate) fn session_lock(session: u64) -> String {
     format!("{SESSION_PREFIX}{session:016x}")
 }
 
-pub(crate) fn is_session_lock(name: &str) -> bool {
-    name.strip_prefix(SESSION_PREFIX)
-        .is_some_and(|id| id.len() == 16 && u64::from_str_radix(id, 16).is_ok())
+/// The inverse of [`session_lock`]. `None` for any other file.
+pub(crate) fn session_of_lock(name: &str) -> Option<u64> {
+    let id = name.strip_prefix(SESSION_PREFIX)?;
+    u64::from_str_radix(id, 16).ok().filter(|_| id.len() == 16)
 }
 
 /// Which store a directory has. A backup has the same identity.

@@ -237,7 +237,7 @@ pub(super) fn journal(fs: &dyn FileSystem, dir: &Path, report: &mut Report) {
 pub(super) fn name_in_dir(path: &Path, entry: &DirEntry, report: &mut Report) {
     let is_known = entry.name.to_str().is_some_and(|name| {
         NAMES.contains(&name)
-            || store_file::is_session_lock(name)
+            || store_file::session_of_lock(name).is_some()
             || name.starts_with(crate::io::RESERVE_INODE_PREFIX)
             || [
                 crate::io::RESERVE_FILE,

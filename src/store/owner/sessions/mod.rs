@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use parking_lot::Mutex;
 
 use crate::format::group_notes::MemberId;
-use crate::format::store_file::{is_session_lock, session_lock};
+use crate::format::store_file::{session_lock, session_of_lock};
 use crate::io::{FileSystem, Holder};
 use crate::sorted::SortedMap;
 use crate::store::owner::context::Host;
@@ -142,7 +142,12 @@ impl Sessions {
     /// Removes the session files of dead processes.
     pub(crate) fn remove_stale_locks(&self) {
         for entry in self.fs.list(&self.dir).unwrap_or_default() {
-            if entry.name.to_str().is_some_and(is_session_lock) {
+            let Some(session) = entry.name.to_str().and_then(session_of_lock) else {
+                continue;
+            };
+            // The end of a connection causes another search, so a connected session needs no check.
+            let is_attached = self.attached.lock().contains_key(&session);
+            if !is_attached {
                 // Only a dead session's lock can be taken, and dropping a lock removes its file.
                 drop(self.fs.lock(&self.dir.join(entry.name)));
             }
