@@ -1,16 +1,19 @@
-//! The C ABI: argument checks, handles, panics to statuses. No logic; everything is done by the crate's public API.
+//! The C ABI. It checks arguments, keeps the handles and turns panics into statuses. The rules of storage are in the layers below,
+//! whose public and crate-private items it both uses.
 //!
-//! One file a noun. `include/klog.h` is rendered from these files by cbindgen, in the order of `build.rs`; the comments
-//! here are the manual that C programmers read. Every exported function runs inside `guard::guard`: a panic becomes
-//! KLOG_ERR_PANIC and poisons its manager. Implements c-abi.md.
+//! **Rust programs must not call these functions.** They trust their pointers, but those released up to 0.6.0 are not marked
+//! `unsafe`, because that would change a released signature. Safe Rust can therefore cause undefined behaviour through them. Use the
+//! API at the crate root instead. Each new function that trusts a pointer is `unsafe`.
 //!
-//! `unsafe` stands here only where a caller's pointer is followed, behind the checks of `args`.
+//! cbindgen generates `include/klog.h` from these files, so their comments are the reference for C. Every exported function runs
+//! inside `guard::guard`: a panic becomes KLOG_ERR_PANIC and poisons its manager. Implements c-abi.md.
+//!
+//! An `unsafe` block here only follows a caller's pointer, after `args` has checked for null and for sizes.
 #![deny(clippy::indexing_slicing)]
 #![allow(non_camel_case_types)] // C's names
 #![allow(clippy::wildcard_imports)] // constants and structs are the vocabulary of every file here
 #![allow(clippy::not_unsafe_ptr_arg_deref)]
-// A C function cannot be marked unsafe without every caller of the Rust tests being it too; pointers are checked for null
-// and sizes, and the header states the rest.
+// The header states the rules for all pointers once.
 #![allow(clippy::missing_safety_doc)]
 
 pub mod append;
