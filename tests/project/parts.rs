@@ -254,6 +254,30 @@ fn a_change_to_its_own_code_adds_a_part_while_it_is_recent() {
 }
 
 #[test]
+fn a_change_to_prose_alone_is_no_change_to_code() {
+    let mut repository = Repository::new();
+    repository.write("a.go", "// Old.\npackage a\n");
+    repository.commit("README.md");
+    repository.now += 5 * HOUR;
+    repository.commit("README.md");
+    for (text, expected) in [
+        ("// New.\n//\n// Longer.\npackage a\n", ""),
+        ("// New.\npackage b\n", "a.go\n"),
+        ("// Old.\n// package a\n", "a.go\n"),
+        ("//go:build linux\npackage a\n", "a.go\n"),
+        ("// #cgo LDFLAGS: -lm\npackage a\n", "a.go\n"),
+    ] {
+        repository.write("a.go", text);
+        assert_eq!(
+            repository.run("tests/run/recent --code"),
+            expected,
+            "{text}"
+        );
+        assert_eq!(repository.run("tests/run/recent"), "README.md\na.go\n");
+    }
+}
+
+#[test]
 fn a_hidden_path_adds_no_part() {
     let mut repository = Repository::new();
     repository.write(
