@@ -264,6 +264,7 @@ fn a_change_to_prose_alone_is_no_change_to_code() {
         ("// New.\n//\n// Longer.\npackage a\n", ""),
         ("// New.\npackage b\n", "a.go\n"),
         ("// Old.\n// package a\n", "a.go\n"),
+        ("// Old.\npackage a\n * 2\n", "a.go\n"),
         ("//go:build linux\npackage a\n", "a.go\n"),
         ("// #cgo LDFLAGS: -lm\npackage a\n", "a.go\n"),
     ] {
