@@ -80,7 +80,7 @@ header: ## Render include/klog.h from src/ffi, and the list of exported function
 	awk -f packaging/map.awk packaging/klog.map include/klog.h > $(TARGET)/klog.map
 	mv $(TARGET)/klog.map packaging/klog.map
 
-config-docs: ## Generate docs/configuration.md from the key table.
+config-docs: ## Generate docs/reference/configuration.md from the key table.
 	KLOG_WRITE_DOCS=1 tests/run/cargo-test --quiet --test project configuration::
 
 # Without the command, which the benchmarks do not need and which takes long to link.
@@ -90,7 +90,7 @@ bench: interop ## Benchmark against Kafka's storage classes and raw I/O; writes 
 	$(BENCH) --bench beside
 	$(BENCH) --bench growth
 
-bench-all: ## Measure every figure of docs/benchmarks.md in one run, and draw the README's chart.
+bench-all: ## Measure every figure of docs/reference/benchmarks.md in one run, and draw the README's chart.
 	benches/all
 
 bench-long: interop ## Run make bench with more rounds and larger logs; then other queues, C calls and dump-log.
@@ -115,7 +115,7 @@ go-bench: go-lib ## Benchmark the Go binding against C, its idle workers, and it
 	cd bindings/go && go test -run none -bench IdleWorkers -benchtime 300x .
 	cd bindings/go && go test -run none -bench Backlog -benchtime 200000x .
 
-growth: ## Measure how time and memory grow with bytes, segments and partitions; writes docs/growth.
+growth: ## Measure how time and memory grow with bytes, segments and partitions; writes docs/internals/growth.
 	$(BENCH) --bench growth
 
 peers: ## Benchmark against other embeddable queues and logs; writes target/bench-peers.txt.

@@ -1,4 +1,4 @@
-//! What calls of the C ABI cost, as multiples of an empty one. `make bench` runs it; docs/c-abi.md has the figures.
+//! What calls of the C ABI cost, as multiples of an empty one. `make bench-long` runs it.
 #![allow(clippy::unwrap_used, clippy::cast_precision_loss, clippy::print_stdout)]
 
 #[path = "support/calls.rs"]

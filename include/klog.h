@@ -8,13 +8,13 @@
  *
  * Applications that need a durable queue, event history or table use the store: klog_store_open, klog_store_send and
  * klog_store_subscribe. Its defaults are safe: a send is durable when it returns, retention and compaction run by
- * themselves, and several processes may share the directory. docs/store.md introduces it.
+ * themselves, and several processes may share the directory. docs/using/store.md introduces it.
  *
  * Brokers, tools and programs that tune for throughput use the manager and its logs: klog_manager_open, klog_append,
  * klog_read and klog_clean. They have Kafka's partitions, offsets and configuration keys, and the program decides when to
- * flush and to clean. docs/guide.md introduces them.
+ * flush and to clean. docs/using/guide.md introduces them.
  *
- * This file is generated from src/ffi by `make header`. Do not edit it. docs/bindings.md shows how to call it from another
+ * This file is generated from src/ffi by `make header`. Do not edit it. docs/reference/bindings.md shows how to call it from another
  * language.
  *
  * CONTENTS
@@ -79,10 +79,10 @@
  *
  * Latency. C0: no lock or system call. C1: no file I/O. C2: reads or writes the page cache. C3: may block on disk I/O (fsync,
  * recovery, scans). C4: waits if the caller asks for it. A C1 or C2 call can wait for a lock that another thread holds during
- * a sync, and a C2 call syncs a file if it must close one to stay within klog.max.open.files. docs/c-abi.md lists the cases.
+ * a sync, and a C2 call syncs a file if it must close one to stay within klog.max.open.files. docs/reference/c-abi.md lists the cases.
  *
  * Retention. Any topic config, even an empty one or a codec alone, turns on Kafka's default retention of 7 days for its topic.
- * To keep the records, set retention.ms=-1 in it. docs/topic-configuration.md has the rules.
+ * To keep the records, set retention.ms=-1 in it. docs/reference/topic-configuration.md has the rules.
  *
  * Panics. A panic inside the library returns KLOG_ERR_PANIC and poisons the manager: writes return KLOG_ERR_POISONED, reads
  * continue, closing writes no clean-shutdown file, and the next open runs recovery.
@@ -1195,7 +1195,7 @@ typedef struct {
  * KLOG_ERR_NO_SPACE, KLOG_ERR_KAFKA_STORAGE_ERROR, KLOG_ERR_DIR_OFFLINE, KLOG_ERR_CLOSED.
  *
  * An append syncs with KLOG_DURABILITY_FSYNC, when flush.messages is reached, when it starts a leader epoch, and at
- * some rolls (docs/c-abi.md). So does the first append after the log was loaded or truncated, after klog_roll, and
+ * some rolls (docs/reference/c-abi.md). So does the first append after the log was loaded or truncated, after klog_roll, and
  * after a full disk. With KLOG_APPEND_NONBLOCK those return KLOG_ERR_WOULD_BLOCK instead.
  *
  * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs, C3 (may block on disk I/O). records
@@ -2972,7 +2972,7 @@ klog_status klog_manager_set_config(klog_manager manager,
 /**
  * Replaces all overrides of the log's topic with the given topic config. They apply to every partition of the topic,
  * which becomes managed, and are durable on KLOG_OK. If they omit cleanup.policy=compact or a longer retention, no
- * inherited limit starts deleting (docs/topic-configuration.md). Otherwise, without retention.ms, Kafka's default of 7
+ * inherited limit starts deleting (docs/reference/topic-configuration.md). Otherwise, without retention.ms, Kafka's default of 7
  * days applies; -1 keeps the records. klog_log_alter_config changes single keys.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable. KLOG_ERR_INVALID_CONFIG if
@@ -3063,7 +3063,7 @@ typedef struct {
 } klog_append_item;
 
 /**
- * Like klog_append, but takes a packed buffer of len bytes (see docs/format.md). A malformed buffer returns
+ * Like klog_append, but takes a packed buffer of len bytes (see docs/reference/format.md). A malformed buffer returns
  * KLOG_ERR_INVALID_ARGUMENT with err->record_index and err->position, and nothing is appended.
  *
  * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
@@ -3317,7 +3317,7 @@ klog_status klog_appender_add(klog_appender appender,
                               klog_error *err);
 
 /**
- * Like klog_appender_add, but takes a packed buffer of len bytes (see docs/format.md).
+ * Like klog_appender_add, but takes a packed buffer of len bytes (see docs/reference/format.md).
  *
  * Thread class T0 (thread-safe), cost class C4 (may wait). packed is required; ticket and err are nullable.
  */
@@ -3920,7 +3920,7 @@ typedef struct {
  * Reads a partition, or a whole topic for KLOG_ALL_PARTITIONS, and indexes its keys in memory. Nothing is written.
  * Every later call on the table sees all appends that the manager has acknowledged or, if it is read-only, refreshed.
  * A key whose latest record is a tombstone is absent. Records without a key, and those of open and aborted
- * transactions, are ignored. See docs/tables.md.
+ * transactions, are ignored. See docs/using/tables.md.
  *
  * Returns KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if there is no such log, and KLOG_ERR_CANCELLED if opts->cancel fires.
  * This and every later call return KLOG_ERR_LIMIT if the keys exceed opts->max_bytes, and KLOG_ERR_CORRUPT_MESSAGE if a
@@ -3962,7 +3962,7 @@ typedef struct {
 
 /**
  * Copies the latest record of a key into buf. The key, value and headers of *record point into buf. If record is null,
- * buf receives a packed buffer (docs/format.md) instead.
+ * buf receives a packed buffer (docs/reference/format.md) instead.
  *
  * Returns KLOG_ERR_END if the key is absent. Returns KLOG_ERR_BUFFER_TOO_SMALL, and writes out, if cap is less than
  * out->bytes_needed.
@@ -4640,7 +4640,7 @@ typedef struct {
  * oldest segments that are below the log start offset or exceed retention.bytes or retention.ms. Files are renamed
  * immediately and removed after file.delete.delay.ms; reads in progress continue. KLOG_DRY_RUN deletes nothing.
  *
- * docs/topic-configuration.md defines which logs are managed. Retention applies to a named log even if it is
+ * docs/reference/topic-configuration.md defines which logs are managed. Retention applies to a named log even if it is
  * unmanaged, and naming a log turns on Kafka's default of 7 days if nothing sets retention.ms. Set retention.ms=-1 to
  * delete only by size or log start offset.
  *

@@ -1,5 +1,5 @@
 /*
- * Inline helpers that write and read packed record buffers (docs/format.md), as used by the klog_*_packed functions.
+ * Inline helpers that write and read packed record buffers (docs/reference/format.md), as used by the klog_*_packed functions.
  * They do not allocate or call the library.
  *
  *     klog_packer packer;                               klog_unpacker unpacker;

@@ -6,9 +6,9 @@
 //!
 //! - **Applications** that need a durable queue, event history or table use [`Store`]. Its defaults are safe: a send is durable
 //!   when it returns, retention and compaction run by themselves, and several processes may share the directory.
-//!   docs/store.md introduces it.
+//!   docs/using/store.md introduces it.
 //! - **Brokers, tools and programs that tune for throughput** use [`Manager`] and [`Log`]. They have Kafka's partitions, offsets
-//!   and configuration keys, and the program decides when to flush and to clean. docs/guide.md introduces them.
+//!   and configuration keys, and the program decides when to flush and to clean. docs/using/guide.md introduces them.
 //!
 //! ```
 //! use klog::{Patience, Store, TopicKind};

@@ -2,7 +2,7 @@
 //!
 //! Each piece of work is measured at sizes ten times as large as the one before, the shortest of some times, since what others
 //! do on the machine only adds. Over the sizes an exponent is fitted: 1 is linear. A curve that is worse than linear fails, and so
-//! does a look-up that takes much longer in a large log than in a small one. The curves go to docs/growth as pictures, the figures
+//! does a look-up that takes much longer in a large log than in a small one. The curves go to docs/internals/growth as pictures, the figures
 //! to target/bench-growth.txt. `tests/manager/growth` counts the same at the file system, whatever the machine is doing.
 //!
 //! `--long` takes ten times as much; `--smoke` next to nothing, and writes nothing: a test that all of it works.
@@ -196,15 +196,12 @@ fn main() {
 
 /// The pictures, and the table.
 fn write(charts: &[Chart], table: &str) {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
-    fs::create_dir_all(docs.join("growth")).unwrap();
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let pictures = root.join("docs/internals/growth");
+    fs::create_dir_all(&pictures).unwrap();
     for chart in charts {
-        let path = docs.join("growth").join(format!("{}.svg", chart.file));
+        let path = pictures.join(format!("{}.svg", chart.file));
         fs::write(path, picture::draw(chart)).unwrap();
     }
-    fs::write(
-        docs.with_file_name("target").join("bench-growth.txt"),
-        table,
-    )
-    .unwrap();
+    fs::write(root.join("target/bench-growth.txt"), table).unwrap();
 }

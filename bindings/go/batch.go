@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The packed buffer of docs/format.md: how records cross to the library many at a time.
+// The packed buffer of docs/reference/format.md: how records cross to the library many at a time.
 const (
 	packedMagic     = 0x3152504B
 	packedHead      = 32

@@ -15,7 +15,7 @@
 //
 // # Manager
 //
-// [Manager] and [Log] are a broker's view of the same files, with Kafka's defaults. The next three sections describe them.
+// [Manager] and [Log] are the log API for the same files, with Kafka's defaults. The next three sections describe them.
 //
 //	manager, err := klog.Open(ctx, []string{"data"}, &klog.Options{CreateDirs: true})
 //	log, err := manager.Log("orders", 0, &klog.LogOptions{Create: true})

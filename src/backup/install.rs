@@ -5,6 +5,11 @@
 //! - Replaced segments change in one swap, which any load completes or undoes.
 //!
 //! Only an overwrite mixes two histories, so the log is marked as incomplete meanwhile.
+//!
+//! A swap replaces only the offsets that its files cover. If the copy has segment 0 and the source now starts at 6, the swap
+//! therefore includes an empty segment 0, and an empty `00000000000000000000.snapshot.swap`. That name makes whoever completes the
+//! swap drop the empty segment, so that the log starts at 6 and a reader at offset 3 gets an error instead of a gap. A broker that
+//! completes it keeps the gap.
 
 use std::path::Path;
 use std::sync::Arc;

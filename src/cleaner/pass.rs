@@ -6,6 +6,9 @@
 //!
 //! The checksum of every batch is checked in both phases (compatibility.md D81): a key that a flipped bit made up must not
 //! have a good record dropped, and a damaged batch must not be sealed under a new checksum.
+//!
+//! The dirty part ends at the high watermark, an open transaction or the active segment. A swap syncs the `.cleaned` files, renames
+//! them to `.swap`, marks the old files `.deleted`, and drops the suffix. Erasing a key copies and swaps segments in the same way.
 
 use std::sync::Arc;
 

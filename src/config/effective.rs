@@ -1,7 +1,7 @@
 //! The pure function that resolves a log's effective configuration and decides which limits may delete its records.
 //!
 //! Values follow Kafka's precedence. A limit that nobody chose for the log keeps its value and source, but is
-//! suspended. docs/topic-configuration.md states the rules for users.
+//! suspended. docs/reference/topic-configuration.md states the rules for users.
 
 use super::broker_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE;
 use super::choices::{CleanupPolicy, UnmanagedTopics};

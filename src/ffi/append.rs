@@ -61,7 +61,7 @@ pub(crate) fn with_builder<T>(work: impl FnOnce(&mut BatchBuilder) -> Result<T>)
 /// KLOG_ERR_NO_SPACE, KLOG_ERR_KAFKA_STORAGE_ERROR, KLOG_ERR_DIR_OFFLINE, KLOG_ERR_CLOSED.
 ///
 /// An append syncs with KLOG_DURABILITY_FSYNC, when flush.messages is reached, when it starts a leader epoch, and at
-/// some rolls (docs/c-abi.md). So does the first append after the log was loaded or truncated, after klog_roll, and
+/// some rolls (docs/reference/c-abi.md). So does the first append after the log was loaded or truncated, after klog_roll, and
 /// after a full disk. With KLOG_APPEND_NONBLOCK those return KLOG_ERR_WOULD_BLOCK instead.
 ///
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs, C3 (may block on disk I/O). records
@@ -93,7 +93,7 @@ pub extern "C" fn klog_append(
     })
 }
 
-/// Like klog_append, but takes a packed buffer of len bytes (see docs/format.md). A malformed buffer returns
+/// Like klog_append, but takes a packed buffer of len bytes (see docs/reference/format.md). A malformed buffer returns
 /// KLOG_ERR_INVALID_ARGUMENT with err->record_index and err->position, and nothing is appended.
 ///
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on

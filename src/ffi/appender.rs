@@ -193,7 +193,7 @@ pub extern "C" fn klog_appender_add(
     })
 }
 
-/// Like klog_appender_add, but takes a packed buffer of len bytes (see docs/format.md).
+/// Like klog_appender_add, but takes a packed buffer of len bytes (see docs/reference/format.md).
 ///
 /// Thread class T0 (thread-safe), cost class C4 (may wait). packed is required; ticket and err are nullable.
 #[unsafe(no_mangle)]

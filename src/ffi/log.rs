@@ -162,7 +162,7 @@ fn open_log(
 
 /// Replaces all overrides of the log's topic with the given topic config. They apply to every partition of the topic,
 /// which becomes managed, and are durable on KLOG_OK. If they omit cleanup.policy=compact or a longer retention, no
-/// inherited limit starts deleting (docs/topic-configuration.md). Otherwise, without retention.ms, Kafka's default of 7
+/// inherited limit starts deleting (docs/reference/topic-configuration.md). Otherwise, without retention.ms, Kafka's default of 7
 /// days applies; -1 keeps the records. klog_log_alter_config changes single keys.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable. KLOG_ERR_INVALID_CONFIG if

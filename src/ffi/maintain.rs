@@ -26,7 +26,7 @@ pub(crate) fn manager_of(open: &OpenLog) -> Result<Arc<Manager>> {
 /// oldest segments that are below the log start offset or exceed retention.bytes or retention.ms. Files are renamed
 /// immediately and removed after file.delete.delay.ms; reads in progress continue. KLOG_DRY_RUN deletes nothing.
 ///
-/// docs/topic-configuration.md defines which logs are managed. Retention applies to a named log even if it is
+/// docs/reference/topic-configuration.md defines which logs are managed. Retention applies to a named log even if it is
 /// unmanaged, and naming a log turns on Kafka's default of 7 days if nothing sets retention.ms. Set retention.ms=-1 to
 /// delete only by size or log start offset.
 ///

@@ -34,7 +34,7 @@ pub(crate) struct OpenTableCursor {
 /// Reads a partition, or a whole topic for KLOG_ALL_PARTITIONS, and indexes its keys in memory. Nothing is written.
 /// Every later call on the table sees all appends that the manager has acknowledged or, if it is read-only, refreshed.
 /// A key whose latest record is a tombstone is absent. Records without a key, and those of open and aborted
-/// transactions, are ignored. See docs/tables.md.
+/// transactions, are ignored. See docs/using/tables.md.
 ///
 /// Returns KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if there is no such log, and KLOG_ERR_CANCELLED if opts->cancel fires.
 /// This and every later call return KLOG_ERR_LIMIT if the keys exceed opts->max_bytes, and KLOG_ERR_CORRUPT_MESSAGE if a
@@ -80,7 +80,7 @@ pub extern "C" fn klog_table_open(
 }
 
 /// Copies the latest record of a key into buf. The key, value and headers of *record point into buf. If record is null,
-/// buf receives a packed buffer (docs/format.md) instead.
+/// buf receives a packed buffer (docs/reference/format.md) instead.
 ///
 /// Returns KLOG_ERR_END if the key is absent. Returns KLOG_ERR_BUFFER_TOO_SMALL, and writes out, if cap is less than
 /// out->bytes_needed.

@@ -1,5 +1,40 @@
 //! *Notes*: what a store keeps about a group in one partition, beside its committed offset. They are records of klog's own type in
-//! `__consumer_offsets`, which a broker ignores. docs/format.md describes them.
+//! `__consumer_offsets`, which a broker ignores.
+//!
+//! A note's key is that of the commit with the type `0x6b6c`, followed by a big-endian 16-bit number. Its value is a version byte and
+//! varlongs:
+//!
+//! | Number | Version | Fields |
+//! |---|---|---|
+//! | 0, the head | 1 | The next offset to read; the end of the requeued dead letters; a digest of the unfinished offsets; then, as text, the commit identity of the next offset |
+//! | 1 | 1 | The active member of an ordered group: session, number and epoch |
+//! | 1 | 2 | For workers, in the first partition: the next delivery's `missed`; then, for each job whose process has died once, its partition's index and its offset |
+//! | 1 | 3 | Two times, then the fields of version 2. While the clock shows less than the first time, delays that began at or after it start at the second |
+//! | From 2, pages | 1 | For up to 16 unfinished records: the offset minus the previous one; 16 times the attempts, plus 8 if it must run alone, plus the phase; the phase's fields |
+//!
+//! | Phase | Fields |
+//! |---|---|
+//! | 0, waiting | None |
+//! | 1, delayed | The due time and the delay's length, in milliseconds. Length 0 only records when the job became due |
+//! | 2, held | The holder's session, number and request. The handles of one process share the upper 32 bits of their session |
+//! | 3, held with a time limit | Those of phase 2, then the limit's due time and length |
+//! | 4, failed | None. In a dead-letter queue, with 0 attempts: a letter that is still dead, although a later one was retried or discarded |
+//!
+//! For example, 33 is a delayed job with two attempts.
+//!
+//! Further notes have the key type `0x6b6d`, a 32-bit number and the version byte 1:
+//!
+//! | Number | Fields |
+//! |---|---|
+//! | 65,536 plus a page's index, from 0 | For each job of that page that has an error: the offset minus the previous one, and the id of its last error. An entry for a finished job is ignored |
+//! | 131,072 plus an error's id, from 1 | The text, in UTF-8 |
+//! | 196,608, in the first partition | 1 if the group is paused. During a rename also 1 if its progress is copied, and then the new name as text |
+//! | 196,609, in the first partition | 1 if the group has had workers, but its latest member read in order. Then the session and number of up to 64 members, which may have left |
+//! | 196,610, in the first partition | As text, separated by commas: up to 16 queues to which the group's transactions have moved jobs in a full store |
+//! | 196,611, in the first partition | What starts first after the group's next load: 1 for a new job or 0 for a returned one, and then the index of the log that is read first |
+//!
+//! A reset keeps the notes 196,608 and 196,609. The error id 65,535 has no text. An extra entry with this id marks a job that was
+//! requeued before it had a dead letter, and so outlasts `max_age`.
 
 use std::num::NonZeroU16;
 use std::ops::Range;

@@ -1,7 +1,20 @@
-//! `klog.journal` in a log directory: the redo journal of atomic writes. docs/format.md has the layout.
+//! `klog.journal` in a log directory: the redo journal of atomic writes.
 //!
 //! The file is overwritten in place. Each entry starts with the file's random salt, so entries are found wherever they are, and
 //! no record can imitate one. The header names the first sequence number that still counts.
+//!
+//! Integers are big-endian, and checksums are CRC-32C.
+//!
+//! | Piece | Position | Fields, with their bytes |
+//! |---|---|---|
+//! | Header | 0 | `klogjrnl`; version 1 (4); a random salt (8); the first sequence number to replay (8); checksum of these (4) |
+//! | Entry | Any multiple of 8 from 512 on | The salt (8); checksum of the rest (4); length of the entry (4); sequence number (8); one part per log |
+//! | Part | | Base offset of the segment (8); position in it (8); first offset (8); next offset (8); then, each after its length (4): the name of the partition directory, the identity of the records, the batches |
+//!
+//! A part's offsets are those of the write, but its batches may start with earlier ones that were not synced. The position is that of
+//! its first batch.
+//!
+//! A replay writes the parts of consecutive entries, from the header's sequence number on, to their positions.
 
 use std::ops::Range;
 

@@ -1,5 +1,5 @@
 //! The packed record buffer, format version 1: how records cross a language border, many in one call. Little-endian.
-//! Implements docs/format.md. klog's own format: never on disk.
+//! Implements docs/reference/format.md. klog's own format: never on disk.
 
 #![allow(clippy::inline_always)] // or each record is put together in memory first, to be taken apart here
 

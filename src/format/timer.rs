@@ -1,4 +1,20 @@
-//! A *timer*: a send that a store makes later. It is a record in a compacted topic of klog's own, which docs/format.md describes.
+//! A *timer*: a send that a store makes later. It is a record in a compacted topic of klog's own.
+//!
+//! The key is the target topic, `/` and the id. The record has the headers of the send, and its timestamp is when it was set. A
+//! tombstone ends a timer. The value is the version byte 1 and these fields. Numbers are varlongs, and bytes follow their length,
+//! which is -1 for null.
+//!
+//! | Field | Content |
+//! |---|---|
+//! | Due time | Milliseconds since 1970 |
+//! | Rule | 0 for a time; 1 and a delay; 2 and an interval; 3, a cron expression and a time zone |
+//! | Key, value | Those of the send |
+//!
+//! The header `klog.unique`, with a null value, marks a unique send. It is not a header of the send.
+//!
+//! While it has a provisional time (`store/owner/clock.rs`), a timer has the version byte 2 and two more fields before the others:
+//! when its due time was computed, and the provisional time. A timer with another version or an invalid value is kept and reported,
+//! and does not fire.
 
 use std::time::Duration;
 

@@ -4,8 +4,15 @@
 //! offset. So if an offset has the same writer as before, all records up to it are the same, even after they were deleted.
 //! The writer that created the log has no entry.
 //!
-//! Two consecutive entries with one id mark a gap: the log has skipped the offsets from the first to the second. Of three, the
-//! first starts a *hole* that was there before the gap, as compaction leaves it. Its offsets keep their earlier writer.
+//! Each entry is a line, and three patterns have a special meaning:
+//!
+//! - **Two consecutive lines with one id** mark a gap: a truncation, or a follower append that rolled, has skipped the offsets
+//!   between them. `klog verify` does not report those as lost. If a truncation cannot write the lines, as on a full disk, the next
+//!   append starts a new segment.
+//! - **A third line before them** starts a *hole*: offsets before the gap that were already empty, as after a compaction. For
+//!   example, lines at 2, 5 and 8 mean that the last batch ends before 2, and that a truncation to 8 removed a batch that started at
+//!   5. Offsets 2 to 4 keep their earlier writer.
+//! - **The zero id at offset 0** stands for dropped lines. It appears twice if they included a gap, or were lost with a corrupt file.
 
 use super::checksum_line;
 use super::uuid::Uuid;

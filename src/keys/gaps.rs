@@ -4,6 +4,12 @@
 //!
 //! The bounds of a gap name keys, and a run inherits its gaps from the earlier runs. A name must not outlast the entries of its key,
 //! so the upkeep rebuilds the runs from [`first_with_removed_key`] on.
+//!
+//! - A run stores the 256 largest gaps as of its end. Its builder follows the deleted keys from the earlier gaps, from those that
+//!   scans have found, and from a sample of its tombstones. A merge keeps the gaps of its last run.
+//! - In memory, a value that joins the tail splits its gap. A scan that has read 32 entries of deleted keys in a row adds a gap. That
+//!   excludes a key whose tombstone still waits for its sync, because other callers see its value.
+//! - If a key may be in several partitions, scans use no gaps: a tombstone in one partition can hide a value in another.
 
 use std::cmp::Reverse;
 use std::ops::Bound::{Excluded, Included, Unbounded};

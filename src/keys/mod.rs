@@ -1,6 +1,25 @@
-//! The ordered key index of a topic, which serves a store's gets, scans and reads of one key. docs/design-keys.md describes it.
+//! The ordered key index of a topic, which serves a store's gets, scans and reads of one key.
 //!
 //! It is a cache of the logs. A lookup first indexes what was appended since the last one, so a write does no work for it.
+//!
+//! The index of a partition is a chain of *runs* and a *tail*. A run is an immutable, sorted file for a range of offsets. It has an
+//! entry for each record of a history, or for the latest of each key in a table. The tail is a map in memory for the later records.
+//! Runs hold only durable records and ended transactions, so a get can skip an unsynced record and find the one before it.
+//!
+//! 1. A lookup reads the new records into the tail, and takes a snapshot under the partition's lock.
+//! 2. A get searches the runs from the latest on, and a Bloom filter skips those without the key. A scan merges all runs of all
+//!    partitions.
+//! 3. An entry has the position and a checksum of its record, so one small read returns that, however large its batch is. A
+//!    compressed or moved record is read by its offset.
+//!
+//! The thread `klog-keys` builds a run for each 2 MiB of a topic. It merges a run with all later ones once those have three times its
+//! size, so ten million records have about ten runs. A lookup builds runs itself only if more than 8 MiB lack one.
+//!
+//! After a compaction in the same process, a run is *stale* but stays in use until it is rebuilt, because the latest records keep
+//! their offsets. A run that fails a checksum, or has an entry without a record, is rejected and rebuilt.
+//!
+//! The tables inside a run are those of the crate tantivy-sstable. On a million random keys it builds in 0.4 µs per key, and a lookup
+//! needs only one block. An `fst` takes 13 µs per key to build, and its one checksum would make each start read all of it.
 
 mod build;
 mod content;

@@ -1,11 +1,25 @@
 //! One partition's log. Implements log.md 1 and 3-10.
 //!
-//! A [`Log`] consists of parts that own their state privately and never refer to the log. Each calls only those before it in
-//! this list: `dir`, `local`, `published`, then `read` and `writer`, then `flush` and `read_only`, then `remove`. `api` has the
-//! methods of `Log`. docs/design-log.md describes the parts, and design-manager.md the lock order.
-//!
 //! An append that has returned is visible to readers and survives a crash of the process. A failed one changes nothing.
 //! Flushed records survive power loss.
+//!
+//! A [`Log`] consists of parts, each of which calls only those above it in the table. `api` has the methods of `Log`.
+//! docs/internals/locks.md has the lock order.
+//!
+//! | Part | Type | Owns |
+//! |---|---|---|
+//! | `dir` | `DirHealth`, `Shared` | What logs share: whether a directory is offline or full, its checkpoint files and journal, events, requests for syncs, and files *spilled* to memory on a full disk |
+//! | `local.rs` | `LocalLog` | The partition directory, configuration, topic id and cached identity; whether the log is open, closed or deleted |
+//! | `published` | `Published` | What readers see: the segment list, log start offset, log end, watermarks, recovery point, truncation counter and recent truncations. The waiters |
+//! | `read` | `Reader` | The audit of the transaction indexes |
+//! | `writer` | `Writer` | The append lock, and under it the active segment, producers, leader epochs, `SyncState` and the check of the size limits |
+//! | `flush` | `Flusher` | The flush lock, group commit, the time of the last flush, an unsynced `klog.properties` |
+//! | `read_only` | `Refresher` | What the last refresh of a read-only log saw |
+//! | `key_files.rs` | `KeyFiles` | Whether the log has files of a key index, and may write them |
+//! | `remove` | `Remover` | The `.deleted` files that await removal, and the rest of a change that failed halfway. It runs retention, truncation and the cleaner's swap |
+//!
+//! `load`, `redo`, `salvage` and `validation` keep no state between calls. A log calls up to its manager only through the traits in
+//! `api/link.rs`, with no lock held.
 
 mod api;
 mod append_options;

@@ -3,6 +3,9 @@
 //! Each part of an entry is written to its position in its segment, and the usual recovery does the rest. The owner has made
 //! entries obsolete before it truncated, compacted, moved or deleted a log. Other programs have not, so an entry is skipped
 //! as a whole if one of its logs lacks it and shows that another program has been there.
+//!
+//! The traces of another program are a clean-shutdown marker, a producer snapshot between two entries, another log id or writer, and
+//! another intact batch at the position.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};

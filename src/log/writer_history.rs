@@ -1,8 +1,24 @@
 //! Reads and writes a log's `klog.writers`.
 //!
-//! A writer's entry is durable before its first record is written, so no crash leaves a record with another writer's id. Its two
-//! syncs cannot follow the record, because the kernel may write that back at once. They cannot precede the load either: a copy of
-//! the directory would then use the same id for other records. docs/design-store.md lists what depends on this.
+//! A writer's entry is durable before its first record is written, so no crash leaves a record with another writer's id. That takes
+//! two syncs, of the file and of its directory, after each load. The invariant is that an offset and its writer never stand for two
+//! different records, and no shortcut keeps it:
+//!
+//! | Shortcut | What it would break |
+//! |---|---|
+//! | Sync the entry with the first flush | The kernel may write the record back first. After power loss it would count as the previous writer's, and a commit, a push or the key index would take it for a record that a truncation, a crash or a restore has removed |
+//! | Rename the file before its sync | Power loss could take the whole history |
+//! | Keep the entry in memory until the flush | A kill would lose it, but not the records. A store would report stored sends as lost, and readers in other processes would see offsets change their writer |
+//! | Continue the writer after a clean shutdown, or store the next one then | A restored copy of the directory would use the same id as the original |
+//! | One file for all logs | klog 0.5.0 and a copy of one partition would not see it |
+//!
+//! So these syncs can only run earlier. A store's handle that defers its syncs runs them for all partitions when it declares or opens
+//! a topic. On a slow disk they overlap. A failure to write the file is left to the first send, because the handle may only consume.
+//! A failed sync of the directory starts a recovery, as it always does.
+//!
+//! A new log needs no entry, because its id names its creator. A store writes its first leader epoch before the flush that creates
+//! it. Each load of an empty log drops its epoch, so the declaration stores it again, with two more syncs. A retention pass that
+//! empties a store's log also syncs the new segment's name.
 
 use std::ops::Range;
 use std::path::Path;

@@ -2,6 +2,9 @@
 //!
 //! The condition is evaluated with no lock of the log held. Under the append lock, only the records that were appended since are
 //! searched for the key. Records of other keys therefore neither fail an append nor make it start again.
+//!
+//! The search under the lock includes the earlier atomic writes that share this one's sync. The append starts again if it finds the
+//! key, or if the log's version has changed.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,7 +1,12 @@
-//! The log API's `Table`: the latest record of each key in a log or a topic. docs/design-keys.md describes how it works. A store's topics
+//! The log API's `Table`: the latest record of each key in a log or a topic. A store's topics
 //! of the kind table do not use it; their index is in `keys`.
 //!
 //! A table only reads. Each call first indexes what was appended since the last one, so appends do no work for it.
+//!
+//! The index maps 96 bits of a key's SipHash, and a partition, to an offset. The hash has a random secret per table. A get reads the
+//! record and compares its key, so a collision is an error; with a billion keys, the chance of any is below 10^-11.
+//!
+//! The table's lock is never taken under a lock of the manager or a log.
 
 mod condition;
 mod cursor;

@@ -12,9 +12,26 @@
 //!
 //! [`Manager`] only holds its parts. Each part keeps its state private and calls only the parts whose fields precede its own.
 //!
-//! **Lock order**, outermost first: the configuration change lock or the loading lock, the swap lock, the cleaner offsets, the
-//! current logs, a directory's checkpoint lock or the stored topics, the groups, the locks of a log. Only a move, which holds
-//! the swap lock exclusively, takes the manager's inner locks while its log is frozen.
+//! docs/internals/locks.md has the lock order.
+//!
+//! | Part | Owns |
+//! |---|---|
+//! | `context.rs` | The file system, clock and broker configuration; whether the manager is closed |
+//! | `schedule.rs`, `report.rs` | When each periodic task is due. The load report |
+//! | `registry.rs` | The set of logs: current, future (the copy during a move) and failed |
+//! | `dirs` | The log directories: their locks, checkpoints and deleted partitions |
+//! | `cleaning.rs` | Which logs are being compacted, or have compaction paused. The cleaner's throttle |
+//! | `sweep.rs` | No state of the logs. It removes the deleted segments and logs that are due, for a tick or after another call |
+//! | `unattended.rs`, `on_roll.rs` | Which work the program has never run. Which logs still await `klog.retention.on.roll` |
+//! | `topics` | Stored and effective topic configuration |
+//! | `groups` | Committed offsets, and their correction when a log's records were replaced. A consumer's locked group files |
+//! | `retention` | No state. It runs retention, delete-records and truncation, in order with the checkpoints |
+//! | `compaction` | The cleaner's metrics. It chooses the next log |
+//! | `queues` | What it has measured in the segments of a store's queues. It compacts them |
+//! | `reclaim` | What earlier plans have learned about each log. It frees space for a write that has met a limit or a full disk |
+//! | `lifecycle` | No state of the logs. It creates, deletes, moves, reloads and closes them |
+//!
+//! `startup` loads the directories and builds the registry, and `tasks.rs` runs a *tick*: one run of the periodic tasks that are due.
 
 mod api;
 mod atomic;

@@ -1,6 +1,16 @@
 //! Compacts a store's queues, where an unfinished job keeps whole segments from being deleted.
 //!
 //! The cleaner checkpoint of a queue is at or above the end of every segment that has lost records in this way.
+//!
+//! 1. The commits and notes of the queue's groups yield the *needed* offsets. A group without whole notes needs all from its commit
+//!    on.
+//! 2. Each segment with finished records after a needed one, or in its batch, is measured. The planner or the retention task chooses
+//!    one.
+//! 3. The commits are synced, and `klog.journal.used` and the cleaner checkpoint are written. Both tell readers and backups of the
+//!    gaps.
+//! 4. The segment is copied without the other records, together with small segments before it. Its last batch stays, if only empty.
+//! 5. Under the lock of the committed offsets, the needed offsets are computed again. If they have not grown, the segments are
+//!    swapped.
 
 use std::ops::Range;
 use std::sync::{Arc, Weak};

@@ -92,12 +92,12 @@ impl Shell {
 #[test]
 fn the_readme_and_deployment_examples_run() {
     Shell::new().run_blocks(include_str!("../../README.md"));
-    Shell::new().run_blocks(include_str!("../../docs/deployment.md"));
+    Shell::new().run_blocks(include_str!("../../docs/operating/deployment.md"));
 }
 
 #[test]
 fn each_command_that_frees_space_by_hand_does_so() {
-    let page = include_str!("../../docs/full-store.md");
+    let page = include_str!("../../docs/reference/full-store.md");
     let block = page.split("```sh\n").nth(1).unwrap().lines();
     let lines: Vec<_> = block.take_while(|line| *line != "```").collect();
     assert_eq!(lines.len(), 3);
@@ -125,13 +125,12 @@ fn each_command_that_frees_space_by_hand_does_so() {
 #[test]
 fn the_examples_of_the_reference_pages_run() {
     for page in [
-        include_str!("../../docs/cli.md"),
-        include_str!("../../docs/compatibility.md"),
-        include_str!("../../docs/corruption.md"),
-        include_str!("../../docs/format.md"),
-        include_str!("../../docs/metrics.md"),
-        include_str!("../../docs/size-limits.md"),
-        include_str!("../../docs/topic-configuration.md"),
+        include_str!("../../docs/reference/cli.md"),
+        include_str!("../../docs/operating/corruption.md"),
+        include_str!("../../docs/reference/format.md"),
+        include_str!("../../docs/reference/metrics.md"),
+        include_str!("../../docs/reference/size-limits.md"),
+        include_str!("../../docs/reference/topic-configuration.md"),
     ] {
         Shell::new().run_blocks(page);
     }
@@ -143,7 +142,10 @@ fn each_runbook_procedure_solves_its_problem() {
         "printf X | dd of=data/orders-0/00000000000000000012.log bs=1 seek=70 conv=notrunc";
     const GROUP: &str =
         "klog groups data --group mail --reset-offsets --topic orders --to-latest --apply";
-    for section in include_str!("../../docs/runbook.md").split("\n## ").skip(1) {
+    for section in include_str!("../../docs/operating/runbook.md")
+        .split("\n## ")
+        .skip(1)
+    {
         // The fault to set up, and the records left afterwards. orders-0 starts with 27, in batches of 3.
         let (fault, log, records) = match section.lines().next().unwrap() {
             "The broker does not start" => (
@@ -242,7 +244,7 @@ fn the_help_examples_run() {
     }
 }
 
-/// The commands in the table of docs/cli.md that starts with `header`, with values for their placeholders.
+/// The commands in the table of docs/reference/cli.md that starts with `header`, with values for their placeholders.
 fn commands_of_table(header: &str) -> Vec<String> {
     const VALUES: [(&str, &str); 13] = [
         ("SRC BROKER-DIR", "recorded data"),
@@ -259,7 +261,7 @@ fn commands_of_table(header: &str) -> Vec<String> {
         ("HOST:PORT", "broker:9092"),
         ("SHELL", "bash"),
     ];
-    let page = include_str!("../../docs/cli.md");
+    let page = include_str!("../../docs/reference/cli.md");
     let (table, _) = page[page.find(header).unwrap()..]
         .split_once("\n\n")
         .unwrap();

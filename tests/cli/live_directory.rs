@@ -1,5 +1,5 @@
 //! Looking at a directory while its owner works in it: `klog dump` takes no lock, never fails, and shows what was there
-//! when it looked (design-readers.md).
+//! when it looked.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

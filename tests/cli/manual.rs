@@ -141,7 +141,7 @@ fn each_command_has_a_page_with_all_that_its_help_says() {
 /// The table of questions knows every command.
 #[test]
 fn every_command_answers_a_question_of_the_table() {
-    let table = include_str!("../../docs/cli.md");
+    let table = include_str!("../../docs/reference/cli.md");
     for name in commands() {
         assert!(
             table.contains(&format!("klog {name} ")) || table.contains(&format!("klog {name}`")),

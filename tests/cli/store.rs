@@ -306,7 +306,7 @@ fn reading_a_healthy_store_gives_no_warning() {
 #[test]
 fn the_documented_template_keeps_backslashes() {
     let (site, store) = Site::new();
-    let manual = include_str!("../../docs/cli.md");
+    let manual = include_str!("../../docs/reference/cli.md");
     let (_, rest) = manual
         .split_once("klog append DIR jobs --template '")
         .unwrap();

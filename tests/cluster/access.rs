@@ -8,7 +8,7 @@ use klog::types::Offset;
 use crate::site::{PASSWORD, Site};
 use crate::support::engine::log;
 
-/// It grants exactly what docs/cluster.md lists; each after the error that asks for it.
+/// It grants exactly what docs/operating/cluster.md lists; each after the error that asks for it.
 #[test]
 fn missing_acls_are_named_and_the_documented_ones_suffice() {
     const LOGIN: &str = "-F secure -X sasl.mechanism=PLAIN -X sasl.username=limited";

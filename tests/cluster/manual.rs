@@ -1,4 +1,4 @@
-//! The samples of docs/cluster.md. `unattended` runs its systemd unit.
+//! The samples of docs/operating/cluster.md. `unattended` runs its systemd unit.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use crate::site::{PASSWORD, Site};
 
 /// The indented lines of a section, without comments, in the form that a [`Site`] runs.
 fn samples<const N: usize>(heading: &str) -> [String; N] {
-    let page = include_str!("../../docs/cluster.md");
+    let page = include_str!("../../docs/operating/cluster.md");
     let (_, section) = page.split_once(&format!("# {heading}\n")).unwrap();
     let lines = section.lines().take_while(|line| !line.starts_with('#'));
     let lines = lines.filter_map(|line| line.strip_prefix("    ")?.split("  #").next());

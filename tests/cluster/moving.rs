@@ -1,4 +1,4 @@
-//! docs/moving-to-kafka.md, and the configuration that the kinds give their targets.
+//! docs/operating/moving-to-kafka.md, and the configuration that the kinds give their targets.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::support::jobs::{half_done, next};
 
 #[test]
 fn the_commands_of_the_page_move_a_store_and_restore_it() {
-    let page = include_str!("../../docs/moving-to-kafka.md");
+    let page = include_str!("../../docs/operating/moving-to-kafka.md");
     let lines = page.lines().filter(|line| line.starts_with("    "));
     let lines = lines.filter_map(|line| line.trim().strip_prefix("klog "));
     let lines: Vec<_> = lines

@@ -37,7 +37,7 @@ fn a_push_follows_a_store_through_its_owners_and_skips_no_unfinished_job() {
 
 #[test]
 fn the_documented_push_serves_a_group_of_an_outbox() {
-    let page = include_str!("../../docs/outbox.md");
+    let page = include_str!("../../docs/using/outbox.md");
     let line = page.lines().find_map(|line| line.strip_prefix("    klog "));
     let site = Site::new();
     let store = Store::open(site.path("data")).unwrap();

@@ -1,5 +1,5 @@
 //! A device that nobody attends: an application whose directory refuses appends at 10 MB, and the `push` of the systemd unit in
-//! docs/cluster.md. Both are killed in each round, and some rounds lose the unsynced tail. `KLOG_CLUSTER=long` runs 50 rounds
+//! docs/operating/cluster.md. Both are killed in each round, and some rounds lose the unsynced tail. `KLOG_CLUSTER=long` runs 50 rounds
 //! against a broker that is away for 15 of them.
 
 use std::collections::BTreeSet;
@@ -56,7 +56,7 @@ fn run_application(dir: &Path) {
 /// The command line of the documented unit, for the directory `d`, with what the page adds for a log that is not a store.
 fn documented_push() -> String {
     let unit = "ExecStart=/usr/local/bin/klog push /var/lib/app -F /etc/klog.properties ";
-    let (_, rest) = include_str!("../../docs/cluster.md")
+    let (_, rest) = include_str!("../../docs/operating/cluster.md")
         .split_once(unit)
         .unwrap();
     format!(

@@ -562,7 +562,7 @@ fn a_magic_below_0_is_read_as_magic_1() {
     );
 }
 
-/// A difference (docs/compatibility.md): Kafka goes by what such an index says, klog by the log.
+/// A difference (docs/reference/compatibility.md): Kafka goes by what such an index says, klog by the log.
 #[test]
 fn kafka_takes_a_transaction_index_whose_markers_do_not_rise() {
     let home = Home::new();

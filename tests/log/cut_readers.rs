@@ -1,5 +1,5 @@
 //! Readers of a log that is cut meanwhile, again and again: each answer is of one state that the log had, with good checksums
-//! and without records of aborted transactions, or it is OFFSET_OUT_OF_RANGE. log.md 9, design-log.md.
+//! and without records of aborted transactions, or it is OFFSET_OUT_OF_RANGE. log.md 9, design.md.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

@@ -1,4 +1,4 @@
-//! Synchronous appends of several threads share an fsync, which holds up no append. log.md 7, design-log.md.
+//! Synchronous appends of several threads share an fsync, which holds up no append. log.md 7, design.md.
 //!
 //! The file system is real; its syncs of `.log` files are counted, and each waits at a gate until all threads have appended.
 //! Were a lock of the appends held during a sync, nobody else could append and the gate would stay shut.

@@ -364,10 +364,10 @@ fn structs_lie_in_c_as_they_lie_in_the_library() {
     assert_eq!(printed(&mut Command::new(program)), expected);
 }
 
-/// docs/c-abi.md says of every status what to do, and by which flags its errors are marked.
+/// docs/reference/c-abi.md says of every status what to do, and by which flags its errors are marked.
 #[test]
 fn every_status_has_its_line_in_the_table() {
-    let page = std::fs::read_to_string(format!("{ROOT}/docs/c-abi.md")).unwrap();
+    let page = std::fs::read_to_string(format!("{ROOT}/docs/reference/c-abi.md")).unwrap();
     let header = std::fs::read_to_string(format!("{ROOT}/include/klog.h")).unwrap();
     let statuses: Vec<(&str, i32)> = header
         .lines()

@@ -1,4 +1,4 @@
-//! The programs in docs/guide.md and the README, and a program compiled with the released header.
+//! The programs in docs/using/guide.md and the README, and a program compiled with the released header.
 
 use std::fs;
 use std::path::Path;
@@ -19,7 +19,7 @@ fn the_readme_appends_compacts_and_reads() {
     let scratch = scratch();
     let source = scratch.path().join("readme.c");
     let code = [
-        c_blocks("docs/guide.md")[0].as_str(),
+        c_blocks("docs/using/guide.md")[0].as_str(),
         "int main(void) {\n",
         c_blocks("README.md")[0].as_str(),
         "printf(\"%d %d\", (int)result.bytes, (int)result.next_offset);\n}\n",
@@ -36,7 +36,13 @@ fn the_readme_appends_compacts_and_reads() {
 
 #[test]
 fn the_guide_builds_a_bounded_buffer_that_survives_restarts() {
-    let blocks = c_blocks("docs/guide.md");
+    let mut blocks = c_blocks("docs/using/guide.md");
+    // These examples use the variables of the guide's read.
+    let after_read = 1 + blocks
+        .iter()
+        .position(|block| block.contains("klog_cursor cursor;"))
+        .unwrap();
+    blocks.splice(after_read..after_read, c_blocks("docs/using/producers.md"));
     let scratch = scratch();
     let source = scratch.path().join("guide.c");
     fs::write(

@@ -1,4 +1,4 @@
-//! Generates docs/configuration.md from the key table, and checks that the committed page is current.
+//! Generates docs/reference/configuration.md from the key table, and checks that the committed page is current.
 
 use std::fmt::Write;
 
@@ -56,13 +56,16 @@ fn render() -> String {
 
 #[test]
 fn the_reference_matches_the_key_table() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/configuration.md");
+    let path = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/docs/reference/configuration.md"
+    );
     if std::env::var_os("KLOG_WRITE_DOCS").is_some() {
         std::fs::write(path, render()).unwrap();
     }
     let is_current = std::fs::read_to_string(path).unwrap() == render();
     assert!(
         is_current,
-        "docs/configuration.md is out of date: run `make config-docs`"
+        "docs/reference/configuration.md is out of date: run `make config-docs`"
     );
 }

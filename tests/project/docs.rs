@@ -97,7 +97,7 @@ fn quoted_code_equals_its_sample() {
 
 #[test]
 fn the_sample_files_have_valid_checksums() {
-    let samples = include_str!("../../docs/format.md")
+    let samples = include_str!("../../docs/reference/format.md")
         .split("```text\n")
         .filter_map(|block| block.split_once("```")?.0.split_once("crc32c="));
     let mut checked = 0;
@@ -118,5 +118,20 @@ fn the_index_lists_every_page() {
             let link = format!("]({})", name.display());
             assert!(name == "README.md" || index.contains(&link), "{link}");
         }
+    }
+}
+
+/// A newcomer reads the README, the concepts, one language's page and the guide.
+#[test]
+fn the_path_for_a_newcomer_is_short() {
+    let words = |page: &str| {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(page);
+        fs::read_to_string(path).unwrap().split_whitespace().count()
+    };
+    let shared =
+        words("README.md") + words("docs/using/concepts.md") + words("docs/using/guide.md");
+    for language in ["c", "cpp", "go", "java", "python"] {
+        let total = shared + words(&format!("bindings/{language}/README.md"));
+        assert!(total <= 5000, "{language}: {total} words");
     }
 }

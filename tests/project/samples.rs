@@ -9,39 +9,38 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// The page, the kind of block, how many the test runs (`*` for all), and the test that reads them from the page.
 const RUN: &str = "
-    README.md                    c         1  tests/native/guide.rs
-    README.md                    cpp       1  bindings/python/tests/test_examples.py
-    README.md                    python    1  bindings/python/tests/test_examples.py
-    README.md                    sh        *  tests/cli/examples.rs
-    bindings/c/README.md         c         1  tests/native/c_programs.rs
-    bindings/c/README.md         c         1  tests/native/store_programs.rs
-    bindings/c/README.md         indented  2  tests/cli/examples.rs
-    bindings/cpp/README.md       cpp       1  tests/native/cpp_programs.rs
-    bindings/cpp/README.md       cpp       1  tests/native/store_programs.rs
-    bindings/cpp/README.md       indented  1  tests/cli/examples.rs
-    bindings/go/README.md        go        2  bindings/go/examples/examples_test.go
-    bindings/go/README.md        indented  1  bindings/go/examples/examples_test.go
-    bindings/java/README.md      indented  1  bindings/java/new-user
-    bindings/java/README.md      java      3  bindings/java/src/test/java/io/klog/ExamplesTest.java
-    bindings/java/README.md      xml       1  bindings/java/new-user
-    bindings/python/README.md    python    1  bindings/python/tests/test_examples.py
-    docs/cli.md                  sh        *  tests/cli/examples.rs
-    docs/cluster.md              indented  6  tests/cluster/manual.rs
-    docs/cluster.md              indented  1  tests/cluster/unattended.rs
-    docs/compatibility.md        sh        *  tests/cli/examples.rs
-    docs/corruption.md           sh        *  tests/cli/examples.rs
-    docs/deployment.md           sh        *  tests/cli/examples.rs
-    docs/format.md               sh        *  tests/cli/examples.rs
-    docs/full-store.md           sh        1  tests/cli/examples.rs
-    docs/guide.md                c         *  tests/native/guide.rs
-    docs/jobs.md                 sh        *  bindings/python/tests/test_examples.py
-    docs/metrics.md              sh        *  tests/cli/examples.rs
-    docs/moving-to-kafka.md      indented  *  tests/cluster/moving.rs
-    docs/outbox.md               indented  1  tests/cluster/store.rs
-    docs/runbook.md              sh        *  tests/cli/examples.rs
-    docs/size-limits.md          sh        *  tests/cli/examples.rs
-    docs/topic-configuration.md  sh        *  tests/cli/examples.rs
-    docs/upgrading.md            sh        *  bindings/python/tests/test_examples.py";
+    README.md                              c         1  tests/native/guide.rs
+    README.md                              python    1  bindings/python/tests/test_examples.py
+    README.md                              sh        *  tests/cli/examples.rs
+    bindings/c/README.md                   c         1  tests/native/c_programs.rs
+    bindings/c/README.md                   c         1  tests/native/store_programs.rs
+    bindings/c/README.md                   indented  2  tests/cli/examples.rs
+    bindings/cpp/README.md                 cpp       1  tests/native/cpp_programs.rs
+    bindings/cpp/README.md                 cpp       1  tests/native/store_programs.rs
+    bindings/cpp/README.md                 indented  1  tests/cli/examples.rs
+    bindings/go/README.md                  go        2  bindings/go/examples/examples_test.go
+    bindings/go/README.md                  indented  1  bindings/go/examples/examples_test.go
+    bindings/java/README.md                indented  1  bindings/java/new-user
+    bindings/java/README.md                java      3  bindings/java/src/test/java/io/klog/ExamplesTest.java
+    bindings/java/README.md                xml       1  bindings/java/new-user
+    bindings/python/README.md              python    1  bindings/python/tests/test_examples.py
+    docs/reference/cli.md                  sh        *  tests/cli/examples.rs
+    docs/operating/cluster.md              indented  6  tests/cluster/manual.rs
+    docs/operating/cluster.md              indented  1  tests/cluster/unattended.rs
+    docs/operating/corruption.md           sh        *  tests/cli/examples.rs
+    docs/operating/deployment.md           sh        *  tests/cli/examples.rs
+    docs/reference/format.md               sh        *  tests/cli/examples.rs
+    docs/reference/full-store.md           sh        1  tests/cli/examples.rs
+    docs/using/guide.md                    c         *  tests/native/guide.rs
+    docs/using/jobs.md                     sh        *  bindings/python/tests/test_examples.py
+    docs/reference/metrics.md              sh        *  tests/cli/examples.rs
+    docs/operating/moving-to-kafka.md      indented  *  tests/cluster/moving.rs
+    docs/using/outbox.md                   indented  1  tests/cluster/store.rs
+    docs/using/producers.md                c         *  tests/native/guide.rs
+    docs/operating/runbook.md              sh        *  tests/cli/examples.rs
+    docs/reference/size-limits.md          sh        *  tests/cli/examples.rs
+    docs/reference/topic-configuration.md  sh        *  tests/cli/examples.rs
+    docs/operating/upgrading.md            sh        *  bindings/python/tests/test_examples.py";
 
 fn read(path: &str) -> String {
     fs::read_to_string(Path::new(ROOT).join(path)).unwrap()
@@ -53,8 +52,10 @@ fn pages() -> Vec<(String, String)> {
     let pages = files.filter_map(|(path, text)| {
         let name = path.strip_prefix(ROOT).unwrap().to_str()?.to_owned();
         let is_page = match name.split('/').collect::<Vec<_>>()[..] {
-            ["README.md" | "CONTRIBUTING.md"] | ["bindings", _, "README.md"] => true,
-            ["docs", _] => path.extension() == Some("md".as_ref()),
+            ["README.md" | "CONTRIBUTING.md"]
+            | ["tests", "README.md"]
+            | ["bindings", _, "README.md"] => true,
+            ["docs", ..] => path.extension() == Some("md".as_ref()),
             _ => false,
         };
         is_page.then_some((name, text))

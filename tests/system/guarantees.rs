@@ -1,4 +1,4 @@
-//! The guarantees of docs/size-limits.md, at the smallest limit for which they all hold.
+//! The guarantees of docs/reference/size-limits.md, at the smallest limit for which they all hold.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-// Compares the LogStore of examples/raft with raft-wal and raft-boltdb, and prints a table for docs/benchmarks.md.
+// Compares the LogStore of examples/raft with raft-wal and raft-boltdb, and prints a table for docs/reference/benchmarks.md.
 package main
 
 import (

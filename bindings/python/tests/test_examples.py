@@ -105,7 +105,7 @@ def test_the_commands_of_the_jobs_page_retry_and_discard(path):
         jobs = store.topic("jobs", klog.QUEUE)
         jobs.send_many(klog.Record("", key=f"user-{n}") for n in range(18))
         jobs.work("mail", lambda job: job.reject(), stop_at_end=True)
-        run_commands_of("jobs.md", path.parent)
+        run_commands_of("using/jobs.md", path.parent)
         group = store.status().topics["jobs"].groups["mail"]
         assert (group.waiting, group.dead) == (1, 16)
 
@@ -113,11 +113,6 @@ def test_the_commands_of_the_jobs_page_retry_and_discard(path):
 def test_the_commands_of_the_upgrade_page_back_up_and_name_the_owner(path):
     with klog.open(path) as store:
         store.topic("users", klog.TABLE).send("Alice", key="alice")
-        assert f"owner: process {os.getpid()} " in run_commands_of("upgrading.md", path.parent)
+        assert f"owner: process {os.getpid()} " in run_commands_of("operating/upgrading.md", path.parent)
     with klog.open(path.parent / "backup") as backup:
         assert backup.topic("users").get("alice") == b"Alice"
-
-
-def test_the_readmes_lines_of_cpp_are_part_of_a_tested_program():
-    lines = re.search(r"```cpp\n(.*?)```", (ROOT / "README.md").read_text(), re.S)[1]
-    assert " ".join(lines.split()) in " ".join((ROOT / "bindings/cpp/README.md").read_text().split())

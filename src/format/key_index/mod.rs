@@ -1,7 +1,36 @@
-//! The files of a key index, in the subdirectory `klog-keys` of a partition. docs/format.md has the layout.
+//! The files of a key index, in the subdirectory `klog-keys` of a partition.
 //!
 //! A file holds one *run*: the sorted entries for the records in a range of offsets. It consists of *sections*, each a sorted
 //! string table and a [`filter`], and ends with a [`Footer`]. All of it is stored in checksummed [`pages`].
+//!
+//! Integers are big-endian, and sizes in parentheses are bytes. A file's name is `ID.keys`. ID is a random 64-bit number, as 16
+//! hexadecimal digits. The content is stored in pages of up to 1,020 bytes, each followed by a checksum. For page N, from 0, that is
+//! its CRC-32C XOR the low 32 bits of `(ID >> 32 ^ ID) + N`. The content is:
+//!
+//! | Part | Fields |
+//! |---|---|
+//! | Each section | A table of version 3 of tantivy-sstable, with up to 16,384 entries. Then its Bloom filter |
+//! | Footer | The varlongs listed below. Bytes and lists follow their length |
+//! | Trailer | The footer's length (4), the version (4), `klogkeys` |
+//!
+//! The footer has:
+//!
+//! 1. The first and the next offset, and 1 if the run has all records.
+//! 2. The partition count with which all keys belong to this partition, or 0.
+//! 3. The commit identity of the next offset.
+//! 4. The segments, each a base offset and the bytes covered.
+//! 5. The position and the first 21 bytes of the last batch.
+//! 6. The sections, each an upper bound of its sort keys, its number of entries, and the lengths of its table and its filter.
+//! 7. In version 2, the gaps, each its lowest sort key, its exclusive end, and an estimate of its entries.
+//!
+//! | In a section | Encoding |
+//! |---|---|
+//! | Sort key | The key with a 1 after each zero byte; two zero bytes; 2^63 - 1 minus the offset (8) |
+//! | The values of a block | Their count (1). For each: the timestamp (8); the position of the key in the segment (4); the length from there to the record's end, or 0, with bit 31 set for a null value (4); the CRC-32C of those bytes (4) |
+//! | Filter | A block of 64 bytes for each 48 keys. A key's hash is the 128-bit SipHash-1-3 of its sort key without the offset, with a zero secret. Its first half modulo the number of blocks chooses the block. The lowest six groups of 9 bits in the second half each choose a bit |
+//!
+//! A run with gaps has version 2, and any other version 1. A file of an unknown version, or one that does not match the log, is
+//! deleted and rebuilt.
 
 pub(crate) mod filter;
 mod footer;

@@ -3,6 +3,13 @@
 //! A [`View`] shows one partition directory as a crash at one instant would have left it: a fixed listing, open files of
 //! fixed lengths, and checkpoint entries that fit them. Appends, rolls, retention and compaction do not change it.
 //! [`LiveDir::read`] runs a reader on a view, and again on a new one if the log was truncated or moved meanwhile.
+//!
+//! Each attempt has these steps:
+//!
+//! 1. It lists the directory, opens the files and fixes their lengths. It starts again unless a second listing agrees.
+//! 2. It reads the log's checkpoint entries before and after that, and uses the lower ones.
+//! 3. If the directory is locked, it completes a swap in memory, by the rules of a load, and hides a batch that is being written.
+//! 4. After the reader has run, it compares the writer history and the leader epochs, to detect reused offsets.
 
 mod bound;
 mod files;

@@ -9,6 +9,24 @@
 //! | Writes that free at least what they add | Leave all headroom | Tombstones [borrow](Space::borrowing) a quarter of the reserve |
 //! | Upkeep: rolls, checkpoints, compaction | Leave the headroom for commits | Compaction borrows up to half; the others fail |
 //! | [Essential](Spaces::essential): commits, markers, configuration, truncation, the roll of a deletion | May take all | Shrink the reserve |
+//!
+//! All writes of a manager pass through `SpaceFs`, which counts them before they happen. Each writer registers its log's *demand*: a
+//! segment or a producer snapshot that needs more than the ordinary headroom. Rewrites take turns with that headroom
+//! (`manager/cleaning.rs`). A directory that exceeds the limit when it is opened gets the headroom on top, until it has shrunk. A
+//! store adds to the demand through a `Hold`: for its largest timer, and for the state of each group's jobs.
+//!
+//! Other modules have the remaining rules about space:
+//!
+//! | Rule | Code |
+//! |---|---|
+//! | How a refused write frees space | `manager/reclaim`, whose `Planner::STEPS` lists the steps |
+//! | The rank and the line of a store's write | `store/owner/admission.rs` |
+//! | Which records of a log may be deleted or compacted | `manager/reclaim/survey.rs`, and `inspect` in `manager/reclaim/mod.rs` |
+//! | What a write requests, and a log's own limit | `log/api/space.rs`, `log/writer/limits.rs` |
+//! | Which atomic writes are relief or essential | `manager/atomic.rs` |
+//! | What a store's write frees, and its line | In `store/owner`: `write/effect.rs`, `write/backlog.rs`, `space.rs`, and for a topic's limit `topics/quota.rs` |
+//! | Whether a refused write waits, and which goes first | `store/owner/write/full.rs`, `turns.rs` |
+//! | How many jobs a group may have | `store/owner/queue/window.rs` |
 
 mod budget;
 mod disk;

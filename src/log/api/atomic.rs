@@ -1,7 +1,17 @@
 //! Appends to several logs of one directory, all or nothing, with one sync of its journal.
 //!
-//! With all append locks held: check the conditions, assign offsets, roll, secure space and descriptors, sync the journal entry,
-//! write all segments, and only then publish any record.
+//! 1. The calling thread validates and encodes its records, syncs the consumed ones, and joins the directory's queue.
+//! 2. A leader takes all waiting writes. It holds the swap lock, the committed offsets and the append locks of all their logs, and
+//!    checks the conditions. A write that is refused leaves the group and is tried alone afterwards.
+//! 3. Each log rolls if necessary, keeps its descriptor and writes zeros where its batches go. Earlier records that are neither
+//!    synced nor in the journal join the entry; if they are many, the segment is synced instead.
+//! 4. One journal entry is written and synced. From here on the writes count, and a failure takes the directory offline.
+//! 5. The batches are written to all segments, unsynced, and then published.
+//!
+//! The append locks are held across the sync of step 4, because the entry names the position of each batch. Those bytes cannot be
+//! written before the sync, or a power cut could keep only some of them, and no later append can be written before them. So appends
+//! to these logs wait for that one sync. If the write has a commit, so does every use of the committed offsets. Reads and other logs
+//! do not wait.
 
 use std::fmt::Write;
 use std::sync::Arc;

@@ -1,4 +1,8 @@
 //! Flushes, rolls and the close.
+//!
+//! `klog_append_many`, `klog_flush_all` and close start the write-back of all their logs before they sync the first. If the last sync
+//! was slow, the syncs run on threads of their own. klog does not use direct I/O: it would rewrite the flushed records in the last
+//! block from a private copy, and evict the pages that readers need.
 
 use std::sync::Arc;
 

@@ -1,9 +1,20 @@
 //! Loading one log from its directory: what a crash left is put in order, and what was not flushed is read again.
 //! Implements log.md 8.
 //!
-//! The passes, in order: [`leftovers`] finishes or undoes replacements of segments; then segments are opened, and those
-//! whose indexes are missing or wrong mended; then what lies above the recovery point is recovered; then offsets, epochs
-//! and producers follow from what is there. Any error leaves the log unopened; an I/O error never cuts data.
+//! Any error leaves the log unopened, and an I/O error never truncates data. The steps are:
+//!
+//! 1. Remove `.cleaned` and `.deleted` files. Validate `.swap` files, then complete or drop the swap. If the log start offset
+//!    checkpoint is malformed, also remove each producer snapshot that lacks a transaction which was open before the lost offset.
+//! 2. Open the segments and rebuild missing or invalid indexes.
+//! 3. After a crash, recover every segment from the recovery point. After a clean shutdown, check the last segment from its last
+//!    index entry. By default the log ends at the first invalid batch.
+//! 4. Trim the leader epochs. Load the newest producer snapshot and replay the batches after it.
+//! 5. Create an active segment if there is none.
+//!
+//! Recovered segments are synced and checkpointed, so an interrupted recovery resumes. After a kill, readable bytes may be unsynced.
+//! So recovery skips the syncs only for a log that ends at its checkpointed recovery point, which was written after a sync, and whose
+//! last segment has its offset index. A truncation also lowers that point, but removes the index first. The directory of such a log
+//! is synced before its first change. A clean shutdown syncs only the files that have changed since the load (`writer/close.rs`).
 
 mod ahead;
 mod corruption;

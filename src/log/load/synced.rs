@@ -1,5 +1,10 @@
 //! Lets recovery, and a reader beside a running owner, skip the synced part of the active segment, as every load does after a
 //! clean shutdown.
+//!
+//! Beside a running owner, a read-only load starts its scan at the newest producer snapshot below the recovery point, and takes the
+//! earlier index entries from their files. Recovery does the same for a log without producers. So that these files exist, a
+//! checkpoint writes them and flushes the log, once another 4 MiB of the active segment are durable (`writer/summary.rs`). A store
+//! asks for a checkpoint after every 12 MiB.
 
 use super::Loader;
 use crate::error::{ErrorKind, Result};

@@ -1,4 +1,7 @@
 //! The recent truncations of a log. A cursor or a waiter remembers the truncation counter, and asks what happened since.
+//!
+//! A cursor checks the counter on each call and after each read, and drops its read-ahead if the counter has changed. The Go and Java
+//! cursors buffer records themselves; they ask the library again after a truncation or a refresh through their manager.
 
 use crate::types::Offset;
 

@@ -1,7 +1,15 @@
 //! Decides whether a directory still holds the same log, and from which offset on its records were replaced.
 //!
-//! The ids in `klog.properties` and `partition.metadata` identify the log. klog records each reuse of offsets in the writer
-//! history, and a broker in the leader epochs. The last known batch reveals changes by anything else.
+//! klog records each reuse of offsets in the writer history, and a broker in the leader epochs.
+//!
+//! | Question | Evidence |
+//! |---|---|
+//! | Is it the same log, after a move or a restore? | The log id and the topic id. Without either, the writer history, or else a `klog.properties` without an id. Otherwise it counts as deleted |
+//! | From which offset were records replaced? | The lowest of: the first offset with another writer, the first with another leader epoch, and the new log end offset |
+//! | Did anything else replace records? | The last known batch. If it differs and nothing says from where, the truncation point is the log start offset |
+//!
+//! A log that was truncated or moved is loaded again in place. Between refreshes the owner may overwrite bytes that the log still
+//! indexes, so after each read a cursor checks whether the writer history or the leader epoch checkpoint has changed.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,14 @@
 //! Decides which checks of a refresh the file system's notices make unnecessary, and when a waiting reader must poll.
+//!
+//! `io/changes.rs` turns inotify's notices into versions of the partition directory, the log directory and the active segment. This
+//! module compares them with those of the last refresh. Without a watch, and every 5 seconds, all checks run.
+//!
+//! | Changed | A refresh |
+//! |---|---|
+//! | Nothing | Of a whole manager, skips the log, unless it ends in zeros |
+//! | The active segment | Compares its length and the last known batch, reads the new batches, and checks for notices again |
+//! | The log directory | Also reads the checkpoints |
+//! | The partition directory | Also lists it, and identifies the segments whose names were reported |
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,11 @@
 //! The writer's steps in a clean shutdown. It syncs only what has changed, so a log that was not used costs no sync.
+//!
+//! A shutdown skips the syncs of what the next load can do without:
+//!
+//! - an index file that has stayed empty;
+//! - the directory entry of a log's only producer snapshot, if that has no producers. In a store, a log of up to 4 KiB without
+//!   producers needs no snapshot at all;
+//! - a store's clean-shutdown marker. If power loss takes it, the next owner recovers as after a crash, with all records synced.
 
 use std::sync::{Arc, Weak};
 

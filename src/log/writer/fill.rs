@@ -1,5 +1,7 @@
 //! When the active segment is filled with zeros ahead of the appends: for a log that is synced often, because a sync that does
 //! not change the file's length is faster, and for mapped appends, which must not find the disk full.
+//!
+//! A mapped append stores the batch's length last, so other processes see either the end of the log or a whole batch.
 
 use super::append::Stamped;
 use super::{State, WriterGuard};

@@ -1,5 +1,21 @@
 //! When the log rolls, and the creation of the new segment. [`super::sync_state`] describes the two kinds of roll.
 //! Implements log.md 2.9, 2.10 and 4, W1, W2.
+//!
+//! This file runs under the append lock, and `flush/roll.rs` syncs under the flush lock. The loop in `api/append.rs` alternates
+//! between them.
+//!
+//! - A **synchronous** roll takes three attempts, and other appends wait for it. The first returns `FlushFirst`, and the flush
+//!   finishes and syncs the old segment. The second creates the new segment and returns `FlushFirst` again, to sync its directory
+//!   entry. The third appends. `Log::roll` takes the first two steps, and leaves the directory entry to the next append.
+//! - A **deferred** roll creates the new segment at once, and queues the old one for a tick, a flush or the close. It needs a durable
+//!   roll marker and a place in that queue; otherwise it returns `PrepareFirst` to get them.
+//!
+//! An append defers its roll, except in these cases:
+//!
+//! - There is no marker yet, and it is not worth creating: the segment is smaller than `klog.roll.defer.min.bytes`, the append is
+//!   synced, or `flush.messages` is set.
+//! - The roll leaves an offset gap, the segment is empty, or the recovery point has already reached the new base offset.
+//! - A synchronous roll is pending, the rollback of a failed write is unsynced, or `klog.roll.max.unsynced.segments` is 0.
 
 use std::sync::Arc;
 

@@ -1,5 +1,8 @@
 //! Compaction of a manager's logs: chooses the next log, runs one pass over it and checkpoints the result. Implements
 //! cleaner.md 2.1, 2.6, 2.8, 3.2-3.6, klog.h.
+//!
+//! The manager ranks the dirty logs once for up to a sixteenth of its logs, and rewrites the cleaner checkpoint once a sixteenth of
+//! its entries have risen, so a round is linear in the partitions. A crash only repeats the passes that were not stored.
 
 mod choice;
 mod for_space;

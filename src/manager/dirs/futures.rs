@@ -1,4 +1,6 @@
 //! Truncates or deletes the copy that a move has left unfinished, or sets it aside.
+//!
+//! That copy may be promoted, so it is truncated before its log, and emptied if it has an erased key. It may start before its log.
 
 use std::path::Path;
 use std::sync::{Arc, Weak};

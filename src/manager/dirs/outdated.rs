@@ -2,6 +2,10 @@
 //!
 //! Comparing the two logs cannot replace that file. A log that has lost records looks like a truncated one, and its future log may
 //! then be their last copy.
+//!
+//! A future log can miss a change while its directory is offline, after it has failed to load, and during a move. If the log is lost
+//! before the next startup, or was truncated by a manager that was not given the other directory, the promoted copy is an older
+//! state, like a backup.
 
 use std::sync::Arc;
 

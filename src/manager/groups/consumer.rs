@@ -3,6 +3,9 @@
 //! Its first resume or commit *claims* a group in a partition: it locks the group's file until the manager closes. The owner may
 //! truncate, move or delete the log at any time. So a commit names the records that this process has seen, and is repeated in
 //! the new directory if a move may have missed it.
+//!
+//! So that no commit is missed, a move locks `klog.moving` before it copies the group files, and the consumer waits for that lock
+//! after each write. The owner never waits for a consumer. Retention syncs a group file before it deletes records.
 
 use std::path::Path;
 use std::sync::Arc;

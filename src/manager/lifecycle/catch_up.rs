@@ -2,6 +2,11 @@
 //!
 //! The future log catches up in a bounded number of rounds while the log is in use, and once more when it is frozen.
 //! A move therefore ends however fast the log changes.
+//!
+//! A round ends at the log end offset that it started with, or at a truncation. Limits for new appends, such as `segment.bytes`,
+//! reject no stored batch.
+//!
+//! After a truncation the two logs are compared, and the future log is truncated at the first difference.
 
 use std::sync::Arc;
 

@@ -3,6 +3,8 @@
 //!
 //! A call repeats three stages until the change fits or is refused: [`survey`] reads the state of the logs, [`plan`] decides, and
 //! [`steps`] acts.
+//!
+//! A call starts with no lock held. A *split* copies a segment into several through the cleaner's swap, and changes no batch.
 
 mod call;
 mod memory;

@@ -1,7 +1,18 @@
 //! Retention, truncation and delete-records. Implements manager.md 5.1, 5.2, 5.8, 2.2.
 //!
-//! This file holds the manager's whole side of a retention pass. It visits each log and pauses its cleaning. The logs raise
-//! their start offsets, each directory checkpoints them once, and only then do the logs delete the segments below them.
+//! A retention pass has these steps. The log's side is in `log/remove`.
+//!
+//! 1. The manager visits each managed log that is not compacted, and pauses its cleaning. It skips a log that is being cleaned. The
+//!    cleaner runs the following steps for compacted logs.
+//! 2. `Remover::expired` counts the oldest segments that are below the log start offset, beyond `retention.bytes`, or older than
+//!    `retention.ms`. It stops at the high watermark. By age it also stops at the slowest group in `klog.retention.groups`.
+//! 3. If that includes the active segment, the log rolls. The log start offset rises, which hides the records.
+//! 4. After step 3 for all logs, the manager writes each directory's checkpoint once, so that power loss cannot bring the records
+//!    back.
+//! 5. The files are renamed to `.deleted` and leave the segment list. They are removed after `file.delete.delay.ms`.
+//!
+//! Steps 3 and 5 each hold the flush lock and the append lock; step 4 holds neither. On a full disk, and for
+//! `klog.retention.on.roll`, segments are instead removed directly, oldest first.
 
 mod full_disk;
 mod truncate;

@@ -1,5 +1,12 @@
 //! Serves other processes. One thread polls all sockets and never waits for a client; a bounded pool executes the requests,
 //! apart from a quick one that arrives alone ([`Relay`]).
+//!
+//! A request is quick if it needs no sync. If it takes over a millisecond, a second thread takes the connections over. All requests
+//! then go to other threads for 1 ms, and for up to 200 ms if that recurs. Up to 32 threads execute the other requests, 16 for one
+//! client. Started requests may take 128 MiB, and so may the connections' buffers; beyond that the largest connection is ended.
+//!
+//! An owner without clients has three threads: the one that polls, `klog-store` for the deferred syncs, and `klog-background` for
+//! retention and checkpoints. The latter two can wait for the disk, so neither could answer a first client in time.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;

@@ -1,13 +1,44 @@
 //! The owner's side of a store. One process at a time owns the directory, and its [`Engine`] executes the requests of all handles.
 //!
 //! The engine consists of *parts*, one for each module. A part keeps its state private, and calls only the parts above it in the
-//! table of docs/design-store.md. Only this file, `open`, `close` and `requests` see them all.
+//! table below. Only this file, `open`, `close` and `requests` see them all.
 //!
 //! A *session* is one open store handle, and a *client* is a handle that reaches the owner through its socket. The *gate* keeps the
 //! engine from closing while a request runs. A *claim* locks the id of a *timer*, a send for later. The *catalog* has the topics.
 //!
-//! **Lock order**, outermost first: the gate, the claims on timers, the groups by topic and name, the catalog, a topic's quota or key
-//! index, the manager's locks.
+//! docs/internals/locks.md has the lock order.
+//!
+//! | Part | Owns |
+//! |---|---|
+//! | `context` | The directory, the manager and its clock, and the program's warnings |
+//! | `clock.rs` | No state. The rules for due times when the wall clock is wrong |
+//! | `sessions` | The connected handles and their members. Whether a member is alive, and which job runs alone in a process |
+//! | `upkeep` | The deferred syncs, and the sessions that wait for records or space |
+//! | `gate.rs` | Whether the engine still takes work |
+//! | `read` | The shared cursors. Which records a session sees, and which have expired |
+//! | `continuation.rs` | No state. The text with which a listing continues |
+//! | `space.rs` | No state. The kinds of write in a full store, and how far each may fill it |
+//! | `fullness.rs` | No state. The figure for how full the store is |
+//! | `topics` | The loaded topics, their declarations, their lists of groups and their own size limits |
+//! | `admission.rs` | No state. It gives a write its permit, or a refusal that names its bound |
+//! | `views.rs` | No state. Whether the records that a caller has seen were replaced |
+//! | `receipts` | The receipt of a running call |
+//! | `recovery.rs` | Logs that have failed to load, and the wish for salvage |
+//! | `commits.rs` | No state. It reads and writes a group's offsets and notes |
+//! | `queue` | The jobs of a group of workers, their stored state, and the move to the dead-letter queue |
+//! | `groups` | The groups in memory, their locks and members, and the member that reads in order |
+//! | `lookup` | Gets, scans and waits for a key. The turns at a contended key, and the thread of the key indexes |
+//! | `sends` | No state. It divides records into batches, and appends them |
+//! | `claims.rs` | Locks on the ids of timers and on keys |
+//! | `unique.rs` | The claims on keys. Which unique sends are dropped |
+//! | `timers` | The index of the sends for later, the claims on them, and the thread that fires them |
+//! | `write` | The order of the writes that wait for space. Transactions, and whether a refused write waits |
+//! | `subscriptions` | Join, fetch, take, answer and leave. Whether the jobs that ran alone under an earlier owner were found |
+//! | `jobs` | No state. It lists, retries and discards jobs |
+//! | `admin` | No state. It deletes topics, and resets, pauses and renames groups |
+//! | `report.rs` | No state. The status and the metrics |
+//! | `repeats.rs` | No state. Whether a call without a reply has taken effect |
+//! | `transfer` | No state. Snapshots for `push`, and restores for `pull` |
 
 mod admin;
 mod admission;

@@ -2,12 +2,23 @@
 //! and the disk.
 //!
 //! The jobs of a queue must store their output before their records are freed, and the *handlers' share* is kept for that. Beyond it
-//! is the *reserve*, for the writes that *settle*: they free at least what they add. Whatever such a write takes is thus matched by
-//! garbage, and when the reserve runs low, the write compacts and continues. The reserve is larger than the garbage that no compaction
-//! can free: about one roll for each partition, or one block if its compaction merges the last two segments.
+//! is the *relief reserve*, for the writes that *settle*: they free at least what they add. The manual calls it the headroom for
+//! freeing writes. Whatever such a write takes is thus matched by garbage, and when the reserve runs low, the write compacts and
+//! continues. The reserve is larger than the garbage that no compaction can free: about one roll for each partition, or one block if
+//! its compaction merges the last two segments.
 //!
 //! Each write leaves a *margin* of the share free, which is its *line*. A handler leaves no more than the backlog of the queue that it
 //! adds to. So the last stage that has jobs can always write, and each stage then frees space for the one before it.
+//!
+//! A queue's *backlog* is its unfinished jobs and the timers that will soon add to them. It includes the backlog of the queues to
+//! which settling transactions have moved its jobs.
+//!
+//! A record is freed only by its last group. If `mail` finishes a job that `audit` still needs, its transaction frees nothing. So
+//! that `audit` can catch up, that job's sends to queues stop earlier: they leave up to five sixteenths of the share instead of a
+//! quarter, and always three eighths if `mail` has fewer jobs left.
+//!
+//! If each of 500 handlers sends twice, their first sends could take all the space above the line. So when a group of workers has
+//! waited for half a second without finishing a job, one of its jobs may pass the line, by at most a 32nd of the share.
 
 use std::ops::{Add, Range};
 use std::sync::Arc;

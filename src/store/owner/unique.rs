@@ -2,6 +2,18 @@
 //!
 //! The guarantee is that a job of the key starts after the write. Storing the send always keeps it, so each doubt and each failure
 //! to find out counts as "not absorbed". Only the key's latest record is considered, because the jobs of a key start in order.
+//!
+//! The key index finds the key's latest record, and each group answers under its own lock. No state is stored for this.
+//!
+//! | Risk | Rule |
+//! |---|---|
+//! | Two sends of a key both find no job | A write claims the keys that it stores until it is synced |
+//! | The job starts before the transaction is visible, and reads old data | The transaction *pins* the job until it has ended (`owner/topics/pins.rs`). A consumer waits at a pinned job |
+//! | Overlapping transactions keep a job pinned for ever | A job that has held a consumer back takes no further pin, so the next send is stored |
+//! | A group without members is read for each send | Its slot keeps a copy, which any other holder of the group's lock drops |
+//! | A crash or a takeover revives an attempt that had ended, which then finishes the job | A job that has run absorbs a send only once the group's notes are stored, and synced if the send is |
+//! | An I/O error loses the absorbing record | Only a deferred send accepts an unsynced one, and its handle tracks that record like its own |
+//! | A member in order has read the record ahead | Its group remembers how far it has delivered. A new owner learns that from the next fetch |
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;

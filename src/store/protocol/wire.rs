@@ -1,5 +1,9 @@
 //! The encoding of the protocol. A frame is a 32-bit little-endian length and one value. Integers, lengths and the tags of variants
 //! are varlongs, and fields follow each other.
+//!
+//! The protocol's version stays 1. A client's first request negotiates a *revision*, and an owner that refuses that request has
+//! revision 0. Neither side sends anything of a higher revision. klog 0.5.0 has revision 1, 0.6.0 has 2, and 0.7.0 has 3.
+//! `Request::addition` lists what each added.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;

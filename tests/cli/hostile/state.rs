@@ -102,14 +102,14 @@ pub(super) fn snapshot_of(producers: impl Iterator<Item = (i64, bool)>) -> Vec<u
 /// What a pass of the cleaner notes of a producer.
 const CLEAN_BYTES: u64 = 25;
 
-/// docs/cli.md as one line.
+/// docs/reference/cli.md as one line.
 fn docs_of_cli() -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/cli.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/cli.md");
     let docs = fs::read_to_string(path).unwrap();
     docs.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// What a log knows of its producers is real, and is held: docs/cli.md says how much a producer costs, at most.
+/// What a log knows of its producers is real, and is held: docs/reference/cli.md says how much a producer costs, at most.
 #[test]
 fn producers_cost_what_is_said() {
     const PRODUCERS: u64 = 200_000;
@@ -122,7 +122,7 @@ fn producers_cost_what_is_said() {
             "150 bytes at most",
         ),
     ] {
-        assert!(docs.contains(said), "docs/cli.md: {said}");
+        assert!(docs.contains(said), "docs/reference/cli.md: {said}");
         let home = small();
         let is_plain = what == "in order";
         let id = |i: u64| if is_plain { i } else { i * 7_919 % PRODUCERS };

@@ -1,5 +1,5 @@
 //! Logs that were made and not flushed yet: a power cut may take one whole, never a part that matters, and what was told of
-//! one that went counts for no other. docs/durability.md.
+//! one that went counts for no other. docs/reference/durability.md.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

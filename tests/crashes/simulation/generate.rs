@@ -300,7 +300,7 @@ impl Generator {
 
     pub(super) fn target(&mut self) -> Target {
         match self.random.below(10) {
-            // No checksum covers the base offset and the leader epoch: see docs/corruption.md.
+            // No checksum covers the base offset and the leader epoch: see docs/operating/corruption.md.
             0 => Target::Batch(8 + self.random.below(4)),
             1..4 => Target::Batch(16 + self.random.below(60)),
             4 => Target::Checkpoint(CHECKPOINTS[self.random.below(CHECKPOINTS.len())]),

@@ -1,4 +1,4 @@
-//! The guarantees of docs/size-limits.md, checked after each call of the owner. The model computes the live data by itself.
+//! The guarantees of docs/reference/size-limits.md, checked after each call of the owner. The model computes the live data by itself.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

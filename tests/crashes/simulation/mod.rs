@@ -1,4 +1,4 @@
-//! One seeded simulation of the whole system: every feature at once, on the simulated disk. See docs/testing.md.
+//! One seeded simulation of the whole system: every feature at once, on the simulated disk. See tests/README.md.
 //!
 //! `generate` draws a `script`, `world` runs it on a `machine`, and `observe` compares the logs with their `model`. `rules`
 //! lists what is checked. To add a feature, give it an `Op`, a `Feature`, and a method of `World`.

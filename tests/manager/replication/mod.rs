@@ -1,4 +1,4 @@
-//! What docs/replication.md promises to a leader and a follower.
+//! What docs/using/replication.md promises to a leader and a follower.
 
 mod model;
 mod replica;

@@ -1,4 +1,4 @@
-//! Random histories of one topic against a model of docs/topic-configuration.md. Retention must delete exactly the
+//! Random histories of one topic against a model of docs/reference/topic-configuration.md. Retention must delete exactly the
 //! records that the model lets expire.
 
 use std::collections::{BTreeMap, VecDeque};

@@ -1,5 +1,5 @@
 // Replication keeps three replicas of a log in one process. It replaces a crashed leader, truncates the records that
-// only that leader had, and adds a follower that is behind the log start. docs/replication.md explains the steps.
+// only that leader had, and adds a follower that is behind the log start. docs/using/replication.md explains the steps.
 //
 // Usage: replication DIR
 //

@@ -1,7 +1,29 @@
-//! Which offsets of a cluster's partition hold the records of one local log. docs/format.md describes the fields.
+//! Which offsets of a cluster's partition hold the records of one local log.
 //!
 //! The pusher learns the offset of each record that it sends. The log has all offsets from its first record to its last, apart from the
 //! ranges that are listed here. A transaction marker is no record, so the gap of one needs no entry.
+//!
+//! The progress record of a store's log has a `lineage`, which says which of the cluster's records are the log's. They are those from
+//! `floor` to the record's `target_next`, apart from the ranges `undone` and `foreign`.
+//!
+//! | Field | Meaning | Default |
+//! |---|---|---|
+//! | `id` | Random. It changes when local offsets are reused | |
+//! | `floor`, `began` | The offsets in the cluster at which this log's records start, and those of any log of this source | `began`: `floor` |
+//! | `records`, `kept` | The number of records sent, and of those outside `undone` and `foreign` | `kept`: `records` |
+//! | `undone` | Pairs of a start and an end: records that a restore has left out, or that the log has lost | |
+//! | `foreign` | The offsets of other producers and aborted transactions, as the differences between all bounds. `[20,3,7,1]` is 20 to 22, and 30 | None |
+//! | `known_from` | The offset from which `foreign` is complete | The end |
+//! | `checked_below` | The end of the partition at the last take-over, which has corrected a table's keys | 0 |
+//! | `lost` | Lost tails that are not in `undone` yet: the first local offset, the number of offsets, and the end in the cluster | None |
+//! | `corrected` | Pairs as in `undone`: the records with which a table has corrected its lost keys | None |
+//! | `dropped` | Pairs of local offsets that were undone with a lost tail, because the log no longer had them | None |
+//! | `end` | `open` if a round without a transaction is being sent or was interrupted, and `unmarked` after it | A transaction marker follows |
+//! | `restored_below` | Below this offset, a restore has given the records the cluster's offsets | |
+//! | `replaced` | The ids of the logs that take-overs have replaced | |
+//! | `diverged`, `states` | Whether the cluster's records may differ from the log's, and whether it was last pushed with states | |
+//!
+//! A state (`state.rs`) also has the table's fields from `records` to `checked_below`.
 
 use std::ops::Range;
 

@@ -1,7 +1,23 @@
-//! A *state*: what a store held at one instant, apart from the records. docs/format.md describes it.
+//! A *state*: what a store held at one instant, apart from the records.
 //!
 //! It is stored in the progress topic, in the transaction that completes its records. It is split into *parts* of bounded size, each
 //! with its own key, so that only the changed ones are sent.
+//!
+//! Each part is a JSON object with `"version":2`. Keys start with the source and a space.
+//!
+//! | Key | Fields |
+//! |---|---|
+//! | `store` | `time`, `max_bytes`; the named topics (`selection`); the `--local-group` (`own_group`); `lacks_timers`; `lacks_topics`, if any names collide; the store's `id` and `generation`; `offsets_logs`, with the `id`, `lost_segments` and `durable_end` of each log of committed offsets, which count only in their `generation`; `digest`, the SipHash-1-3 of the other parts in key order, with a newline after each key and value |
+//! | `store LOG` | The topic's `kind`, overrides (`config`) and `listed` groups; the local `start` and `end`; the cluster's `target`, `target_id`, `target_floor` and `target_end`; the `lineage` id, and its counts and ranges; any `lost_segments`, as pairs of a local start and end |
+//! | `store LOG group GROUP` | The local `next` and `requeued`; `paused`; and the offset that was `committed` in the cluster |
+//! | `store LOG jobs PAGE GROUP` | The unfinished records below `next`, as pairs of a local offset and a count: `due`, `dead` and `letters` |
+//! | `store LOG runs PAGE` | `runs`, each a local start, a local end, an offset in the cluster, and a count of consecutive records |
+//!
+//! A page covers 8,192 local offsets. For example, the run `[10,15,40,3]` puts the local offsets 10 to 12 at 40 to 42, and says that
+//! 13 and 14 have no record in the cluster.
+//!
+//! The timers are pushed to `PROGRESS-TOPIC-timers-SOURCE`. If compaction may have removed an unsent tombstone, all are sent again,
+//! and the floor moves to the new series.
 
 use std::collections::BTreeMap;
 use std::hash::Hasher;

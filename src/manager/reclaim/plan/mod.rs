@@ -1,7 +1,17 @@
 //! The rules for freeing space: from the state of the logs and a request to the next steps, or to the reason for refusing. No I/O.
 //!
-//! Steps that lose nothing come first, the cheapest first. Unread records are deleted only if that makes the write fit. What a
-//! compaction frees is unknown beforehand, so the caller plans again after each list of steps.
+//! Cheap steps that lose nothing come first. Unread records are deleted only if that makes the write fit. What a compaction frees is
+//! unknown beforehand, so the caller plans again after each list of steps.
+//!
+//! `Planner::STEPS` has all steps. Under a size limit, a write takes these main ones until there is enough space:
+//!
+//! 1. It removes deleted files, expired and consumed segments, zeros, the copy of an interrupted move, and old producer snapshots.
+//! 2. It compacts the segments of a store's queues that are at least half finished, or the others if that frees an eighth of the
+//!    limit. Then it compacts the compacted topics that have grown by a quarter.
+//! 3. It splits partly consumed segments if that frees about an eighth of the limit, and shortens a store's journal.
+//! 4. It deletes the oldest records of the topics with `klog.on.full=delete`, whichever topic the write is for, if that frees enough.
+//! 5. It compacts the queues if that frees a 64th of the limit, or anything for a handler's write and one that frees space.
+//! 6. It compacts any compacted topic that has changed, or whose tombstones have expired.
 
 #[cfg(test)]
 mod tests;
@@ -265,7 +275,7 @@ impl Planner<'_> {
             return holders;
         }
         format!(
-            "{holders}. This write frees too little to use the last reserve; a tombstone stays for delete.retention.ms, so delete or shrink larger values first"
+            "{holders}. This write frees too little to use the remaining headroom; a tombstone stays for delete.retention.ms, so delete or shrink larger values first"
         )
     }
 

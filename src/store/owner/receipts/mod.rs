@@ -6,6 +6,19 @@
 //! If the owner dies before it replies, the client sends its call to the next owner. So just before a change that must not be
 //! repeated, the owner writes a *receipt* into the session file: what it is about to do. The call's *ticket* says where. If the receipt
 //! is missing, nothing was changed. If it is there, the next owner can look in the logs whether the change was made.
+//!
+//! A receipt is a 32-bit little-endian length, that many bytes of varlongs, and the little-endian CRC-32C of both. The varlongs are
+//! the call's id, the version 1, and then one of these:
+//!
+//! | Tag | Call | Fields |
+//! |---|---|---|
+//! | 0 | A write | The number of sends. For each: a number that identifies the topic, its partition count, the partition of records without a key, and the number of partitions written. For each of those: its number, the first offset, the next offset, and the writer (0 for the log's creator, 1 and its 16 bytes, or 2 for unknown) |
+//! | 1 | Deleting a topic | The first 8 bytes of its log id; then 0, or 1 and the offset below which only the records are deleted |
+//! | 2 | A requeue | The offset after the last dead letter, and their number |
+//! | 3 | Another change | None |
+//!
+//! For example, a receipt names the first offset 5, the next offset 8 and the writer A. The write is stored if the log reaches offset
+//! 7, and no later writer starts at or before it. That holds after those records were compacted or deleted too.
 
 mod witness;
 

@@ -16,6 +16,12 @@
 //! | `change` | Setting and cancelling, in a transaction |
 //! | `fire`, `thread`, `send` | Making the sends that are due |
 //! | `manage`, `erase` | Listing, sending early and discarding, for an operator |
+//!
+//! A caller learns whether an id is pending before its write, which has that answer as a condition. So a repeated call needs no
+//! stored result.
+//!
+//! The thread `klog-timers` exists only in a store that has had a timer. It wakes at least once a second while any is pending,
+//! because the clock may be set.
 
 mod change;
 mod due;

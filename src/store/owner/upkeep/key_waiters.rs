@@ -1,6 +1,9 @@
 //! The calls that wait for single keys of one topic. A write wakes only those of its own keys.
 //!
 //! A call enlists before it looks for its record, and a writer wakes after its records are visible. So one always sees the other.
+//!
+//! If a wait is cancelled, the handle's thread reports that to the owner (`node/key_waits.rs`). The owner also forgets the waits of a
+//! connection that ends, and a handle repeats them with the next.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst, fence};

@@ -1,4 +1,4 @@
-//! Draws an application of several stages, within the bounds of the guarantees in docs/full-store.md.
+//! Draws an application of several stages, within the bounds of the guarantees in docs/reference/full-store.md.
 
 use super::shape::Bound;
 use crate::support::random::Random;

@@ -1,6 +1,6 @@
 package io.klog;
 
-/** The packed record buffer, format version 1: docs/format.md describes it. All numbers are little-endian. */
+/** The packed record buffer, format version 1: docs/reference/format.md describes it. All numbers are little-endian. */
 final class Packed {
     static final int MAGIC = 0x3152504B;
     static final short VERSION = 1;

@@ -55,7 +55,7 @@ final class VirtualThreadCalls implements InvocationHandler {
             Set<String> names = new HashSet<>(Arrays.asList(BlockingFunctions.NAMES));
             // These have a lower cost class, but may sync.
             names.addAll(Arrays.asList("logOpen", "appenderClose", "appendMarker", "appendManyPacked", "tableAppendIfPacked"));
-            // These may wait for a lock that another thread holds during a sync (docs/c-abi.md).
+            // These may wait for a lock that another thread holds during a sync (docs/reference/c-abi.md).
             names.addAll(Arrays.asList("logGetInfo", "offsetForEpoch", "highWatermarkSet", "producers", "groupFetch", "groupList",
                     "cursorResume", "managerList", "managerGetInfo", "managerRefresh", "metricsRead", "metricsList", "metricsText"));
             // A program's threads call these only with a timeout of 0, and wait in Java.
