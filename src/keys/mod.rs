@@ -18,8 +18,8 @@
 //! After a compaction in the same process, a run is *stale* but stays in use until it is rebuilt, because the latest records keep
 //! their offsets. A run that fails a checksum, or has an entry without a record, is rejected and rebuilt.
 //!
-//! The tables inside a run are those of the crate tantivy-sstable. On a million random keys it builds in 0.4 µs per key, and a lookup
-//! needs only one block. An `fst` takes 13 µs per key to build, and its one checksum would make each start read all of it.
+//! The tables inside a run are those of the crate tantivy-sstable. On a million random keys it builds in 0.4 us per key, and a lookup
+//! needs only one block. An `fst` takes 13 us per key to build, and its one checksum would make each start read all of it.
 
 mod build;
 mod content;

@@ -102,7 +102,7 @@ fn cited_hard_cases_and_deviations_exist() {
     let files = files();
     for (prefix, page) in [
         ("HC", "tests/spec/hard-cases.md"),
-        ("D", "docs/compatibility.md"),
+        ("D", "docs/reference/compatibility.md"),
     ] {
         let is_label = |word: &&str| {
             word.strip_prefix(prefix)
