@@ -19,6 +19,12 @@ fn a_released_state_with_ranges_is_restored_and_continues() {
     restore_and_continue("klog-0.6.0-pushed");
 }
 
+/// The state also lists the lost segment of `thinned`, and the log of the committed offsets.
+#[test]
+fn a_released_state_with_a_lost_segment_is_restored_and_continues() {
+    restore_and_continue("klog-0.7.0-pushed");
+}
+
 fn restore_and_continue(archive: &str) {
     let pushed = fixture::extract(archive);
     let (server, controller) = (free_address(), free_address());
@@ -53,6 +59,15 @@ fn restore_and_continue(archive: &str) {
         uploads.iter().map(|job| job.trim_end()).collect::<Vec<_>>(),
         ["0", "10"]
     );
+
+    if archive == "klog-0.7.0-pushed" {
+        let thinned = records(&store.named("thinned"));
+        let numbers: Vec<u32> = values(&thinned)
+            .split_whitespace()
+            .map(|number| number.parse().unwrap())
+            .collect();
+        assert_eq!(numbers, (0..3).chain(6..40).collect::<Vec<_>>());
+    }
 
     let invoices = store.named("invoices");
     let billing = invoices.subscribe("billing").unwrap();

@@ -1,18 +1,21 @@
 """Writes the store that is archived for each release. Usage: write_release_store.py DIR [crashed]
 
 With "crashed" the owner ends without closing the store. In both forms a worker that has died still holds two jobs.
+KLOG_COMMAND names the release's command. Its repair leaves a quarantine beside DIR, which is not archived.
 """
 
 import os
 import signal
 import subprocess
 import sys
+import time
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
 import klog
 
 POLICY = {"work": True, "attempts": 5, "delays": [0, timedelta(days=1)], "time_limit": timedelta(days=2)}
+MANIFEST = "09223372036854775807.timeindex.deleted"
 
 
 def hold(directory: str, count: int) -> None:
@@ -63,6 +66,37 @@ def write_keys(store: klog.Store) -> None:
         topic.send("old", key="user-00")
         assert topic.get("user-00") == b"old"
         topic.send_many([klog.Record(f"{number:<8000}", key=f"user-{number:02}") for number in range(20)])
+
+
+def write_lost_segment(directory: str) -> None:
+    """Removes the second segment of a ring from the closed store, and accepts the loss."""
+    with klog.open(directory) as store:
+        ring = store.topic("thinned", klog.RING, max_bytes=65536)
+        for number in range(40):
+            ring.send(f"{number:<1000}")
+    sorted(Path(directory).glob("thinned-0/*.log"))[1].unlink()
+    subprocess.run([os.environ["KLOG_COMMAND"], "repair", directory, "--apply"], check=True)
+
+
+def write_first_turn(store: klog.Store) -> None:
+    """A worker takes the job of partition 0 and leaves, so its group reads partition 1 first after the next load."""
+    turns = store.topic("turns", klog.QUEUE, partitions=2)
+    assert [turns.send("early", key=key).partition for key in "01"] == [0, 1]
+    worker = turns.subscribe("mail", **POLICY)
+    job = worker.receive(5)
+    assert job.partition == 0
+    job.ack()
+    worker.close()
+    turns.send("late", key="0")
+
+
+def await_manifest(log: Path) -> None:
+    """Waits until background work has listed each segment of a log."""
+    bases = {str(int(segment.stem)) for segment in log.glob("*.log")}
+    deadline = time.monotonic() + 60
+    while not ((log / MANIFEST).exists() and bases <= set((log / MANIFEST).read_text().splitlines())):
+        assert time.monotonic() < deadline, f"the manifest of {log} is incomplete"
+        time.sleep(0.1)
 
 
 def write_timers(store: klog.Store) -> None:
@@ -128,12 +162,15 @@ def main(directory: str, is_crashed: bool) -> None:
         write_compacted_queue(store)
     with klog.open(directory, max_bytes=8 << 20) as store:
         write_keys(store)
+    write_lost_segment(directory)
     assert len(list(Path(directory).glob("*/klog-keys/*.keys"))) == 2
 
     store = klog.open(directory)
     store.topic("users").send(None, key="user-19")
     store.topic("visits").send("new", key="user-00")
     write_other_kinds(store)
+    await_manifest(Path(directory, "samples-0"))
+    write_first_turn(store)
     write_timers(store)
     write_paused_group(store)
     holder = write_jobs(store, directory)

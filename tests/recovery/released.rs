@@ -1,11 +1,11 @@
 //! A directory written by each klog release opens with all its records and state, and stays usable.
 
 use klog::types::{Offset, TopicPartition};
-use klog::{Manager, Pass};
+use klog::{CleanOptions, CreateOptions, Manager, Pass};
 
 use crate::support::{command, fixture};
 
-const RELEASES: [&str; 11] = [
+const RELEASES: [&str; 13] = [
     "klog-0.1.0",
     "klog-0.2.0",
     "klog-0.2.0-crashed",
@@ -17,9 +17,11 @@ const RELEASES: [&str; 11] = [
     "klog-0.5.0-crashed",
     "klog-0.6.0",
     "klog-0.6.0-crashed",
+    "klog-0.7.0",
+    "klog-0.7.0-crashed",
 ];
 /// `tests/store/formats.rs` checks their topics and jobs.
-const STORES: [&str; 8] = [
+const STORES: [&str; 12] = [
     "klog-0.4.0-store",
     "klog-0.4.0-store-crashed",
     "klog-0.5.0-store",
@@ -28,6 +30,10 @@ const STORES: [&str; 8] = [
     "klog-0.6.0-store-crashed",
     "klog-0.6.0-full-store",
     "klog-0.6.0-full-store-crashed",
+    "klog-0.7.0-store",
+    "klog-0.7.0-store-crashed",
+    "klog-0.7.0-full-store",
+    "klog-0.7.0-full-store-crashed",
 ];
 
 #[test]
@@ -81,7 +87,8 @@ fn released_directories_keep_their_records_through_recovery_retention_and_append
         let count = match name.trim_end_matches("-crashed") {
             "klog-0.1.0" => 4,
             "klog-0.2.0" => 5,
-            _ => 7,
+            "klog-0.3.0" | "klog-0.4.0" | "klog-0.5.0" | "klog-0.6.0" => 7,
+            _ => 8,
         };
         assert_eq!(logs.len(), count);
         for log in &logs {
@@ -129,6 +136,8 @@ fn the_files_of_format_version_3_keep_their_meaning() {
         ("klog-0.5.0-crashed", 4096, 0),
         ("klog-0.6.0", 1404, 243),
         ("klog-0.6.0-crashed", 4096, 0),
+        ("klog-0.7.0", 1404, 243),
+        ("klog-0.7.0-crashed", 4096, 0),
     ] {
         let fixture = fixture::extract(name);
         let bytes = |log: &str| {
@@ -150,5 +159,75 @@ fn the_files_of_format_version_3_keep_their_meaning() {
         }
         manager.close().unwrap();
         assert_eq!((bytes("jobs-0"), bytes("invoices-0")), (1404, 243));
+    }
+}
+
+#[test]
+fn a_released_replica_keeps_its_manual_high_watermark() {
+    for name in ["klog-0.7.0", "klog-0.7.0-crashed"] {
+        let fixture = fixture::extract(name);
+        let replica = TopicPartition::new("replica", 0);
+        let is_stored_as_manual = || {
+            let path = fixture.dir.join("replica-0/klog.properties");
+            let properties = std::fs::read_to_string(path).unwrap();
+            properties.contains("\nhigh.watermark=manual\n")
+        };
+        assert!(is_stored_as_manual());
+
+        // No option asks for a manual high watermark here, so only the file does.
+        let manager = Manager::open_dir(&fixture.dir).unwrap();
+        let log = manager.log(&replica).unwrap();
+        assert_eq!(log.end_offset(), Offset(12));
+        assert_eq!(log.high_watermark(), Offset(6));
+        // Each batch has the same three keys. The uncommitted ones must not replace the offsets 3 to 5.
+        manager.clean(&log, &CleanOptions::default()).unwrap();
+        manager.close().unwrap();
+        let dump = command::dump(&fixture.dir);
+        let offsets: Vec<_> = dump
+            .lines()
+            .skip_while(|line| !line.starts_with("log replica-0 "))
+            .skip(1)
+            .take_while(|line| !line.starts_with("log "))
+            .filter_map(|line| line.strip_prefix("rec ")?.split(' ').next())
+            .collect();
+        assert_eq!(offsets.join(" "), "3 4 5 6 7 8 9 10 11");
+        assert!(is_stored_as_manual());
+
+        let manager = Manager::open_dir(&fixture.dir).unwrap();
+        let options = CreateOptions {
+            is_watermark_manual: true,
+            ..CreateOptions::default()
+        };
+        let log = manager.get_or_create_log(&replica, &options).unwrap();
+        log.append_one(Some(b"key"), None).unwrap();
+        assert_eq!(log.high_watermark(), Offset(6));
+        assert_eq!(log.set_high_watermark(Offset(9)).unwrap(), Offset(9));
+        manager.close().unwrap();
+    }
+}
+
+#[test]
+fn verify_reports_a_segment_that_a_released_manifest_lists_as_lost() {
+    for (name, log, base, offsets) in [
+        ("klog-0.7.0-store", "samples-0", 42, "42..44"),
+        ("klog-0.7.0-store-crashed", "samples-0", 42, "42..44"),
+        ("klog-0.7.0-full-store", "jobs-0", 6, "6..10"),
+        // The crash came before the later segments were listed.
+        ("klog-0.7.0-full-store-crashed", "jobs-0", 0, "0..5"),
+    ] {
+        let fixture = fixture::extract(name);
+        let dir = fixture.dir.join(log);
+        let verify = || command::klog(["verify", fixture.dir.to_str().unwrap()]);
+        // Without the segment's indexes, only the manifest shows the loss.
+        for extension in ["log", "index", "timeindex"] {
+            std::fs::remove_file(dir.join(format!("{base:020}.{extension}"))).unwrap();
+        }
+        let verified = verify();
+        let loss = format!("has lost the segment with offsets {offsets}");
+        assert_eq!(verified.code, 1, "{verified:?}");
+        assert!(verified.stdout.contains(&loss), "{verified:?}");
+
+        std::fs::remove_file(dir.join("09223372036854775807.timeindex.deleted")).unwrap();
+        assert!(!verify().stdout.contains(&loss));
     }
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use klog::TopicKind::{History, Queue, Ring, Table};
 use klog::io::{OpenMode, create_dir_all};
 use klog::store::{JobFilter, JobState, Message, Nack, Setting};
-use klog::{ErrorKind, FileSystem, SimFs, TimestampMs};
+use klog::unstable::{Evidence, LostSegment, lost_segments};
+use klog::{ErrorKind, FileSystem, Offset, SimFs, TimestampMs};
 
 use crate::key_index::index_files;
 use crate::keys;
@@ -87,6 +88,7 @@ fn version_1_and_the_present_one_hold_the_same() {
 
 const HOUR_MS: i64 = 3_600_000;
 const AFTER_0_6_0: TimestampMs = TimestampMs(1_798_859_270_000);
+const AFTER_0_7_0: TimestampMs = TimestampMs(1_798_963_855_000);
 
 /// The closed and the crashed store that `tests/data/write_release_store.py` wrote, a few seconds later.
 fn stores_of(release: &str, now: TimestampMs) -> [Sim; 2] {
@@ -99,12 +101,23 @@ fn stores_of(release: &str, now: TimestampMs) -> [Sim; 2] {
 /// The stores that also have timers, a paused group, a compacted queue and a key index.
 fn stores_since_format_5() -> impl Iterator<Item = Sim> {
     let format_5 = stores_of("0.5.0", TimestampMs(1_798_636_825_000));
-    format_5.into_iter().chain(stores_of("0.6.0", AFTER_0_6_0))
+    format_5
+        .into_iter()
+        .chain(stores_of("0.6.0", AFTER_0_6_0))
+        .chain(stores_since_format_7())
 }
 
-/// The two stores that `tests/data/write_release_full_store.py` wrote.
-fn full_stores() -> [Sim; 2] {
-    stores_of("0.6.0-full", AFTER_0_6_0)
+/// The stores that also have manifests, an accepted loss, and a note of the partition that a group reads first.
+fn stores_since_format_7() -> [Sim; 2] {
+    stores_of("0.7.0", AFTER_0_7_0)
+}
+
+/// The stores that `tests/data/write_release_full_store.py` wrote.
+fn full_stores() -> impl Iterator<Item = Sim> {
+    let format_6 = stores_of("0.6.0-full", AFTER_0_6_0);
+    format_6
+        .into_iter()
+        .chain(stores_of("0.7.0-full", AFTER_0_7_0))
 }
 
 fn released_stores() -> impl Iterator<Item = Sim> {
@@ -290,8 +303,12 @@ fn a_released_full_store_keeps_its_dead_jobs_and_can_be_emptied() {
         let jobs = store.named("jobs");
         let send_job =
             |number| jobs.send_all(vec![Message::unkeyed(format!("{number:<50000}"))], NOW);
-        // It was full at 52 jobs. The simulated machine has a little more space than the one that wrote it.
-        let count = (52..56).find(|number| send_job(*number).is_err()).unwrap();
+        // Since 0.7.0, the queue `parcels` takes a part of the space.
+        let full_at = if sim.dir.contains("0.6.0") { 52 } else { 43 };
+        // The simulated machine has a little more space than the one that wrote it.
+        let count = (full_at..full_at + 4)
+            .find(|number| send_job(*number).is_err())
+            .unwrap();
         fails(send_job(count), ErrorKind::LogFull, "");
 
         // The first has a letter, and the others are dead in place.
@@ -319,7 +336,7 @@ fn a_released_full_store_keeps_its_dead_jobs_and_can_be_emptied() {
             done.sort();
             assert_eq!(done, expected);
         }
-        for number in 0..50 {
+        for number in 0..full_at - 2 {
             send_job(number).unwrap();
         }
         store.verify(&soon()).unwrap();
@@ -370,5 +387,49 @@ fn a_released_store_keeps_its_identity_and_its_list_of_deleted_topics() {
         }
         let topics = process.store().status(NOW).unwrap().topics;
         assert!(topics.iter().all(|topic| topic.name != "drafts"));
+    }
+}
+
+#[test]
+fn a_released_store_warns_of_a_removed_segment_but_not_of_an_accepted_loss() {
+    for sim in stores_since_format_7() {
+        let dir = std::path::Path::new(&sim.dir);
+        // Without the segment's indexes, only the manifest shows the loss.
+        for extension in ["log", "index", "timeindex"] {
+            let path = dir.join(format!("samples-0/{:020}.{extension}", 42));
+            sim.fs.remove_file(&path).unwrap();
+        }
+        let process = sim.start_with(recording());
+        let warnings = |log: &str| warnings_about(&format!("{}/{log}", sim.dir)).concat();
+        let warning = warnings("samples-0");
+        assert!(
+            warning.contains("it has lost the segment with offsets 42..44"),
+            "{warning}"
+        );
+        assert_eq!(warnings("thinned-0"), "");
+
+        for (log, start, is_accepted) in [("samples-0", 42, false), ("thinned-0", 3, true)] {
+            let expected = LostSegment {
+                offsets: Offset(start)..Offset(start + 3),
+                is_accepted,
+            };
+            let lost = lost_segments(&sim.fs, &dir.join(log), Evidence::Manifest);
+            assert_eq!(lost.unwrap(), [expected]);
+        }
+        let thinned = read(&process.store().named("thinned"));
+        let offsets: Vec<_> = thinned.iter().map(|record| record.offset.0).collect();
+        assert_eq!(offsets, (0..3).chain(6..40).collect::<Vec<_>>());
+    }
+}
+
+#[test]
+fn a_released_store_keeps_the_partition_that_a_group_reads_first() {
+    for sim in stores_since_format_7() {
+        let process = sim.start();
+        let turns = process.store().named("turns");
+        let worker = turns
+            .subscribe_with(Some("mail"), &retries(5, 0), NOW)
+            .unwrap();
+        assert_eq!(worker.receive(NOW).unwrap().partition, 1);
     }
 }

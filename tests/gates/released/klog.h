@@ -435,6 +435,10 @@ KLOG_NODISCARD
 klog_status klog_txn_cancel_send(klog_txn txn, const char *topic, size_t topic_len, const char *id, size_t id_len, const klog_call *call, uint32_t *cancelled, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_store_ack_many(klog_store store, const klog_delivery *deliveries, size_t count, const klog_call *call, klog_error *err);
+typedef struct {
+    klog_call call;
+    klog_delivery job;
+} klog_job_call;
 KLOG_NODISCARD
 klog_status klog_store_is_revoked(klog_store store, const klog_delivery *delivery, const klog_call *call, uint32_t *revoked, klog_error *err);
 typedef struct {
@@ -470,6 +474,7 @@ klog_status klog_store_delete_group(klog_store store, const char *topic, size_t 
 #define KLOG_CALL_IN_HANDLER 2
 #define KLOG_CALL_READ_AHEAD 4
 #define KLOG_CALL_REVERSE 8
+#define KLOG_CALL_FOR_JOB 16
 KLOG_NODISCARD
 klog_status klog_store_fd(klog_store store, int32_t *out, klog_error *err);
 KLOG_NODISCARD
@@ -810,6 +815,8 @@ klog_status klog_delete_records(klog_log log, int64_t before_offset, int64_t *lo
 KLOG_NODISCARD
 klog_status klog_truncate_to(klog_log log, int64_t offset, uint32_t *truncated, klog_error *err);
 KLOG_NODISCARD
+klog_status klog_truncate_exactly(klog_log log, int64_t offset, uint32_t *truncated, klog_error *err);
+KLOG_NODISCARD
 klog_status klog_truncate_fully(klog_log log, int64_t new_offset, int64_t log_start_offset, klog_error *err);
 typedef struct {
     uint32_t struct_size;
@@ -992,7 +999,7 @@ uint64_t klog_features(void);
 KLOG_NODISCARD
 klog_status klog_abi_check(uint32_t abi, uint64_t layout_hash_of_header, klog_error *err);
 #define KLOG_ABI 0
-#define KLOG_LAYOUT_HASH 4389158747758929361
+#define KLOG_LAYOUT_HASH 7593671324997486937
 const char *klog_status_name(klog_status status);
 const char *klog_kafka_error_name(int32_t kafka_code);
 #define KLOG_ERR_NULL_ARGUMENT 1
