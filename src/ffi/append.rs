@@ -22,8 +22,8 @@ use crate::format::packed::PackedReader;
 use crate::format::record::Header;
 use crate::io::fork::PerProcess;
 use crate::log::{
-    AppendOptions, AppendResult, Blocking, LeaderEpochRule, Origin, ProducerStamp, TxnMarker,
-    WriteDurability,
+    AppendContext, AppendOptions, AppendResult, Blocking, LeaderEpochRule, Origin, ProducerStamp,
+    TxnMarker, WriteDurability,
 };
 use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
@@ -85,8 +85,7 @@ pub extern "C" fn klog_append(
             let now = open.log.now();
             let appended = with_builder(|builder| {
                 push_records(builder, records, now)?;
-                open.log
-                    .append_at(builder, &prepared.options, now, prepared.blocking)
+                open.log.append_records(builder, now, prepared.context())
             });
             prepared.give(out, appended)
         })
@@ -117,8 +116,7 @@ pub extern "C" fn klog_append_packed(
             let now = open.log.now();
             let appended = with_builder(|builder| {
                 push_packed(builder, &mut reader, now)?;
-                open.log
-                    .append_at(builder, &prepared.options, now, prepared.blocking)
+                open.log.append_records(builder, now, prepared.context())
             });
             prepared.give(out, appended)
         })
@@ -159,16 +157,10 @@ pub extern "C" fn klog_append_batches(
         let batches = bytes(batches, len, "batches")?;
         let prepared = prepare(opts, out)?;
         handles::with_log(call, log, Access::Change, |open| {
-            let Prepared {
-                options, blocking, ..
-            } = &prepared;
-            let appended = open.log.append_batches_under(
-                &open.log.config(),
-                batches,
-                options,
-                None,
-                *blocking,
-            );
+            let config = open.log.config();
+            let appended = open
+                .log
+                .append_encoded(batches, &config, prepared.context());
             prepared.give(out, appended)
         })
     })
@@ -203,8 +195,9 @@ pub extern "C" fn klog_append_one(
             };
             let result = with_builder(|builder| {
                 builder.push(timestamp, key, value, std::iter::empty())?;
+                let options = AppendOptions::default();
                 open.log
-                    .append_at(builder, &AppendOptions::default(), now, Blocking::Allowed)
+                    .append_records(builder, now, AppendContext::new(&options))
             })?;
             if !offset.is_null() {
                 // SAFETY: not null, and the header requires an int64_t there.
@@ -308,6 +301,12 @@ pub(super) fn prepare<'c>(
 }
 
 impl Prepared<'_> {
+    fn context(&self) -> AppendContext<'_> {
+        let mut context = AppendContext::new(&self.options);
+        context.blocking = self.blocking;
+        context
+    }
+
     /// Gives the answer to the caller; of an append that was refused for its records, what is wrong with each.
     pub(super) fn give(
         self,

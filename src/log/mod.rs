@@ -61,8 +61,8 @@ use crate::format::uuid::Uuid;
 use crate::types::{TimestampMs, TopicPartition};
 
 pub(crate) use api::{
-    Admitted, Consumers, LogListener, Losses, Need, Outcome, OwnerDirs, Precondition, Refusal,
-    Refused, WriteItem, write_atomically,
+    Admitted, AppendContext, Consumers, LogListener, Losses, Need, Outcome, OwnerDirs,
+    Precondition, Refusal, Refused, WriteItem, write_atomically,
 };
 pub use api::{CopyStep, Frozen, LastOfProducer, LastOfProducers, LogInfo};
 pub(crate) use append_options::Blocking;

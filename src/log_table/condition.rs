@@ -15,7 +15,7 @@ use crate::format::batches::Batches;
 use crate::format::builder::BatchBuilder;
 use crate::format::decoder::RecordDecoder;
 use crate::format::record::Record;
-use crate::log::{AppendOptions, AppendResult, Log, Precondition, Version};
+use crate::log::{AppendContext, AppendOptions, AppendResult, Log, Precondition, Version};
 use crate::types::{Offset, ProducerId};
 
 /// An index that can evaluate a [`KeyCondition`].
@@ -148,7 +148,10 @@ impl Table {
         log.check_owned()?;
         let condition = KeyCondition::new(self, key, expected);
         loop {
-            match log.append_if(builder, options, &mut condition.evaluate(log)?) {
+            let mut evaluated = condition.evaluate(log)?;
+            let mut context = AppendContext::new(options);
+            context.precondition = Some(&mut evaluated);
+            match log.append_records(builder, log.now(), context) {
                 Err(e) if e.kind() == ErrorKind::WouldBlock => {}
                 outcome => return outcome,
             }

@@ -429,13 +429,13 @@ fn the_store_appends_only_with_a_permit() {
                 "manager.write(",
                 "manager().write(",
                 ".append_batches",
-                ".append_witnessed(",
+                ".append_before_sync(",
+                "AppendContext",
                 "log.append(",
                 "Admitted",
             ];
             assert!(
-                !appends.iter().any(|call| line.contains(call))
-                    || line.contains("permit.admitted()"),
+                !appends.iter().any(|call| line.contains(call)),
                 "{}",
                 source.at(number)
             );

@@ -6,7 +6,7 @@
 //! | Write | Under a limit, and on the disk of a store | On the full disk of another directory |
 //! |---|---|---|
 //! | Appends and new logs | Leave all headroom and the relief reserve | Fail until the reserve is whole again |
-//! | Writes that free at least what they add | Leave all headroom | Tombstones [borrow](Space::borrowing) a quarter of the reserve |
+//! | Writes that free at least what they add | Leave all headroom | Tombstones [borrow](Space::borrow) a quarter of the reserve |
 //! | Upkeep: rolls, checkpoints, compaction | Leave the headroom for commits | Compaction borrows up to half; the others fail |
 //! | [Essential](Spaces::essential): commits, markers, configuration, truncation, the roll of a deletion | May take all | Shrink the reserve |
 //!
@@ -54,8 +54,8 @@ use inodes::Inodes;
 pub(crate) use inodes::PREFIX as RESERVE_INODE_PREFIX;
 pub(super) use inodes::return_inode;
 use ledger::{Bounds, Disk, Ledger};
-pub(crate) use privilege::{Borrower, is_borrowing, is_essential};
-use privilege::{borrower, with_borrower, with_essential};
+pub(crate) use privilege::{Borrower, Borrowing, is_borrowing, is_essential};
+use privilege::{borrower, with_essential};
 use reserve::Reserve;
 pub(crate) use reserve::{FILE as RESERVE_FILE, borrowing_reserve};
 pub(crate) use spaces::Spaces;
@@ -351,23 +351,22 @@ impl Space {
         self.roll_bytes[usize::from(deletes)].store(bytes, SeqCst);
     }
 
-    /// Runs a deletion of keys or a step of compaction. On a full disk it may use a part of a reserve of fixed size, and leaves the rest
+    /// Begins a deletion of keys or a step of compaction. On a full disk it may use a part of a reserve of fixed size, and leaves the rest
     /// to the commits. A store's reserve has its own rules.
-    pub(crate) fn borrowing<T>(&self, borrower: Borrower, work: impl FnOnce() -> T) -> T {
-        let outcome = with_borrower(borrower, work);
-        if !is_essential() && self.reserve.get().is_some_and(Reserve::is_short) {
-            let _ = self.refill();
-        }
-        outcome
+    pub(crate) fn borrow(self: &Arc<Self>, borrower: Borrower) -> Borrowing {
+        Borrowing::begin(self, borrower)
     }
 
     /// Runs a rewrite that takes `bytes`. It may exceed the limit if its segments were not written under that limit.
-    pub(crate) fn rewriting<T>(&self, bytes: u64, rewrite: impl FnOnce() -> T) -> T {
+    pub(crate) fn rewriting<T>(self: &Arc<Self>, bytes: u64, rewrite: impl FnOnce() -> T) -> T {
         let Some(ledger) = self.ledger.get() else {
-            return self.borrowing(Borrower::Compaction, rewrite);
+            let _borrowing = self.borrow(Borrower::Compaction);
+            return rewrite();
         };
         let overdraft = ledger.begin_rewrite(bytes);
-        let outcome = self.borrowing(Borrower::Compaction, rewrite);
+        let borrowing = self.borrow(Borrower::Compaction);
+        let outcome = rewrite();
+        drop(borrowing);
         ledger.end_rewrite(bytes, overdraft);
         outcome
     }

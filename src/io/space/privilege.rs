@@ -1,7 +1,9 @@
 //! Whether the writes of the current thread may use a reserve.
 
 use std::cell::Cell;
-use std::thread::LocalKey;
+use std::sync::Arc;
+
+use super::{Reserve, Space};
 
 /// What may use a part of a reserve of fixed size, apart from essential writes.
 #[derive(Clone, Copy)]
@@ -21,32 +23,46 @@ pub(crate) fn is_essential() -> bool {
     IS_ESSENTIAL.get()
 }
 
-/// Whether this thread is inside [`Space::borrowing`](super::Space::borrowing).
+/// Whether this thread holds a [`Borrowing`].
 pub(crate) fn is_borrowing() -> bool {
     BORROWER.get().is_some()
 }
 
-fn with_flag<F: Copy, T>(
-    flag: &'static LocalKey<Cell<F>>,
-    value: F,
-    work: impl FnOnce() -> T,
-) -> T {
-    struct Restore<F: Copy + 'static>(&'static LocalKey<Cell<F>>, F);
-    impl<F: Copy> Drop for Restore<F> {
+pub(super) fn with_essential<T>(is_essential: bool, work: impl FnOnce() -> T) -> T {
+    struct Restore(bool);
+    impl Drop for Restore {
         fn drop(&mut self) {
-            self.0.set(self.1);
+            IS_ESSENTIAL.set(self.0);
         }
     }
-    let _restore = Restore(flag, flag.replace(value));
+    let _restore = Restore(IS_ESSENTIAL.replace(is_essential));
     work()
 }
 
-pub(super) fn with_essential<T>(is_essential: bool, work: impl FnOnce() -> T) -> T {
-    with_flag(&IS_ESSENTIAL, is_essential, work)
+/// While this exists, the writes of its thread may use the borrower's part of a reserve. Dropping it refills the reserve.
+#[must_use]
+pub(crate) struct Borrowing {
+    space: Arc<Space>,
+    previous: Option<Borrower>,
 }
 
-pub(super) fn with_borrower<T>(borrower: Borrower, work: impl FnOnce() -> T) -> T {
-    with_flag(&BORROWER, Some(borrower), work)
+impl Borrowing {
+    pub(super) fn begin(space: &Arc<Space>, borrower: Borrower) -> Self {
+        Self {
+            space: Arc::clone(space),
+            previous: BORROWER.replace(Some(borrower)),
+        }
+    }
+}
+
+impl Drop for Borrowing {
+    fn drop(&mut self) {
+        BORROWER.set(self.previous);
+        let is_short = self.space.reserve.get().is_some_and(Reserve::is_short);
+        if is_short && !is_essential() && !std::thread::panicking() {
+            let _ = self.space.refill();
+        }
+    }
 }
 
 pub(super) fn borrower() -> Option<Borrower> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::error::{ErrorKind, Result};
 use crate::format::batch::BatchHeader;
 use crate::log::{
-    AppendOptions, Blocking, FirstBatch, Isolation, LeaderEpochRule, Log, Origin, ReadCut,
+    AppendContext, AppendOptions, FirstBatch, Isolation, LeaderEpochRule, Log, Origin, ReadCut,
     ReadOptions,
 };
 use crate::types::Offset;
@@ -75,8 +75,7 @@ impl Log {
             epoch_rule: LeaderEpochRule::TakeAny,
             ..AppendOptions::default()
         };
-        let appended =
-            self.append_batches_under(&config, batches, &options, None, Blocking::Allowed)?;
+        let appended = self.append_encoded(batches, &config, AppendContext::new(&options))?;
         Ok(CopyStep::Appended(appended.bytes_appended))
     }
 

@@ -14,7 +14,7 @@ mod refresh;
 mod remove;
 mod space;
 
-pub(crate) use append::Precondition;
+pub(crate) use append::{AppendContext, Precondition};
 pub(crate) use atomic::{Outcome, Refusal, WriteItem, write_atomically};
 pub use catch_up::CopyStep;
 pub use freeze::Frozen;

@@ -77,7 +77,7 @@ impl Log {
     /// Returns `error`, unless it is a lack of space for `incoming` that has now been dealt with. Then returns the next rank.
     /// `chosen` is the rank for a second attempt, if the caller has decided on it.
     #[cold]
-    pub(super) fn retry_append(
+    pub(super) fn find_space(
         &self,
         error: Error,
         incoming: &Incoming<'_>,

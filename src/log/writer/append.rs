@@ -100,7 +100,7 @@ impl Stamped<'_> {
 
 impl WriterGuard<'_> {
     /// Assigns offsets, checks producers, rolls if necessary, and writes the batches.
-    pub(crate) fn append(
+    pub(crate) fn attempt_append(
         &mut self,
         incoming: &mut Incoming<'_>,
         version: Option<TxnVersion>,

@@ -156,9 +156,9 @@ impl Compaction {
         }
         check_compacted(log)?;
         if options.roll == Roll::First && !options.is_dry() {
-            log.dir_health()
-                .space()
-                .borrowing(Borrower::Compaction, || log.roll_for_upkeep())?;
+            let borrowing = log.dir_health().space().borrow(Borrower::Compaction);
+            log.roll_for_upkeep()?;
+            drop(borrowing);
             self.on_roll.retain(log);
         }
         let Some(mut work) = self.cleaning.begin(partition)? else {

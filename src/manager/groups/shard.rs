@@ -14,7 +14,7 @@ use crate::format::control;
 use crate::format::group_notes::{ACTIVE, MARKS, MEMBERSHIP, Note};
 use crate::format::offset_commit::{self, Commit, Metadata};
 use crate::format::record::{Header, Record};
-use crate::log::{AppendOptions, Blocking, ControlRecords, CursorOptions, Log};
+use crate::log::{AppendContext, AppendOptions, ControlRecords, CursorOptions, Log};
 use crate::manager::topics::BrokerOffsets;
 use crate::sorted::SortedMap;
 use crate::types::{Offset, ProducerId, TopicPartition};
@@ -444,9 +444,9 @@ impl Shard {
             let mut config = LogConfig::clone(&log.config());
             config.max_message_bytes = u32::MAX;
             let batch = self.builder.finish(&BatchOptions::default())?;
-            log.append_batches_under(&config, batch, &options, None, Blocking::Allowed)?
+            log.append_encoded(batch, &config, AppendContext::new(&options))?
         } else {
-            log.append_at(&mut self.builder, &options, time, Blocking::Allowed)?
+            log.append_records(&mut self.builder, time, AppendContext::new(&options))?
         };
         // Otherwise the program has appended to the log itself, and the next replay finds both.
         if done.first_offset.0 == self.next {

@@ -6,7 +6,7 @@
 use crate::config::TopicKind;
 use crate::error::{ErrorKind, Result};
 use crate::io::{Promise, Rank, Request};
-use crate::log::{Admitted, Losses};
+use crate::log::{Admitted, AppendContext, AppendOptions, Losses, Witness};
 use crate::manager::{Manager, WriteBatch};
 use crate::store::owner::space::{Author, Backlog, Effect, WriteKind, queued_bytes, share};
 use crate::store::owner::topics::{Claim, Topic, TopicWrite};
@@ -133,9 +133,16 @@ pub(crate) struct Permit<'t> {
 }
 
 impl Permit<'_> {
-    /// What the manager needs to know about a plain append.
-    pub(crate) fn admitted(&self) -> Admitted {
-        self.admitted
+    /// The context of a plain append.
+    pub(crate) fn append_context<'a>(
+        &self,
+        options: &'a AppendOptions,
+        witness: Option<&'a dyn Witness>,
+    ) -> AppendContext<'a> {
+        let mut context = AppendContext::new(options);
+        context.witness = witness;
+        context.admitted = Some(self.admitted);
+        context
     }
 
     /// Stores an atomic write.

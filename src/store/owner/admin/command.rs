@@ -182,7 +182,7 @@ fn append(
         durability: WriteDurability::Synced,
         ..AppendOptions::default()
     };
-    let appended =
-        log.append_batches_admitted(batch, &options, witness.as_deref(), permit.admitted())?;
+    let context = permit.append_context(&options, witness.as_deref());
+    let appended = log.append_encoded(batch, &log.config(), context)?;
     Ok(appended.first_offset)
 }

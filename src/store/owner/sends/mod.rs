@@ -65,8 +65,10 @@ impl Sends {
         };
         builder.clear();
         chunk.fill(&mut builder, log.now())?;
+        let mut context = permit.append_context(&options, witness);
+        context.caller_syncs = true;
         let done = log
-            .append_witnessed(&mut builder, &options, witness, Some(permit.admitted()))
+            .append_records(&mut builder, log.now(), context)
             .map_err(unless_stored)?;
         if builder.capacity_bytes() <= KEPT_BUILDER_BYTES {
             let _ = BUILDER.try_with(|kept| kept.replace(builder));
