@@ -4,6 +4,7 @@
 //! it is retired, so an old id never names a new object. Looking an id up takes no lock: the slot's object is loaded
 //! and has its id written in it.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
@@ -28,7 +29,6 @@ use crate::log_table::Table;
 use crate::long_call::Job;
 use crate::manager::{Manager, WriteBatch};
 use crate::service::{Appender, Ending, EventStream, Waiter};
-use crate::store::{Store, Subscription, Transaction};
 
 /// Slots of one block; blocks are made as they are needed and stay.
 const BLOCK_SLOTS: usize = 1024;
@@ -73,9 +73,17 @@ pub(crate) enum Object {
     TableCursor(Box<Mutex<OpenTableCursor>>, Arc<AtomicBool>),
     Waiter(OpenWaiter, Arc<AtomicBool>),
     Appender(Appender, Arc<AtomicBool>),
-    Store(Store),
-    Subscription(Subscription),
-    Transaction(Box<Mutex<Transaction>>),
+    /// An object of the store API. If this enum named its type, every program would link its destructor, and with that the store.
+    Opaque(Box<dyn Any + Send + Sync>),
+}
+
+impl Object {
+    pub(crate) fn opaque<T: Any>(&self) -> Result<&T> {
+        match self {
+            Self::Opaque(object) => object.downcast_ref().ok_or_else(wrong_object),
+            _ => Err(wrong_object()),
+        }
+    }
 }
 
 /// What is armed comes back with its log's handle and the caller's own number.
@@ -296,13 +304,17 @@ impl Taken {
     }
 }
 
-/// Runs `work` on an object that has no manager to poison.
-pub(crate) fn with_object<T>(
+pub(crate) fn add_opaque(kind: Kind, object: impl Any + Send + Sync) -> Result<u64> {
+    add(kind, Object::Opaque(Box::new(object)))
+}
+
+/// Runs `work` on an object of [`add_opaque`], which has no manager to poison.
+pub(crate) fn with_opaque<O: Any, T>(
     kind: Kind,
     id: u64,
-    work: impl FnOnce(&Object) -> Result<T>,
+    work: impl FnOnce(&O) -> Result<T>,
 ) -> Result<T> {
-    work(&find(kind, id)?.object)
+    work(find(kind, id)?.object.opaque()?)
 }
 
 /// Holds the object of an open handle.

@@ -8,7 +8,7 @@ use crate::ffi::args;
 use crate::ffi::config::put_handle;
 use crate::ffi::constants::*;
 use crate::ffi::guard::guard;
-use crate::ffi::handles::{self, Kind, Object, Removed};
+use crate::ffi::handles::{self, Kind, Removed};
 use crate::ffi::types::*;
 use crate::store::{Store, StoreOptions};
 
@@ -50,7 +50,7 @@ pub extern "C" fn klog_store_open(
             };
             let dir = args::path(dir, dir_len, "dir")?;
             let store = waiting(call, |patience| Store::open_with(dir, &options, patience))?;
-            handles::add(Kind::Store, Object::Store(store)).map(|id| klog_store { id })
+            handles::add_opaque(Kind::Store, store).map(|id| klog_store { id })
         };
         put_handle(out, open(), klog_store { id: 0 })
     })
@@ -64,10 +64,8 @@ pub extern "C" fn klog_store_open(
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_store_close(store: klog_store, err: *mut klog_error) -> klog_status {
     guard("klog_store_close", err, |_| {
-        if let Removed::Own(taken) = handles::remove(Kind::Store, store.id)?
-            && let Object::Store(store) = taken.object()
-        {
-            store.close()?;
+        if let Removed::Own(taken) = handles::remove(Kind::Store, store.id)? {
+            taken.object().opaque::<Store>()?.close()?;
         }
         Ok(())
     })

@@ -15,7 +15,7 @@ use super::constants::{
     KLOG_CALL_FOR_JOB, KLOG_CALL_IN_HANDLER, KLOG_CALL_NOTIFY, KLOG_CALL_READ_AHEAD,
     KLOG_CALL_REVERSE,
 };
-use super::handles::{self, Kind, Object};
+use super::handles::{self, Kind};
 use super::types::{klog_call, klog_store};
 use crate::error::{Error, Result};
 use crate::io::Deadline;
@@ -54,9 +54,8 @@ fn with_store<T>(
     call: *const klog_call,
     work: impl FnOnce(&Store, &Patience<'_>) -> Result<T>,
 ) -> Result<T> {
-    handles::with_object(Kind::Store, store.id, |object| match object {
-        Object::Store(store) => waiting(call, |patience| work(store, patience)),
-        _ => Err(handles::wrong_object()),
+    handles::with_opaque(Kind::Store, store.id, |store| {
+        waiting(call, |patience| work(store, patience))
     })
 }
 

@@ -10,7 +10,7 @@ use crate::ffi::args;
 use crate::ffi::config::put_handle;
 use crate::ffi::constants::*;
 use crate::ffi::guard::guard;
-use crate::ffi::handles::{self, Kind, Object, Removed};
+use crate::ffi::handles::{self, Kind, Removed};
 use crate::ffi::types::*;
 use crate::store::{Nack, Retries, Start, SubscribeOptions, Subscription, Token};
 use crate::types::{Offset, TimestampMs};
@@ -45,8 +45,7 @@ pub extern "C" fn klog_store_subscribe(
                 &subscribe_options(&args::read_input(opts)?)?,
                 patience,
             )?;
-            handles::add(Kind::Subscription, Object::Subscription(opened))
-                .map(|id| klog_subscription { id })
+            handles::add_opaque(Kind::Subscription, opened).map(|id| klog_subscription { id })
         });
         put_handle(out, opened, klog_subscription { id: 0 })
     })
@@ -114,10 +113,7 @@ fn with_subscription<T>(
     handle: klog_subscription,
     work: impl FnOnce(&Subscription) -> Result<T>,
 ) -> Result<T> {
-    handles::with_object(Kind::Subscription, handle.id, |object| match object {
-        Object::Subscription(open) => work(open),
-        _ => Err(handles::wrong_object()),
-    })
+    handles::with_opaque(Kind::Subscription, handle.id, work)
 }
 
 /// Waits for a record, and returns 1 to max of them. A subscription in order reads ahead, so max can be 1. Each record that
@@ -272,10 +268,8 @@ fn tokens(deliveries: *const klog_delivery, count: usize) -> Result<Vec<Token>> 
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_subscription_close(subscription: klog_subscription) -> klog_status {
     guard("klog_subscription_close", std::ptr::null_mut(), |_| {
-        if let Removed::Own(taken) = handles::remove(Kind::Subscription, subscription.id)?
-            && let Object::Subscription(open) = taken.object()
-        {
-            open.close();
+        if let Removed::Own(taken) = handles::remove(Kind::Subscription, subscription.id)? {
+            taken.object().opaque::<Subscription>()?.close();
         }
         Ok(())
     })

@@ -10,7 +10,7 @@ use crate::ffi::args;
 use crate::ffi::config::put_handle;
 use crate::ffi::constants::*;
 use crate::ffi::guard::guard;
-use crate::ffi::handles::{self, Kind, Object};
+use crate::ffi::handles::{self, Kind};
 use crate::ffi::types::*;
 use crate::store::Transaction;
 
@@ -18,13 +18,9 @@ pub(super) fn with_txn<T>(
     txn: klog_txn,
     work: impl FnOnce(&mut Transaction) -> Result<T>,
 ) -> Result<T> {
-    handles::with_object(Kind::Transaction, txn.id, |object| match object {
-        Object::Transaction(open) => work(
-            &mut *open
-                .try_lock()
-                .ok_or_else(|| handles::busy(Kind::Transaction))?,
-        ),
-        _ => Err(handles::wrong_object()),
+    handles::with_opaque(Kind::Transaction, txn.id, |open: &Mutex<Transaction>| {
+        let busy = || handles::busy(Kind::Transaction);
+        work(&mut *open.try_lock().ok_or_else(busy)?)
     })
 }
 
@@ -42,10 +38,7 @@ pub extern "C" fn klog_txn_begin(
     guard("klog_txn_begin", err, |_| {
         args::check_required(out, "out")?;
         let begun = with_store(store, std::ptr::null(), |store, _| {
-            handles::add(
-                Kind::Transaction,
-                Object::Transaction(Box::new(Mutex::new(store.begin()))),
-            )
+            handles::add_opaque(Kind::Transaction, Mutex::new(store.begin()))
         });
         put_handle(out, begun.map(|id| klog_txn { id }), klog_txn { id: 0 })
     })
