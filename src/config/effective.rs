@@ -82,7 +82,7 @@ impl Resolved {
                 facts.has_remote_cache || self.source.values.read(&REMOTE_LOG_STORAGE_SYSTEM_ENABLE)
             }
         };
-        config.rules = self.rules(facts, &settings, &config);
+        config.deletion = self.deletion_rules(facts, &settings, &config);
         // A program that names a log chooses the limits that the log inherits.
         let applies_if_named = |why| match why {
             None | Some(Suspension::Unmanaged) => true,
@@ -91,10 +91,10 @@ impl Resolved {
         };
         config.retention_ms = config
             .retention_ms
-            .filter(|_| applies_if_named(config.rules.age));
+            .filter(|_| applies_if_named(config.deletion.age));
         config.retention_bytes = config
             .retention_bytes
-            .filter(|_| applies_if_named(config.rules.size));
+            .filter(|_| applies_if_named(config.deletion.size));
         config.maps_appends = self.broker.append_mmap;
         // A store to a mapped page needs blocks for every hole in that page.
         config.preallocate &= !config.maps_appends;
@@ -170,7 +170,7 @@ impl Resolved {
         }
     }
 
-    fn rules(
+    fn deletion_rules(
         &self,
         facts: &LogFacts<'_>,
         settings: &TopicSettings,

@@ -161,9 +161,9 @@ impl LogConfig {
         let stated = self.stated.iter().find(|(key, ..)| *key == row.name);
         let value = stated.map_or_else(|| row.default_value(), |(_, value, _)| value.clone());
         let suspensions = [
-            (CLEANUP_POLICY.def.name, self.rules.policy),
-            (RETENTION_MS.def.name, self.rules.age),
-            (RETENTION_BYTES.def.name, self.rules.size),
+            (CLEANUP_POLICY.def.name, self.deletion.policy),
+            (RETENTION_MS.def.name, self.deletion.age),
+            (RETENTION_BYTES.def.name, self.deletion.size),
         ];
         (value != Value::Null).then(|| ConfigEntry {
             key: row.name,
@@ -182,7 +182,7 @@ impl LogConfig {
 
     /// Why no segment may be deleted or compacted, even if the caller names the log.
     pub(crate) fn forbids_deletion(&self) -> Option<Suspension> {
-        self.rules
+        self.deletion
             .policy
             .filter(|why| matches!(why, Suspension::Tiered | Suspension::Unreadable))
     }
@@ -190,8 +190,10 @@ impl LogConfig {
     /// The configuration for a pass that does not name the log: without the suspended limits.
     pub(crate) fn in_background(&self) -> Self {
         Self {
-            retention_ms: self.retention_ms.filter(|_| self.rules.age.is_none()),
-            retention_bytes: self.retention_bytes.filter(|_| self.rules.size.is_none()),
+            retention_ms: self.retention_ms.filter(|_| self.deletion.age.is_none()),
+            retention_bytes: self
+                .retention_bytes
+                .filter(|_| self.deletion.size.is_none()),
             ..self.clone()
         }
     }
@@ -217,7 +219,7 @@ impl LogConfig {
     /// A warning if segments are so large that `retention.bytes` cannot hold.
     #[must_use]
     pub fn size_limit_warning(&self) -> Option<String> {
-        let is_applied = self.cleanup_policy.delete && self.rules.size.is_none();
+        let is_applied = self.cleanup_policy.delete && self.deletion.size.is_none();
         let (limit, segment) = (self.retention_bytes?, self.roll_bytes());
         (is_applied && limit < u64::from(segment)).then(|| {
             format!(

@@ -102,7 +102,7 @@ pub struct LogConfig {
     pub(crate) stated: Stated,
     /// See [`Self::policy_warning`].
     pub(crate) contradicted_policy: Option<Box<ConfigEntry>>,
-    pub(crate) rules: DeletionRules,
+    pub(crate) deletion: DeletionRules,
 }
 
 impl Default for LogConfig {
@@ -236,7 +236,7 @@ impl LogConfig {
                 values.stated_by(ConfigSource::StaticBroker),
             ]
             .concat(),
-            rules: DeletionRules {
+            deletion: DeletionRules {
                 is_managed: !overrides.is_empty(),
                 ..DeletionRules::default()
             },

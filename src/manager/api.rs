@@ -321,7 +321,7 @@ impl Manager {
     /// overrides or was passed a configuration, or all topics are managed. A tiered log is never managed.
     #[must_use]
     pub fn is_managed(&self, log: &Log) -> bool {
-        log.config().rules.is_managed
+        log.config().deletion.is_managed
     }
 
     /// One pass of retention: the task `kafka-log-retention`. Logs that are compacted are left to the cleaner, unmanaged ones

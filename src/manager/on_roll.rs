@@ -129,7 +129,7 @@ impl OnRoll {
     /// Applies retention to a managed log if the key is set. A failure is an event.
     pub(super) fn retain(&self, log: &Log) {
         if self.retains
-            && log.config().rules.is_managed
+            && log.config().deletion.is_managed
             && let Some(work) = self.cleaning.begin_if_free(log.partition())
             && let Err(error) = remove_expired(log, &work)
         {

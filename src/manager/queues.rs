@@ -130,7 +130,7 @@ pub(super) struct Queues {
 fn is_compacted(log: &Log) -> bool {
     let config = log.config();
     config.kind() == Some(TopicKind::Queue)
-        && config.rules.is_managed
+        && config.deletion.is_managed
         && config.forbids_deletion().is_none()
 }
 

@@ -75,13 +75,13 @@ impl Unattended {
 
     pub(super) fn check_rolled(&self, log: &Log) {
         let config = log.config();
-        if config.cleanup_policy.compact && config.rules.is_managed {
+        if config.cleanup_policy.compact && config.deletion.is_managed {
             let mut first = self.uncompacted.lock();
             first.get_or_insert_with(|| log.partition().clone());
         }
         if self.lacks(Upkeep::Retention)
             && config.cleanup_policy.delete
-            && config.rules.size.is_none()
+            && config.deletion.size.is_none()
             && config.refuses_above.is_none()
             && let Some(limit) = config
                 .retention_bytes
@@ -119,7 +119,7 @@ impl Unattended {
         let config = log.config();
         if self.lacks(Upkeep::Retention)
             && config.cleanup_policy.delete
-            && config.rules.age.is_none()
+            && config.deletion.age.is_none()
             && let Some(limit) = config.retention_ms
             && let Some(oldest) = log.segments().iter().find_map(|s| s.cached_max_timestamp())
             && log.now().0.saturating_sub(oldest.0) > limit

@@ -171,8 +171,8 @@ impl Published {
     /// The checkpoint entry to keep for a log that may start in remote storage, if its local start is still `start`.
     pub(crate) fn remote_start(&self, start: Offset) -> Option<Offset> {
         let ((stored, local), config) = (self.starts_at_load, self.local.config());
-        let is_kept =
-            config.tiered || config.rules.may_be_tiered && stored > Offset::ZERO && stored < local;
+        let is_kept = config.tiered
+            || config.deletion.may_be_tiered && stored > Offset::ZERO && stored < local;
         (is_kept && start == local && stored <= local).then_some(stored)
     }
 

@@ -119,8 +119,8 @@ impl Compaction {
     ) -> Result<Option<(Work<'a>, Examined)>> {
         let (config, partition) = (log.config(), log.partition());
         if !config.cleanup_policy.compact
-            || config.rules.policy.is_some()
-            || !config.rules.is_managed
+            || config.deletion.policy.is_some()
+            || !config.deletion.is_managed
             || self.cleaning.is_uncleanable(partition)
             || skipped.contains(partition)
             || !self.dirs.of(log).is_some_and(LogDir::is_online)

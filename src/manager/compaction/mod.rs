@@ -426,7 +426,7 @@ impl Compaction {
             .retain_in_background(&logs, Pass::Apply, |log| {
                 let config = log.config();
                 if !config.cleanup_policy.compact
-                    || !config.rules.is_managed
+                    || !config.deletion.is_managed
                     || self.on_roll.is_unopened(log)
                     || self.cleaning.is_uncleanable(log.partition())
                 {

@@ -383,7 +383,7 @@ impl Reclaim {
                 survey.find_table(memory)?;
             }
             survey.state.keeper = Keeper::Commits;
-        } else if config.cleanup_policy.compact && config.rules.is_managed {
+        } else if config.cleanup_policy.compact && config.deletion.is_managed {
             match self.cleaning.why_uncleanable(partition) {
                 Some(error) => survey.state.keeper = Keeper::Failure(error.to_string()),
                 None if broker.cleaner.enable => survey.find_table(memory)?,

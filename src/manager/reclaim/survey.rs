@@ -89,11 +89,11 @@ impl<'a> Survey<'a> {
     }
 
     fn deletes(&self) -> bool {
-        self.config.rules.is_managed && self.config.cleanup_policy.delete
+        self.config.deletion.is_managed && self.config.cleanup_policy.delete
     }
 
     pub(super) fn find_expired(&mut self) -> Result<()> {
-        self.state.has_expired = self.config.rules.is_managed
+        self.state.has_expired = self.config.deletion.is_managed
             && self
                 .log
                 .expired_under(&self.config.in_background())?
@@ -186,7 +186,7 @@ impl<'a> Survey<'a> {
         };
         let (mut below, mut surplus) = (self.state.spent_below, 0);
         if self.deletes() && first.end <= self.log.high_watermark() {
-            let rules = &self.config.rules;
+            let rules = &self.config.deletion;
             if let Some(ms) = self.config.retention_ms.filter(|_| {
                 rules.age.is_none() && (self.hold.is_none() || self.config.declared.is_some())
             }) {

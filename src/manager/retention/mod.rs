@@ -88,7 +88,7 @@ impl Retention {
         }
         self.retain_in_background(&self.registry.logs(), pass, |log| {
             let config = log.config();
-            if !config.rules.is_managed || config.cleanup_policy.compact {
+            if !config.deletion.is_managed || config.cleanup_policy.compact {
                 return Ok(None);
             }
             // The policy may change to `compact` meanwhile, so the cleaner is paused. A busy log waits for the next pass.

@@ -186,7 +186,7 @@ impl Topics {
     fn warn_about_limits(&self, log: &Log) {
         self.warn_about_kept_groups(log);
         let config = log.config();
-        if config.rules.age.is_none() {
+        if config.deletion.age.is_none() {
             self.warn_about_built_in_age(log);
         }
         if let Some(text) = config.size_limit_warning() {
@@ -250,14 +250,14 @@ impl Topics {
 pub(super) fn unmanaged_warning(config: &LogConfig) -> Option<String> {
     match config.forbids_deletion() {
         Some(why) => Some(format!("unmanaged: {why}")),
-        None if config.rules.is_managed => protection(config),
+        None if config.deletion.is_managed => protection(config),
         None => Some("unmanaged: retention and compaction skip this log until its topic is given a configuration".to_owned()),
     }
 }
 
 fn protection(config: &LogConfig) -> Option<String> {
     let why = Suspension::Protected;
-    [config.rules.age, config.rules.size]
+    [config.deletion.age, config.deletion.size]
         .contains(&Some(why))
         .then(|| format!("protected from inherited retention limits: {why}"))
 }
