@@ -23,9 +23,9 @@ use crate::io::{
 };
 use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
 use crate::log::{
-    Custody, DirHealth, Finding, FindingKind, HighWatermark, LoadNotes, LoadOptions, Log, LogPlace,
-    PropertiesFile, Shared, Shutdown, check_link, group_files, incomplete_snapshots, open_all,
-    read_writer_history, settle_swaps,
+    CorruptionRules, Custody, DirHealth, Finding, FindingKind, HighWatermark, LoadNotes,
+    LoadOptions, Log, LogPlace, PropertiesFile, Shared, Shutdown, StrictRecovery, check_link,
+    group_files, incomplete_snapshots, open_all, read_writer_history, settle_swaps,
 };
 use crate::manager::{StoredTopics, check_topic_case, stored_log_id};
 use crate::segment::{Consumer, Scanned, Segment, path_of};
@@ -196,13 +196,10 @@ fn load(
     topics.accept_passed(&partition.topic, config)?;
     let mut broker = config.broker.clone();
     broker.on_corruption = OnCorruption::Salvage;
-    let shared = Shared::new(
-        Arc::new(ManualClock::new(TimestampMs(0))),
-        &broker,
-        config.purpose(),
-        Custody::ReadOnly,
-        false,
-    );
+    let strict = StrictRecovery::Never;
+    let corruption = CorruptionRules::new(&broker, config.purpose(), Custody::ReadOnly, strict);
+    let clock = Arc::new(ManualClock::new(TimestampMs(0)));
+    let shared = Shared::new(clock, &broker, corruption, false);
     let health = DirHealth::watched(view.dir.with_file_name(""), shared);
     health.set_lost_log_starts(view.facts.has_lost_log_starts);
     let config = topics.config(partition, config);

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use super::broker_keys as keys;
 use super::choices::{OnCorruption, UnmanagedTopics};
 use super::log_config::unsigned;
+use super::rules::ManagerRules;
 use super::set::ConfigWarning;
 use super::topic_keys;
 use super::values::Values;
@@ -72,8 +73,7 @@ pub struct BrokerConfig {
     /// Whether the limit in a directory's `klog.store` applies, because `klog.dir.max.bytes` is not stated.
     #[doc(hidden)]
     pub uses_stored_limit: bool,
-    /// Whether a store runs the manager. Only declared topics are managed then, and only synced bytes count as corrupt.
-    pub(crate) is_for_store: bool,
+    pub(crate) rules: ManagerRules,
     /// The size of the smallest volume that holds a store. The segments of its topics follow that as they follow a limit.
     pub(crate) store_volume_bytes: Option<u64>,
     /// `klog.roll.max.unsynced.segments`.
@@ -165,7 +165,7 @@ impl BrokerConfig {
             retention_on_roll: values.read(&keys::RETENTION_ON_ROLL),
             dir_max_bytes: u64::try_from(values.read(&keys::DIR_MAX_BYTES)).ok(),
             uses_stored_limit: !values.has(&keys::DIR_MAX_BYTES),
-            is_for_store: false,
+            rules: ManagerRules::default(),
             store_volume_bytes: None,
             roll_max_unsynced_segments: values
                 .read(&keys::ROLL_MAX_UNSYNCED_SEGMENTS)

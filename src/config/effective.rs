@@ -9,6 +9,7 @@ use super::entry::{ConfigEntry, ConfigSource, DeletionRules, Stated, Suspension}
 use super::internal_topics::{self, OFFSETS};
 use super::log_config::{LogConfig, TopicDefaults, TopicOverrides};
 use super::resolved::Resolved;
+use super::rules::LogRules;
 use super::settings::{DynamicDefaults, TopicSettings};
 use super::topic_keys::{
     CLEANUP_POLICY, REMOTE_STORAGE_ENABLE, RETENTION_BYTES, RETENTION_MS, TOPIC_KEYS,
@@ -107,6 +108,7 @@ impl Resolved {
         if let Some(declared) = settings.declared {
             config.fit_kind(declared, self.broker.store_volume_bytes);
         }
+        config.rules = LogRules::resolve(config.kind(), self.broker.rules);
         config
     }
 
@@ -229,7 +231,7 @@ impl Resolved {
 
     /// Whether passes over all logs include this one.
     fn manages(&self, facts: &LogFacts<'_>) -> bool {
-        if self.broker.is_for_store
+        if self.broker.rules.manages_only_declared_topics
             && facts.topic != OFFSETS
             && facts.stored.is_none_or(|stored| stored.declared.is_none())
         {

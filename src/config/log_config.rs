@@ -7,6 +7,7 @@
 use super::choices::{CleanupPolicy, Compression, OnFull, TimestampType};
 use super::entry::{ConfigEntry, ConfigSource, DeletionRules, Stated, Suspension};
 use super::kind::Declared;
+use super::rules::LogRules;
 use super::topic_keys as keys;
 use super::value::Value;
 use super::values::Values;
@@ -99,6 +100,7 @@ pub struct LogConfig {
     /// `klog.append.mmap`.
     pub(crate) maps_appends: bool,
     pub(crate) declared: Option<Declared>,
+    pub(crate) rules: LogRules,
     pub(crate) stated: Stated,
     /// See [`Self::policy_warning`].
     pub(crate) contradicted_policy: Option<Box<ConfigEntry>>,
@@ -230,6 +232,7 @@ impl LogConfig {
             fills_for_syncs: values.read(&keys::PREALLOCATE) || !values.has(&keys::PREALLOCATE),
             maps_appends: false,
             declared: None,
+            rules: LogRules::default(),
             contradicted_policy: None,
             stated: [
                 overrides.0.stated_by(ConfigSource::Topic),
@@ -270,7 +273,7 @@ impl LogConfig {
     pub(super) fn fit_limits(&mut self, dir_max_bytes: Option<u64>) {
         let refuses = self.on_full == Some(OnFull::Refuse) && self.cleanup_policy.delete;
         // Whoever appends names the log, so the limit holds for an unmanaged one too.
-        let applies = matches!(self.rules.size, None | Some(Suspension::Unmanaged));
+        let applies = matches!(self.deletion.size, None | Some(Suspension::Unmanaged));
         self.refuses_above = self.retention_bytes.filter(|_| refuses && applies);
         if let Some(limit) = dir_max_bytes.into_iter().chain(self.refuses_above).min() {
             self.segment_bytes_max = segment_bytes_within(limit);

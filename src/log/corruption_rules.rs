@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use crate::config::{BrokerConfig, OnCorruption, Purpose};
 use crate::error::Result;
-use crate::format::names::{CLUSTER_METADATA_TOPIC, DirKind, classify_dir};
+use crate::format::names::{DirKind, classify_dir};
 use crate::format::offset_commit::OFFSETS_TOPIC;
-use crate::format::store_file;
-use crate::io::{FileSystem, OverlayFs, exists};
+use crate::io::{FileSystem, OverlayFs};
 use crate::sorted::SortedSet;
 use crate::types::TopicPartition;
 
@@ -17,10 +16,8 @@ use crate::types::TopicPartition;
 pub(crate) struct CorruptionRules {
     pub(crate) policy: OnCorruption,
     pub(crate) verifies: bool,
-    /// Whether a store runs the manager.
-    pub(crate) is_for_store: bool,
     pub(crate) active_scan: ActiveScan,
-    pub(crate) store_rule: StoreRule,
+    pub(crate) strict: StrictRecovery,
     pub(crate) custody: Custody,
     /// Whether corruption fails the load with CANCELLED, whatever the policy is.
     pub(crate) is_spared: bool,
@@ -41,15 +38,16 @@ pub(crate) enum ActiveScan {
 }
 
 impl CorruptionRules {
-    pub(super) fn new(broker: &BrokerConfig, purpose: Purpose, custody: Custody) -> Self {
-        let store_rule = match broker.on_corruption {
-            OnCorruption::Fail if broker.is_for_store => StoreRule::Always,
-            OnCorruption::Truncate if !broker.states_on_corruption => StoreRule::InStores,
-            _ => StoreRule::Never,
-        };
-        let has_default_policy = !matches!(store_rule, StoreRule::Never);
-        let salvages_store = broker.is_for_store && broker.on_corruption == OnCorruption::Salvage;
-        let active_scan = if salvages_store && matches!(custody, Custody::Quarantine) {
+    pub(crate) fn new(
+        broker: &BrokerConfig,
+        purpose: Purpose,
+        custody: Custody,
+        strict: StrictRecovery,
+    ) -> Self {
+        let has_default_policy = !matches!(strict, StrictRecovery::Never);
+        let salvages_active =
+            broker.rules.salvages_active_segments && broker.on_corruption == OnCorruption::Salvage;
+        let active_scan = if salvages_active && matches!(custody, Custody::Quarantine) {
             ActiveScan::Always
         } else if has_default_policy && !broker.verify_on_open && purpose == Purpose::Program {
             ActiveScan::Unsynced
@@ -59,23 +57,23 @@ impl CorruptionRules {
         Self {
             policy: broker.on_corruption,
             verifies: broker.verify_on_open,
-            is_for_store: broker.is_for_store,
             active_scan,
-            store_rule,
+            strict,
             custody,
             is_spared: false,
         }
     }
 
-    /// Whether the [`StoreRule`] takes the place of the policy for the log in `dir`.
-    pub(super) fn follows_store(&self, fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
-        match (self.store_rule, &self.custody, dir.parent()) {
-            (StoreRule::Always, ..) => Ok(true),
-            // A read-only log removes nothing.
-            (StoreRule::InStores, Custody::Quarantine | Custody::DryRun(_), Some(root)) => {
-                let metadata = root.join(format!("{CLUSTER_METADATA_TOPIC}-0"));
-                Ok(exists(fs, &root.join(store_file::FILE))? && !exists(fs, &metadata)?)
-            }
+    /// Whether [`StrictRecovery`] replaces the policy for the log in `dir`.
+    pub(super) fn is_strict(&self, fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
+        match (self.strict, &self.custody, dir.parent()) {
+            (StrictRecovery::Always, ..) => Ok(true),
+            // A read-only log removes nothing, so it needs no such protection.
+            (
+                StrictRecovery::Where(applies),
+                Custody::Quarantine | Custody::DryRun(_),
+                Some(root),
+            ) => applies(fs, root),
             _ => Ok(false),
         }
     }
@@ -99,16 +97,15 @@ impl CorruptionRules {
     }
 }
 
-/// Where loading truncates only what a crash may have torn, and fails at other corruption. A store has no replica that could
-/// restore the intact records after a corrupt batch.
+/// Where loading truncates only what a crash may have torn, and fails at other corruption. This protects logs without a replica that
+/// could restore the intact records after a corrupt batch.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) enum StoreRule {
-    /// Another policy was chosen.
+pub(crate) enum StrictRecovery {
+    /// `klog.on.corruption` decides.
     #[default]
     Never,
-    /// In the directory of a store that no broker has taken over.
-    InStores,
-    /// A store runs the manager.
+    /// In the log directories for which the function returns true. It is called only when loading finds corruption.
+    Where(fn(&dyn FileSystem, &Path) -> Result<bool>),
     Always,
 }
 

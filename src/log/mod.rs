@@ -69,7 +69,7 @@ pub(crate) use append_options::Blocking;
 pub use append_options::{
     AppendOptions, AppendResult, LeaderEpochRule, ProducerStamp, TxnMarker, WriteDurability,
 };
-pub(crate) use corruption_rules::Custody;
+pub(crate) use corruption_rules::{CorruptionRules, Custody, StrictRecovery};
 pub use counters::LogCounts;
 pub(crate) use cursor::SharedTruncations;
 pub use cursor::{ControlRecords, Cursor, CursorOptions, RecordSlice};
@@ -264,12 +264,12 @@ impl Log {
     /// Replaces its configuration. Each value applies from its next use (config.md 5.11).
     #[doc(hidden)]
     pub fn set_config(&self, config: Arc<LogConfig>) {
-        let (flush_ms, policy, kind) = (config.flush_ms, config.cleanup_policy, config.kind());
+        let after = Arc::clone(&config);
         let before = self.local.replace_config(config);
-        if before.flush_ms > flush_ms {
-            self.flusher.shorten_interval(flush_ms);
+        if before.flush_ms > after.flush_ms {
+            self.flusher.shorten_interval(after.flush_ms);
         }
-        if before.cleanup_policy != policy || before.kind() != kind {
+        if before.cleanup_policy != after.cleanup_policy || before.rules != after.rules {
             self.writer.lock_frozen().update_demand();
         }
         self.space_waiters().wake();

@@ -207,13 +207,13 @@ impl ProducerLog {
         Ok(true)
     }
 
-    /// Whether the log does without a snapshot: it is a store's, has neither producers nor snapshots, and is so short that replaying
-    /// it costs a load no more than reading one.
+    /// Whether the log may omit its snapshot. It must have neither producers nor snapshots, and be so short that a replay costs no more
+    /// than reading a snapshot.
     pub(super) fn needs_no_snapshot(&self, config: &LogConfig, segments: &[Arc<Segment>]) -> bool {
         let is_short = |only: &Segment| {
             only.base_offset() == Offset::ZERO && only.size_bytes() <= REPLAYED_BYTES_MAX
         };
-        config.kind().is_some()
+        config.rules.omits_needless_snapshots
             && self.producers.is_empty()
             && self.snapshots.is_empty()
             && matches!(segments, [only] if is_short(only))

@@ -6,11 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
+use super::for_store::rules::strict_recovery;
 use super::{HighWatermarks, ManagerOptions, Task};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Clock, FileSystem, PooledFs, ReadOnlyFs, SpaceFs, UnlinkWatch, default_max_open};
 use crate::log::{
-    Custody, Event, EventKind, LoadNotes, LoadOptions, Log, LogPlace, Monitor, Shared, SyncRequests,
+    CorruptionRules, Custody, Event, EventKind, LoadNotes, LoadOptions, Log, LogPlace, Monitor,
+    Shared, SyncRequests,
 };
 
 /// What a manager may do with its directories.
@@ -46,14 +48,11 @@ impl Context {
         // A simulated disk needs its operations in a repeatable order.
         let may_start_threads =
             options.recovery_threads != Some(0) && options.fs.uses_descriptors();
+        let broker = &options.config.broker;
+        let purpose = options.config.purpose();
+        let corruption = CorruptionRules::new(broker, purpose, custody, strict_recovery(broker));
         let clock = Arc::clone(&options.clock);
-        let shared = Shared::new(
-            clock,
-            &options.config.broker,
-            options.config.purpose(),
-            custody,
-            may_start_threads,
-        );
+        let shared = Shared::new(clock, broker, corruption, may_start_threads);
         let pool = descriptor_pool(options, shared.monitor());
         Self {
             fs: match options.access {

@@ -27,11 +27,12 @@
 //! | `groups` | Committed offsets, and their correction when a log's records were replaced. A consumer's locked group files |
 //! | `retention` | No state. It runs retention, delete-records and truncation, in order with the checkpoints |
 //! | `compaction` | The cleaner's metrics. It chooses the next log |
-//! | `queues` | What it has measured in the segments of a store's queues. It compacts them |
+//! | `for_store/queues.rs` | What it has measured in the segments of a store's queues. It compacts them |
 //! | `reclaim` | What earlier plans have learned about each log. It frees space for a write that has met a limit or a full disk |
 //! | `lifecycle` | No state of the logs. It creates, deletes, moves, reloads and closes them |
 //!
 //! `startup` loads the directories and builds the registry, and `tasks.rs` runs a *tick*: one run of the periodic tasks that are due.
+//! `for_store` has all code that only a store's logs need.
 
 mod api;
 mod atomic;
@@ -44,7 +45,6 @@ mod groups;
 mod lifecycle;
 mod on_roll;
 mod opening;
-mod queues;
 mod reclaim;
 mod registry;
 mod report;
@@ -79,19 +79,19 @@ use context::Context;
 use dirs::Dirs;
 pub use dirs::MissingDir;
 pub(crate) use dirs::{
-    ForeignCheckpoint, check_topic_case, count_files, has_moved, read_incomplete, read_store_file,
-    read_stored_limit, remove_tree,
+    ForeignCheckpoint, check_topic_case, count_files, has_moved, read_incomplete, remove_tree,
 };
+pub(crate) use for_store::needed::Standing;
+pub(crate) use for_store::notes::Noted;
+use for_store::queues::Queues;
+pub(crate) use for_store::queues::SEGMENT_OVERHEAD;
+pub(crate) use for_store::store_file::{read_store_file, read_stored_limit};
 use groups::Groups;
-pub(crate) use groups::Noted;
-pub(crate) use groups::Standing;
 pub use groups::{GroupOffset, OffsetReset};
 use lifecycle::Lifecycle;
 pub use lifecycle::{Adopted, CreateOptions};
 use on_roll::OnRoll;
 pub use opening::{DirOpening, LogOpening, OpenProgress};
-use queues::Queues;
-pub(crate) use queues::SEGMENT_OVERHEAD;
 use reclaim::Reclaim;
 pub(crate) use reclaim::{TopicNeed, keeper_of};
 use registry::Registry;

@@ -130,7 +130,7 @@ impl Manager {
 
     /// How many periods a task waits before it visits all logs again.
     fn periods_per_visit(&self) -> i64 {
-        if !self.config().broker.is_for_store {
+        if !self.config().broker.rules.spreads_periodic_tasks {
             return 1;
         }
         let periods = self.logs().len().div_ceil(LOGS_PER_PERIOD).max(1);

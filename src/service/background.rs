@@ -100,10 +100,10 @@ impl Shared {
             return Ok(());
         }
         let mut cleaners = self.cleaners.lock();
-        // Many stores never compact a log. The thread of the tasks checks again within a second.
+        // The thread of the tasks checks again within a second.
         let is_compacted = |log: &Arc<Log>| log.config().cleanup_policy.compact;
         if cleaners.is_empty()
-            && manager.config().broker.is_for_store
+            && manager.config().broker.rules.starts_cleaners_on_demand
             && !manager.logs().iter().any(is_compacted)
         {
             return Ok(());

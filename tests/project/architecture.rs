@@ -302,6 +302,78 @@ fn formats_and_state_machines_do_no_io_and_hold_no_lock() {
     }
 }
 
+/// The ways in which a file asks whether a log, a directory or a manager belongs to a store.
+fn questions_about_the_owner(source: &Source) -> Vec<String> {
+    // Without blanks, because a chain of calls may span lines. The kind of an error is not an `Option`.
+    let code: String = source
+        .product_code()
+        .flat_map(|(_, line)| line.split_whitespace())
+        .collect();
+    let questions = [
+        "TopicKind",
+        "config.kind()",
+        "config().kind()",
+        ".kind().is_some",
+        ".kind().is_none",
+        "config.declared",
+        "config().declared",
+        "declared_partitions",
+        "is_store(",
+        "is_for_store",
+        "Rules::STORE",
+        "join(store_file::FILE)",
+        "join(STORE_FILE)",
+        "DEAD_LETTERS",
+    ];
+    questions
+        .iter()
+        .filter(|question| code.contains(*question))
+        .map(|question| format!("{}: {question}", source.path.display()))
+        .collect()
+}
+
+#[test]
+fn the_engine_obeys_rules_and_never_asks_who_owns_a_log() {
+    let engine = [
+        "io",
+        "state",
+        "segment",
+        "log",
+        "cleaner",
+        "log_table",
+        "manager",
+        "service",
+    ];
+    let for_store = source_root().join("manager/for_store");
+    let mut files = sources();
+    files.retain(|source| engine.contains(&source.layer.as_str()) && !source.is_test());
+    files.retain(|source| !source.path.starts_with(&for_store));
+    let asked: Vec<_> = files.iter().flat_map(questions_about_the_owner).collect();
+    assert!(
+        asked.is_empty(),
+        "add a rule to src/config/rules.rs: {asked:#?}"
+    );
+}
+
+#[test]
+fn a_planted_question_about_the_owner_is_found() {
+    for code in [
+        "if log\n    .config()\n    .kind()\n    == other {",
+        "before.kind().is_some_and(is_queue)",
+        "health.space().is_store()",
+        "broker.is_for_store",
+        "dir.rules() == DirRules::STORE",
+        "exists(fs, &dir.join(store_file::FILE))?",
+    ] {
+        assert!(
+            !questions_about_the_owner(&planted(code)).is_empty(),
+            "{code}"
+        );
+    }
+    let allowed = planted("error.kind().is_retriable() && config.rules.keeps_manifest");
+    assert_eq!(questions_about_the_owner(&allowed), [""; 0]);
+}
+
 #[test]
 fn every_file_says_what_it_is_for_and_is_ascii() {
     for source in sources() {

@@ -47,15 +47,16 @@ const OWNERS: [Owner; 3] = [
     Owner {
         name: "Manager",
         dir: "manager",
-        roots: "super log manager",
-        front: "mod api atomic for_store tasks",
+        roots: "super log manager for_store",
+        front: "mod api atomic tasks",
         helpers_call: "",
         parts: &[
             ("context", "Context", ""),
             ("schedule", "Schedule", ""),
             ("report", "Report", ""),
             ("registry", "Registry Update", "context"),
-            ("dirs", "Dirs LogDir", "context report registry"),
+            ("store_file", "StoreFiles", "context registry"),
+            ("dirs", "Dirs LogDir", "context report registry store_file"),
             ("cleaning", "Cleaning", "context"),
             ("unattended", "Unattended", "context"),
             ("sweep", "Sweep", "context registry dirs"),
@@ -80,10 +81,11 @@ const OWNERS: [Owner; 3] = [
                 "Compaction",
                 "context registry dirs cleaning unattended on_roll topics retention",
             ),
+            ("needed", "", "groups"),
             (
                 "queues",
                 "Queues",
-                "context dirs cleaning groups compaction",
+                "context dirs cleaning groups compaction needed",
             ),
             (
                 "reclaim",
@@ -201,7 +203,10 @@ impl Owner {
             .join("src")
             .join(self.dir);
         let with_module = |source: Source| {
-            let first = source.path.strip_prefix(&root).ok()?.iter().next()?;
+            let inside = source.path.strip_prefix(&root).ok()?;
+            // Each file of this folder is a module of its own.
+            let inside = inside.strip_prefix("for_store").unwrap_or(inside);
+            let first = inside.iter().next()?;
             Some((first.to_str()?.trim_end_matches(".rs").to_owned(), source))
         };
         sources()
@@ -297,6 +302,7 @@ fn planted_calls_are_found() {
         (log, "published", "impl Log {"),
         (log, "segments", "use crate::log::writer::Writer;"),
         (manager, "registry", "use crate::manager::dirs::LogDir;"),
+        (manager, "groups", "use super::for_store::queues::Sparse;"),
         (manager, "retention", "fn retain(manager: &Manager) {"),
         (store, "queue", "use crate::store::owner::groups::Group;"),
         (store, "topics", "use crate::store::owner::views;"),

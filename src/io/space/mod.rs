@@ -40,10 +40,11 @@ mod spaces;
 mod waiters;
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 
 use super::{DirEntry, FileSystem};
+use crate::config::DirRules;
 use crate::error::{Error, ErrorKind, Result, SpaceBound};
 
 pub(crate) use budget::{Bound, Budget, Demand, Rank, Request, Usage};
@@ -83,10 +84,11 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// The size to which a store's segments and headroom are fitted. There is none if the volume is smaller than any limit.
-    pub(crate) fn as_limit(self) -> Option<u64> {
-        Some(self.bytes.min(u64::MAX / 4))
-            .filter(|bytes| *bytes >= LIMIT_BLOCKS_MIN * self.block_bytes)
+    /// The size to which segments and headroom are fitted, if `rules` make the disk a limit and it is as large as the smallest one.
+    pub(crate) fn as_limit_under(self, rules: DirRules) -> Option<u64> {
+        let bytes = self.bytes.min(u64::MAX / 4);
+        let is_large_enough = bytes >= LIMIT_BLOCKS_MIN * self.block_bytes;
+        (rules.treats_disk_as_limit && is_large_enough).then_some(bytes)
     }
 }
 
@@ -95,14 +97,15 @@ impl Volume {
 pub(crate) struct SpaceOptions {
     /// `klog.dir.max.bytes`.
     pub(crate) limit: Option<u64>,
-    pub(crate) is_store: bool,
+    pub(crate) rules: DirRules,
 }
 
 /// The space of one log directory.
 #[derive(Debug)]
 pub(crate) struct Space {
     dir: PathBuf,
-    is_store: AtomicBool,
+    /// The rules of the directory. They are kept here because a writer reaches its space without a lookup.
+    rules: OnceLock<DirRules>,
     ledger: OnceLock<Arc<Ledger>>,
     reserve: OnceLock<Reserve>,
     inodes: OnceLock<Inodes>,
@@ -118,7 +121,7 @@ impl Space {
     fn new(dir: &Path) -> Self {
         Self {
             dir: dir.to_path_buf(),
-            is_store: AtomicBool::new(false),
+            rules: OnceLock::new(),
             ledger: OnceLock::new(),
             reserve: OnceLock::new(),
             inodes: OnceLock::new(),
@@ -133,7 +136,7 @@ impl Space {
     pub(crate) fn open(
         &self,
         fs: &Arc<dyn FileSystem>,
-        SpaceOptions { limit, is_store }: SpaceOptions,
+        SpaceOptions { limit, rules }: SpaceOptions,
         is_own: impl Fn(&DirEntry) -> bool,
     ) -> Result<()> {
         let volume = fs.volume(&self.dir);
@@ -141,8 +144,8 @@ impl Space {
             self.journal_bytes.fetch_min(bytes / 16, SeqCst);
         }
         let reserve = volume.map(|volume| Reserve::new(fs, &self.dir, volume, limit));
-        self.is_store.store(is_store, SeqCst);
-        let disk_bytes = volume.filter(|_| is_store).and_then(Volume::as_limit);
+        let _ = self.rules.set(rules);
+        let disk_bytes = volume.and_then(|volume| volume.as_limit_under(rules));
         let bounds = Bounds {
             limit: limit
                 .map(|limit| check_limit(&self.dir, volume, limit))
@@ -153,7 +156,7 @@ impl Space {
                     bytes: bytes.min(limit.unwrap_or(u64::MAX)),
                     unusable: reserve.xfs_bytes(),
                 }),
-            is_store,
+            treats_disk_as_limit: rules.treats_disk_as_limit,
         };
         if bounds.limit.is_some() || bounds.disk.is_some() {
             let block = volume.map_or(BLOCK_BYTES, |volume| volume.block_bytes);
@@ -192,8 +195,8 @@ impl Space {
         (self.ledger.get()).inspect(|ledger| ledger.note_freed_record());
     }
 
-    pub(crate) fn is_store(&self) -> bool {
-        self.is_store.load(SeqCst)
+    pub(crate) fn rules(&self) -> DirRules {
+        self.rules.get().copied().unwrap_or_default()
     }
 
     /// Present if the disk bounds a store as a limit does.

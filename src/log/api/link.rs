@@ -261,8 +261,12 @@ impl Log {
         let (position, group) = self
             .slowest_group()
             .filter(|(position, _)| *position < start)?;
-        // No size limit deletes the unread records of a store's queue.
-        let key = self.config().kind().map_or(key, |_| "the maximum age");
+        // Under this rule, no size limit deletes unconsumed records.
+        let key = if self.config().rules.expires_unconsumed {
+            "the maximum age"
+        } else {
+            key
+        };
         Some(format!(
             "{key} deletes offsets {position} to {}, which group {group} has not consumed",
             start.0 - 1

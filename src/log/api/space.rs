@@ -116,7 +116,7 @@ impl Log {
     /// Whether `error` comes from a bound that has a relief reserve.
     pub(crate) fn has_relief_for(&self, error: &Error) -> bool {
         error.kind() == ErrorKind::LogFull
-            || error.is_no_space() && self.local.health().space().is_store()
+            || (error.is_no_space() && self.local.health().rules().treats_disk_as_limit)
     }
 
     /// Returns `error`, unless it is a lack of space and the manager has now freed some.

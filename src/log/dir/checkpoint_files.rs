@@ -88,13 +88,13 @@ impl DirHealth {
     ) -> Result<()> {
         let mut state = self.checkpoints.state.lock();
         if matches!(urgency, Urgency::IfChanged | Urgency::AtClose) {
-            // An empty file also means no entries. Outside a store it is replaced, so that the bytes are those of Kafka.
-            let is_equal = |stored: &Vec<u8>| {
-                *stored == content
-                    || stored.is_empty()
-                        && self.space().is_store()
-                        && content == checkpoint::write(&Offsets::default())
+            // An empty file also means no entries. By default it is replaced, so that the bytes are those of Kafka.
+            let may_stay_empty = || {
+                self.rules().accepts_empty_checkpoints
+                    && content == checkpoint::write(&Offsets::default())
             };
+            let is_equal =
+                |stored: &Vec<u8>| *stored == content || (stored.is_empty() && may_stay_empty());
             match state.durable(fs, self.path(), name) {
                 Ok(Durable::Content(stored)) if is_equal(stored) => return Ok(()),
                 Err(e) if urgency == Urgency::AtClose => return Err(e),

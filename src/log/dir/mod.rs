@@ -19,7 +19,7 @@ use once_cell::race::OnceBox;
 use parking_lot::Mutex;
 
 use super::corruption_rules::{CorruptionRules, Custody};
-use crate::config::{BrokerConfig, Purpose};
+use crate::config::{BrokerConfig, DirRules};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Bell, Clock, FileLock, FileSystem, Space, Spaces, SystemClock};
 use crate::types::TimestampMs;
@@ -67,14 +67,13 @@ impl Shared {
     pub(crate) fn new(
         clock: Arc<dyn Clock>,
         broker: &BrokerConfig,
-        purpose: Purpose,
-        custody: Custody,
+        corruption: CorruptionRules,
         may_start_threads: bool,
     ) -> Arc<Self> {
         Arc::new(Self {
             may_start_threads,
             monitor: Arc::new(Monitor::new(clock)),
-            corruption: CorruptionRules::new(broker, purpose, custody),
+            corruption,
             spilled: Arc::default(),
             syncs: SyncRequests::new(broker),
             removals: Removals::default(),
@@ -259,6 +258,10 @@ impl DirHealth {
 
     pub(crate) fn space(&self) -> &Arc<Space> {
         &self.space
+    }
+
+    pub(crate) fn rules(&self) -> DirRules {
+        self.space.rules()
     }
 
     pub(crate) fn monitor(&self) -> &Monitor {

@@ -49,7 +49,7 @@ impl Loader<'_> {
         ) || (has_intact && self.options.shutdown == Shutdown::Clean);
         // Anything else is the torn write of a crash.
         let is_corruption = is_flushed || has_intact;
-        let follows_store = self.rules.follows_store(&**self.fs, self.dir)?;
+        let is_strict = self.rules.is_strict(&**self.fs, self.dir)?;
         match (self.rules.policy, &self.rules.custody) {
             (_, Custody::Repair) => {}
             _ if is_corruption && self.rules.is_spared => {
@@ -59,8 +59,8 @@ impl Loader<'_> {
                 );
                 return Err(Error::new(ErrorKind::Cancelled, text).in_file(&path));
             }
-            _ if follows_store && !is_flushed && lost.may_be_torn(&**segment.file())? => {}
-            _ if follows_store => {
+            _ if is_strict && !is_flushed && lost.may_be_torn(&**segment.file())? => {}
+            _ if is_strict => {
                 let advice = "the topic is unchanged; to keep its intact records, run `klog repair --salvage` or open the store with \
                               the option salvage; or restore a backup";
                 return Err(lost.error(&path).context(advice));

@@ -19,7 +19,7 @@ pub(super) fn check_manifest(
         Custody::ReadOnly | Custody::DryRun(_) => return Ok((false, None)),
         _ if entries.iter().any(|entry| entry.name == manifest::FILE) => Evidence::Manifest,
         // As after an earlier release. A crash could have left the indexes of a deleted segment.
-        _ if source.options.config.kind().is_some()
+        _ if source.options.config.rules.keeps_manifest
             && source.options.shutdown == Shutdown::Clean =>
         {
             Evidence::LeftoverIndexes

@@ -290,7 +290,8 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
     };
     changed |= loader.open_segments(files)?;
     let is_unused = |only: &Segment| only.base_offset() == Offset::ZERO && only.size_bytes() == 0;
-    if options.config.kind().is_some() && matches!(&loader.segments[..], [only] if is_unused(only))
+    if options.config.rules.keeps_unused_epoch_file
+        && matches!(&loader.segments[..], [only] if is_unused(only))
     {
         loader.epochs.forget_first();
     }
@@ -522,7 +523,7 @@ impl Loader<'_> {
                 self.create_segment(self.options.log_start)?
             }
         };
-        if self.rules.is_for_store || self.options.config.kind().is_some() {
+        if self.options.config.rules.resumes_index_interval {
             writer.resume_index_interval()?;
         }
         self.segments
@@ -621,8 +622,8 @@ impl Loader<'_> {
             now: self.now,
         };
         // After a clean shutdown, Kafka gives a log without records a snapshot, which the next load removes.
-        let is_drained_topic = self.options.config.kind().is_some() && log_start == end;
-        let shutdown = if is_drained_topic {
+        let omits_snapshot = self.options.config.rules.omits_needless_snapshots && log_start == end;
+        let shutdown = if omits_snapshot {
             Shutdown::Unclean
         } else {
             self.options.shutdown

@@ -9,7 +9,7 @@
 use super::Loader;
 use crate::error::{ErrorKind, Result};
 use crate::format::txn_index::AbortedTxn;
-use crate::log::corruption_rules::{ActiveScan, StoreRule};
+use crate::log::corruption_rules::{ActiveScan, StrictRecovery};
 use crate::log::producer_log::ProducerLog;
 use crate::log::{Custody, Shutdown};
 use crate::segment::{Prefix, Segment};
@@ -92,7 +92,7 @@ impl Loader<'_> {
 
     /// Whether the recovery point rises over the records that recovery has synced. In Kafka it waits for the next flush.
     pub(super) fn trusts_recovered(&self) -> bool {
-        matches!(self.rules.store_rule, StoreRule::Always)
+        matches!(self.rules.strict, StrictRecovery::Always)
             && matches!(self.rules.custody, Custody::Quarantine)
     }
 }

@@ -68,7 +68,7 @@ impl Reader {
     }
 
     /// Like Kafka, searches only the first segment whose largest timestamp qualifies, even if that record is deleted or compacted.
-    /// A topic with a kind continues in the later segments, because its queue would otherwise skip their jobs.
+    /// The rule `searches_later_segments` changes that.
     pub(crate) fn find_timestamp(&self, target: TimestampMs) -> Result<Option<RecordTime>> {
         let end = self.published.ends().0;
         let segments = self.published.segments();
@@ -83,7 +83,7 @@ impl Reader {
                 end.extent_of(segment, candidates.get(index + 1)),
                 self.max_body_bytes(),
             )?;
-            if found.is_some() || self.local.config().kind().is_none() {
+            if found.is_some() || !self.local.config().rules.searches_later_segments {
                 return Ok(found);
             }
         }

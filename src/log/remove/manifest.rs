@@ -69,8 +69,8 @@ impl Remover {
 
     fn keeps_manifest(&self) -> bool {
         self.manifest.get().is_some_and(|state| state.was_loaded)
-            || self.local.config().kind().is_some()
-            || self.local.health().space().is_store()
+            || self.local.config().rules.keeps_manifest
+            || self.local.health().rules().keeps_manifests
     }
 
     /// Keeps the file unchanged while the log's directory is renamed.

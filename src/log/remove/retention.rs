@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::{Remover, WriterGuard};
-use crate::config::{LogConfig, OnFull, TopicKind};
+use crate::config::{LogConfig, OnFull};
 use crate::error::{ErrorKind, Result};
 use crate::segment::Segment;
 use crate::types::{Offset, TimestampMs};
@@ -129,7 +129,7 @@ fn read_ages(
     for (index, segment) in segments.iter().enumerate() {
         let time = segment.largest_timestamp()?;
         ages[index].largest_timestamp = time;
-        if config.kind().is_some() && time.0 > latest_ms {
+        if config.rules.distrusts_future_timestamps && time.0 > latest_ms {
             ahead.push(index);
             unmatched_bytes += segment.size_bytes();
         } else if !has_expired(time) || !ahead.is_empty() && !has_expired(segment.modified()?) {
@@ -221,7 +221,7 @@ impl Remover {
             ..input
         };
         let mut count = expired_segments(&ages, &by_size);
-        if config.kind() == Some(TopicKind::Queue) && !config.retention_groups.is_empty() {
+        if config.rules.deletes_when_consumed && !config.retention_groups.is_empty() {
             let is_small = ages
                 .last()
                 .is_some_and(|active| active.size_bytes < CONSUMED_ACTIVE_BYTES_MIN);
@@ -243,7 +243,7 @@ impl Remover {
             )?;
             let by_age = expired_segments(&ages, &input);
             if by_age > count {
-                let kept_from = if config.declared.is_some() {
+                let kept_from = if config.rules.expires_unconsumed {
                     first_dead_job()
                 } else {
                     first_unconsumed()
@@ -274,8 +274,7 @@ impl Remover {
         if expired.is_all {
             // Records that are appended meanwhile are beyond `log_start`, and stay.
             self.flusher.roll()?;
-            // A store's queues are emptied all the time, and the next deferred send must not wait for these syncs.
-            if self.local.config().kind().is_some() {
+            if self.local.config().rules.syncs_after_emptying {
                 self.flusher.flush_before_append()?;
             }
         }

@@ -1,7 +1,7 @@
 //! Whether an append fits: under the log's own limit, under that of its directory, and beside the reserve.
 
 use super::WriterGuard;
-use crate::config::{LogConfig, TopicKind};
+use crate::config::LogConfig;
 use crate::error::SpaceBound;
 use crate::error::{ErrorKind, Result};
 use crate::format::snapshot;
@@ -75,11 +75,6 @@ pub(crate) fn roll_bytes_in(space: &Space, config: &LogConfig) -> u64 {
     configured.min(space.roll_bytes(config.deletes_when_full()))
 }
 
-/// Whether a store frees the space of a log's removed records by rewriting its segments.
-fn is_rewritten_by_store(config: &LogConfig) -> bool {
-    matches!(config.kind(), Some(TopicKind::Queue | TopicKind::Table))
-}
-
 /// Whether the last two segments of a table fit into one. Half of it is left for the writes that use the reserve. A table with a
 /// maximum age does not count, because retention may delete the first of them at any time.
 pub(in crate::log) fn merges_when_compacted(
@@ -91,7 +86,7 @@ pub(in crate::log) fn merges_when_compacted(
         return false;
     };
     let roll_bytes = budget.segment_bytes().min(config.roll_bytes().into());
-    config.kind() == Some(TopicKind::Table)
+    config.rules.counts_on_merging
         && !config.cleanup_policy.delete
         && previous.size_bytes() + active.size_bytes() <= roll_bytes / 2
 }
@@ -134,7 +129,11 @@ impl WriterGuard<'_> {
         let space = self.state.limits.space();
         space.budget().or_else(|| {
             let budget = space.any_budget()?;
-            is_rewritten_by_store(&self.local.config()).then_some(budget)
+            self.local
+                .config()
+                .rules
+                .reserves_rewrite_space
+                .then_some(budget)
         })
     }
 
@@ -144,9 +143,9 @@ impl WriterGuard<'_> {
         let rewrite = Some(rewrite.max(snapshots))
             .filter(|bytes| *bytes > budget.segment_bytes())
             .unwrap_or(0);
-        let is_store = self.state.limits.space().is_store();
+        let dir_rules = self.state.limits.space().rules();
         let config = self.local.config();
-        let is_rewritten = is_store && is_rewritten_by_store(&config);
+        let is_rewritten = dir_rules.treats_disk_as_limit && config.rules.reserves_rewrite_space;
         let merges =
             is_rewritten && merges_when_compacted(&self.published.segments(), &config, budget);
         self.state.limits.hold.set(Demand {

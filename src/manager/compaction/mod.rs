@@ -227,8 +227,8 @@ impl Compaction {
         dir.health().journal().erase(self.context.fs())?;
         let erased = eraser.erase().map_err(|e| dir.record_error(e))?;
         let end = log.ends().0.segment_base;
-        let is_queue = log.config().kind() == Some(crate::config::TopicKind::Queue);
-        if is_queue && erased.records > 0 && self.dirs.cleaner_offset(log)? < Some(end) {
+        let is_counted = log.config().rules.compacts_finished_records;
+        if is_counted && erased.records > 0 && self.dirs.cleaner_offset(log)? < Some(end) {
             // The counts of a queue's records look for gaps only below this offset.
             self.store_checkpoint(log, end, Store::Now)?;
         }

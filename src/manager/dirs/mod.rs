@@ -10,7 +10,6 @@ mod meta;
 mod move_intent;
 mod open;
 mod outdated;
-mod store_file;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,6 +18,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::DirInfo;
 use super::context::Context;
+use super::for_store::store_file::StoreFiles;
 use super::registry::Registry;
 use super::report::Report;
 use super::write_batch::Item;
@@ -45,7 +45,7 @@ pub(crate) use foreign_checkpoint::ForeignCheckpoint;
 pub(super) use move_intent::MoveIntent;
 pub(crate) use move_intent::has_moved;
 pub use open::MissingDir;
-pub(crate) use open::{count_files, read_incomplete, read_store_file, read_stored_limit};
+pub(crate) use open::{count_files, read_incomplete};
 pub(super) use open::{ensure_any_online, open_dirs};
 
 /// Name of the file that holds a directory's lock.
@@ -59,8 +59,7 @@ pub(super) struct Dirs {
     cleaner_offsets: Mutex<SortedMap<PathBuf, Buffered>>,
     /// Held from the rename of a future log until it is unregistered. A closed one has no lock of its own.
     removing_future: Mutex<()>,
-    /// Held while `klog.store` is read, changed and written.
-    changing_store_file: Mutex<()>,
+    store_files: StoreFiles,
     deletions: Deletions,
     registry: Arc<Registry>,
 }
@@ -75,7 +74,7 @@ impl Dirs {
             all,
             cleaner_offsets: Mutex::default(),
             removing_future: Mutex::default(),
-            changing_store_file: Mutex::default(),
+            store_files: StoreFiles::default(),
             deletions: deletions.inherited(),
             registry: Arc::clone(logs),
         }
@@ -84,6 +83,10 @@ impl Dirs {
     /// All directories, in the order given.
     pub(super) fn all(&self) -> &[LogDir] {
         &self.all
+    }
+
+    pub(super) fn store_files(&self) -> &StoreFiles {
+        &self.store_files
     }
 
     pub(super) fn online(&self) -> impl Iterator<Item = &LogDir> {
@@ -133,8 +136,8 @@ impl Dirs {
         // Without a broker epoch, an empty marker means the same as a whole one.
         let written = write_marker(fs, &path, &marker::write(epoch));
         let written = written.and_then(|file| if epoch < 0 { Ok(()) } else { file.sync() });
-        // All that the marker vouches for is durable, so losing it only costs a recovery. That is quick in a store.
-        let is_optional = epoch < 0 && dir.health.space().is_store();
+        // All that the marker vouches for is durable, so losing it only costs a recovery.
+        let is_optional = epoch < 0 && dir.health.rules().skips_marker_sync;
         let synced = written.and_then(|()| if is_optional { Ok(()) } else { dir.sync() });
         synced.map_err(|e| {
             // Even an empty file would be read as a marker.
@@ -293,7 +296,7 @@ impl LogDir {
         // Beside a read-only manager, an owner that is starting may remove it first.
         self.was_clean = has_marker && remove_file_if_exists(fs, &marker)?;
         if !self.was_clean {
-            if self.is_new_store(fs)? {
+            if self.health.rules().skips_first_sync && self.is_unused(fs)? {
                 return Ok(Shutdown::Unclean);
             }
             // A killed owner may have removed the marker, or created logs, without syncing the directory.
@@ -307,15 +310,15 @@ impl LogDir {
         Ok(Shutdown::Clean)
     }
 
-    /// Whether this is a store that no owner has used, so that a killed one has left nothing to sync. It has no log, and never had
+    /// Whether no owner has used the directory, so that a killed one has left nothing to sync. It has no log, and never had
     /// a marker: every shutdown makes the high watermark checkpoint durable before that.
-    fn is_new_store(&self, fs: &dyn FileSystem) -> Result<bool> {
+    fn is_unused(&self, fs: &dyn FileSystem) -> Result<bool> {
         let is_used = |entry: &DirEntry| {
             entry.kind == EntryKind::Dir
                 || entry.name == HIGH_WATERMARK_FILE
                 || entry.name == STORE_FILE
         };
-        Ok(self.health.space().is_store() && !fs.list(&self.path)?.iter().any(is_used))
+        Ok(!fs.list(&self.path)?.iter().any(is_used))
     }
 
     /// Releases the directory to other managers and processes.

@@ -5,18 +5,20 @@ use std::sync::Arc;
 
 use super::meta::{check_ensemble, read_meta};
 use super::{LOCK_FILE, LogDir};
+use crate::config::DirRules;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::format::incomplete::{self, Incomplete};
 use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
-use crate::format::store_file::StoreFile;
 use crate::format::{journal, marker, meta_properties, store_file};
 use crate::io::{
     DirEntry, EntryKind, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, Space, SpaceOptions,
-    Spaces, Volume, borrowing_reserve, create_dir_all, exists, read_parsed, sync_name,
+    Spaces, borrowing_reserve, create_dir_all, read_parsed, sync_name,
 };
 use crate::log::FindingKind;
 use crate::manager::context::Context;
+use crate::manager::for_store::rules::dir_rules;
+use crate::manager::for_store::store_file::read_stored_limit;
 use crate::manager::report::Report;
 use crate::manager::{Access, ManagerOptions};
 
@@ -144,21 +146,22 @@ fn open_spaces(
             }
         }
         let volume = context.disk().volume(&dir.path);
-        let is_store = match exists(&*options.fs, &dir.path.join(store_file::FILE)) {
-            Ok(is_marked) => is_marked || options.config.broker.is_for_store,
+        let unmarked = options.config.broker.rules.unmarked_dirs;
+        let rules = match dir_rules(&*options.fs, &dir.path, unmarked) {
+            Ok(rules) => rules,
             Err(e) => {
                 dir.fail(e, report);
                 continue;
             }
         };
-        if let Some(bytes) = volume.filter(|_| is_store).and_then(Volume::as_limit) {
+        if let Some(bytes) = volume.and_then(|volume| volume.as_limit_under(rules)) {
             let broker = &mut Arc::make_mut(&mut options.config).broker;
             broker.store_volume_bytes = Some(bytes.min(broker.store_volume_bytes.unwrap_or(bytes)));
         }
         if let Some(limit) = limit
             && let Some(volume) = volume.filter(|volume| volume.bytes < limit)
         {
-            let compaction = if is_store {
+            let compaction = if rules.treats_disk_as_limit {
                 ""
             } else {
                 "nothing is compacted and "
@@ -172,7 +175,7 @@ fn open_spaces(
         }
         match dir.health.space().open(
             context.disk(),
-            SpaceOptions { limit, is_store },
+            SpaceOptions { limit, rules },
             is_stored_by_klog,
         ) {
             Err(e) if e.kind() == ErrorKind::InvalidConfig => return Err(e),
@@ -181,22 +184,6 @@ fn open_spaces(
         }
     }
     Ok(())
-}
-
-/// The size limit in the directory's `klog.store`, if it has both.
-pub(crate) fn read_stored_limit(fs: &dyn FileSystem, dir: &Path) -> Result<Option<u64>> {
-    read_store_file(fs, dir).map(|file| file.max_bytes)
-}
-
-/// The directory's `klog.store`. A missing one is empty.
-pub(crate) fn read_store_file(fs: &dyn FileSystem, dir: &Path) -> Result<StoreFile> {
-    let path = dir.join(store_file::FILE);
-    let parsed = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, StoreFile::parse)?
-        .unwrap_or(Ok(StoreFile::default()));
-    parsed.map_err(|e| {
-        e.context(format_args!("cannot use {}", path.display()))
-            .in_file(&path)
-    })
 }
 
 fn create_checkpoints(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
@@ -230,8 +217,8 @@ pub(crate) fn count_files(
     limit: Option<u64>,
 ) -> Result<Arc<Space>> {
     let space = Spaces::default().add(dir);
-    let is_store = exists(&**fs, &dir.join(store_file::FILE))?;
-    space.open(fs, SpaceOptions { limit, is_store }, |entry| {
+    let rules = dir_rules(&**fs, dir, DirRules::default())?;
+    space.open(fs, SpaceOptions { limit, rules }, |entry| {
         is_stored_by_klog(entry) || entry.name == journal::FILE
     })?;
     Ok(space)

@@ -10,6 +10,7 @@ use crate::error::Result;
 use crate::format::builder::BatchBuilder;
 use crate::format::offset_commit::{self, Commit, Metadata};
 use crate::log::{Log, Outcome, Refusal};
+use crate::manager::for_store::notes;
 use crate::manager::write_batch::{Position, QueuedItems};
 use crate::types::{Offset, TopicPartition};
 
@@ -99,7 +100,7 @@ fn encode(position: &Position, builder: &mut BatchBuilder) -> Result<()> {
     offset_commit::write_value(&mut value, &commit);
     builder.clear();
     builder.push(commit.time, Some(&key), Some(&value), [LOCAL].into_iter())?;
-    super::notes::encode(
+    notes::encode(
         builder,
         (&position.group, position.log.partition()),
         &position.notes,

@@ -10,22 +10,22 @@
 //! A consumer in another process commits to a *group file* in the partition directory instead (`consumer`). Every manager reads
 //! these files (`files`), and the owner copies them into `__consumer_offsets` (`fold`).
 
-mod absent;
 mod atomic;
 mod consumer;
 mod files;
 mod fold;
 mod locked;
-mod needed;
-mod notes;
 mod position;
 mod shard;
 mod store;
 
+use std::ops::DerefMut;
 use std::sync::{Arc, OnceLock};
 
 use super::context::Context;
 use super::dirs::Dirs;
+use super::for_store::absent::AbsentFiles;
+use super::for_store::notes::Noted;
 use super::registry::Registry;
 use super::topics::{Topics, stored_log_id};
 use super::{LowerParts, Role, Task};
@@ -33,15 +33,13 @@ use crate::config::TopicOverrides;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::Note;
 use crate::format::offset_commit::{OFFSETS_TOPIC, check_group};
-use crate::log::{Cursor, CursorOptions, Log, WriteDurability};
+use crate::log::{Consumers, Cursor, CursorOptions, Log, WriteDurability};
 use crate::types::{Offset, TimestampMs, TopicPartition};
-pub(crate) use needed::{Standing, Standings};
 
-use absent::AbsentFiles;
 use consumer::Consumer;
-pub(crate) use notes::Noted;
 use position::Consumed;
 use shard::Change;
+pub(super) use store::State as OffsetsState;
 use store::{State, Store};
 
 /// A commit compacts its offsets log once this many bytes, and a third of the log, are obsolete.
@@ -276,6 +274,15 @@ impl Groups {
             offsets.flush_appended(offsets.end_offset())?;
         }
         Ok(due)
+    }
+
+    /// Keeps every group from getting or changing its position, until the result is dropped.
+    pub(super) fn lock(&self) -> impl DerefMut<Target = OffsetsState> {
+        self.store.lock()
+    }
+
+    pub(super) fn sync_position(&self, log: &Log, group: &str) -> Result<()> {
+        self.store.durable_position(log, group).map(drop)
     }
 
     pub(super) fn noted(&self, log: &Log, group: &str) -> Result<Noted> {

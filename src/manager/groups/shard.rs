@@ -4,7 +4,6 @@ use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
 
-use super::notes::{self, Notes};
 use super::position::Consumed;
 use crate::config::LogConfig;
 use crate::error::{Error, Result};
@@ -15,6 +14,7 @@ use crate::format::group_notes::{ACTIVE, MARKS, MEMBERSHIP, Note};
 use crate::format::offset_commit::{self, Commit, Metadata};
 use crate::format::record::{Header, Record};
 use crate::log::{AppendContext, AppendOptions, ControlRecords, CursorOptions, Log};
+use crate::manager::for_store::notes::{self, Notes};
 use crate::manager::topics::BrokerOffsets;
 use crate::sorted::SortedMap;
 use crate::types::{Offset, ProducerId, TopicPartition};

@@ -8,18 +8,19 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
+use super::GroupOffset;
 use super::files::Files;
 use super::position::Consumed;
 use super::shard::Shard;
-use super::{GroupOffset, Noted};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_file::Slot;
 use crate::format::group_notes::first_set_aside;
 use crate::format::offset_commit::{Metadata, OFFSETS_TOPIC};
 use crate::format::partitioner::partition_for_group;
-use crate::format::store_file::DEAD_LETTERS;
 use crate::io::FileSystem;
 use crate::log::{Consumers, Log};
+use crate::manager::for_store::keeper::has_dead_letters;
+use crate::manager::for_store::notes::Noted;
 use crate::manager::topics::BrokerOffsets;
 use crate::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::types::{Offset, TimestampMs, TopicPartition};
@@ -30,7 +31,7 @@ pub(super) struct Store {
     arrived: Mutex<SortedMap<i32, Weak<Log>>>,
 }
 
-pub(super) struct State {
+pub(in crate::manager) struct State {
     broker: Option<BrokerOffsets>,
     /// The offsets partitions that failed to load, and whether klog created them.
     failed: SortedMap<i32, (Error, bool)>,
@@ -92,7 +93,7 @@ impl Consumers for Store {
     /// A group whose state cannot be read has no known dead job, and must not stop retention.
     fn first_dead_job(&self, log: &Log) -> Option<Offset> {
         // The `max_age` of a dead-letter queue is meant for dead jobs.
-        if log.partition().topic.contains(DEAD_LETTERS) {
+        if has_dead_letters(log) {
             return None;
         }
         let mut state = self.lock();
@@ -229,7 +230,7 @@ impl State {
         }
     }
 
-    pub(super) fn noted(&mut self, log: &Log, group: &str) -> Result<Noted> {
+    pub(in crate::manager) fn noted(&mut self, log: &Log, group: &str) -> Result<Noted> {
         let position = self.position(log, group)?;
         if self.is_empty() {
             return Ok(Noted {

@@ -35,7 +35,8 @@ impl Lifecycle {
 
     /// Deletes logs of one directory, up to the first failure, and then checkpoints it.
     fn delete_from(&self, dir: &LogDir, logs: &[&Arc<Log>]) -> Result<()> {
-        self.dirs.note_deleted_topics(dir, logs)?;
+        let store_files = self.dirs.store_files();
+        store_files.note_deleted_topics(&self.context, dir.health(), logs)?;
         if logs.len() > 1 {
             self.dirs.remove_cleaner_offsets(dir, logs)?;
         }

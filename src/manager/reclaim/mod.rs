@@ -24,11 +24,10 @@ use super::cleaning::{Availability, Cleaning};
 use super::compaction::Compaction;
 use super::context::Context;
 use super::dirs::{Dirs, LogDir};
+use super::for_store::queues::Queues;
 use super::on_roll::{FreeSpace, OnRoll};
-use super::queues::Queues;
 use super::registry::Registry;
 use super::topics::Topics;
-use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result, SpaceBound};
 use crate::format::key_index;
 use crate::format::names::QUARANTINE_DIR;
@@ -264,7 +263,9 @@ impl Reclaim {
         memory: &mut Memory,
     ) -> Option<(State, Option<Usage>)> {
         call.budget = call.usage().map(|usage| usage.budget);
-        let store = call.dir().filter(|dir| dir.health().space().is_store());
+        let shrinking = call
+            .dir()
+            .filter(|dir| dir.health().rules().shrinks_journal);
         let state = State {
             logs: logs
                 .iter()
@@ -272,7 +273,7 @@ impl Reclaim {
                 .collect(),
             has_future,
             is_rewriting: false,
-            journal_bytes: store.map_or(0, |dir| dir.health().journal().len()),
+            journal_bytes: shrinking.map_or(0, |dir| dir.health().journal().len()),
             has_losses: call.has_losses(),
         };
         let usage = call.usage();
@@ -291,7 +292,7 @@ impl Reclaim {
         if let Some(budget) = call.budget.filter(|_| !call.may_split) {
             state.forbid_splits_up_to(budget.segment_bytes());
         }
-        if log.config().kind() == Some(TopicKind::Queue) {
+        if log.config().rules.compacts_finished_records {
             let garbage = state
                 .sparse
                 .iter()
@@ -350,8 +351,7 @@ impl Reclaim {
         if call.need.spared == Some(&partition.topic) {
             return Ok(());
         }
-        // The topics of a store give up expired and consumed records on a full disk too.
-        let has_limit = is_own || log.budget().is_some() || config.kind().is_some();
+        let has_limit = is_own || log.budget().is_some() || config.rules.frees_space_on_full_disk;
         if has_limit || broker.retention_on_roll {
             survey.find_expired()?;
         }
@@ -378,7 +378,7 @@ impl Reclaim {
             };
             let is_overdue = matches!(call.shortage, Shortage::Headroom(_))
                 || bytes > clean * 3 / 2 + budget.obsolete_commit_bytes()
-                || log.dir_health().space().is_store() && has_changed();
+                || (log.dir_health().rules().compacts_offsets_early && has_changed());
             if is_overdue && !self.cleaning.is_uncleanable(partition) {
                 survey.find_table(memory)?;
             }

@@ -6,7 +6,8 @@ use std::fmt;
 use crate::format::names::QUARANTINE_DIR;
 use crate::log::Slack;
 use crate::manager::cleaning::Availability;
-use crate::manager::queues::Sparse;
+use crate::manager::for_store::keeper::StoreKeeper;
+use crate::manager::for_store::queues::Sparse;
 use crate::sorted::{OrderBy, SortedMap};
 use crate::types::{Offset, TopicPartition};
 
@@ -76,13 +77,7 @@ pub(super) struct Table {
 pub(super) enum Keeper {
     Group(String, Offset),
     NoGroups,
-    /// A store's queue, with its slowest group.
-    Queue(Option<(Offset, String)>),
-    History,
-    DeadLetters,
-    /// The offset of a job that is dead in place, in a topic with a maximum age.
-    DeadJob(Offset),
-    Timers,
+    Store(StoreKeeper),
     LatestValues,
     /// With `delete.retention.ms`.
     Tombstones(i64),
@@ -115,13 +110,7 @@ impl Keeper {
             Self::Group(group, position) => write!(f, "klog.retention.groups keeps the records from offset {position} for group {group}; consume and commit them, or remove \
                  the group from that key"),
             Self::NoGroups => f.write_str("commits free nothing without klog.retention.groups; set that key or klog.on.full=delete, or delete records"),
-            Self::Queue(Some((position, group))) => write!(f, "group {group} has not acknowledged the records from offset {position}; consume them, discard or requeue any dead jobs among them, or delete the group"),
-            Self::Queue(None) => f.write_str("a queue without a group keeps all records; subscribe with a group and consume them"),
-            Self::DeadLetters => f.write_str("dead letters stay; requeue them, or delete that topic"),
-            Self::DeadJob(offset) => write!(f, "the dead job at offset {offset} has no letter yet, and keeps the later records from expiring; run a worker of its \
-                 group, or discard the job"),
-            Self::Timers => write!(f, "sends for later stay until they are due; cancel some, or {more}"),
-            Self::History => write!(f, "a history keeps all records; {more}, or declare a maximum age"),
+            Self::Store(keeper) => keeper.write(f, more),
             Self::LatestValues => write!(f, "compaction keeps the latest value of each key; delete keys, a few at a time, or {more}"),
             Self::Tombstones(ms) => write!(f, "tombstones stay for delete.retention.ms={ms} after their first compaction; wait or {more}, and lower that key \
                  for later tombstones"),

@@ -10,7 +10,6 @@ use super::survey::Survey;
 use super::tombstones;
 use crate::cleaner::filter::Fate;
 use crate::cleaner::stats::{Cleaned, Stats};
-use crate::config::TopicKind;
 use crate::error::Result;
 use crate::format::batch::HEADER_BYTES;
 use crate::format::offset_commit::OFFSETS_TOPIC;
@@ -168,12 +167,11 @@ impl Reclaim {
         self.remove_emptied(log)
     }
 
-    /// Deletes the first segment of a store's table if compaction has left only an empty batch in it. A partition without keys then
-    /// takes no more than a new one.
+    /// Deletes the first segment if compaction has left only an empty batch in it, and the log's rules allow that.
     fn remove_emptied(&self, log: &Log) -> Result<()> {
         let config = log.config();
         // With a maximum age, readers would count the offsets of that segment as missed.
-        if config.kind() == Some(TopicKind::Table)
+        if config.rules.deletes_emptied_segment
             && !config.cleanup_policy.delete
             && let [first, next, ..] = log.segments().as_slice()
             && first.size_bytes() <= HEADER_BYTES as u64
@@ -196,7 +194,7 @@ impl Reclaim {
         Ok(self.compaction.preview(log)?.is_some_and(|pass| {
             let stats = pass.stats;
             // The files of the roll are deleted again with the last tombstone.
-            let is_emptied = log.config().kind().is_some()
+            let is_emptied = log.config().rules.rolls_to_drop_tombstones
                 && log.config().delete_retention_ms == 0
                 && stats.kept_records() == stats.records(Fate::KeepTombstone);
             // The estimate takes a tombstone to be as large as a value, which would make each few of them pay for a roll.

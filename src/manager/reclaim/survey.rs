@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use super::memory::LogMemory;
 use super::state::{Keeper, LogState, RAISE_LIMIT, SegmentState, Table};
-use crate::config::{BrokerConfig, LogConfig, OnFull, TopicKind};
+use crate::config::{BrokerConfig, LogConfig, OnFull};
 use crate::error::Result;
-use crate::format::store_file::DEAD_LETTERS;
 use crate::io::{Bound, Budget};
 use crate::log::{Log, SegmentList, Slack, TimeTarget, with_limits};
 use crate::manager::cleaning::Availability;
+use crate::manager::for_store::keeper::StoreKeeper;
 use crate::types::{Offset, TimestampMs};
 
 /// One log at one moment.
@@ -36,30 +36,18 @@ impl<'a> Survey<'a> {
                 can_split: false,
                 times: (i64::MIN, i64::MIN),
             });
-        let has_max_age = config.kind().and(config.retention_ms).is_some();
-        let dead_job = if has_max_age {
-            log.first_dead_job()
-        } else {
-            Offset::MAX
-        };
-        let keeper = match &group {
+        let by_kind = StoreKeeper::of(log, &config, group.as_ref(), end);
+        let keeper = match (by_kind, &group) {
             _ if availability == Availability::Paused => Keeper::Paused,
             _ if log.high_watermark() < end => Keeper::HighWatermark,
             _ if config.deletes_when_full() => Keeper::TooLittle,
-            _ if config.kind().is_some() && log.partition().topic.contains(DEAD_LETTERS) => {
-                Keeper::DeadLetters
+            (Some(keeper), _) => Keeper::Store(keeper),
+            (_, Some((position, group))) if *position < end => {
+                Keeper::Group(group.clone(), *position)
             }
-            _ if dead_job < end => Keeper::DeadJob(dead_job),
-            _ if config.kind() == Some(TopicKind::History) => Keeper::History,
-            _ if config.kind() == Some(TopicKind::Queue)
-                && group.as_ref().is_none_or(|(position, _)| *position < end) =>
-            {
-                Keeper::Queue(group.clone())
-            }
-            Some((position, group)) if *position < end => Keeper::Group(group.clone(), *position),
             _ if config.cleanup_policy.compact => keeper_of_latest(log),
-            Some(_) => Keeper::TooLittle,
-            None => Keeper::NoGroups,
+            (_, Some(_)) => Keeper::TooLittle,
+            (_, None) => Keeper::NoGroups,
         };
         let state = LogState {
             partition: log.partition().clone(),
@@ -188,7 +176,7 @@ impl<'a> Survey<'a> {
         if self.deletes() && first.end <= self.log.high_watermark() {
             let rules = &self.config.deletion;
             if let Some(ms) = self.config.retention_ms.filter(|_| {
-                rules.age.is_none() && (self.hold.is_none() || self.config.declared.is_some())
+                rules.age.is_none() && (self.hold.is_none() || self.config.rules.expires_unconsumed)
             }) {
                 let young = self.first_younger(ms)?.unwrap_or(Offset::MAX);
                 let kept_from = young.min(self.log.first_dead_job());
@@ -290,11 +278,7 @@ pub(crate) fn keeper_of(log: &Log, broker: &BrokerConfig) -> Result<String> {
 
 /// What keeps the records that compaction leaves.
 fn keeper_of_latest(log: &Log) -> Keeper {
-    if &*log.partition().topic == crate::format::timer::TOPIC {
-        Keeper::Timers
-    } else {
-        Keeper::LatestValues
-    }
+    StoreKeeper::of_latest(log).map_or(Keeper::LatestValues, Keeper::Store)
 }
 
 /// Corruption only rules out a split. The segment can still be deleted.

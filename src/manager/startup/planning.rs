@@ -218,7 +218,7 @@ pub(super) fn read_topics(
     }
     if options.access == Access::Own
         && config.purpose() == Purpose::Program
-        && !config.broker.is_for_store
+        && !config.broker.rules.manages_only_declared_topics
     {
         let current = jobs.iter().filter(|job| job.role == Role::Current);
         let unmanaged =

@@ -169,7 +169,7 @@ impl Topics {
             // A failure here fails the move, at the copy's next flush.
             let _ = future.store_properties(content.clone());
         }
-        if self.config().broker.is_for_store {
+        if self.config().broker.rules.defers_new_properties {
             return log.store_properties_with_first_flush(content);
         }
         log.store_properties(content)

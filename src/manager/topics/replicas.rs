@@ -26,7 +26,9 @@ impl Topics {
     /// Keeps a replica that was just loaded at its checkpointed high watermark, until the program opens it.
     pub(in crate::manager) fn hold_replica(&self, log: &Log) {
         let is_replica = self.stored.lock().is_replica(log.partition());
-        if is_replica && self.context.access() == Access::Own && !self.config().broker.is_for_store
+        if is_replica
+            && self.context.access() == Access::Own
+            && !self.config().broker.rules.ignores_replica_marks
         {
             log.hold_watermark();
         }

@@ -27,7 +27,7 @@ use super::transfer::check_finished;
 use super::unique::Uniques;
 use super::upkeep::Upkeep;
 use super::write::Writes;
-use crate::config::{ConfigSet, Resolved};
+use crate::config::{ConfigSet, ManagerRules, Resolved};
 use crate::error::Result;
 use crate::format::names::CLUSTER_METADATA_TOPIC;
 use crate::format::{meta_properties, store_file};
@@ -73,7 +73,7 @@ fn config(options: &StoreOptions, limit: Setting) -> Result<Resolved> {
         set.set("klog.dir.max.bytes", &bytes.to_string())?;
     }
     let mut config = set.resolve()?;
-    config.broker.is_for_store = true;
+    config.broker.rules = ManagerRules::STORE;
     Ok(config)
 }
 

@@ -130,7 +130,7 @@ impl State {
 pub(super) struct Bounds {
     pub(super) limit: Option<Budget>,
     pub(super) disk: Option<Disk>,
-    pub(super) is_store: bool,
+    pub(super) treats_disk_as_limit: bool,
 }
 
 impl Ledger {
@@ -140,7 +140,7 @@ impl Ledger {
             limit: bounds.limit,
             disk: bounds.disk,
             block,
-            is_full_since_opening: AtomicBool::new(bounds.is_store),
+            is_full_since_opening: AtomicBool::new(bounds.treats_disk_as_limit),
             plain_ceiling: AtomicU64::new(0),
             ample_ceiling: AtomicU64::new(0),
             has_excess_reserve: AtomicBool::new(false),

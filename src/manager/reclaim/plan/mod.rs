@@ -22,7 +22,7 @@ use std::collections::BinaryHeap;
 use super::state::{FREE_DISK, Keeper, LogState, RAISE_LIMIT, SegmentState, State};
 use crate::io::{Bound, Budget, Rank, Request, Usage};
 use crate::manager::cleaning::Availability;
-use crate::manager::queues::{Sparse, choose};
+use crate::manager::for_store::queues::{Sparse, choose};
 use crate::sorted::{OrderBy, SortedMap};
 use crate::types::Offset;
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::log::Slack;
+use crate::manager::for_store::keeper::StoreKeeper;
 use crate::manager::reclaim::state::Table;
 use crate::types::TopicPartition;
 
@@ -70,7 +71,7 @@ impl Situation {
             table: None,
             sparse: Vec::new(),
             idle_ms: None,
-            keeper: Keeper::History,
+            keeper: Keeper::Store(StoreKeeper::History),
         };
         change(&mut log);
         self.state.logs.push(log);

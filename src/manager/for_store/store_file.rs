@@ -1,24 +1,52 @@
-//! Changes the `klog.store` of a store's directory.
+//! Reads and changes the `klog.store` of a store's directory.
 
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{Dirs, LogDir, read_store_file};
+use parking_lot::Mutex;
+
 use crate::error::Result;
 use crate::format::store_file::{FILE, Identity, StoreFile};
-use crate::io::{exists, replace_file, replace_file_unnamed};
-use crate::log::Log;
+use crate::io::{
+    FileSystem, SMALL_FILE_BYTES_MAX, exists, read_parsed, replace_file, replace_file_unnamed,
+};
+use crate::log::{DirHealth, Log};
 use crate::manager::context::Context;
+use crate::manager::registry::Registry;
 
-impl Dirs {
+/// The size limit in the directory's `klog.store`, if it has both.
+pub(crate) fn read_stored_limit(fs: &dyn FileSystem, dir: &Path) -> Result<Option<u64>> {
+    read_store_file(fs, dir).map(|file| file.max_bytes)
+}
+
+/// The directory's `klog.store`. A missing one is empty.
+pub(crate) fn read_store_file(fs: &dyn FileSystem, dir: &Path) -> Result<StoreFile> {
+    let path = dir.join(FILE);
+    let parsed = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, StoreFile::parse)?
+        .unwrap_or(Ok(StoreFile::default()));
+    parsed.map_err(|e| {
+        e.context(format_args!("cannot use {}", path.display()))
+            .in_file(&path)
+    })
+}
+
+/// Makes all changes to that file, in any directory of a manager.
+#[derive(Debug, Default)]
+pub(in crate::manager) struct StoreFiles {
+    /// Held while a file is read, changed and written.
+    changing: Mutex<()>,
+}
+
+impl StoreFiles {
     /// Replaces the limit. A store that has no identity yet gets one, and so does one whose file is corrupt.
-    pub(in crate::manager) fn store_limit(
+    pub(super) fn store_limit(
         &self,
         context: &Context,
+        registry: &Registry,
         dir: &Path,
         max_bytes: Option<u64>,
     ) -> Result<()> {
-        let _changing = self.changing_store_file.lock();
+        let _changing = self.changing.lock();
         let mut file = match read_store_file(context.fs(), dir) {
             Err(e) if e.is_io() => return Err(e),
             stored => stored.unwrap_or_default(),
@@ -26,20 +54,15 @@ impl Dirs {
         file.identity = Some(file.identity.map_or_else(Identity::random, Ok)?);
         file.max_bytes = max_bytes;
         let path = dir.join(FILE);
-        if max_bytes.is_none() && self.registry.logs().is_empty() && !exists(context.fs(), &path)? {
+        if max_bytes.is_none() && registry.logs().is_empty() && !exists(context.fs(), &path)? {
             // Without a limit or a log, the file has nothing to protect yet. The first flush of any log syncs this directory.
             return context.essential(|| replace_file_unnamed(context.fs(), &path, &file.write()));
         }
         write_store_file(context, dir, &file)
     }
 
-    pub(in crate::manager) fn replace_store_file(
-        &self,
-        context: &Context,
-        dir: &Path,
-        file: &StoreFile,
-    ) -> Result<()> {
-        let _changing = self.changing_store_file.lock();
+    pub(super) fn replace(&self, context: &Context, dir: &Path, file: &StoreFile) -> Result<()> {
+        let _changing = self.changing.lock();
         write_store_file(context, dir, file)
     }
 
@@ -48,26 +71,27 @@ impl Dirs {
     /// Deleting must work on a full disk, and whatever is wrong with that file. The topics are then not listed, and `klog push` asks its user.
     pub(in crate::manager) fn note_deleted_topics(
         &self,
-        dir: &LogDir,
+        context: &Context,
+        dir: &DirHealth,
         logs: &[&Arc<Log>],
     ) -> Result<()> {
         let firsts = logs.iter().filter(|log| log.partition().partition == 0);
-        if !dir.health().space().is_store() || firsts.clone().next().is_none() {
+        if !dir.rules().lists_deleted_topics || firsts.clone().next().is_none() {
             return Ok(());
         }
-        let _changing = self.changing_store_file.lock();
+        let _changing = self.changing.lock();
         let note = || {
-            let mut file = read_store_file(dir.context.fs(), dir.path())?;
+            let mut file = read_store_file(context.fs(), dir.path())?;
             for log in firsts {
                 let log_id = log.identity()?.and_then(|identity| identity.log_id);
                 if let Some(id) = log_id.or(log.topic_id()) {
                     file.deleted.add(id, log.now());
                 }
             }
-            write_store_file(&dir.context, dir.path(), &file)
+            write_store_file(context, dir.path(), &file)
         };
         match note() {
-            Err(e) if e.is_disk_failure() => Err(dir.record_error(e)),
+            Err(e) if e.is_disk_failure() => Err(dir.judge(e)),
             _ => Ok(()),
         }
     }

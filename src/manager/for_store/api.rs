@@ -4,19 +4,20 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::cleaning::{Availability, Work};
-use super::compaction::Roll;
-use super::groups::Noted;
-use super::reclaim::TopicNeed;
-use super::{CreateOptions, Manager, Pass};
+use super::needed::{self, Standings};
+use super::notes::Noted;
 use crate::cleaner::erase::{Choice, Erased};
 use crate::cleaner::queue::Needed;
-use crate::config::{Declared, TopicKind, TopicOverrides};
+use crate::config::{Declared, TopicOverrides};
 use crate::error::{Error, Result};
 use crate::format::group_notes::Note;
 use crate::format::store_file::StoreFile;
 use crate::io::{FileSystem, Space, Usage};
 use crate::log::{DirHealth, Log, LogListener, Need, with_limits};
+use crate::manager::cleaning::{Availability, Work};
+use crate::manager::compaction::Roll;
+use crate::manager::reclaim::{TopicNeed, remove_below};
+use crate::manager::{CreateOptions, Manager, Pass};
 use crate::types::{Offset, TopicPartition};
 
 impl Manager {
@@ -43,11 +44,13 @@ impl Manager {
 
     /// Replaces the limit in `klog.store`.
     pub(crate) fn store_limit(&self, dir: &Path, max_bytes: Option<u64>) -> Result<()> {
-        self.dirs.store_limit(&self.context, dir, max_bytes)
+        self.dirs
+            .store_files()
+            .store_limit(&self.context, &self.registry, dir, max_bytes)
     }
 
     pub(crate) fn write_store_file(&self, dir: &Path, file: &StoreFile) -> Result<()> {
-        self.dirs.replace_store_file(&self.context, dir, file)
+        self.dirs.store_files().replace(&self.context, dir, file)
     }
 
     /// Runs a small change that may use the reserve and the headroom.
@@ -76,11 +79,11 @@ impl Manager {
 
     /// The records of a queue that finishing them in `group` would not free.
     pub(crate) fn needed_by_others(&self, log: &Log, group: &str) -> Result<Needed> {
-        self.groups.needed_by_others(log, group)
+        needed::by_others(&self.groups, log, group)
     }
 
-    pub(crate) fn standings(&self, log: &Log, group: &str) -> Result<super::groups::Standings> {
-        self.groups.standings(log, group)
+    pub(crate) fn standings(&self, log: &Log, group: &str) -> Result<Standings> {
+        needed::standings(&self.groups, log, group)
     }
 
     /// The size of a log without the records that every group of a queue has finished, as far as they can be read.
@@ -164,11 +167,7 @@ impl Manager {
             .compaction
             .erase(log, is_erased, pass, batch_bytes_max)?;
         // A store must no longer count the erased offsets as records.
-        let has_counts = log
-            .config()
-            .kind()
-            .is_some_and(|kind| kind != TopicKind::Table);
-        if has_counts && erased.records > 0 && pass != Pass::DryRun {
+        if log.config().rules.may_have_gaps && erased.records > 0 && pass != Pass::DryRun {
             self.note_gaps(log)?;
         }
         Ok(erased)
@@ -191,7 +190,7 @@ impl Manager {
     /// Deletes the segments below `end` at once. Fails with BUSY if another thread works on the log.
     pub(crate) fn remove_segments_below(&self, log: &Log, end: Offset) -> Result<bool> {
         let _work = self.begin_upkeep(log)?;
-        super::reclaim::remove_below(log, end)
+        remove_below(log, end)
     }
 
     /// Waits for the retention or compaction that is running on a log. Any later one sees the offsets that are committed now.

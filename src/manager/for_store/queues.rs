@@ -17,16 +17,16 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use super::LowerParts;
-use super::cleaning::{Cleaning, Work};
-use super::compaction::Compaction;
-use super::context::Context;
-use super::dirs::Dirs;
-use super::groups::Groups;
+use super::needed;
 use crate::cleaner::queue::{Head, Needed, QueueCleaner};
-use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::{Log, note_atomic_writes, with_limits};
+use crate::manager::LowerParts;
+use crate::manager::cleaning::{Cleaning, Work};
+use crate::manager::compaction::Compaction;
+use crate::manager::context::Context;
+use crate::manager::dirs::Dirs;
+use crate::manager::groups::Groups;
 use crate::segment::Segment;
 use crate::sorted::SortedMap;
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, TopicPartition};
@@ -39,23 +39,23 @@ const LOOK_SEGMENTS: usize = 2;
 
 /// A segment with both finished and unfinished records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Sparse {
-    pub(super) base: Offset,
-    pub(super) bytes: u64,
+pub(in crate::manager) struct Sparse {
+    pub(in crate::manager) base: Offset,
+    pub(in crate::manager) bytes: u64,
     /// The bytes of the finished records from the batch of the queue's first unfinished record on. No split frees them.
-    pub(super) finished: u64,
+    pub(in crate::manager) finished: u64,
     /// The bytes before that batch. They count only on a full disk, as a split frees them otherwise.
-    pub(super) spent: u64,
-    pub(super) is_active: bool,
+    pub(in crate::manager) spent: u64,
+    pub(in crate::manager) is_active: bool,
 }
 
 impl Sparse {
     /// What its compaction writes.
-    pub(super) fn kept(&self) -> u64 {
+    pub(in crate::manager) fn kept(&self) -> u64 {
         self.bytes.saturating_sub(self.finished + self.spent)
     }
 
-    pub(super) fn with_spent_as_finished(self) -> Self {
+    pub(in crate::manager) fn with_spent_as_finished(self) -> Self {
         Self {
             finished: self.finished + self.spent,
             spent: 0,
@@ -64,20 +64,20 @@ impl Sparse {
     }
 
     /// What its compaction frees. The active segment must be rolled for that.
-    pub(super) fn gain(&self) -> u64 {
+    pub(in crate::manager) fn gain(&self) -> u64 {
         self.finished
             .saturating_sub(u64::from(self.is_active) * SEGMENT_OVERHEAD)
     }
 
     /// Whether its compaction writes no more than it frees.
-    pub(super) fn is_cheap(&self) -> bool {
+    pub(in crate::manager) fn is_cheap(&self) -> bool {
         2 * self.gain() >= self.bytes
     }
 }
 
 /// Chooses the next segment: the first cheap one that frees at least half as much as the best, so that old records are removed
 /// first. Another is chosen only if all together free `worthwhile` bytes.
-pub(super) fn choose<T>(
+pub(in crate::manager) fn choose<T>(
     all: impl Iterator<Item = (T, Sparse)> + Clone,
     worthwhile: u64,
 ) -> Option<(T, Sparse)> {
@@ -118,7 +118,7 @@ struct Memory {
     look: Option<(TimestampMs, usize)>,
 }
 
-pub(super) struct Queues {
+pub(in crate::manager) struct Queues {
     /// A leaf lock.
     memory: Mutex<SortedMap<TopicPartition, Memory>>,
     context: Arc<Context>,
@@ -129,13 +129,13 @@ pub(super) struct Queues {
 
 fn is_compacted(log: &Log) -> bool {
     let config = log.config();
-    config.kind() == Some(TopicKind::Queue)
+    config.rules.compacts_finished_records
         && config.deletion.is_managed
         && config.forbids_deletion().is_none()
 }
 
 impl Queues {
-    pub(super) fn new(lower: &LowerParts, groups: &Arc<Groups>) -> Self {
+    pub(in crate::manager) fn new(lower: &LowerParts, groups: &Arc<Groups>) -> Self {
         Self {
             memory: Mutex::default(),
             context: Arc::clone(&lower.context),
@@ -155,11 +155,11 @@ impl Queues {
     }
 
     /// The segments of a log that compaction would shrink. A corrupt one is left alone.
-    pub(super) fn survey(&self, log: &Log) -> Result<Vec<Sparse>> {
+    pub(in crate::manager) fn survey(&self, log: &Log) -> Result<Vec<Sparse>> {
         if !is_compacted(log) {
             return Ok(Vec::new());
         }
-        let needed = self.groups.needed(log)?;
+        let needed = needed::by_all(&self.groups, log)?;
         let sparse = needed.sparse();
         let mut cleaner = QueueCleaner::new(log, &needed);
         let before = self.with_memory(log, |memory| std::mem::take(&mut memory.measured));
@@ -220,7 +220,7 @@ impl Queues {
     }
 
     /// The size of a log without the records that every group of a queue has finished.
-    pub(super) fn unfinished_bytes(&self, log: &Log) -> Result<u64> {
+    pub(in crate::manager) fn unfinished_bytes(&self, log: &Log) -> Result<u64> {
         if !is_compacted(log) {
             return Ok(log.size_bytes());
         }
@@ -240,7 +240,12 @@ impl Queues {
     }
 
     /// Compacts one segment, together with small ones before it. Returns whether the log has shrunk.
-    pub(super) fn compact(&self, log: &Log, work: &Work<'_>, chosen: Sparse) -> Result<bool> {
+    pub(in crate::manager) fn compact(
+        &self,
+        log: &Log,
+        work: &Work<'_>,
+        chosen: Sparse,
+    ) -> Result<bool> {
         Compaction::take_headroom(log, work, None)?;
         if work.watch().is_aborted() {
             return Err(self.cleaning.not_free(log.partition()));
@@ -272,7 +277,7 @@ impl Queues {
         let end = next.base_offset();
         let run = &all[at - count_merged(&all[..at], chosen, end)..=at];
         let offsets = run[0].base_offset()..end;
-        let needed = self.groups.durably_needed(log)?;
+        let needed = needed::durably_by_all(&self.groups, log)?;
         // From now on a backup must take the queue and the committed offsets from one instant.
         let dir = log.dir_health();
         log.essential(|| note_atomic_writes(self.context.fs(), dir.path()))?;
@@ -280,7 +285,7 @@ impl Queues {
             log.essential(|| self.dirs.store_cleaner_offset(log, end))?;
         }
         let confirm = |swap: &mut dyn FnMut() -> Result<()>| {
-            self.groups.with_needed(log, |now: Needed| {
+            needed::while_locked(&self.groups, log, |now: Needed| {
                 if needed.includes(&now, &offsets) {
                     return swap();
                 }
@@ -300,7 +305,7 @@ impl Queues {
     }
 
     /// Keeps the finished records of each queue within twice the segment size, or within its unfinished ones.
-    pub(super) fn compact_in_background(&self, logs: &[Arc<Log>]) -> Result<()> {
+    pub(in crate::manager) fn compact_in_background(&self, logs: &[Arc<Log>]) -> Result<()> {
         let is_listed = |partition: &TopicPartition| {
             logs.binary_search_by(|log| log.partition().cmp(partition))
                 .is_ok()
@@ -357,15 +362,16 @@ impl Queues {
     }
 
     /// How many records a queue has at `offsets`, without those that compaction has removed. Any other log has no such gaps.
-    pub(super) fn count_records(&self, log: &Log, offsets: Range<Offset>) -> Result<u64> {
+    pub(in crate::manager) fn count_records(
+        &self,
+        log: &Log,
+        offsets: Range<Offset>,
+    ) -> Result<u64> {
         let distance = |range: Range<Offset>| u64::try_from(range.end - range.start).unwrap_or(0);
-        let kind = log.config().kind();
-        // A history or a ring has gaps if it was restored from a cluster.
-        let compacted = kind
-            .is_some_and(|kind| kind != TopicKind::Table)
-            .then(|| self.dirs.cleaner_offset(log))
-            .transpose()?
-            .flatten();
+        if !log.config().rules.may_have_gaps {
+            return Ok(distance(offsets));
+        }
+        let compacted = self.dirs.cleaner_offset(log)?;
         let Some(compacted) = compacted.filter(|end| *end > offsets.start) else {
             return Ok(distance(offsets));
         };

@@ -19,7 +19,7 @@ pub(crate) struct Noted {
 type OfGroup = SortedMap<u32, (Offset, Vec<u8>)>;
 
 #[derive(Default)]
-pub(super) struct Notes(SortedMap<TopicPartition, SortedMap<String, OfGroup>>);
+pub(in crate::manager) struct Notes(SortedMap<TopicPartition, SortedMap<String, OfGroup>>);
 
 impl Notes {
     fn of(
@@ -35,7 +35,7 @@ impl Notes {
     }
 
     /// The notes of a group whose commit is the record at `commit`.
-    pub(super) fn read(
+    pub(in crate::manager) fn read(
         &self,
         partition: &TopicPartition,
         group: &str,
@@ -50,13 +50,17 @@ impl Notes {
     }
 
     /// What deletes all notes of a group.
-    pub(super) fn tombstones(&self, partition: &TopicPartition, group: &str) -> Vec<Note> {
+    pub(in crate::manager) fn tombstones(
+        &self,
+        partition: &TopicPartition,
+        group: &str,
+    ) -> Vec<Note> {
         self.of(partition, group)
             .map(|(number, _)| (*number, None))
             .collect()
     }
 
-    pub(super) fn set(
+    pub(in crate::manager) fn set(
         &mut self,
         partition: &TopicPartition,
         group: &str,
@@ -89,7 +93,7 @@ impl Notes {
 }
 
 /// Adds the records of `notes` to a batch.
-pub(super) fn encode(
+pub(in crate::manager) fn encode(
     builder: &mut BatchBuilder,
     (group, partition): (&str, &TopicPartition),
     notes: &[Note],

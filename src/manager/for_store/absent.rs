@@ -15,7 +15,7 @@ use crate::types::TopicPartition;
 const VALIDITY: Duration = Duration::from_micros(200);
 
 /// The searches that have recently found no file.
-pub(super) struct AbsentFiles {
+pub(in crate::manager) struct AbsentFiles {
     /// `None` on a simulated disk, where no result may depend on real time.
     searches: Option<Mutex<Vec<Search>>>,
 }
@@ -27,14 +27,14 @@ struct Search {
 }
 
 impl AbsentFiles {
-    pub(super) fn new(fs: &dyn FileSystem) -> Self {
+    pub(in crate::manager) fn new(fs: &dyn FileSystem) -> Self {
         Self {
             searches: fs.uses_descriptors().then(Mutex::default),
         }
     }
 
     /// Runs `remove`, after which the group has no file in the partition, unless an earlier run still holds.
-    pub(super) fn ensure(
+    pub(in crate::manager) fn ensure(
         &self,
         partition: &TopicPartition,
         group: &str,
@@ -64,7 +64,7 @@ impl AbsentFiles {
     }
 
     /// Must follow a consumer's creation of a group file.
-    pub(super) fn outlast_searches(&self) {
+    pub(in crate::manager) fn outlast_searches(&self) {
         if self.searches.is_some() {
             thread::sleep(VALIDITY);
         }
