@@ -17,4 +17,5 @@ mod guide;
 mod outbox;
 mod packaging;
 mod processor;
+mod static_link;
 mod store_programs;
