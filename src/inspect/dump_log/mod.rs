@@ -3,7 +3,7 @@
 //! Where Kafka's tool ends with an exception, the first line of it goes to standard error, and the exit status is 1 as well. Files
 //! are read piece by piece, and nothing is created.
 //!
-//! The module is public for the `klog` command. It is not part of the stable API.
+//! The module is public for the `klog` command. Like every `pub` path outside `klog::unstable`, its items stay as released.
 
 mod batches;
 mod control;
