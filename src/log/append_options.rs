@@ -4,13 +4,13 @@ use super::validation::Origin;
 use crate::format::codec::Codec;
 use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
-/// When an append counts as stored.
+/// How durable the records are when an append returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum WriteDurability {
-    /// When the operating system has it, as in Kafka: it survives a crash of the process.
+    /// They are in the page cache, as in Kafka, and survive a crash of the process.
     #[default]
     PageCache,
-    /// When the disk has it: it survives a power cut.
+    /// They are synced to the disk, and survive power loss.
     Synced,
 }
 
@@ -19,28 +19,28 @@ pub enum WriteDurability {
 pub(crate) enum Blocking {
     #[default]
     Allowed,
-    /// It only writes to the page cache. If it needs more, it fails with WOULD_BLOCK and changes nothing.
+    /// The append only writes to the page cache. If it needs more, it fails with WOULD_BLOCK and changes nothing.
     Refused,
 }
 
-/// What a leader epoch below the log's latest means.
+/// How an append treats a leader epoch below the log's latest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum LeaderEpochRule {
-    /// FENCED_LEADER_EPOCH: an old leader writes.
+    /// The append fails with FENCED_LEADER_EPOCH, because it comes from a former leader.
     #[default]
     RefuseOlder,
-    /// As Kafka's log: later epochs are forgotten (state.md 7.3).
+    /// The append succeeds and removes the later epochs, as in Kafka's log (tests/spec/state.md 7.3).
     TakeAny,
 }
 
-/// Whose batch it is that records are appended as.
+/// The producer fields of the batch that an append builds from records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerStamp {
-    /// The producer, at least 0.
+    /// The producer id, at least 0.
     pub id: ProducerId,
     /// Its epoch, at least 0.
     pub epoch: i16,
-    /// Sequence of the first record, at least 0.
+    /// The sequence number of the first record, at least 0.
     pub base_sequence: i32,
     /// Whether the records belong to its transaction.
     pub is_transactional: bool,
@@ -49,57 +49,56 @@ pub struct ProducerStamp {
 /// The end of a producer's transaction, as its coordinator writes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TxnMarker {
-    /// The producer.
+    /// The producer id.
     pub producer_id: ProducerId,
     /// Its epoch.
     pub producer_epoch: i16,
     /// Whether the transaction is committed, not aborted.
     pub commit: bool,
-    /// Epoch of the coordinator: one that is older than the last is fenced.
+    /// The coordinator's epoch. A marker with a lower one than the producer's last marker is fenced.
     pub coordinator_epoch: i32,
 }
 
-/// How to append.
+/// The options of an append.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AppendOptions {
-    /// Who appends. Records that are not in batches yet are always a client's.
+    /// The source of the batches. An append of records that are not encoded yet must come from a client.
     pub origin: Origin,
-    /// Whose batch the records are; ready batches say it themselves.
+    /// The producer of the records. Encoded batches have their own producer fields.
     pub producer: Option<ProducerStamp>,
-    /// Appends only if this is the log end: LOG_END_MISMATCH, with the log end as its offset, if it is not. So several
-    /// writers that each build on what they read are safe.
+    /// Appends only if this is the log end offset. Otherwise the error is LOG_END_MISMATCH, and has the actual one. With this,
+    /// several writers can safely append records that depend on what they have read.
     pub expected_log_end: Option<Offset>,
-    /// By which version of the transaction protocol markers among ready batches are written: 0, 1 or 2. A follower needs to
-    /// say none.
+    /// The version of the transaction protocol for the markers among encoded batches: 0, 1 or 2. A follower need not set it.
     pub txn_version: Option<i16>,
-    /// The leader epoch to stamp; `None` is the log's latest, 0 if it has none. For a follower, the epoch of its leader:
-    /// batches of a later one are left out.
+    /// The leader epoch that the batch gets. The default is the log's latest, or 0 if it has none. A follower passes the epoch of its
+    /// leader, and batches of a later epoch are then not appended.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// What an epoch below the latest means.
+    /// How to treat a leader epoch below the log's latest.
     pub epoch_rule: LeaderEpochRule,
-    /// How records are compressed; `None` is the topic's `compression.type`. Ready batches keep their own.
+    /// The codec for records. The default is the topic's `compression.type`. It does not apply to encoded batches.
     pub codec: Option<Codec>,
-    /// The codec's level; `None` is the topic's, where its `compression.type` is this codec, else the codec's default.
+    /// The compression level. The default is the topic's level if `compression.type` is this codec, and otherwise the codec's own.
     pub level: Option<i32>,
-    /// When the append counts as stored.
+    /// How durable the records are when the append returns.
     pub durability: WriteDurability,
 }
 
-/// What an append did.
+/// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendResult {
-    /// First offset assigned; -1 if nothing was appended, and for a follower's batches of an old format, which do not say.
+    /// The first offset. It is -1 if nothing was appended, and for a follower's messages of magic 0 or 1, whose headers lack it.
     pub first_offset: Offset,
-    /// Last offset assigned; -1 if nothing was appended.
+    /// The last offset, or -1 if nothing was appended.
     pub last_offset: Offset,
     /// The first offset that can be read.
     pub log_start_offset: Offset,
-    /// The time of the append if the topic's timestamps are that; else -1.
+    /// The time of the append if `message.timestamp.type` is `LogAppendTime`, and otherwise -1.
     pub log_append_time: TimestampMs,
-    /// The largest timestamp; -1 for none.
+    /// The largest timestamp, or -1 if there is none.
     pub max_timestamp: TimestampMs,
-    /// Bytes written.
+    /// The number of bytes written.
     pub bytes_appended: u64,
-    /// How many records.
+    /// The number of records.
     pub records: u32,
 }

@@ -14,7 +14,9 @@ use crate::types::TopicPartition;
 /// How the logs of a manager treat corruption when they load.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CorruptionRules {
+    /// `klog.on.corruption`.
     pub(crate) policy: OnCorruption,
+    /// `klog.verify.on.open`.
     pub(crate) verifies: bool,
     pub(crate) active_scan: ActiveScan,
     pub(crate) strict: StrictRecovery,
@@ -78,7 +80,7 @@ impl CorruptionRules {
         }
     }
 
-    /// The rules for the log in `dir`.
+    /// The rules for the log in `dir`, which differ from the manager's only with [`Custody::Only`].
     pub(super) fn of_log(&self, dir: &Path) -> Self {
         let Custody::Only(logs) = &self.custody else {
             return self.clone();
@@ -109,7 +111,7 @@ pub(crate) enum StrictRecovery {
     Always,
 }
 
-/// Who keeps the bytes that loading removes.
+/// Where the bytes stay that loading removes from a corrupt log.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Custody {
     /// Loading saves them in the partition directory.
@@ -119,7 +121,7 @@ pub(crate) enum Custody {
     Only(Arc<SortedSet<TopicPartition>>),
     /// A repair has saved them and has chosen truncation.
     Repair,
-    /// They stay on disk, below this overlay.
+    /// They stay on disk, because loading changes only this overlay.
     DryRun(Arc<OverlayFs>),
     /// They stay on disk, and a read-only log reports them to its readers.
     ReadOnly,

@@ -53,7 +53,7 @@ pub(super) struct LocalLog {
     identity: Mutex<Option<Arc<LogIdentity>>>,
 }
 
-/// The current directories of a log, which a move replaces (manager.md 9).
+/// The current directories of a log, which a move replaces (tests/spec/manager.md 9).
 #[derive(Debug)]
 struct Home {
     dir: Arc<Path>,
@@ -131,13 +131,13 @@ impl LocalLog {
         self.config.swap(config)
     }
 
-    /// Continues in the directory of `copy`.
+    /// Switches to the directory of `copy`, at the end of a move.
     pub(super) fn move_to(&self, copy: &Self) {
         self.discard_spilled();
         self.home.store(copy.home.load_full());
     }
 
-    /// Continues in the directory that the owner of a read-only log has moved it to.
+    /// Switches a read-only log to the directory that its owner has moved it to.
     pub(super) fn mirror_move(&self, place: &LogPlace) {
         self.home.store(Arc::new(Home {
             dir: place.dir.as_path().into(),
@@ -200,7 +200,7 @@ impl LocalLog {
         *self.identity.lock() = None;
     }
 
-    /// Takes the topic id that the owner of a read-only log has stored.
+    /// Adopts the topic id that the owner of a read-only log has stored.
     pub(super) fn mirror_topic_id(&self, id: Uuid) {
         *self.topic_id.lock() = Some(id);
     }
@@ -281,7 +281,7 @@ impl LocalLog {
         fs.write_out(&self.dir()).map_err(|e| self.record_error(e))
     }
 
-    /// An error in this partition.
+    /// Creates an error that names this partition.
     pub(super) fn error(&self, kind: ErrorKind, text: String) -> Error {
         Error::new(kind, text).in_partition(self.partition.partition)
     }

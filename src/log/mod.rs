@@ -1,4 +1,4 @@
-//! One partition's log. Implements log.md 1 and 3-10.
+//! One partition's log. Implements tests/spec/log.md 1 and 3-10.
 //!
 //! An append that has returned is visible to readers and survives a crash of the process. A failed one changes nothing.
 //! Flushed records survive power loss.
@@ -118,7 +118,7 @@ use read_only::Refresher;
 use remove::Remover;
 use writer::Writer;
 
-/// An open log. It is thread-safe: appends take turns, and reads take no lock.
+/// An open log. It is thread-safe: appends are serialized, and reads take no lock.
 #[derive(Debug)]
 pub struct Log {
     local: Arc<LocalLog>,
@@ -179,7 +179,7 @@ impl Log {
         let (mut log, notes) = Self::assemble(place, None, options, loaded);
         let refresher = Refresher::new(&log.local, &log.published, &log.writer, options, seen);
         log.refresher = Some(Box::new(refresher));
-        // For the owner's changes during the load.
+        // The owner may have changed the log during the load.
         match log.refresh(None)? {
             Refreshed::UpToDate => Ok((log, notes)),
             Refreshed::Gone => Err(read_only::gone(&log.dir())),
@@ -219,7 +219,7 @@ impl Log {
         (log, notes)
     }
 
-    /// The part that waiters enlist with. Only the log can change it.
+    /// The part that waiters register with. Only the log can change it.
     pub(crate) fn published(&self) -> &Published {
         &self.published
     }
@@ -261,7 +261,7 @@ impl Log {
         arc_swap::Guard::into_inner(self.local.config())
     }
 
-    /// Replaces its configuration. Each value applies from its next use (config.md 5.11).
+    /// Replaces its configuration. Each value applies from its next use (tests/spec/config.md 5.11).
     #[doc(hidden)]
     pub fn set_config(&self, config: Arc<LogConfig>) {
         let after = Arc::clone(&config);

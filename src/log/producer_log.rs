@@ -1,7 +1,7 @@
-//! The producers of a log with their snapshot files. Implements state.md 6, log.md 8.10.
+//! The producer state of a log, and its snapshot files. Implements tests/spec/state.md 6 and tests/spec/log.md 8.10.
 //!
 //! A snapshot is named after the offset up to which it holds the state. It is written under its final name and synced
-//! before anything relies on it; one that is damaged is removed, and an older one or the log itself has the state.
+//! before anything relies on it. A corrupt snapshot is removed, and the state is rebuilt from an older one or from the batches.
 
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -30,9 +30,9 @@ const REPLAYED_BYTES_MAX: u64 = 4096;
 /// Whether a file is durable when the call returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Durability {
-    /// Only when the next flush comes.
+    /// The next flush syncs it.
     Later,
-    /// At once.
+    /// The call syncs it.
     Synced,
 }
 
@@ -42,7 +42,9 @@ pub(super) struct ProducerLog {
     fs: Arc<dyn FileSystem>,
     dir: Arc<Path>,
     producers: Producers,
+    /// The offset after the last batch that `producers` reflects. Kafka calls it the map end offset.
     map_end: Offset,
+    /// No new snapshot is needed until `map_end` is beyond this offset.
     last_snapshot: Offset,
     snapshots: SortedSet<Offset>,
     expiration_ms: i64,
@@ -54,19 +56,19 @@ pub(super) struct ProducerLog {
     inherited: Option<Offset>,
 }
 
-/// How far a rebuild goes, and from where.
+/// The offsets over which the producer state is rebuilt.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RebuildRange {
-    /// Where the log starts.
+    /// The log start offset.
     pub(super) log_start: Offset,
-    /// Up to where the state is wanted.
+    /// The state reflects the batches below this offset.
     pub(super) end: Offset,
-    /// The time by which producers expire.
+    /// The time at which the expiration of producers is judged.
     pub(super) now: TimestampMs,
 }
 
 impl ProducerLog {
-    /// The state of no producer, with the snapshots that lie in the directory: `known`, if somebody has looked.
+    /// Starts without producers. Lists the snapshots in the directory, unless the caller passes them as `known`.
     pub(super) fn open(
         fs: &Arc<dyn FileSystem>,
         dir: &Arc<Path>,
@@ -92,7 +94,7 @@ impl ProducerLog {
         Ok(opened)
     }
 
-    /// The offsets of the snapshots that there are.
+    /// The offsets of the existing snapshots.
     pub(super) fn into_snapshots(self) -> SortedSet<Offset> {
         self.snapshots
     }
@@ -125,7 +127,7 @@ impl ProducerLog {
         &mut self.producers
     }
 
-    /// After how many ms without a batch a producer is forgotten, from now on.
+    /// Changes `producer.id.expiration.ms`.
     pub(super) fn set_expiration_ms(&mut self, expiration_ms: i64) {
         self.expiration_ms = expiration_ms;
     }
@@ -135,19 +137,19 @@ impl ProducerLog {
         self.producers.expire(now, self.expiration_ms)
     }
 
-    /// The log starts at `start` now: transactions that ended below are gone, and there is no older state (state.md 6.10).
+    /// Applies a new log start offset: forgets the transactions that ended below it (tests/spec/state.md 6.10).
     pub(super) fn raise_start(&mut self, start: Offset) {
         self.producers.transactions.on_log_start(start);
         self.map_end = self.map_end.max(start);
         self.last_snapshot = self.snapshots.last().copied().unwrap_or(start);
     }
 
-    /// The state holds up to this offset now.
+    /// Records that the state reflects all batches below `offset`.
     pub(super) fn set_map_end(&mut self, offset: Offset) {
         self.map_end = offset;
     }
 
-    /// Writes a snapshot if the state went on since the last one (state.md 6.2).
+    /// Writes a snapshot if the state has advanced since the last one (tests/spec/state.md 6.2).
     pub(super) fn take_snapshot(&mut self, durability: Durability) -> Result<()> {
         if self.map_end <= self.last_snapshot {
             return Ok(());
@@ -230,12 +232,12 @@ impl ProducerLog {
         exists.then(|| self.path(self.map_end))
     }
 
-    /// The snapshot that is still to be synced; it counts as synced from now on.
+    /// Returns the snapshot that still needs a sync, which is then the caller's task.
     pub(super) fn take_unsynced(&mut self) -> Option<Arc<dyn File>> {
         self.unsynced.take()
     }
 
-    /// The snapshot that was taken could not be synced. There is none after it: a roll waits for the sync.
+    /// Takes back a snapshot whose sync has failed. There cannot be a later one, because a roll waits for that sync.
     pub(super) fn put_back_unsynced(&mut self, file: Arc<dyn File>) {
         self.unsynced.get_or_insert(file);
     }
@@ -266,7 +268,7 @@ impl ProducerLog {
         Ok(())
     }
 
-    /// Renames the snapshot of a segment that goes away, to be removed later (state.md 6.3).
+    /// Renames the snapshot of a deleted segment to `.deleted`, for later removal (tests/spec/state.md 6.3).
     pub(super) fn retire(&mut self, offset: Offset) -> Result<()> {
         if self.snapshots.contains(&offset) {
             let file = SegmentFile::live(offset, SegmentFileKind::Snapshot);
@@ -280,7 +282,7 @@ impl ProducerLog {
         Ok(())
     }
 
-    /// Removes all snapshots and forgets all producers; the state begins anew at `start` (log.md 8.7 (b)).
+    /// Removes all snapshots and producers, and starts with an empty state at `start` (tests/spec/log.md 8.7).
     pub(super) fn restart_at(&mut self, start: Offset) -> Result<()> {
         self.producers.clear();
         self.remove_below(Offset::MAX)?;
@@ -289,14 +291,14 @@ impl ProducerLog {
         Ok(())
     }
 
-    /// Looks at the directory again and removes snapshots that belong to no segment, but for the last one if it is newer
-    /// than every segment (state.md 6.4).
+    /// Lists the directory again, and removes the snapshots that are not at the base offset of a segment. The newest of them stays
+    /// if it is beyond every base offset (tests/spec/state.md 6.4).
     pub(super) fn remove_strays(&mut self, segment_bases: &[Offset]) -> Result<()> {
         self.snapshots = self.list_snapshots()?;
         self.remove_known_strays(segment_bases)
     }
 
-    /// As [`Self::remove_strays`], of those that are known.
+    /// As [`Self::remove_strays`], without listing the directory.
     pub(super) fn remove_known_strays(&mut self, segment_bases: &[Offset]) -> Result<()> {
         debug_assert!(segment_bases.is_sorted());
         let strays: Vec<Offset> = self
@@ -316,8 +318,8 @@ impl ProducerLog {
         Ok(())
     }
 
-    /// Removes what the next load would remove first of all, once the log ends with a snapshot. Where no snapshot would be
-    /// left, all stay: Kafka's load would take that for a log whose snapshots were lost, and write others.
+    /// Removes the snapshots that the next load would remove. Call it once there is a snapshot at the log end. A log without records
+    /// keeps those that are out of range: if none were left, Kafka's load would assume that they were lost, and write new ones.
     pub(super) fn tidy(&mut self, segment_bases: &[Offset], range: RebuildRange) -> Result<()> {
         self.remove_strays(segment_bases)?;
         if range.end > range.log_start {
@@ -326,8 +328,8 @@ impl ProducerLog {
         Ok(())
     }
 
-    /// Makes the state up to `range.end` from the newest snapshot that can be read and the batches behind it
-    /// (state.md 6.5-6.7). Snapshots are written at the last two segment bases and at the end.
+    /// Rebuilds the state up to `range.end` from the newest valid snapshot and the batches after it. Writes snapshots at the base
+    /// offsets of the last two segments and at the end (tests/spec/state.md 6.5-6.7).
     pub(super) fn rebuild(
         &mut self,
         segments: &[Arc<Segment>],
@@ -349,15 +351,15 @@ impl ProducerLog {
     ) -> Result<()> {
         let base_from_last = |n| segments.iter().nth_back(n).map(|s| s.base_offset());
         let mut snapshot_at = [base_from_last(1), base_from_last(0)];
-        // Without any snapshot Kafka believes a clean shutdown to mean that there were no producers, and writes empty
-        // snapshots from the very start. The same files are written here, with what the log says (D49).
+        // After a clean shutdown without snapshots, Kafka assumes that there are no producers, and writes empty snapshots. klog writes
+        // the same files, but with the producers that it finds in the batches (docs/reference/compatibility.md D49).
         let believed_empty = self.snapshots.is_empty() && shutdown == Shutdown::Clean;
         let was_empty = !believed_empty && self.producers.is_empty() && self.map_end >= range.end;
         self.drop_out_of_range(range)?;
         if believed_empty {
             self.producers.clear();
             self.last_snapshot = Offset::ZERO;
-            // Also where the log does not begin yet, and at the very base where it begins inside a segment.
+            // As in Kafka, these are at the base offsets even if the log start offset is higher. The replay would skip them.
             for base in snapshot_at
                 .iter_mut()
                 .filter(|base| base.is_some_and(|b| b <= range.log_start))
@@ -427,7 +429,7 @@ impl ProducerLog {
         Ok(())
     }
 
-    /// Takes in a snapshot. The inner error is that it is damaged: then nothing of it was.
+    /// Loads the producers of a snapshot. The outer error is an I/O error. The inner one reports corruption, and nothing is loaded then.
     fn load_snapshot(&mut self, offset: Offset, now: TimestampMs) -> Result<Result<()>> {
         let (file, len) = match open_bounded(&*self.fs, &self.path(offset), snapshot::BYTES_MAX)? {
             None => return Ok(snapshot::parse(&[]).map(drop)),
@@ -440,7 +442,7 @@ impl ProducerLog {
         });
         drop(loading);
         if !matches!(read, Ok(Ok(()))) {
-            // Its owner may have cut it after its checksum was found right.
+            // The owner of the directory may have truncated the file after its checksum was verified, so some entries may be loaded.
             self.producers.clear();
         }
         read
@@ -476,8 +478,8 @@ impl ProducerLog {
         Ok(())
     }
 
-    /// Takes in the batches of a segment from the one that holds `start` on, before the one that holds `end` if the
-    /// segment holds that.
+    /// Replays the batches of a segment, starting with the one that contains `start`. If the segment `holds_end`, the replay stops before
+    /// the batch that contains `end`.
     fn replay_segment(
         &mut self,
         segment: &Arc<Segment>,
@@ -587,7 +589,7 @@ pub(super) fn write_snapshot(
     path: &Path,
     producers: &Producers,
 ) -> Result<Arc<dyn File>> {
-    // Truncated first: no byte of an older, longer file may remain (hard-cases.md HC18).
+    // The file is truncated first, so that no byte of an older, longer one remains (tests/spec/hard-cases.md HC18).
     let file = fs.open(path, OpenMode::Truncate)?;
     snapshot::write_pieces(|| producers.stored(), &mut |piece, at| {
         file.write_at(piece, at)
@@ -597,11 +599,11 @@ pub(super) fn write_snapshot(
     Ok(file)
 }
 
-/// Whether the directory was closed in order.
+/// Whether the directory was shut down cleanly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shutdown {
-    /// The clean-shutdown marker was there.
+    /// It had a clean-shutdown marker.
     Clean,
-    /// It was not.
+    /// It had none, so its logs need recovery.
     Unclean,
 }

@@ -5,7 +5,7 @@
 //!    checks the conditions. A write that is refused leaves the group and is tried alone afterwards.
 //! 3. Each log rolls if necessary, keeps its descriptor and writes zeros where its batches go. Earlier records that are neither
 //!    synced nor in the journal join the entry; if they are many, the segment is synced instead.
-//! 4. One journal entry is written and synced. From here on the writes count, and a failure takes the directory offline.
+//! 4. One journal entry is written and synced. From here on the writes are committed, and a failure takes the directory offline.
 //! 5. The batches are written to all segments, unsynced, and then published.
 //!
 //! The append locks are held across the sync of step 4, because the entry names the position of each batch. Those bytes cannot be
@@ -29,10 +29,10 @@ use crate::log::{AppendOptions, AppendResult, DirHealth, Log, Precondition};
 use crate::sorted::OrderBy;
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
-/// At least what a journal entry stores about one log, beside its topic and its batches.
+/// An upper bound for the bytes that a journal entry stores about one log, apart from its topic name and its batches.
 const PART_BYTES_MAX: usize = 256;
-/// The most unsynced records that an entry carries, which saves the syncs of their segments. It is also at most this part of the
-/// journal, and counts the write's own batches.
+/// An entry can carry earlier, unsynced records, which saves the syncs of their segments. Together with the write's own batches, they
+/// may take this many bytes, and one byte for every [`JOURNAL_PER_CARRIED_BYTE`] of the journal.
 const CARRIED_BYTES_MAX: u64 = 256 << 10;
 const JOURNAL_PER_CARRIED_BYTE: u64 = 8;
 
@@ -43,7 +43,7 @@ pub(crate) struct WriteItem {
     /// The log end offset that the log must have before the write.
     pub(crate) expected_end: Option<Offset>,
     pub(crate) precondition: Option<Box<dyn Precondition>>,
-    /// That of the whole write, in its first item.
+    /// The witness of the whole write. Only its first item has one.
     pub(crate) witness: Option<Arc<dyn Witness>>,
     pub(crate) rank: Rank,
     /// Set once its batch is stored.
@@ -54,7 +54,7 @@ pub(crate) struct WriteItem {
     has_rolled: bool,
 }
 
-/// Why nothing was written, unless the error has taken the directory offline.
+/// Why an atomic write has failed. Nothing was written, unless the error has taken the directory offline.
 #[derive(Clone, Debug)]
 pub(crate) struct Refusal {
     pub(crate) error: Error,
@@ -157,7 +157,7 @@ struct Share<'l> {
     bytes: Vec<u8>,
     headers: Vec<BatchHeader>,
     tail: Tail,
-    /// Its last item, which takes the blame for a failure.
+    /// The indexes of its last write and item, which a failure is attributed to.
     last: (usize, usize),
 }
 
@@ -308,7 +308,7 @@ fn retract(writes: &[Vec<&mut WriteItem>]) {
     }
 }
 
-/// A deleted log may have the partition of its successor.
+/// The order in which logs are locked. It includes the address, because a deleted log and its successor have the same partition.
 fn order(log: &Log) -> impl Ord {
     (log.partition(), std::ptr::from_ref(log))
 }
@@ -455,7 +455,7 @@ impl Claim {
         }))
     }
 
-    /// Releases bytes that the files have taken by now.
+    /// Releases the part of the claim that has now been written to files.
     fn release(&mut self, bytes: u64) {
         let bytes = bytes.min(self.held);
         self.held -= bytes;
@@ -469,6 +469,7 @@ impl Drop for Claim {
     }
 }
 
+/// Runs steps 3 to 5.
 fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
     let Some(local) = shares.first().map(|share| &share.log.local) else {
         return Ok(());

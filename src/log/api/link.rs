@@ -92,7 +92,7 @@ impl Log {
             .is_some_and(|own| std::ptr::addr_eq(Arc::as_ptr(own), consumers))
     }
 
-    /// What identifies its records to committed offsets, or `None` if its directory is offline or gone.
+    /// The identity by which a committed offset recognizes this log's records, or `None` if its directory is offline or gone.
     pub(crate) fn identity(&self) -> Result<Option<Arc<LogIdentity>>> {
         self.local.identity(|| identity::read(&self.local))
     }
@@ -213,7 +213,7 @@ impl Log {
             .map_or(Offset::MAX, |(position, _)| position)
     }
 
-    /// As [`Self::first_unconsumed`], but only exact to the segment. One group in the first segment saves asking the others.
+    /// As [`Self::first_unconsumed`], but exact only to the segment. Once one group is in the first segment, the others are not read.
     pub(crate) fn consumed_segments_end(&self) -> Offset {
         let Some(consumers) = self.link.consumers.get() else {
             return Offset::MAX;
@@ -236,7 +236,7 @@ impl Log {
         slowest
     }
 
-    /// The offset from which a store's `max_age` deletes nothing, because a dead job there has no dead letter yet.
+    /// The offset from which `expires_unconsumed` deletes nothing, because a dead job there has no dead letter yet.
     pub(crate) fn first_dead_job(&self) -> Offset {
         let consumers = self.link.consumers.get();
         let first = consumers.and_then(|consumers| consumers.first_dead_job(self));

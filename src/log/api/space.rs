@@ -15,7 +15,7 @@ use crate::types::Offset;
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Need<'a> {
     pub(crate) log: Option<&'a Log>,
-    /// The default stands for a new log.
+    /// The space that the change needs. The default request is that of a new log.
     pub(crate) request: Request,
     /// A topic that must lose nothing, because its configuration is about to change.
     pub(crate) spared: Option<&'a str>,
@@ -30,7 +30,7 @@ pub(crate) struct Need<'a> {
 #[derive(Default)]
 pub(crate) struct Losses(Cell<bool>);
 
-/// What a store has decided and done for a write before the first attempt.
+/// What the caller has decided and done about the space of a write, before its first attempt.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Admitted {
     /// The rank for a second attempt, if a plain one finds no space.
@@ -67,15 +67,15 @@ impl<'a> Need<'a> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Refused {
     pub(crate) request: Request,
-    /// What counts against the log's own limit.
+    /// The bytes that count against the log's own limit.
     pub(crate) own_bytes: u64,
     /// For an atomic write, the log at which it failed.
     pub(crate) log: Weak<Log>,
 }
 
 impl Log {
-    /// Returns `error`, unless it is a lack of space for `incoming` that has now been dealt with. Then returns the next rank.
-    /// `chosen` is the rank for a second attempt, if the caller has decided on it.
+    /// Handles a lack of space for `incoming`, by raising its rank or by freeing space, and returns the rank for the next attempt. Any
+    /// other `error` is returned. `chosen` is the rank for a second attempt, if the caller has decided on it.
     #[cold]
     pub(super) fn find_space(
         &self,
@@ -113,7 +113,7 @@ impl Log {
         is_disk_full && !is_borrowing() && batches == 1 && self.only_deletes(bytes)
     }
 
-    /// Whether `error` comes from a bound that has a relief reserve.
+    /// Whether `error` comes from a limit or a disk that has a *relief reserve*: space for the writes that free at least what they add.
     pub(crate) fn has_relief_for(&self, error: &Error) -> bool {
         error.kind() == ErrorKind::LogFull
             || (error.is_no_space() && self.local.health().rules().treats_disk_as_limit)
@@ -173,7 +173,7 @@ impl Log {
         self.local.health().space().rewriting(bytes, rewrite)
     }
 
-    /// How many obsolete bytes it may hold as an offsets log, without using up the headroom for commits.
+    /// How many obsolete bytes a log of `__consumer_offsets` may hold without using up the headroom for commits.
     pub(crate) fn obsolete_bytes_max(&self) -> u64 {
         self.local.health().space().obsolete_bytes_max()
     }
@@ -182,7 +182,7 @@ impl Log {
         self.writer.lock().check_own_limit(bytes, &self.config())
     }
 
-    /// Waits for a running append, and updates the log's headroom. Returns what it can free without losing a record.
+    /// Waits for a running append, and updates the log's headroom. Returns the bytes that the log can free without losing a record.
     pub(crate) fn slack(&self) -> Slack {
         let mut writer = self.writer.lock();
         writer.update_demand();
@@ -194,7 +194,7 @@ impl Log {
         merges_when_compacted(&self.segments(), &self.config(), budget)
     }
 
-    /// At most how much more headroom the directory keeps after one batch of `bytes`.
+    /// An upper bound for the headroom that one batch of `bytes` adds in the directory.
     pub(crate) fn headroom_added_by(&self, bytes: u64) -> u64 {
         let rewrite = request_for(bytes, 1, &self.config(), Rank::Plain).rewrite;
         let added = |budget: Budget| budget.rewrite_headroom(rewrite) - budget.rewrite_headroom(0);
@@ -216,7 +216,7 @@ impl Log {
         self.writer.lock().remove_snapshots_before(base)
     }
 
-    /// What a copy of its records needs in the directory that has the space `to`.
+    /// The space request for a copy of this log in the directory that has the space `to`.
     pub(crate) fn request_to_copy(&self, to: &Space) -> Request {
         let (all, start, config) = (self.segments(), self.start_offset(), self.config());
         let segments = all.from_floor(start);
@@ -237,7 +237,7 @@ impl Log {
             .map(|segment| segment.size_bytes())
             .max()
             .unwrap_or(0);
-        // Two neighbouring segments of the copy have more than the size at which it rolls. It divides no segment that fits into one.
+        // Any two adjacent segments of the copy together exceed the size at which it rolls. A segment that fits is never divided.
         let roll_bytes = roll_bytes_in(to, &config);
         let segments_for = |bytes| {
             if bytes <= roll_bytes {
@@ -256,7 +256,7 @@ impl Log {
         }
     }
 
-    /// Keeps the rolls that a program asks for out of the headroom.
+    /// Frees space for a roll that the program has requested, because such a roll must not use the headroom.
     pub(super) fn free_space_to_roll(&self) -> Result<()> {
         let Some(budget) = self.budget().filter(|_| self.ends().0.position > 0) else {
             return Ok(());
@@ -283,8 +283,8 @@ impl Log {
         Ok(())
     }
 
-    /// Frees space as an append of `bytes` would, without waiting for other threads' work. Returns whether it fits now. 0 stands
-    /// for the write that last found no space.
+    /// Frees space as an append of `bytes` would, without waiting for other threads' work. Returns whether it fits now.
+    /// If `bytes` is 0, the space is freed for the write that last found no space.
     pub(crate) fn free_space(&self, bytes: u64) -> Result<bool> {
         self.local.check_changeable()?;
         let Refused {
@@ -302,7 +302,7 @@ impl Log {
                 log: Weak::new(),
             }
         };
-        // A loan holds for one attempt.
+        // A loan from the reserve is valid for one attempt only.
         request.rank = request.rank.min(Rank::Relief { loan: 0 }).with_loan(0);
         let other = log.upgrade().filter(|log| log.check_open().is_ok());
         let log = other.as_deref().unwrap_or(self);

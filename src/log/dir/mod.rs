@@ -1,6 +1,7 @@
 //! State that logs share: that of a log directory ([`DirHealth`]) and that of all directories of a manager ([`Shared`]).
 //!
-//! An I/O error that may have lost data takes the whole directory offline until it is reopened (manager.md 11, durability.md).
+//! An I/O error that may have lost data takes the whole directory offline until it is reopened
+//! (tests/spec/manager.md 11, docs/reference/durability.md).
 
 mod checkpoint_files;
 mod events;
@@ -35,7 +36,7 @@ use removals::Removals;
 use spill::SpilledFiles;
 pub(crate) use sync_requests::SyncRequests;
 
-/// How long a directory counts as full after a lack of space: two default retention check intervals.
+/// How long a directory is treated as full after a lack of space: two default retention check intervals.
 const FULL_FOR_MS: i64 = 600_000;
 /// A sync that takes this long is worth starting a thread.
 const SLOW_SYNC_NS: u64 = 500_000;
@@ -112,12 +113,12 @@ impl Shared {
     }
 }
 
-/// The state of one log directory, shared by everything that lives in it.
+/// The state of one log directory, shared by all logs in it.
 #[derive(Debug)]
 pub struct DirHealth {
     path: PathBuf,
     failure: OnceBox<Error>,
-    /// The first failure after which one of its logs takes no appends until it is loaded again.
+    /// The first failure after which one of its logs rejects appends until it is loaded again.
     broken_log: OnceBox<Error>,
     lock: OnceLock<Weak<dyn FileLock>>,
     shared: Arc<Shared>,
@@ -130,7 +131,7 @@ pub struct DirHealth {
     space: Arc<Space>,
     /// `None` until the first atomic write.
     journal: Mutex<Option<journal::JournalFile>>,
-    /// Held while an atomic write shows its records, log by log. That needs no I/O.
+    /// Held while an atomic write publishes its records, log by log. That needs no I/O.
     visibility: Mutex<()>,
 }
 
@@ -188,7 +189,7 @@ impl DirHealth {
         }
     }
 
-    /// Runs `publish`, which shows the records of one atomic write to the readers of all its logs.
+    /// Runs `publish`, which makes the records of one atomic write visible to the readers of all its logs.
     pub(super) fn publishing(&self, publish: impl FnOnce()) {
         let _publishing = self.visibility.lock();
         publish();
@@ -284,7 +285,7 @@ impl DirHealth {
         self.broken_log.get_or_init(|| Box::new(cause.clone()));
     }
 
-    /// A failure that only opening the directory again repairs.
+    /// A failure that lasts until the directory is opened again.
     pub(crate) fn lasting_failure(&self) -> Option<&Error> {
         self.failure.get().or_else(|| self.broken_log.get())
     }

@@ -1,4 +1,4 @@
-//! Keeps a load from taking lost segments for deleted ones.
+//! Finds the segments that are missing although klog has not deleted them, so that a load does not mistake a loss for retention.
 
 use super::Source;
 use crate::error::Result;
@@ -18,7 +18,8 @@ pub(super) fn check_manifest(
         // Beside a running owner, the listing may be older than the manifest.
         Custody::ReadOnly | Custody::DryRun(_) => return Ok((false, None)),
         _ if entries.iter().any(|entry| entry.name == manifest::FILE) => Evidence::Manifest,
-        // As after an earlier release. A crash could have left the indexes of a deleted segment.
+        // An earlier release wrote no manifest, so an index without its segment is the only evidence. That needs a clean shutdown,
+        // because a crash can leave the indexes of a deleted segment.
         _ if source.options.config.rules.keeps_manifest
             && source.options.shutdown == Shutdown::Clean =>
         {

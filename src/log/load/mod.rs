@@ -1,5 +1,5 @@
-//! Loading one log from its directory: what a crash left is put in order, and what was not flushed is read again.
-//! Implements log.md 8.
+//! Loads one log from its directory: repairs the files that a crash left, and recovers the unflushed records.
+//! Implements tests/spec/log.md 8.
 //!
 //! Any error leaves the log unopened, and an I/O error never truncates data. The steps are:
 //!
@@ -67,36 +67,36 @@ use lost_segments::check_manifest;
 
 pub use progress::RecoveryProgress;
 
-/// Who moves the high watermark of a log.
+/// How the high watermark of a log advances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum HighWatermark {
     /// It is the log end after every append.
     #[default]
     FollowsEnd,
-    /// The caller moves it; at opening it is the offset given, or the log start.
+    /// The caller moves it. It starts at the given offset, or at the log start offset.
     SetByCaller(Option<Offset>),
 }
 
-/// What is known of a log before it is loaded.
+/// The checkpointed state and the settings with which a log is loaded.
 #[derive(Clone, Debug)]
 pub struct LoadOptions {
-    /// Whether its directory was closed in order.
+    /// Whether its log directory was shut down cleanly.
     pub shutdown: Shutdown,
-    /// From the recovery-point checkpoint; 0 without an entry.
+    /// The checkpointed recovery point, or 0 if there is none.
     pub recovery_point: Offset,
-    /// From the log-start checkpoint; 0 without an entry.
+    /// The checkpointed log start offset, or 0 if there is none.
     pub log_start: Offset,
     /// The log's configuration.
     pub config: Arc<LogConfig>,
-    /// After how many ms without a batch a producer is forgotten (`producer.id.expiration.ms`).
+    /// `producer.id.expiration.ms`: how long a producer is remembered after its last batch.
     pub producer_expiration_ms: i64,
-    /// Who moves the high watermark.
+    /// How the high watermark advances.
     pub high_watermark: HighWatermark,
-    /// Who keeps how far a recovery has come, if anybody.
+    /// Receives the progress of a recovery.
     pub progress: Option<Arc<dyn RecoveryProgress>>,
     /// Threads that may help to recover segments.
     pub spare_threads: Arc<SpareThreads>,
-    /// If its directory was made just now: nothing in it relies on names that are durable before the first flush.
+    /// Present if the partition directory was just created. Its directory entries then need not be durable before the first flush.
     pub new_name: Option<NewName>,
 }
 
@@ -110,14 +110,14 @@ pub(super) enum LoadedFiles {
     Inherited,
 }
 
-/// A log as loading found and left it.
+/// The result of loading a log.
 pub(super) struct Loaded {
     pub(super) segments: SegmentList,
     pub(super) writer: SegmentWriter,
     pub(super) end: Offset,
     pub(super) log_start: Offset,
     pub(super) recovery_point: Offset,
-    /// Everything below was recovered and is durable, and whoever asked for the load was told so.
+    /// The records below this offset were recovered and are durable, and [`LoadOptions::progress`] has been notified of that.
     pub(super) recovered_below: Offset,
     pub(super) files: LoadedFiles,
     pub(super) producers: ProducerLog,
@@ -125,7 +125,7 @@ pub(super) struct Loaded {
     pub(super) topic_id: Option<Uuid>,
     pub(super) has_key_files: bool,
     pub(super) has_manifest: bool,
-    /// Describes the segments that it has lost.
+    /// Describes the segments that are missing although klog has not deleted them.
     pub(super) loss: Option<String>,
     pub(super) notes: LoadNotes,
     /// The base offsets of the segments that loading renamed to `.deleted`.
@@ -144,8 +144,8 @@ pub(super) struct Source<'a> {
     pub(super) has_lost_log_starts: bool,
 }
 
-/// Loads the log of `dir`. A segment that holds offsets too far from its base is split where recovery meets it, and the load
-/// begins again (log.md 8.6).
+/// Loads a log. If recovery finds a segment with offsets too far from its base offset, it splits that segment, and the load starts
+/// again (tests/spec/log.md 8.6).
 pub(super) fn load(source: Source<'_>) -> Result<Loaded> {
     let loaded = match &source.rules.custody {
         Custody::DryRun(overlay) => load_beside_owner(source, overlay),
@@ -177,6 +177,7 @@ fn load_beside_owner(source: Source<'_>, overlay: &OverlayFs) -> Result<Loaded> 
     }
 }
 
+/// Loads the log, and starts again after a split or a salvage. The same cause twice in a row is an error, so that this ends.
 fn load_whole(source: Source<'_>) -> Result<Loaded> {
     let (fs, dir, options) = (source.fs, source.dir, source.options);
     let mut notes = LoadNotes::default();
@@ -313,7 +314,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
     Ok(loaded)
 }
 
-/// Whether its process may have been killed before the first flush, so that nothing of the log is durable by itself.
+/// Whether the last owner may have been killed before the log's first flush, so that none of its files is known to be durable.
 fn may_never_have_been_flushed(options: &LoadOptions) -> bool {
     options.shutdown == Shutdown::Unclean && options.recovery_point <= options.log_start
 }
@@ -326,20 +327,20 @@ struct Loader<'a> {
     now: TimestampMs,
     epochs: EpochFile,
     notes: LoadNotes,
-    /// Opened so far, rising.
+    /// The segments that are open so far, by base offset.
     segments: Vec<Arc<Segment>>,
     /// Whether the log start offset may have fallen, because its checkpoint was malformed.
     has_lost_start: bool,
-    /// Of the producer snapshots in the directory, once they were asked for.
+    /// The offsets of the producer snapshots, once the directory has been listed for them.
     snapshots: Option<SortedSet<Offset>>,
     /// Snapshots above a recovered segment that are still to be removed.
     outdated: SortedSet<Offset>,
     /// See [`Loaded::retired`].
     retired: Vec<Offset>,
-    /// Whether any segment was found that holds what the checkpointed log start leaves.
+    /// Whether a segment was found that reaches the checkpointed log start offset.
     had_segments: bool,
     has_manifest: bool,
-    /// Whether a read-only log ends at corruption. Its refresh reports or passes that, also below the log start offset.
+    /// Whether a read-only log ends at corruption. A refresh reports or skips the corruption, even below the log start offset.
     is_blocked: bool,
     /// See [`Loaded::recovered_below`].
     recovered_below: Offset,
@@ -351,7 +352,7 @@ struct Loader<'a> {
     /// From this segment on, a gap before the next segment is a lost tail.
     unsynced_from: Offset,
     rules: &'a CorruptionRules,
-    /// Set together with an error that starting again can get past.
+    /// Set together with an error that a repair and a new load can resolve.
     restart: &'a mut Option<Restart>,
 }
 
@@ -364,7 +365,7 @@ impl Loader<'_> {
         SegmentList::new(self.segments.iter().cloned())
     }
 
-    /// Opens every segment and mends its indexes (log.md 8.4). Whether the directory changed.
+    /// Opens every segment and repairs its indexes (tests/spec/log.md 8.4). Returns whether the directory has changed.
     fn open_segments(&mut self, mut files: Vec<SegmentFile>) -> Result<bool> {
         files
             .retain(|file| file.state == FileState::Live && file.kind != SegmentFileKind::Snapshot);
@@ -405,7 +406,7 @@ impl Loader<'_> {
         if self.has_lost_start {
             lost_start::remove_incomplete_snapshots(&**self.fs, self.dir, &segments)?;
         }
-        // From the floor of the recovery point on; all of them if it is below the first.
+        // After a crash, recovery rebuilds the indexes from the segment that contains the recovery point on, or from the first one.
         let recovery_point = self.options.recovery_point;
         let recovered_from = segments
             .partition_point(|s| s.base_offset() <= recovery_point)
@@ -479,7 +480,7 @@ impl Loader<'_> {
         Ok(segment)
     }
 
-    /// Tells whoever watches which segments will be read again.
+    /// Reports to the progress listener that these segments will be scanned.
     fn expect(&self, segments: &[Arc<Segment>]) {
         if let Some(progress) = &self.options.progress {
             let bytes = segments.iter().map(|segment| segment.size_bytes()).sum();
@@ -487,7 +488,7 @@ impl Loader<'_> {
         }
     }
 
-    /// Recovers what was not flushed, or, after a clean shutdown, what does not look like one (log.md 8.7, 8.11).
+    /// Recovers the unflushed segments after a crash, or an invalid end of the log after a clean shutdown (tests/spec/log.md 8.7, 8.11).
     fn recover_log(&mut self, changed: &mut bool) -> Result<(SegmentWriter, SegmentList)> {
         let mut writer = match self.options.shutdown {
             Shutdown::Unclean => self.recover_unflushed(changed)?,
@@ -538,12 +539,12 @@ impl Loader<'_> {
             preallocation(&self.options.config).filter(|_| base >= self.options.recovery_point);
         let options = self.segment_options();
         let mut writer = Segment::create(self.fs, self.dir, base, options, bytes, self.now)?;
-        // With its index files, as Kafka's first reader makes them.
+        // Creates the index files now. Kafka creates them at the first read.
         writer.finish_indexes()?;
         Ok(writer)
     }
 
-    /// Puts a segment out of use: its files are renamed and removed later.
+    /// Deletes a segment: its files are renamed to `.deleted` now, and removed later.
     fn retire(&mut self, segment: &Arc<Segment>) -> Result<()> {
         let base = segment.base_offset();
         if self.has_manifest {
@@ -563,7 +564,7 @@ impl Loader<'_> {
         Ok(())
     }
 
-    /// Producers without any state. The directory is looked at once for the snapshots that it has.
+    /// Returns an empty producer state. The directory is listed only if its snapshots are not known yet.
     fn producers(&mut self) -> Result<ProducerLog> {
         let known = self.snapshots.take();
         let expiration_ms = self.options.producer_expiration_ms;
@@ -600,7 +601,7 @@ impl Loader<'_> {
             *self.epochs.cache_mut() = rebuilt;
         }
         let _ = self.epochs.cache_mut().truncate_from_end(end);
-        // By the checkpointed start, not by the first base: so Kafka does (log.md 8.9).
+        // Like Kafka, this uses the checkpointed log start offset, not the first base offset (tests/spec/log.md 8.9).
         let _ = self
             .epochs
             .cache_mut()
@@ -645,7 +646,7 @@ impl Loader<'_> {
             }
         }
         if self.options.new_name.is_none() {
-            // Of thousands of logs few are used soon. The last first: the pool looks for a file from its newest on.
+            // Closes the files, because few of thousands of logs are used soon. The pool searches from its newest file, hence the order.
             segments
                 .iter()
                 .rev()
@@ -676,14 +677,14 @@ impl Loader<'_> {
     }
 }
 
-/// Brings what recovery found into the files, and makes it durable: what is appended next must not join bytes that a power
-/// cut brings back, and what was found once must not go.
+/// Writes the result of recovery to the segment's files, and syncs them. Otherwise power loss could restore truncated bytes after the
+/// next append, or remove records that readers have seen.
 fn finish_recovered(writer: &mut SegmentWriter) -> Result<()> {
     writer.finish()?;
     writer.segment().sync_all()
 }
 
-/// The epochs that the batch headers of a whole log tell (compatibility.md D53).
+/// Rebuilds the leader epochs from the batch headers of a whole log (docs/reference/compatibility.md D53).
 fn epochs_of(segments: &SegmentList) -> Result<EpochCache> {
     let mut epochs = EpochCache::default();
     for segment in segments {

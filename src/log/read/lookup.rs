@@ -1,4 +1,4 @@
-//! Finds offsets by timestamp, and those that salvage has dropped. Implements log.md 6.
+//! Finds offsets by timestamp, and the offsets of the records that salvage has dropped. Implements tests/spec/log.md 6.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -42,6 +42,7 @@ impl TimeTarget {
 }
 
 impl Reader {
+    /// Returns the first part of `offsets` whose records salvage has replaced with an empty filler batch.
     pub(crate) fn find_salvaged(&self, offsets: &Range<Offset>) -> Result<Option<Range<Offset>>> {
         let end = self.published.ends().0;
         for segment in self.published.segments().range(offsets.start, offsets.end) {
@@ -90,6 +91,7 @@ impl Reader {
         Ok(None)
     }
 
+    /// Searches the first segment that has the largest timestamp of the log.
     pub(crate) fn find_max_timestamp(&self) -> Result<Option<RecordTime>> {
         let end = self.published.ends().0;
         let mut best = None;

@@ -1,7 +1,8 @@
-//! Keeps the manifest of a store's log true: every listed segment exists and is not empty, also after a power cut.
+//! Maintains a log's *manifest*, the list of its segments by which a load notices a lost one.
 //!
-//! So a segment is unlisted durably before it is deleted, and listed only once it has a flushed record. Listing it late hides
-//! no more than its own loss, so that is left to the background and needs no sync.
+//! Every listed segment must exist and must not be empty, even after power loss. So a segment is removed from the list durably before it is
+//! deleted, and is added only once it has a flushed record. Adding it late can only hide its own loss, so a background task does that,
+//! without a sync.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::SeqCst};
 
@@ -17,22 +18,22 @@ use crate::types::Offset;
 
 /// How often the file is checked although there is no new segment. Another program may have removed it.
 const CHECK_INTERVAL_MS: i64 = 60_000;
-/// An older file gets a new modification time, so that a clean-up by age does not take it together with the old segments.
+/// An older file gets a new modification time, so that a job that deletes old files does not remove it with the segments.
 const AGE_MS_MAX: i64 = 3_600_000;
 
-/// It is allocated when it is first needed, because most partitions of a broker never need it.
+/// This state is allocated at its first use, because most partitions of a broker never need it.
 #[derive(Debug, Default)]
 pub(super) struct ManifestState {
-    /// Whether the log was loaded with a manifest. It then keeps it up to date outside a store too.
+    /// Whether the log was loaded with a manifest. It then maintains the file whatever its rules are.
     was_loaded: bool,
     loss_at_load: Option<String>,
-    /// Held while the file is used. It has the last segment up to which all are known to be listed.
+    /// Locked while the file is used. All segments up to this base offset are known to be listed.
     listed_to: Mutex<Option<Offset>>,
-    /// Whether no power cut can bring back a segment that has been unlisted.
+    /// Whether the file is durable, so that power loss cannot restore the entry of a deleted segment.
     is_synced: AtomicBool,
     /// The number of [`Unlisted`] guards.
     deletions: AtomicUsize,
-    /// On the monotonic clock.
+    /// When the file is next checked, on the monotonic clock.
     next_check_ms: AtomicI64,
 }
 
@@ -80,7 +81,8 @@ impl Remover {
         listed_to
     }
 
-    /// Must precede a deletion, under the flush lock. A call before that lock keeps appends from waiting for its syncs.
+    /// Durably removes segments from the manifest. Call it under the flush lock, before their deletion. An additional call before
+    /// taking that lock does the syncs early, so that appends do not wait for them.
     pub(super) fn unlist(&self, is_deleted: &dyn Fn(Offset) -> bool) -> Result<Unlisted<'_>> {
         self.manifest().deletions.fetch_add(1, SeqCst);
         let unlisted = Unlisted(self.manifest());
@@ -96,7 +98,7 @@ impl Remover {
         Ok(unlisted)
     }
 
-    /// Adds the new segments to the manifest. After a failure, the next call does.
+    /// Adds the new segments to the manifest. After a failure, the next call tries again.
     pub(crate) fn list_new_segments(&self, is_closing: bool) {
         if !self.keeps_manifest() {
             return;
@@ -129,7 +131,7 @@ impl Remover {
         }
     }
 
-    /// Returns false if a new file would take space that the store has set aside.
+    /// Returns false if a new file would take space that the directory has set aside.
     fn add_to_manifest(&self, bases: &[Offset]) -> Result<bool> {
         self.local.check_has_dir()?;
         let (fs, dir, health) = (self.local.fs(), self.local.dir(), self.local.health());
@@ -140,7 +142,7 @@ impl Remover {
                 .stat(&path)
                 .is_ok_and(|stat| now.0.saturating_sub(stat.modified.0) > AGE_MS_MAX)
             {
-                // Only the user who has written the file may do this.
+                // This fails unless the same user has written the file.
                 let _ = fs.set_modified(&path, now);
             }
             return Ok(true);
@@ -159,7 +161,7 @@ impl Remover {
         manifest.segments.extend(bases.iter().copied());
         // A crash may have left an earlier list there. If that file were reused, a power cut could bring its content back.
         remove_file_if_exists(fs, &dir.join(format!("{FILE}.tmp")))?;
-        // A power cut must not take the record of a loss.
+        // A manifest that records a loss is synced, so that power loss cannot erase that record.
         let replace = if manifest.lost.is_empty() {
             replace_file_loosely
         } else {

@@ -1,6 +1,7 @@
-//! Retention: which segments have expired, and their deletion. Implements log.md 10, manager.md 5, state.md 6.10, 7.6, 8.5.
+//! Retention: which segments have expired, and their deletion. Implements tests/spec/log.md 10, tests/spec/manager.md 5 and
+//! tests/spec/state.md 6.10, 7.6, 8.5.
 //!
-//! Deletion has two steps, so that the manager can write the checkpoint in between (compatibility.md D32):
+//! Deletion has two steps, so that the manager can write the checkpoint in between (docs/reference/compatibility.md D32):
 //! [`Remover::begin_retention`] raises the log start offset, and [`Remover::delete_below_start`] deletes the segments.
 
 use std::sync::Arc;
@@ -11,10 +12,10 @@ use crate::error::{ErrorKind, Result};
 use crate::segment::Segment;
 use crate::types::{Offset, TimestampMs};
 
-/// A smaller active segment of a queue is not worth a roll when it is consumed.
+/// A consumed active segment is deleted only from this size on. A smaller one is not worth the roll.
 const CONSUMED_ACTIVE_BYTES_MIN: u64 = 1 << 20;
 
-/// A record that is less far ahead of the clock is left to expire by itself.
+/// A timestamp must be at least this far ahead of the clock to be distrusted. A nearer one soon expires normally.
 const CLOCK_ERROR_MS_MIN: i64 = 3_600_000;
 
 /// The facts about a segment that retention needs.
@@ -37,9 +38,9 @@ pub struct RetentionInput {
     pub log_start: Offset,
     /// No record at or above this offset is deleted.
     pub high_watermark: Offset,
-    /// `retention.bytes`, where the policy deletes.
+    /// `retention.bytes`, if the cleanup policy includes `delete`.
     pub bytes_max: Option<u64>,
-    /// `retention.ms`, where the policy deletes.
+    /// `retention.ms`, if the cleanup policy includes `delete`.
     pub age_max_ms: Option<i64>,
     /// The wall time.
     pub now: TimestampMs,
@@ -65,7 +66,7 @@ impl RetentionInput {
     }
 }
 
-/// Counts the oldest segments that expire: first those below the log start offset, then by size, then by age (manager.md 5.3).
+/// Counts the oldest segments that expire: first those below the log start offset, then by size, then by age (tests/spec/manager.md 5.3).
 /// A segment that stays protects all later ones.
 #[must_use]
 pub fn expired_segments(segments: &[SegmentAge], input: &RetentionInput) -> usize {
@@ -89,7 +90,7 @@ pub fn expired_segments(segments: &[SegmentAge], input: &RetentionInput) -> usiz
     count
 }
 
-/// Extends the first `from` expired segments while `predicate` holds (log.md 10.3). An empty last segment never expires.
+/// Extends the first `from` expired segments while `predicate` holds (tests/spec/log.md 10.3). An empty last segment never expires.
 fn expired_prefix(
     segments: &[SegmentAge],
     from: usize,
@@ -110,9 +111,9 @@ fn expired_prefix(
 
 /// Reads the largest timestamps up to the first segment that has not expired.
 ///
-/// In a store, a segment with a timestamp that no append could have now was written under a wrong clock. It is older than the segments
-/// after it, so it expires with them. The present clock may be the wrong one, so those must hold at least as many bytes, and their files
-/// must be old too: a program can give new records old timestamps.
+/// With `distrusts_future_timestamps`, a timestamp so far ahead that an append would now reject it is taken to come from a wrong clock.
+/// Its segment is older than the later ones, so it expires with them. But the present clock may be the wrong one, so the later segments
+/// must hold at least as many bytes. Their files must be old too, because a program can give new records old timestamps.
 fn read_ages(
     ages: &mut [SegmentAge],
     segments: &[&Arc<Segment>],
@@ -171,9 +172,10 @@ pub struct Deleted {
 }
 
 impl Remover {
-    /// Finds the segments that have expired under `config`. By age, none expires from `first_unconsumed()` on, nor by
-    /// size if the topic refuses appends instead.
-    /// In a store, age deletes unread records too, but none from `first_dead_job()` on, and a queue's consumed segments expire.
+    /// Finds the segments that have expired under `config`.
+    ///
+    /// The records from `first_unconsumed()` on do not expire by age, or by size if `klog.on.full=refuse`. With `expires_unconsumed`,
+    /// only those from `first_dead_job()` on are safe from age. Both offsets are costly, so they are requested only when needed.
     pub(crate) fn expired(
         &self,
         config: &LogConfig,
@@ -469,7 +471,7 @@ mod tests {
         assert_eq!(expired_segments(&ages(&[(10, 0, 1)], 10), &by_age), 0);
     }
 
-    /// After the sizes were looked at the rest is judged by age.
+    /// The segments that remain after the size limit are judged by age.
     #[test]
     fn manager_md_5_3_the_steps_follow_each_other() {
         let segments = ages(

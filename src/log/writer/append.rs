@@ -1,4 +1,4 @@
-//! One attempt to append, under the append lock. Implements log.md 3, state.md 1.
+//! One attempt to append, under the append lock. Implements tests/spec/log.md 3 and tests/spec/state.md 1.
 //!
 //! Every check comes before the first change. Then the batches, their aborted transactions and a new leader epoch are
 //! written. Only if all that succeeds do the indexes, the end, the producers and the watermarks follow. Otherwise the segment
@@ -50,7 +50,7 @@ impl Incoming<'_> {
 /// The outcome of one attempt under the append lock.
 pub(crate) enum Attempt {
     Appended(AppendResult),
-    /// Nothing was appended. The caller takes this step, of a roll if `is_roll`, and tries again.
+    /// Nothing was appended. The caller runs `step` without the append lock, and tries again. `is_roll` is true if the step is part of a roll.
     Again {
         step: RollStep,
         is_roll: bool,
@@ -77,7 +77,7 @@ impl Stamped<'_> {
         self.headers.first()
     }
 
-    /// The first offset, unless it is inside a compressed message of an old format (state.md 2.3).
+    /// The first offset, unless it is inside a compressed message of an old format (tests/spec/state.md 2.3).
     fn known_first_offset(&self) -> Option<Offset> {
         self.first().filter(|h| h.is_v2()).map(|h| h.base_offset)
     }
@@ -182,7 +182,7 @@ impl WriterGuard<'_> {
         attempt
     }
 
-    /// Whether an unsynced append finds nothing to do before its write, unless its batches need a roll or start a leader epoch.
+    /// Whether an unsynced append can write without other I/O first. Its batches may still need a roll or a new leader epoch.
     fn is_ready_for_plain_write(&self) -> Result<bool> {
         let state = &*self.state;
         Ok(!self.local.check_online()?
@@ -212,7 +212,7 @@ impl WriterGuard<'_> {
             witness.announce(&[offsets])?;
         }
         if let Err(error) = self.write(stamped, changes, config) {
-            // A log that takes no more appends may have kept the batch.
+            // A log that now rejects appends may have kept the batch, so its offsets stay announced.
             let takes_appends = self.state.broken.is_none() && self.local.health().check().is_ok();
             if let Some(witness) = witness.filter(|_| takes_appends) {
                 witness.retract();
@@ -222,7 +222,7 @@ impl WriterGuard<'_> {
         Ok(Attempt::Appended(self.result_of(stamped)))
     }
 
-    /// Rolls and records the writer if necessary. Returns the step that the caller must take first, if there is one.
+    /// Rolls if necessary, and adds this writer to the writer history at its first append. Returns the step that the caller must take first, if there is one.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "it is on the path of every append")]
     pub(super) fn prepare_write(
@@ -252,12 +252,12 @@ impl WriterGuard<'_> {
         Ok(None)
     }
 
-    /// Whether the next append must start a writer.
+    /// Whether the next append must add an entry to the writer history.
     pub(crate) fn lacks_writer(&self) -> bool {
         !self.state.is_recorded
     }
 
-    /// Starts the writer of the next append. Returns the step that the caller must take before it tries again.
+    /// Adds the entry of the next append to the writer history now. Returns a step that the caller must run before it tries again.
     pub(crate) fn start_writer(&mut self) -> Result<RollStep> {
         self.check_writable()?;
         if self.state.sync.needs_flush_before_append(false) {
@@ -302,7 +302,7 @@ impl WriterGuard<'_> {
         if !self.is_roll_due(stamped, config)? {
             return Ok(RollStep::Done);
         }
-        // A follower's offsets may begin above the log end (log.md 3.5).
+        // A follower's offsets may begin above the log end (tests/spec/log.md 3.5).
         let lowest = stamped.last_offset() + -i64::from(MAX_RELATIVE_OFFSET);
         let base = stamped
             .known_first_offset()
@@ -367,7 +367,7 @@ impl WriterGuard<'_> {
         };
         let _open = opened.map_err(|e| self.local.record_error(e))?;
         let written = state.store(stamped, config, self.local.clock());
-        // Over zeros, a short write is complete if the rest of the batch is zero.
+        // In a zero-filled part of the file, even a short write may leave a valid batch: its remaining bytes may be zeros.
         let was_written = written.is_ok() || state.active.has_zeros_for(stamped.bytes.len() as u64);
         let stored = written
             .and_then(|()| {
@@ -429,7 +429,7 @@ pub(crate) fn would_block(local: &LocalLog) -> Error {
     local.error(ErrorKind::WouldBlock, text)
 }
 
-/// The condition of a conditional append (klog.h).
+/// Fails with LOG_END_MISMATCH unless `end` is the log end offset that the options expect.
 #[inline]
 pub(crate) fn check_expected_end(
     local: &LocalLog,
@@ -446,7 +446,7 @@ pub(crate) fn check_expected_end(
     Err(local.error(ErrorKind::LogEndMismatch, text).at_offset(end))
 }
 
-/// Checks a follower's offsets and epochs against the log (state.md 2.6, 7.3, log.md 3.10).
+/// Checks a follower's offsets and epochs against the log (tests/spec/state.md 2.6, 7.3, tests/spec/log.md 3.10).
 fn check_kept(headers: &[BatchHeader], end: Offset) -> Result<()> {
     let Some(first) = headers.first() else {
         return Ok(());
@@ -503,7 +503,7 @@ pub(super) fn check_append_size(stamped: &Stamped<'_>, config: &LogConfig) -> Re
     ))
 }
 
-/// Checks that the offsets fit in one segment (log.md 3.9).
+/// Checks that the offsets fit in one segment (tests/spec/log.md 3.9).
 pub(super) fn check_range(stamped: &Stamped<'_>, end: Offset) -> Result<()> {
     let first = stamped.first().map_or(end, |h| h.base_offset);
     let last = stamped.last_offset();
@@ -524,7 +524,7 @@ fn record_count(stamped: &Stamped<'_>) -> u32 {
     counts.fold(0, |sum: u32, n| sum.saturating_add(n.unsigned_abs()))
 }
 
-/// The epoch to stamp (klog.h).
+/// The leader epoch that a batch gets: the one in the options, or else the log's `latest`.
 fn leader_epoch(latest: Option<LeaderEpoch>, options: &AppendOptions) -> Result<LeaderEpoch> {
     let Some(epoch) = options.leader_epoch else {
         return Ok(latest.unwrap_or(FIRST_EPOCH));

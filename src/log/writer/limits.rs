@@ -1,4 +1,7 @@
-//! Whether an append fits: under the log's own limit, under that of its directory, and beside the reserve.
+//! Checks that an append fits under the log's own limit and under that of its directory, and leaves the reserve intact.
+//!
+//! A directory keeps *headroom*: space that only rolls, commits and rewrites of segments may use. Each log registers its *demand* for
+//! headroom here. `io/space/mod.rs` describes the whole mechanism.
 
 use super::WriterGuard;
 use crate::config::LogConfig;
@@ -18,15 +21,16 @@ pub(super) struct Limits {
     hold: Hold,
 }
 
-/// What a log can free without losing a record.
+/// The bytes that a log can free without losing a record.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Slack {
+    /// The zeros that were written ahead of the end of the active segment.
     pub(crate) zeros: u64,
-    /// The producer snapshots of older segments, which only shorten a truncation.
+    /// The producer snapshots of older segments, which only make a truncation faster.
     pub(crate) snapshots: u64,
 }
 
-/// What `batches` of `bytes` in all need in a log.
+/// The space request for a number of `batches` with a total of `bytes`. A later compaction or split may have to copy them all.
 #[inline]
 pub(crate) fn request_for(bytes: u64, batches: usize, config: &LogConfig, rank: Rank) -> Request {
     let rewrite = if config.cleanup_policy.compact || batches > 1 {
@@ -75,8 +79,8 @@ pub(crate) fn roll_bytes_in(space: &Space, config: &LogConfig) -> u64 {
     configured.min(space.roll_bytes(config.deletes_when_full()))
 }
 
-/// Whether the last two segments of a table fit into one. Half of it is left for the writes that use the reserve. A table with a
-/// maximum age does not count, because retention may delete the first of them at any time.
+/// Whether compaction will merge the last two segments. They must fit into half a segment, which leaves the other half for the writes that
+/// use the reserve. This is false for a log with a maximum age, because retention may delete the first of the two at any time.
 pub(in crate::log) fn merges_when_compacted(
     segments: &SegmentList,
     config: &LogConfig,
@@ -116,7 +120,7 @@ impl WriterGuard<'_> {
         Ok(claimed)
     }
 
-    /// Keeps headroom for one more segment, whose rewrite takes this much.
+    /// Raises the log's demand so that it covers a segment whose rewrite takes `rewrite` bytes.
     #[inline]
     pub(crate) fn raise_demand(&mut self, rewrite: u64) {
         if let Some(budget) = self.demand_budget() {
@@ -124,7 +128,8 @@ impl WriterGuard<'_> {
         }
     }
 
-    /// Present if the directory keeps headroom for this log. Without a limit, that takes real space, so few logs get any.
+    /// The budget under which the directory keeps headroom for this log, if it does. Without a size limit, headroom takes real disk
+    /// space, so only the logs with `reserves_rewrite_space` get any.
     fn demand_budget(&self) -> Option<Budget> {
         let space = self.state.limits.space();
         space.budget().or_else(|| {
@@ -236,6 +241,7 @@ impl WriterGuard<'_> {
         self.state.limits.closed_bytes.saturating_add(active)
     }
 
+    /// Counts the bytes of the segments again, because retention or compaction may have freed some, and then checks the limit.
     #[cold]
     fn recount(&mut self, bytes: u64, limit: u64) -> Result<()> {
         let segments = self.published.segments();
