@@ -274,9 +274,12 @@ impl LocalLog {
     /// Writes the files that are waiting for free space, under the append lock. A deletion proceeds without them.
     #[cold]
     pub(super) fn write_spilled(&self) -> Result<()> {
-        let Some(fs) = self.spill_fs().filter(|_| !spill::is_allowed()) else {
+        let Some(fs) = self.spill_fs() else {
             return Ok(());
         };
+        if spill::is_allowed() {
+            return Ok(());
+        }
         self.health().write_postponed(fs.disk())?;
         fs.write_out(&self.dir()).map_err(|e| self.record_error(e))
     }

@@ -201,7 +201,8 @@ impl Log {
         ));
         let published = Arc::new(Published::new(&local, &loaded, options));
         let key_files = KeyFiles::new(&local, loaded.has_key_files, published.version());
-        let (has_manifest, loss) = (loaded.has_manifest, loaded.loss.take());
+        let has_manifest = loaded.has_manifest;
+        let loss = loaded.loss.take();
         let writer = Arc::new(Writer::new(&local, &published, loaded, options));
         let flusher = Arc::new(Flusher::new(&local, &published, &writer));
         let log = Self {

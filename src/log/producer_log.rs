@@ -157,11 +157,16 @@ impl ProducerLog {
         let file = write_snapshot(&*self.fs, &self.path(self.map_end), &self.producers)?;
         match durability {
             Durability::Synced => file.sync()?,
-            Durability::Later => (self.unsynced, self.unsynced_offset) = (Some(file), self.map_end),
+            Durability::Later => self.sync_later(file),
         }
         self.snapshots.insert(self.map_end);
         self.last_snapshot = self.map_end;
         Ok(())
+    }
+
+    fn sync_later(&mut self, snapshot: Arc<dyn File>) {
+        self.unsynced = Some(snapshot);
+        self.unsynced_offset = self.map_end;
     }
 
     /// Takes the snapshot of a roll, which the next flush syncs. It may be the loaded one, whose sync the load has skipped.
@@ -171,7 +176,7 @@ impl ProducerLog {
         {
             match self.fs.open(&path, OpenMode::ReadWrite) {
                 Err(e) if e.is_not_found() => {}
-                file => (self.unsynced, self.unsynced_offset) = (Some(file?), self.map_end),
+                file => self.sync_later(file?),
             }
             self.inherited = None;
         }
@@ -360,12 +365,11 @@ impl ProducerLog {
             self.producers.clear();
             self.last_snapshot = Offset::ZERO;
             // As in Kafka, these are at the base offsets even if the log start offset is higher. The replay would skip them.
-            for base in snapshot_at
-                .iter_mut()
-                .filter(|base| base.is_some_and(|b| b <= range.log_start))
-            {
-                self.map_end = base.take().unwrap_or_default();
-                self.take_snapshot(Durability::Synced)?;
+            for pending in &mut snapshot_at {
+                if let Some(base) = pending.take_if(|base| *base <= range.log_start) {
+                    self.map_end = base;
+                    self.take_snapshot(Durability::Synced)?;
+                }
             }
             self.map_end = range.log_start;
         } else if self.map_end != range.end {
@@ -456,7 +460,7 @@ impl ProducerLog {
         notes: &mut LoadNotes,
     ) -> Result<()> {
         let above = segments.partition_point(|s| s.base_offset() <= range.end);
-        let holds_end = above.checked_sub(1).map(|i| segments[i].base_offset());
+        let base_of_end = above.checked_sub(1).map(|i| segments[i].base_offset());
         for segment in segments::range(segments, self.map_end, range.end) {
             let base = segment.base_offset();
             let start = base.max(self.map_end).max(range.log_start);
@@ -465,14 +469,8 @@ impl ProducerLog {
                 self.take_snapshot(Durability::Synced)?;
             }
             let mut replay = Replay::default();
-            self.replay_segment(
-                segment,
-                start,
-                holds_end == Some(base),
-                range.end,
-                &mut replay,
-                notes,
-            )?;
+            let holds_end = base_of_end == Some(base);
+            self.replay_segment(segment, start, holds_end, range.end, &mut replay, notes)?;
             replay.merge_into(&mut self.producers);
         }
         Ok(())

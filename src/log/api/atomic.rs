@@ -103,15 +103,13 @@ impl WriteItem {
     /// Validates and encodes its records, which may be none.
     pub(crate) fn encode(&mut self, builder: &mut BatchBuilder) -> Result<()> {
         let log = &self.log;
-        (self.batch, self.result) = (None, None);
+        self.batch = None;
+        self.result = None;
         log.local.check_changeable()?;
         if builder.record_count() > 0 {
-            let (bytes, header, time) = log.encode(
-                builder,
-                &AppendOptions::default(),
-                &log.local.config(),
-                log.now(),
-            )?;
+            let options = AppendOptions::default();
+            let config = log.local.config();
+            let (bytes, header, time) = log.encode(builder, &options, &config, log.now())?;
             self.bytes.clear();
             self.bytes.extend_from_slice(bytes);
             self.batch = Some((header, time));
@@ -186,7 +184,8 @@ impl Share<'_> {
 
     /// Adds its part to a journal entry.
     fn describe(&self, entry: &mut Vec<u8>, identity: &mut String) -> Result<()> {
-        let (dir, segment) = (self.log.dir(), self.writer.active());
+        let dir = self.log.dir();
+        let segment = self.writer.active();
         let Some(found) = self.log.identity()? else {
             let text = format!("the directory {} is gone or offline", dir.display());
             return Err(self.log.local.error(ErrorKind::KafkaStorage, text));
@@ -327,21 +326,18 @@ fn assign<'l>(logs: &'l [Arc<Log>], writes: &mut [Vec<&mut WriteItem>]) -> Outco
     let mut shares: Vec<_> = logs.iter().zip(writers).map(new).collect();
     let index = |log: &Log| logs.partition_point(|other| order(other) < order(log));
     for (write, items) in writes.iter_mut().enumerate() {
-        for (at, item) in items
-            .iter()
-            .enumerate()
-            .filter(|(_, item)| item.expected_end.is_some())
-        {
+        for (at, item) in items.iter().enumerate() {
+            if item.expected_end.is_none() {
+                continue;
+            }
             let options = AppendOptions {
                 expected_log_end: item.expected_end,
                 ..AppendOptions::default()
             };
-            let check =
-                |()| check_expected_end(&item.log.local, shares[index(&item.log)].end(), &options);
-            item.log
-                .check_open()
-                .and_then(check)
-                .map_err(|e| Refusal::of((write, at), e))?;
+            let refusal = |e| Refusal::of((write, at), e);
+            item.log.check_open().map_err(refusal)?;
+            let end = shares[index(&item.log)].end();
+            check_expected_end(&item.log.local, end, &options).map_err(refusal)?;
         }
         for (at, item) in items.iter_mut().enumerate() {
             if let Some(condition) = &mut item.precondition {
@@ -356,10 +352,8 @@ fn assign<'l>(logs: &'l [Arc<Log>], writes: &mut [Vec<&mut WriteItem>]) -> Outco
                 continue;
             };
             let share = &mut shares[index(&item.log)];
-            let (base, epoch) = (
-                share.end(),
-                share.writer.epochs().latest().unwrap_or(LeaderEpoch(0)),
-            );
+            let base = share.end();
+            let epoch = share.writer.epochs().latest().unwrap_or(LeaderEpoch(0));
             batch::stamp(&mut item.bytes, base, epoch);
             *header = BatchHeader {
                 base_offset: base,
@@ -406,19 +400,16 @@ struct Claim {
 impl Claim {
     /// Returns `None` if nothing is written.
     fn new(shares: &mut [&mut Share<'_>], rank: Rank) -> Outcome<Option<Self>> {
-        let Some((health, at)) = shares
-            .first()
-            .map(|first| (first.log.dir_health(), first.last))
-        else {
+        let Some(first) = shares.first() else {
             return Ok(None);
         };
-        let (mut request, mut descriptions) = (
-            Request {
-                rank,
-                ..Request::default()
-            },
-            0,
-        );
+        let health = first.log.dir_health();
+        let at = first.last;
+        let mut request = Request {
+            rank,
+            ..Request::default()
+        };
+        let mut descriptions = 0;
         for share in &mut *shares {
             let checked = share.writer.check_atomic(
                 &share.bytes,
@@ -444,9 +435,11 @@ impl Claim {
             request,
             ..Refusal::of(at, health.judge(e))
         })?;
-        for share in shares.iter_mut().filter(|_| request.rewrite > 0) {
-            let rewrite = share.request().rewrite;
-            share.writer.raise_demand(rewrite);
+        if request.rewrite > 0 {
+            for share in shares {
+                let rewrite = share.request().rewrite;
+                share.writer.raise_demand(rewrite);
+            }
         }
         Ok(Some(Self {
             health,
@@ -475,10 +468,8 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
         return Ok(());
     };
     let batch_bytes: usize = shares.iter().map(|share| share.bytes.len()).sum();
-    let (mut entry, mut identity) = (
-        Vec::with_capacity(batch_bytes + PART_BYTES_MAX * shares.len()),
-        String::new(),
-    );
+    let mut entry = Vec::with_capacity(batch_bytes + PART_BYTES_MAX * shares.len());
+    let mut identity = String::new();
     journal::begin_entry(&mut entry);
     for share in &*shares {
         share
@@ -519,11 +510,15 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
             .map_err(refusal)
     });
     drop(claim);
-    let _open = committed.inspect_err(|_| {
-        for share in shares.iter_mut().filter(|_| health.check().is_ok()) {
-            share.writer.unsecure();
+    // Returns the space of a failed write, unless the directory is offline and must not change.
+    if committed.is_err() {
+        for share in &mut *shares {
+            if health.check().is_ok() {
+                share.writer.unsecure();
+            }
         }
-    })?;
+    }
+    let _open = committed?;
     for share in &mut *shares {
         share.writer.store_journaled(&share.bytes).map_err(|e| {
             let text =

@@ -71,12 +71,8 @@ impl Log {
     }
 
     pub(crate) fn last_refusal(&self) -> Refused {
-        self.link
-            .refused
-            .lock()
-            .as_deref()
-            .cloned()
-            .unwrap_or_default()
+        let refused = self.link.refused.lock();
+        refused.as_deref().cloned().unwrap_or_default()
     }
 
     pub(crate) fn link_consumers(&self, consumers: Arc<dyn Consumers>) {
@@ -158,9 +154,10 @@ impl Log {
 
     /// Whether `klog.retention.groups` names groups, and all have durably consumed the records below `offset`.
     pub(crate) fn is_consumed_below(&self, offset: Offset) -> bool {
-        let (Some(consumers), config) = (self.link.consumers.get(), self.config()) else {
+        let Some(consumers) = self.link.consumers.get() else {
             return false;
         };
+        let config = self.config();
         let has_passed = |group: &String| {
             let position = consumers.position(self, group);
             position.is_ok_and(|position| position >= Some(offset))
@@ -196,13 +193,12 @@ impl Log {
         &self,
         position: impl Fn(&(dyn Consumers + 'static), &Log, &str) -> Result<Option<Offset>>,
     ) -> Option<(Offset, String)> {
-        let (consumers, config) = (self.link.consumers.get()?, self.config());
+        let consumers = self.link.consumers.get()?;
+        let config = self.config();
         let positions = config.retention_groups.iter().map(|group| {
             let position = position(&**consumers, self, group).ok().flatten();
-            (
-                position.unwrap_or(Offset::ZERO).max(self.start_offset()),
-                group.clone(),
-            )
+            let position = position.unwrap_or(Offset::ZERO).max(self.start_offset());
+            (position, group.clone())
         });
         positions.min()
     }
@@ -276,8 +272,9 @@ impl Log {
     /// Counts the offsets that were just deleted, and that a group in `klog.retention.groups` had not consumed. Must follow
     /// each call that raises the log start offset, even a failed one. Passes on that call's `outcome`.
     pub(super) fn count_unread<T>(&self, outcome: T) -> T {
-        if let (Some(deleted), Some(consumers)) =
-            (self.published.take_passed(), self.link.consumers.get())
+        let deleted = self.published.take_passed();
+        if let Some(deleted) = deleted
+            && let Some(consumers) = self.link.consumers.get()
         {
             let position = |group: &String| consumers.position(self, group).ok().flatten();
             if let Some(slowest) = self.config().retention_groups.iter().map(position).min() {

@@ -87,10 +87,12 @@ impl Log {
     ) -> Result<Rank> {
         let (bytes, batches) = incoming.batches();
         if rank == Rank::Plain && self.has_relief_for(&error) {
-            let deletes = || batches == 1 && self.only_deletes(bytes);
-            let next = chosen.or_else(|| deletes().then_some(Rank::Relief { loan: 0 }));
-            if let Some(next) = next.filter(|next| *next != Rank::Plain) {
-                return Ok(next);
+            match chosen {
+                None if batches == 1 && self.only_deletes(bytes) => {
+                    return Ok(Rank::Relief { loan: 0 });
+                }
+                None | Some(Rank::Plain) => {}
+                Some(higher) => return Ok(higher),
             }
         }
         let request = request_for(bytes.len() as u64, batches, &self.config(), rank);
@@ -218,7 +220,9 @@ impl Log {
 
     /// The space request for a copy of this log in the directory that has the space `to`.
     pub(crate) fn request_to_copy(&self, to: &Space) -> Request {
-        let (all, start, config) = (self.segments(), self.start_offset(), self.config());
+        let all = self.segments();
+        let start = self.start_offset();
+        let config = self.config();
         let segments = all.from_floor(start);
         let deleted = segments.first().map_or(0, |first| {
             let position = first.position_of(start, first.size_bytes());
@@ -258,9 +262,13 @@ impl Log {
 
     /// Frees space for a roll that the program has requested, because such a roll must not use the headroom.
     pub(super) fn free_space_to_roll(&self) -> Result<()> {
-        let Some(budget) = self.budget().filter(|_| self.ends().0.position > 0) else {
+        let Some(budget) = self.budget() else {
             return Ok(());
         };
+        // An empty active segment is not rolled.
+        if self.ends().0.position == 0 {
+            return Ok(());
+        }
         self.local.check_changeable()?;
         let mut request = Request {
             bytes: budget.roll_bytes(),
@@ -272,13 +280,11 @@ impl Log {
             .usage()
             .is_some_and(|usage| usage.shortfall(&request) > 0)
         {
-            request.rank = self.ask_for_space(
-                space.full(),
-                Need {
-                    request,
-                    ..Need::default()
-                },
-            )?;
+            let need = Need {
+                request,
+                ..Need::default()
+            };
+            request.rank = self.ask_for_space(space.full(), need)?;
         }
         Ok(())
     }
@@ -307,13 +313,9 @@ impl Log {
         let other = log.upgrade().filter(|log| log.check_open().is_ok());
         let log = other.as_deref().unwrap_or(self);
         while let Err(error) = log.check_space(&request, own_bytes) {
-            match self.ask_for_space(
-                error,
-                Need {
-                    is_impatient: true,
-                    ..Need::of(log, request)
-                },
-            ) {
+            let mut need = Need::of(log, request);
+            need.is_impatient = true;
+            match self.ask_for_space(error, need) {
                 Err(e) if e.lacks_space() => return self.check_open().map(|()| false),
                 freed => request.rank = freed?,
             }

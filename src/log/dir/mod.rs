@@ -374,7 +374,7 @@ mod tests {
         fn end(&self) {}
     }
 
-    /// The second may have waited while the first failed: the system tells a failure once.
+    /// A second caller may have waited while the first sync failed, and the kernel reports such a failure only once.
     #[test]
     fn names_whose_sync_failed_are_not_synced_again() {
         use crate::io::SimFs;

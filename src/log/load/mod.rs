@@ -63,7 +63,7 @@ use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TimestampMs};
 pub(super) use entries::list_segment_files;
 use entries::{note_foreign_entries, read_topic_id, segment_files};
-use lost_segments::check_manifest;
+use lost_segments::evidence_of_losses;
 
 pub use progress::RecoveryProgress;
 
@@ -179,7 +179,9 @@ fn load_beside_owner(source: Source<'_>, overlay: &OverlayFs) -> Result<Loaded> 
 
 /// Loads the log, and starts again after a split or a salvage. The same cause twice in a row is an error, so that this ends.
 fn load_whole(source: Source<'_>) -> Result<Loaded> {
-    let (fs, dir, options) = (source.fs, source.dir, source.options);
+    let Source {
+        fs, dir, options, ..
+    } = source;
     let mut notes = LoadNotes::default();
     let mut last_restart = None;
     let mut rules = source.rules.of_log(dir);
@@ -188,13 +190,9 @@ fn load_whole(source: Source<'_>) -> Result<Loaded> {
             progress.begins();
         }
         let mut restart = None;
-        match load_once(
-            Source {
-                rules: &rules,
-                ..source
-            },
-            &mut restart,
-        ) {
+        let mut attempt = source;
+        attempt.rules = &rules;
+        match load_once(attempt, &mut restart) {
             Ok(mut loaded) => {
                 notes.notes.append(&mut loaded.notes.notes);
                 loaded.notes.notes = notes.notes;
@@ -241,7 +239,9 @@ enum Restart {
 }
 
 fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded> {
-    let (fs, dir, options) = (source.fs, source.dir, source.options);
+    let Source {
+        fs, dir, options, ..
+    } = source;
     let mut notes = LoadNotes::default();
     let topic_id = read_topic_id(&**fs, dir, &mut notes)?;
     let entries = fs.list(dir)?;
@@ -251,7 +251,13 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         super::properties::PropertiesFile::finish_change(&**fs, dir, &entries)?;
     }
     let files = segment_files(&entries);
-    let (has_manifest, loss) = check_manifest(source, &entries, &files)?;
+    let evidence = evidence_of_losses(source, &entries);
+    let has_manifest = evidence.is_some();
+    let mut loss = None;
+    if let Some(evidence) = evidence {
+        let lost = manifest_file::record_losses(&**fs, dir, &files, evidence)?;
+        loss = manifest_file::describe_losses(&lost);
+    }
     if let Some(text) = &loss {
         notes.note(FindingKind::Ignored, text);
     }
@@ -414,14 +420,14 @@ impl Loader<'_> {
         for (i, (segment, limit)) in with_limits(&segments, Offset::MAX).enumerate() {
             let mut segment = Arc::clone(segment);
             if self.options.shutdown == Shutdown::Clean || i < recovered_from {
-                segment = self.mend_indexes(segment, limit)?;
+                segment = self.repair_indexes(segment, limit)?;
             }
             self.segments.push(segment);
         }
         Ok(changed)
     }
 
-    fn mend_indexes(&mut self, segment: Arc<Segment>, limit: Offset) -> Result<Arc<Segment>> {
+    fn repair_indexes(&mut self, segment: Arc<Segment>, limit: Offset) -> Result<Arc<Segment>> {
         let why = match segment.check_index_files() {
             Ok(IndexFiles::Sane) => return Ok(segment),
             Ok(IndexFiles::Wrong)
@@ -535,8 +541,12 @@ impl Loader<'_> {
 
     fn create_segment(&self, base: Offset) -> Result<SegmentWriter> {
         // Zeros below the stored recovery point would look like corrupt flushed data.
-        let bytes =
-            preallocation(&self.options.config).filter(|_| base >= self.options.recovery_point);
+        let may_preallocate = base >= self.options.recovery_point;
+        let bytes = if may_preallocate {
+            preallocation(&self.options.config)
+        } else {
+            None
+        };
         let options = self.segment_options();
         let mut writer = Segment::create(self.fs, self.dir, base, options, bytes, self.now)?;
         // Creates the index files now. Kafka creates them at the first read.
@@ -600,12 +610,10 @@ impl Loader<'_> {
             );
             *self.epochs.cache_mut() = rebuilt;
         }
-        let _ = self.epochs.cache_mut().truncate_from_end(end);
+        let epochs = self.epochs.cache_mut();
+        let _ = epochs.truncate_from_end(end);
         // Like Kafka, this uses the checkpointed log start offset, not the first base offset (tests/spec/log.md 8.9).
-        let _ = self
-            .epochs
-            .cache_mut()
-            .truncate_from_start(self.options.log_start);
+        let _ = epochs.truncate_from_start(self.options.log_start);
         self.epochs.store()?;
 
         let mut producers =
@@ -647,13 +655,12 @@ impl Loader<'_> {
         }
         if self.options.new_name.is_none() {
             // Closes the files, because few of thousands of logs are used soon. The pool searches from its newest file, hence the order.
-            segments
-                .iter()
-                .rev()
-                .for_each(|segment| segment.file().rest());
+            for segment in segments.iter().rev() {
+                segment.file().rest();
+            }
         }
         let is_changed =
-            changed || self.notes.segments_recovered > 0 && self.files == LoadedFiles::Durable;
+            changed || (self.notes.segments_recovered > 0 && self.files == LoadedFiles::Durable);
         if is_changed && self.options.new_name.is_none() {
             self.fs.sync_dir(self.dir)?;
         }

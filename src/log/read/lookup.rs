@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Reader;
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::salvage::is_filler;
-use crate::segment::{BatchScan, Consumer, RecordTime, Scanned};
+use crate::segment::{BatchScan, Consumer, MaxTimestamp, RecordTime, Scanned, Segment};
 use crate::types::{Offset, TimestampMs, to_usize};
 
 /// The offset to find.
@@ -53,9 +53,8 @@ impl Reader {
                 && header.base_offset < offsets.end
             {
                 if header.last_offset >= from && is_filler(&header) {
-                    return Ok(Some(
-                        header.base_offset.max(from)..header.last_offset.next().min(offsets.end),
-                    ));
+                    let to = header.last_offset.next().min(offsets.end);
+                    return Ok(Some(header.base_offset.max(from)..to));
                 }
             }
         }
@@ -94,24 +93,17 @@ impl Reader {
     /// Searches the first segment that has the largest timestamp of the log.
     pub(crate) fn find_max_timestamp(&self) -> Result<Option<RecordTime>> {
         let end = self.published.ends().0;
-        let mut best = None;
+        let mut best: Option<(Arc<Segment>, MaxTimestamp)> = None;
         for segment in &*self.published.segments() {
             let max = segment.max_timestamp()?;
-            if best
-                .as_ref()
-                .is_none_or(|(_, best): &(_, crate::segment::MaxTimestamp)| {
-                    max.timestamp > best.timestamp
-                })
-            {
-                best = Some((segment.clone(), max));
+            let best_time = best.as_ref().map(|(_, best)| best.timestamp);
+            if Some(max.timestamp) > best_time {
+                best = Some((Arc::clone(segment), max));
             }
         }
-        match best {
-            Some((segment, max)) => {
-                let readable = end.bytes_of(&segment);
-                segment.find_max_timestamp(max, readable, self.max_body_bytes())
-            }
-            None => Ok(None),
-        }
+        let Some((segment, max)) = best else {
+            return Ok(None);
+        };
+        segment.find_max_timestamp(max, end.bytes_of(&segment), self.max_body_bytes())
     }
 }

@@ -110,13 +110,14 @@ impl Remover {
         if !is_usable || self.manifest().deletions.load(SeqCst) > 0 || self.writer.is_suspended() {
             return;
         }
-        let (flushed_end, list) = (self.published.recovery_point(), self.published.segments());
+        let flushed_end = self.published.recovery_point();
+        let list = self.published.segments();
         let kept = list.from_floor(self.published.start_offset());
         let flushed = &kept[..kept.partition_point(|segment| segment.base_offset() < flushed_end)];
         let last = flushed.last().map(|segment| segment.base_offset());
         let now_ms = self.local.clock().monotonic().0;
         let is_due = is_closing || now_ms >= self.manifest().next_check_ms.load(SeqCst);
-        if last > *listed_to || is_due && last.is_some() {
+        if last > *listed_to || (is_due && last.is_some()) {
             self.manifest()
                 .next_check_ms
                 .store(now_ms.saturating_add(CHECK_INTERVAL_MS), SeqCst);
@@ -134,13 +135,15 @@ impl Remover {
     /// Returns false if a new file would take space that the directory has set aside.
     fn add_to_manifest(&self, bases: &[Offset]) -> Result<bool> {
         self.local.check_has_dir()?;
-        let (fs, dir, health) = (self.local.fs(), self.local.dir(), self.local.health());
+        let fs = self.local.fs();
+        let dir = self.local.dir();
+        let health = self.local.health();
         let mut manifest = manifest_file::read(fs, &dir)?;
         if bases.iter().all(|base| manifest.segments.contains(base)) {
-            let (path, now) = (dir.join(FILE), self.local.clock().now());
-            if fs
-                .stat(&path)
-                .is_ok_and(|stat| now.0.saturating_sub(stat.modified.0) > AGE_MS_MAX)
+            let path = dir.join(FILE);
+            let now = self.local.clock().now();
+            if let Ok(stat) = fs.stat(&path)
+                && now.0.saturating_sub(stat.modified.0) > AGE_MS_MAX
             {
                 // This fails unless the same user has written the file.
                 let _ = fs.set_modified(&path, now);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::{Remover, WriterGuard};
 use crate::config::{LogConfig, OnFull};
 use crate::error::{ErrorKind, Result};
+use crate::log::segments::with_limits;
 use crate::segment::Segment;
 use crate::types::{Offset, TimestampMs};
 
@@ -55,14 +56,18 @@ impl RetentionInput {
         high_watermark: Offset,
         now: TimestampMs,
     ) -> Self {
-        let deletes = config.cleanup_policy.delete;
-        Self {
+        let mut input = Self {
             log_start,
             high_watermark,
-            bytes_max: config.retention_bytes.filter(|_| deletes),
-            age_max_ms: config.retention_ms.filter(|_| deletes),
+            bytes_max: None,
+            age_max_ms: None,
             now,
+        };
+        if config.cleanup_policy.delete {
+            input.bytes_max = config.retention_bytes;
+            input.age_max_ms = config.retention_ms;
         }
+        input
     }
 }
 
@@ -133,7 +138,7 @@ fn read_ages(
         if config.rules.distrusts_future_timestamps && time.0 > latest_ms {
             ahead.push(index);
             unmatched_bytes += segment.size_bytes();
-        } else if !has_expired(time) || !ahead.is_empty() && !has_expired(segment.modified()?) {
+        } else if !has_expired(time) || (!ahead.is_empty() && !has_expired(segment.modified()?)) {
             break;
         } else {
             unmatched_bytes = unmatched_bytes.saturating_sub(segment.size_bytes());
@@ -188,12 +193,10 @@ impl Remover {
         let list = self.published.segments();
         let segments: Vec<&Arc<Segment>> = list.iter().collect();
         let mut ages = Vec::with_capacity(segments.len());
-        for (i, segment) in segments.iter().enumerate() {
+        for (segment, upper) in with_limits(list.as_slice(), end.offset) {
             ages.push(SegmentAge {
                 base: segment.base_offset(),
-                upper: segments
-                    .get(i + 1)
-                    .map_or(end.offset, |next| next.base_offset()),
+                upper,
                 size_bytes: segment.size_bytes(),
                 largest_timestamp: TimestampMs::NONE,
             });
@@ -204,6 +207,7 @@ impl Remover {
             watermarks.high_watermark,
             self.local.clock().now(),
         );
+        // A log that refuses appends at its limit keeps its unconsumed segments, so the limit is raised to their size.
         if config.on_full == Some(OnFull::Refuse)
             && let Some(limit) = &mut input.bytes_max
             && ages.iter().map(|age| age.size_bytes).sum::<u64>() >= *limit
@@ -256,14 +260,11 @@ impl Remover {
             }
         }
         let expired = ages.get(..count).unwrap_or_default();
+        let start = self.published.start_offset();
         Ok(Expired {
             segments: count,
             bytes: expired.iter().map(|age| age.size_bytes).sum(),
-            log_start: expired
-                .last()
-                .map_or(self.published.start_offset(), |last| {
-                    last.upper.max(self.published.start_offset())
-                }),
+            log_start: expired.last().map_or(start, |last| last.upper.max(start)),
             is_all: count > 0 && count == ages.len(),
             truncations,
         })
@@ -308,7 +309,8 @@ impl Remover {
         if truncations.is_some_and(|seen| seen != self.published.truncations()) {
             return Ok(());
         }
-        let (partition, limit) = (self.local.partition(), writer.high_watermark());
+        let partition = self.local.partition();
+        let limit = writer.high_watermark();
         if start > limit {
             let text = format!(
                 "the log {partition} cannot start at {start}, above its high watermark {limit}"
@@ -328,11 +330,15 @@ impl Remover {
 
     /// Deletes the segments that are wholly below the log start offset.
     pub(crate) fn delete_below_start(&self) -> Result<Deleted> {
-        let (start, list) = (self.published.start_offset(), self.published.segments());
+        // The manifest is updated before the locks are taken, so that appends do not wait for its syncs.
+        let start = self.published.start_offset();
+        let list = self.published.segments();
         let first_kept = list.floor(start).map(|segment| segment.base_offset());
         let _early = self.unlist(&|base| Some(base) < first_kept)?;
         let (_flush, mut writer) = self.lock_for_deletion(start)?;
-        let (start, list) = (self.published.start_offset(), self.published.segments());
+        // The log may have changed meanwhile.
+        let start = self.published.start_offset();
+        let list = self.published.segments();
         let first_kept = list
             .from_floor(start)
             .first()
@@ -346,14 +352,15 @@ impl Remover {
         }
         let _unlisted = self.unlist(&|base| base < first_kept)?;
         // Opens the files for their readers first, so that a failure to do so changes nothing.
-        (expired.iter().try_for_each(|segment| segment.detach()))
-            .map_err(|e| self.local.record_error(e))?;
+        for segment in expired {
+            segment.detach().map_err(|e| self.local.record_error(e))?;
+        }
         writer.trim_epochs(start)?;
-        (expired
-            .iter()
-            .try_for_each(|segment| self.retire_segment(&mut writer, segment)))
-        .and_then(|()| self.local.sync_dir())
-        .map_err(|e| self.local.record_failure("retention of", e))?;
+        let failed = |e| self.local.record_failure("retention of", e);
+        for segment in expired {
+            self.retire_segment(&mut writer, segment).map_err(failed)?;
+        }
+        self.local.sync_dir().map_err(failed)?;
         // Last: while the segments are listed, checkpoints keep the log start offset and the next pass retries a failure.
         self.published.remove_segments_below(first_kept);
         Ok(self.report_deleted(expired))

@@ -214,7 +214,7 @@ impl WriterGuard<'_> {
         if let Err(error) = self.write(stamped, changes, config) {
             // A log that now rejects appends may have kept the batch, so its offsets stay announced.
             let takes_appends = self.state.broken.is_none() && self.local.health().check().is_ok();
-            if let Some(witness) = witness.filter(|_| takes_appends) {
+            if takes_appends && let Some(witness) = witness {
                 witness.retract();
             }
             return Err(error);
@@ -369,33 +369,26 @@ impl WriterGuard<'_> {
         let written = state.store(stamped, config, self.local.clock());
         // In a zero-filled part of the file, even a short write may leave a valid batch: its remaining bytes may be zeros.
         let was_written = written.is_ok() || state.active.has_zeros_for(stamped.bytes.len() as u64);
-        let stored = written
-            .and_then(|()| {
-                aborted
-                    .iter()
-                    .try_for_each(|txn| state.active.segment().append_aborted(txn))
-            })
-            .and_then(|()| {
-                if has_epochs {
-                    Ok(())
-                } else {
-                    state.store_epochs_of(stamped.headers)
-                }
-            });
+        let mut stored = written;
+        for txn in &aborted {
+            stored = stored.and_then(|()| state.active.segment().append_aborted(txn));
+        }
+        if stored.is_ok() && !has_epochs {
+            stored = state.store_epochs_of(stamped.headers);
+        }
         if let Err(error) = stored {
             let truncated = state.active.cut_back();
             let may_be_stored = truncated.is_err() && (was_written || stamped.headers.len() > 1);
             // Another process may have read the batches, so their offsets need a new writer.
             state.is_recorded &= !was_written;
-            let rolled_back = truncated.and_then(|()| {
-                // Even if the index fails next: without a sync, power loss could restore the batches.
+            let mut rolled_back = truncated;
+            if rolled_back.is_ok() {
+                // This comes before the index, which may fail: without a sync, power loss could restore the batches.
                 state.sync.append_rolled_back();
-                if aborted.is_empty() {
-                    Ok(())
-                } else {
-                    state.active.segment().keep_aborted(had_aborted)
+                if !aborted.is_empty() {
+                    rolled_back = state.active.segment().keep_aborted(had_aborted);
                 }
-            });
+            }
             let error = self.local.record_failure("append to", error);
             let Err(cause) = rolled_back else {
                 return Err(error);

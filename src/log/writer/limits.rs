@@ -145,9 +145,13 @@ impl WriterGuard<'_> {
     fn set_demand(&mut self, budget: Budget, rewrite: u64) {
         // The first block of the snapshot is part of each partition's fixed cost.
         let snapshots = snapshot::size_bytes(self.producers().len()) / budget.block * budget.block;
-        let rewrite = Some(rewrite.max(snapshots))
-            .filter(|bytes| *bytes > budget.segment_bytes())
-            .unwrap_or(0);
+        // The ordinary headroom already covers a rewrite of up to one segment.
+        let largest = rewrite.max(snapshots);
+        let rewrite = if largest > budget.segment_bytes() {
+            largest
+        } else {
+            0
+        };
         let dir_rules = self.state.limits.space().rules();
         let config = self.local.config();
         let is_rewritten = dir_rules.treats_disk_as_limit && config.rules.reserves_rewrite_space;
@@ -170,10 +174,8 @@ impl WriterGuard<'_> {
         if self.local.is_deleted() {
             return self.state.limits.hold.set(Demand::default());
         }
-        let (is_compacted, mut largest) = (
-            self.local.config().cleanup_policy.compact,
-            budget.segment_bytes(),
-        );
+        let is_compacted = self.local.config().cleanup_policy.compact;
+        let mut largest = budget.segment_bytes();
         for segment in self.published.segments().iter() {
             let bytes = segment.size_bytes();
             if bytes > largest
@@ -187,19 +189,11 @@ impl WriterGuard<'_> {
     }
 
     pub(crate) fn slack(&self) -> Slack {
-        let block = self
-            .state
-            .limits
-            .space()
-            .any_budget()
-            .map_or(1, |budget| budget.block);
+        let budget = self.state.limits.space().any_budget();
+        let block = budget.map_or(1, |budget| budget.block);
         let each = snapshot::size_bytes(self.producers().len()).next_multiple_of(block);
-        let count = self
-            .state
-            .producers
-            .snapshots_upto(self.active().base_offset())
-            .skip(1)
-            .count();
+        let base = self.active().base_offset();
+        let count = self.state.producers.snapshots_upto(base).skip(1).count();
         Slack {
             zeros: self.state.active.zero_bytes() / block * block,
             snapshots: count as u64 * each,
@@ -209,14 +203,9 @@ impl WriterGuard<'_> {
     /// Removes the producer snapshots before the one from which a recovery at `base` would start.
     pub(crate) fn remove_snapshots_before(&mut self, base: Offset) -> Result<()> {
         self.check_writable()?;
-        let needed = self
-            .state
-            .producers
-            .snapshots_upto(base)
-            .next_back()
-            .unwrap_or(Offset::ZERO);
-        self.state
-            .producers
+        let producers = &mut self.state.producers;
+        let needed = producers.snapshot_until(base).unwrap_or(Offset::ZERO);
+        producers
             .remove_below(needed)
             .map_err(|e| self.local.record_error(e))
     }
