@@ -60,7 +60,7 @@ struct Retry {
     /// Whether an attempt has taken part in a roll, which the manager must be notified of.
     has_rolled: bool,
     /// Lets the rest of the append, including its flush, use the reserve of a full disk.
-    _borrowing: Option<Borrowing>,
+    borrowing: Option<Borrowing>,
 }
 
 impl Retry {
@@ -69,7 +69,7 @@ impl Retry {
             rank: Rank::Plain,
             losses: Losses::after(admitted),
             has_rolled: false,
-            _borrowing: borrowing,
+            borrowing,
         }
     }
 }
@@ -327,6 +327,7 @@ impl Log {
         };
         // On a full disk, tombstones start again with a part of the reserve, because compaction can free nothing without them.
         if self.should_borrow(&error, incoming) {
+            debug_assert!(retry.borrowing.is_none(), "an append borrows only once");
             let borrowing = self.dir_health().space().borrow(Borrower::Tombstones);
             *retry = Retry::new(admitted, Some(borrowing));
             return Ok(());

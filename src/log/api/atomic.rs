@@ -221,6 +221,11 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
         .collect();
     logs.order_by(|a, b| order(a).cmp(&order(b)));
     logs.dedup_by_key(|log| Arc::as_ptr(log));
+    debug_assert!(
+        logs.iter()
+            .all(|log| Arc::ptr_eq(&log.dir_health(), &logs[0].dir_health())),
+        "an atomic write stays in one directory, whose journal covers it"
+    );
     loop {
         let mut shares = assign(&logs, writes)?;
         // Logs with only a condition stay locked too.

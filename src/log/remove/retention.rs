@@ -260,6 +260,10 @@ impl Remover {
             }
         }
         let expired = ages.get(..count).unwrap_or_default();
+        debug_assert!(
+            expired.iter().all(|age| age.upper <= input.high_watermark),
+            "no record from the high watermark on expires"
+        );
         let start = self.published.start_offset();
         Ok(Expired {
             segments: count,
@@ -350,6 +354,7 @@ impl Remover {
         if expired.is_empty() {
             return Ok(Deleted::default());
         }
+        debug_assert!(count < list.len(), "the active segment is never deleted");
         let _unlisted = self.unlist(&|base| base < first_kept)?;
         // Opens the files for their readers first, so that a failure to do so changes nothing.
         for segment in expired {

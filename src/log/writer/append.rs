@@ -153,6 +153,14 @@ impl WriterGuard<'_> {
                 }
             }
         };
+        debug_assert_eq!(
+            stamped
+                .batches()
+                .map(|(bytes, _)| bytes.len())
+                .sum::<usize>(),
+            stamped.bytes.len(),
+            "every byte of an append belongs to a validated batch"
+        );
         check_append_size(&stamped, config)?;
         check_range(&stamped, end)?;
         let mut changes = None;
@@ -402,6 +410,7 @@ impl WriterGuard<'_> {
             return Err(error);
         }
         let end = stamped.last_offset().next();
+        debug_assert!(end > state.end, "an append raises the log end offset");
         state.active.commit(stamped.headers);
         if let Some(changes) = changes {
             changes.merge_into(state.producers.producers_mut());
