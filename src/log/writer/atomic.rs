@@ -1,4 +1,7 @@
-//! One log's steps in an atomic write, which `api::atomic` puts in order. After `secure`, only a disk failure can stop `store`.
+//! The steps that each log takes in an atomic write, which appends to several logs through the journal of their directory.
+//!
+//! `api/atomic.rs` calls them in this order: `tail`, `check_atomic`, `prepare_atomic`, `secure`, and, once the journal entry is
+//! durable, `store_journaled` and `publish_journaled`. After `secure`, only a disk failure can make `store_journaled` fail.
 
 use super::append::{Stamped, check_append_size, check_range};
 use super::{Attempt, Writer, WriterGuard};
@@ -10,19 +13,21 @@ use crate::io::Rank;
 use crate::log::lock_order::{Held, Level};
 use crate::types::{Offset, to_usize};
 
-/// The last records of the active segment, which are neither synced nor in the journal.
+/// The last records of the active segment that are neither synced nor in the journal. They must become durable no later than the
+/// journal entry, because a replay writes the new batches directly after them.
 #[derive(Default)]
 pub(crate) enum Tail {
-    /// There are none.
+    /// There are no such records.
     #[default]
     Empty,
-    /// The journal entry carries these bytes, before the batches of the write.
+    /// The journal entry includes these bytes, before the batches of the write.
     Carried(Vec<u8>),
-    /// The segment is synced before the entry.
+    /// The segment must be synced before the journal entry is written.
     NeedsSync,
 }
 
 impl Tail {
+    /// Returns the bytes that the journal entry includes.
     pub(crate) fn carried(&self) -> &[u8] {
         match self {
             Self::Carried(bytes) => bytes,
@@ -32,7 +37,7 @@ impl Tail {
 }
 
 impl Writer {
-    /// Takes the append locks of different logs. Only one thread at a time may do so for a log directory.
+    /// Takes the append locks of several different logs. In each log directory, only one thread at a time may call this.
     pub(crate) fn lock_all<'a>(writers: impl Iterator<Item = &'a Self>) -> Vec<WriterGuard<'a>> {
         let mut order = Some(Held::enter(Level::Append));
         writers.map(|writer| writer.lock_as(order.take())).collect()
@@ -40,7 +45,7 @@ impl Writer {
 }
 
 impl WriterGuard<'_> {
-    /// Fails unless the log takes the batches, apart from the space in its directory.
+    /// Fails unless the log accepts the batches. The free space of the log directory is not checked here.
     pub(crate) fn check_atomic(
         &mut self,
         bytes: &[u8],
@@ -52,14 +57,14 @@ impl WriterGuard<'_> {
         self.check_writable()?;
         check_append_size(&stamped, config)?;
         check_range(&stamped, self.state.end)?;
-        // Only a store has this rank, and has checked the write against the limit of the whole topic.
+        // Only a store uses this rank, and it has already checked the write against the limit of the whole topic.
         if matches!(rank, Rank::Settle { .. }) {
             return Ok(());
         }
         self.check_own_limit(bytes.len() as u64, config)
     }
 
-    /// Rolls for the batches if necessary. Returns the step that must come first, if there is one.
+    /// Rolls if the batches need a new segment. Returns the step that the caller must take before it tries again, if there is one.
     pub(crate) fn prepare_atomic(
         &mut self,
         bytes: &[u8],
@@ -67,19 +72,21 @@ impl WriterGuard<'_> {
         config: &LogConfig,
     ) -> Result<Option<Attempt>> {
         if self.state.sync.has_stray_snapshot() {
-            // A replay would take a snapshot between two entries for the trace of another program.
+            // A replay would mistake a producer snapshot between two journal entries for a sign that another program has changed the
+            // log. So the earlier entries are made obsolete.
             self.local.leave_journal(Offset::MAX)?;
             self.state.sync.set_stray_snapshot(false);
         }
         self.prepare_write(&Stamped { bytes, headers }, config, true)
     }
 
-    /// Finds what a replay at the log end offset would lack. It is carried if it has at most `bytes_max`.
+    /// Finds the records that a replay at the log end offset would lack. They are included in the journal entry if they take at most
+    /// `bytes_max` bytes.
     pub(crate) fn tail(&self, bytes_max: u64) -> Result<Tail> {
         let Some(journaled) = self.state.sync.journaled_below() else {
             return Ok(Tail::NeedsSync);
         };
-        // Deleting records raises the recovery point to the log start offset without a sync.
+        // Deleting records raises the recovery point to the log start offset without a sync, so only a higher one proves a flush.
         let flushed = Some(self.published.recovery_point())
             .filter(|point| *point > self.published.start_offset());
         let durable = journaled.max(flushed.unwrap_or(Offset::NONE));
@@ -101,7 +108,8 @@ impl WriterGuard<'_> {
         })
     }
 
-    /// Makes the leader epoch durable, and a `tail` that is not carried. Takes the descriptor and the space for the batches.
+    /// Does everything that could fail after the journal entry is durable: stores the leader epoch, syncs a `tail` that the entry does
+    /// not include, and reserves space for the batches. The result keeps the segment's file descriptor open.
     pub(crate) fn secure(
         &mut self,
         bytes: u64,
@@ -125,16 +133,17 @@ impl WriterGuard<'_> {
         secure().map_err(|e| self.local.record_failure("append to", e))
     }
 
-    /// Returns the space that [`Self::secure`] has taken. If that fails, zeros remain until the segment is closed.
+    /// Releases the space that [`Self::secure`] has reserved. If that fails, the zeros remain until the segment is closed.
     pub(crate) fn unsecure(&mut self) {
         let _ = self.state.active.cut_back();
     }
 
-    /// Writes batches that the journal holds. Readers in this process do not see them yet.
+    /// Writes batches that are durable in the journal to the segment. Readers in this process do not see them yet.
     pub(crate) fn store_journaled(&mut self, bytes: &[u8]) -> Result<()> {
         self.state.active.store(bytes)
     }
 
+    /// Indexes the batches of [`Self::store_journaled`], and makes them visible to readers.
     pub(crate) fn publish_journaled(&mut self, headers: &[BatchHeader], end: Offset) {
         self.state.active.commit(headers);
         self.state.producers.set_map_end(end);

@@ -1,11 +1,12 @@
-//! The writer's steps in a clean shutdown. It syncs only what has changed, so a log that was not used costs no sync.
+//! The writer's steps in a clean shutdown. Only what has changed is synced, so closing an unused log costs no sync.
 //!
-//! A shutdown skips the syncs of what the next load can do without:
+//! A shutdown does not sync the following, because the next load does not need them:
 //!
-//! - an index file that has stayed empty;
-//! - the directory entry of a log's only producer snapshot, if that has no producers. In a store, a log of up to 4 KiB without
-//!   producers needs no snapshot at all;
-//! - a store's clean-shutdown marker. If power loss takes it, the next owner recovers as after a crash, with all records synced.
+//! - An index file that has stayed empty.
+//! - The directory entry of a log's only producer snapshot, if the snapshot has no producers. In a store, a log of up to 4 KiB without
+//!   producers needs no snapshot at all.
+//! - A store's clean-shutdown marker. If it is lost in a power failure, the next owner recovers as after a crash, and finds all
+//!   records synced.
 
 use std::sync::{Arc, Weak};
 
@@ -16,7 +17,8 @@ use crate::log::published::Version;
 use crate::segment::{FileChanges, Segment, sync_if_exists};
 use crate::types::Offset;
 
-/// The state of a log whose files were all durable or empty.
+/// The state of a log just after its load, if all its files were then durable or empty. The shutdown compares it with the current
+/// state to find out what has changed.
 #[derive(Debug)]
 pub(super) struct AtLoad {
     active: Weak<Segment>,
@@ -35,7 +37,8 @@ impl AtLoad {
 }
 
 impl WriterGuard<'_> {
-    /// The changes to the finished active segment, if nothing else of the log can be unsynced. Otherwise all its files need a sync.
+    /// Returns the changes to the files of the active segment, if nothing else in the log can be unsynced. `None` means that all files
+    /// need a sync. The active segment must be finished.
     pub(crate) fn only_changes(&self) -> Result<Option<FileChanges>> {
         let Some(at_load) = &self.state.at_load else {
             return Ok(None);
@@ -48,7 +51,7 @@ impl WriterGuard<'_> {
         Ok(is_only_appended.then(|| self.state.active.changes()))
     }
 
-    /// Stores the leader epochs and a producer snapshot. `is_only_appended` is whether [`Self::only_changes`] has returned any.
+    /// Stores the leader epochs and a producer snapshot. `is_only_appended` says whether [`Self::only_changes`] returned `Some`.
     pub(crate) fn store_for_close(&mut self, is_only_appended: bool) -> Result<()> {
         let range = self.rebuild_range();
         let base = self.active().base_offset();
@@ -60,16 +63,16 @@ impl WriterGuard<'_> {
             (state.producers).needs_no_snapshot(&self.local.config(), segments.as_slice());
         if !is_only_appended || !needs_none && !state.producers.reuse_snapshot(base)? {
             match state.producers.current_snapshot() {
-                // A recovery or a summary may have left it unsynced.
+                // The snapshot exists, but a recovery or a summary (`summary.rs`) may have left it unsynced.
                 Some(path) => sync_if_exists(self.local.fs(), &path)?,
                 None => state.producers.take_snapshot(Durability::Synced)?,
             }
-            // A load that finds no snapshot at all gets the same state, if that is empty.
+            // The only snapshot needs no durable directory entry if it is empty: a load that finds none arrives at the same state.
             if !is_only_appended || !state.producers.has_only_empty_snapshot() {
                 self.local.sync_dir()?;
             }
         }
-        // The snapshots that the next load would remove, so that it finds nothing to do. This need not be durable.
+        // Remove the snapshots that the next load would remove, so that it finds nothing to do. This need not be durable.
         let bases: Vec<_> = segments.iter().map(|s| s.base_offset()).collect();
         state.producers.tidy(&bases, range)
     }

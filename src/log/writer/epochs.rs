@@ -1,4 +1,6 @@
-//! Changes of the leader epochs. Implements state.md 7.
+//! Changes the leader epoch cache and its checkpoint file, under the append lock. The cache changes only once the file is written.
+//!
+//! Implements tests/spec/state.md 7.
 
 use super::{State, WriterGuard};
 use crate::error::Result;
@@ -7,7 +9,7 @@ use crate::state::epochs::EpochCache;
 use crate::types::Offset;
 
 impl State {
-    /// Whether the stored leader epochs already cover an append.
+    /// Whether these batches can be appended without a change to the leader epoch file.
     #[inline]
     pub(super) fn has_epochs_of(&self, headers: &[BatchHeader]) -> bool {
         let is_known = |header: &BatchHeader| {
@@ -16,8 +18,8 @@ impl State {
         self.epochs.is_stored() && headers.iter().all(is_known)
     }
 
-    /// Stores the new leader epochs of an append (log.md 3.4 (7)). A batch of an old format clears the epochs. The file is also
-    /// rewritten if a failed append may have changed it.
+    /// Stores the new leader epochs of an append (tests/spec/log.md 3.4 (7)). A batch in a format before v2 clears the epochs. The
+    /// file is also rewritten if a failed append may have changed it.
     pub(super) fn store_epochs_of(&mut self, headers: &[BatchHeader]) -> Result<()> {
         let mut next = self.epochs.cache().clone();
         let mut is_changed = !self.epochs.is_stored();
@@ -32,7 +34,8 @@ impl State {
         if !is_changed {
             Ok(())
         } else if self.sync.awaits_first_flush() {
-            // After power loss such a log is recovered from its start, which rebuilds the epochs.
+            // The log was never flushed, so no sync is needed: after power loss it is recovered from its start, which rebuilds the
+            // epochs.
             self.epochs.store_loosely(next)
         } else {
             self.epochs.store_as(next)
@@ -41,7 +44,8 @@ impl State {
 }
 
 impl WriterGuard<'_> {
-    /// Lets the first flush of a new, empty log also store the epoch of its first append, which then needs no sync.
+    /// Stores the leader epoch of the first append in advance, if the log is new and empty. The log's first flush makes it durable, so
+    /// the append needs no sync.
     pub(crate) fn store_first_epoch(&mut self) -> Result<()> {
         self.check_writable()?;
         let state = &mut *self.state;
@@ -55,7 +59,7 @@ impl WriterGuard<'_> {
         Ok(())
     }
 
-    /// Changes the leader epochs durably, or not at all.
+    /// Applies `change` to the leader epochs, durably or not at all. `change` returns whether it changed anything.
     pub(crate) fn change_epochs(
         &mut self,
         change: impl FnOnce(&mut EpochCache) -> bool,
@@ -67,8 +71,8 @@ impl WriterGuard<'_> {
         Ok(())
     }
 
-    /// Removes the leader epochs below `start`. The log start offset must be stored first, or a crash would leave records
-    /// without an epoch. A load trims the epochs by that offset too, so the directory needs no sync.
+    /// Removes the leader epochs below `start`. The caller must store the log start offset first, or a crash would leave records
+    /// without an epoch. A load also trims the epochs to that offset, so the directory needs no sync.
     pub(crate) fn trim_epochs(&mut self, start: Offset) -> Result<()> {
         let mut epochs = self.epochs().clone();
         if !epochs.truncate_from_start(start).is_change() {

@@ -1,7 +1,10 @@
-//! When the active segment is filled with zeros ahead of the appends: for a log that is synced often, because a sync that does
-//! not change the file's length is faster, and for mapped appends, which must not find the disk full.
+//! Decides when to fill the active segment with zeros ahead of the appends, and how far. Two kinds of log benefit:
 //!
-//! A mapped append stores the batch's length last, so other processes see either the end of the log or a whole batch.
+//! - A log that is synced often, because a sync that does not change the file's length is faster.
+//! - A log with memory-mapped appends (`klog.append.mmap`), because a write to a mapping must not find the disk full.
+//!
+//! The zeros are written in *steps*, whose size follows the rate of appends. A mapped append stores the batch's length last, so other
+//! processes see either the end of the log or a whole batch.
 
 use super::append::Stamped;
 use super::{State, WriterGuard};
@@ -10,29 +13,32 @@ use crate::error::Result;
 use crate::io::{Clock, Pages};
 use crate::types::TimestampMs;
 
-/// The syncs that earn a log its next step of zeros.
+/// How many syncs a log must have had since its last step before it gets the next one.
 const SYNCS_PER_STEP: u32 = 8;
-/// The step doubles if the log has used up the last one within this time, and halves for each such time that it took.
+/// The step size doubles if the log has used up the last step within this time. It halves again for each such period that has passed.
 const STEP_MS: i64 = 10_000;
 const STEP_BYTES_MIN: u64 = 4 << 10;
 const STEP_BYTES_MAX: u64 = 256 << 10;
-/// Under `klog.dir.max.bytes`, a step takes at most one part in this many.
+/// With `klog.dir.max.bytes`, a step is at most that limit divided by this number.
 const LIMIT_PARTS: u64 = 256;
-/// In a smaller segment, an atomic write takes only the space that it needs.
+/// While the active segment is smaller than this, an atomic write reserves only the space that it needs.
 const BUSY_BYTES: u64 = 16 << 10;
-/// A larger append gains nothing.
+/// An append that is larger than this gains nothing from zeros or from a mapping.
 const APPEND_BYTES_MAX: u64 = 32 << 10;
 
+/// A log's recent syncs and its last step of zeros, which determine the next step.
 #[derive(Debug, Default)]
 pub(super) struct Syncs {
+    /// The number of syncs since the last step.
     since_fill: u32,
-    /// Whether there was one since the last append that could be mapped.
+    /// Whether there was a sync since the last append that could have been mapped.
     is_recent: bool,
-    /// The size of the last step, and its time on the monotonic clock.
+    /// The size of the last step in bytes, and its time on the monotonic clock.
     last_step: Option<(u64, TimestampMs)>,
 }
 
 impl Syncs {
+    /// Returns the size of a step at `now`, and records it as the last step.
     fn next_step(&mut self, now: TimestampMs) -> u64 {
         let step = self.last_step.map_or(0, |(bytes, at)| {
             (2 * bytes) >> (now.0.saturating_sub(at.0) / STEP_MS).clamp(0, 32)
@@ -44,7 +50,7 @@ impl Syncs {
 }
 
 impl State {
-    /// Writes batches after the end of the active segment.
+    /// Writes batches at the end of the active segment, after a step of zeros if one is due.
     #[inline]
     pub(super) fn store(
         &mut self,
@@ -66,7 +72,7 @@ impl State {
         clock: &dyn Clock,
     ) -> Result<()> {
         let bytes = stamped.bytes.len() as u64;
-        // After a sync, the first store to a page faults, which costs more than a write.
+        // After a sync, the first store to a mapped page causes a page fault, which costs more than a write call.
         let follows_sync = std::mem::take(&mut self.syncs.is_recent);
         let is_small = bytes <= APPEND_BYTES_MAX;
         let maps = config.maps_appends && is_small && !follows_sync && stamped.headers.len() == 1;
@@ -83,6 +89,8 @@ impl State {
         self.active.store(stamped.bytes)
     }
 
+    /// Writes a step of zeros that covers an append of `bytes`. Does nothing if that append exceeds the segment size, or if the
+    /// directory has no space to spare.
     #[cold]
     fn fill(
         &mut self,
@@ -106,7 +114,8 @@ impl State {
         filled.unwrap_or(Ok(()))
     }
 
-    /// Takes the space for the batches of an atomic write. Without a limit, a busy log takes more, for the writes that follow.
+    /// Reserves space for the batches of an atomic write. If the directory has no size limit, a busy log reserves more, for the writes
+    /// that follow.
     pub(super) fn reserve(
         &mut self,
         bytes: u64,
@@ -124,7 +133,7 @@ impl State {
 }
 
 impl WriterGuard<'_> {
-    /// Frees the zeros for the records of other logs.
+    /// Truncates the zeros from the active segment, which frees their space for the records of other logs.
     pub(crate) fn trim_zeros(&mut self) -> Result<()> {
         self.check_writable()?;
         self.state.syncs = Syncs::default();

@@ -1,4 +1,5 @@
-//! The writer's steps in the refresh of a read-only log. They mirror the owner's changes in memory, and write nothing.
+//! The writer's steps in the refresh of a read-only log. Another process, the *owner*, writes the log's files. These methods mirror
+//! its changes in memory, and write nothing.
 
 use std::sync::Arc;
 
@@ -13,14 +14,14 @@ use crate::state::epochs::EpochCache;
 use crate::types::Offset;
 
 impl WriterGuard<'_> {
-    /// Applies a batch to the producers and leader epochs. `marker` is its content if it is a transaction marker.
+    /// Applies a batch to the producers and leader epochs. `marker` is the whole batch if it is a transaction marker.
     pub(crate) fn replay(&mut self, header: &BatchHeader, marker: Option<&Batch<'_>>) {
         let state = &mut *self.state;
         let epochs = state.epochs.cache_mut();
         if !header.is_v2() {
             let _ = epochs.clear();
         }
-        // The next load reports anything odd in the batch.
+        // Findings about the batch are discarded here. The next load reports them.
         if let Some(txn) = state
             .producers
             .apply(epochs, header, marker, &mut LoadNotes::default())
@@ -29,7 +30,7 @@ impl WriterGuard<'_> {
         }
     }
 
-    /// Indexes and publishes batches that were replayed.
+    /// Indexes and publishes batches that have passed through [`Self::replay`].
     pub(crate) fn mirror_append(&mut self, headers: &[BatchHeader]) {
         self.state.active.commit(headers);
         self.publish_end(
@@ -39,29 +40,29 @@ impl WriterGuard<'_> {
         );
     }
 
-    /// Continues at `position` and `offset`, after corrupt bytes.
+    /// Skips corrupt bytes: the log continues at the file position `position`, with the offset `offset`.
     pub(crate) fn skip_to(&mut self, position: u64, offset: Offset) {
         self.state.active.skip_to(position);
         self.publish_end(offset);
     }
 
-    /// Continues in the segment `next`. `closed` is the previous one, reopened with its index files.
+    /// Makes `next` the active segment. `closed` is the previous active segment, reopened with its index files.
     pub(crate) fn mirror_roll(&mut self, closed: Option<Arc<Segment>>, next: SegmentWriter) {
         let end = next.segment().base_offset().max(self.state.end);
         let new: Vec<_> = closed
             .into_iter()
             .chain([Arc::clone(next.segment())])
             .collect();
-        // Before the end, so that a reader of the new end finds its segment.
+        // The segments are published before the log end, so that a reader that sees the new end also finds its segment.
         self.published.replace_segments(|_| false, &new);
         self.state.active = next;
         self.publish_end(end);
     }
 
-    /// Takes the leader epochs that the owner has stored, which include those of deleted records.
+    /// Adopts the leader epochs that the owner has stored. Unlike the replayed ones, they include the epochs of deleted records.
     pub(crate) fn mirror_epochs(&mut self, mut stored: EpochCache, log_start: Offset) {
         let _ = stored.truncate_from_end(self.state.end);
-        // A new epoch is in the log before it is in the file.
+        // Keep the replayed epochs too: the owner writes a new epoch to the log before it updates the file.
         for known in self.epochs().entries() {
             let _ = stored.assign_recovered(known.epoch, known.start_offset);
         }
@@ -69,8 +70,8 @@ impl WriterGuard<'_> {
         *self.state.epochs.cache_mut() = stored;
     }
 
-    /// Switches to a new load of the log, which lacks the known records from `first_removed` on. `place` is its new
-    /// directory if it has moved.
+    /// Replaces the state of the log with that of a new load. `first_removed` is the first offset whose known record the new load
+    /// lacks, if there is one. `place` is the log's new directory if it has moved.
     pub(crate) fn reload(
         &mut self,
         loaded: Loaded,

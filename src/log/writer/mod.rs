@@ -1,8 +1,12 @@
-//! The append lock and the state under it: the active segment, the end, the high watermark, producers and leader epochs.
+//! The append lock of a log, and the state that it protects: the active segment, the log end offset, the high watermark, the producers
+//! and the leader epochs.
 //!
-//! [`Writer::lock`] returns a [`WriterGuard`], whose methods are the only way to change that state. None of them takes the flush
-//! lock: a step that needs a flush returns, and its caller flushes and tries again.
-//! Implements log.md 1.5-1.7, state.md 5.1-5.3, 8.
+//! [`Writer::lock`] returns a [`WriterGuard`], whose methods are the only way to change that state. None of them takes the flush lock.
+//! A method that needs a flush returns early, and its caller flushes and tries again.
+//!
+//! A change becomes visible to readers when it is *published*, that is, stored in [`Published`].
+//!
+//! Implements tests/spec/log.md 1.5-1.7 and tests/spec/state.md 5.1-5.3, 8.
 
 mod append;
 mod atomic;
@@ -52,47 +56,49 @@ pub(super) use sync_state::{RolledSegment, SyncState};
 use unstable::PartlyDeleted;
 pub(crate) use witness::Witness;
 
-/// The append lock of a log.
+/// The append lock of a log, with the state that it protects.
 #[derive(Debug)]
 pub(super) struct Writer {
     local: Arc<LocalLog>,
     published: Arc<Published>,
     state: Mutex<State>,
+    /// Signalled when the log is no longer frozen.
     thawed: Condvar,
-    /// Whether a swap or a truncation must be resumed before any other change.
+    /// Whether a segment swap or a truncation has failed halfway. It must be completed before any other change.
     is_suspended: AtomicBool,
 }
 
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct State {
+    /// The active segment.
     active: SegmentWriter,
     end: Offset,
     high_watermark: Offset,
-    /// Whether the program moves the high watermark. Otherwise it follows the end, because klog is the only replica.
+    /// Whether the application sets the high watermark. Otherwise it follows the log end offset, because klog is the only replica.
     is_watermark_manual: bool,
     producers: ProducerLog,
     partly_deleted: PartlyDeleted,
     epochs: EpochFile,
-    /// The active segment's share of `segment.jitter.ms` (log.md 2.3).
+    /// The random part of `segment.jitter.ms` that was drawn for the active segment (tests/spec/log.md 2.3).
     roll_jitter_ms: i64,
     sync: SyncState,
-    /// `None` unless all files were durable or empty after the load, and nothing but appends has followed.
+    /// Lets a clean shutdown skip syncs. `None` unless all files were durable or empty after the load, and only appends have followed.
     at_load: Option<AtLoad>,
     limits: Limits,
     syncs: fill::Syncs,
-    /// A failure that left the files in a state which only loading can repair.
+    /// The failure that left the files in a state which only loading the log again can repair.
     broken: Option<Error>,
-    /// Whether the writer history already covers the next append.
+    /// Whether the writer history (`klog.writers`) already names the writer of the next append.
     is_recorded: bool,
-    /// Whether a truncation has left the log end offset beyond the last batch, and the writer history does not cover that gap.
-    /// Zeros or a torn batch after it would look like flushed records that were lost, so the next append rolls first.
+    /// Whether a truncation has left the log end offset beyond the last batch, and the writer history does not record that gap.
+    /// Recovery would mistake zeros or a torn batch after the gap for lost flushed records, so the next append rolls first.
     has_unrecorded_gap: bool,
-    /// Whether a move or a deletion makes every change wait.
+    /// Whether the log is frozen for a move or a deletion. Every other change waits meanwhile.
     is_frozen: bool,
 }
 
-/// The append lock, held.
+/// Holds the append lock, and gives access to the state that it protects.
 pub(super) struct WriterGuard<'a> {
     local: &'a LocalLog,
     published: &'a Published,
@@ -130,7 +136,7 @@ impl State {
         state
     }
 
-    /// Also completes the transactions that ended below it.
+    /// Sets the high watermark, and completes the transactions that ended below it.
     fn set_high_watermark(&mut self, offset: Offset) {
         self.high_watermark = offset;
         self.producers
@@ -148,7 +154,8 @@ impl State {
     }
 }
 
-/// The valid high watermark that is nearest to `wanted` (log.md 1.5). After a full truncation the start may exceed the end.
+/// Returns the valid high watermark that is nearest to `wanted` (tests/spec/log.md 1.5). After a full truncation, `log_start` may
+/// exceed `end`.
 fn clamped(wanted: Offset, log_start: Offset, end: Offset) -> Offset {
     if wanted < log_start {
         log_start
@@ -158,14 +165,14 @@ fn clamped(wanted: Offset, log_start: Offset, end: Offset) -> Offset {
 }
 
 impl Writer {
-    /// Takes over a loaded log, and publishes its end.
+    /// Creates the writer of a loaded log, and publishes the log end.
     pub(super) fn new(
         local: &Arc<LocalLog>,
         published: &Arc<Published>,
         loaded: Loaded,
         options: &LoadOptions,
     ) -> Self {
-        // The files of a new log are empty, so the sync of their names, which precedes any close, makes them durable.
+        // The files of a new log are empty. They become durable with the sync of their directory entries, which precedes any close.
         let is_durable = options.new_name.is_some() || loaded.files == LoadedFiles::Durable;
         let writer = Self {
             local: Arc::clone(local),
@@ -182,13 +189,14 @@ impl Writer {
         writer
     }
 
-    /// Takes the append lock, once the log is not frozen.
+    /// Takes the append lock. Waits while the log is frozen.
     #[inline]
     pub(super) fn lock(&self) -> WriterGuard<'_> {
         self.lock_as(Some(Held::enter(Level::Append)))
     }
 
-    /// As [`Self::lock`], but gives up if the lock is held for longer than a few writes to the page cache take.
+    /// As [`Self::lock`], but returns `None` if the log is frozen, or if the lock stays held for longer than a few writes to the page
+    /// cache take.
     pub(super) fn try_lock(&self) -> Option<WriterGuard<'_>> {
         let order = Some(Held::enter(Level::Append));
         let state = self.state.try_lock_for(Duration::from_micros(200))?;
@@ -204,7 +212,8 @@ impl Writer {
         guard
     }
 
-    /// Takes the append lock for the thread that froze the log. The order is not checked, because a move locks two logs.
+    /// Takes the append lock even if the log is frozen, as the thread that froze it must. The lock order is not checked, because a
+    /// move locks two logs.
     pub(super) fn lock_frozen(&self) -> WriterGuard<'_> {
         self.guard(self.state.lock(), None)
     }
@@ -220,7 +229,7 @@ impl Writer {
         }
     }
 
-    /// Makes [`Self::lock`] wait until [`Self::thaw`]. The caller holds the flush lock.
+    /// Freezes the log: [`Self::lock`] waits until [`Self::thaw`] is called. The caller holds the flush lock.
     pub(super) fn freeze(&self) -> Result<()> {
         let mut state = self.state.lock();
         self.local.check_open()?;
@@ -264,12 +273,13 @@ impl WriterGuard<'_> {
         self.state.epochs.cache()
     }
 
-    /// The state machine of rolls and syncs, which the flush drives.
+    /// Returns the state machine of rolls and syncs, which the flusher advances.
     pub(super) fn sync_state(&mut self) -> &mut SyncState {
         &mut self.state.sync
     }
 
-    /// Fails unless the log accepts changes. First writes the files that are waiting for free space.
+    /// Fails unless the log accepts changes. Also writes the checkpoints and spilled files that are waiting for free space, and fails
+    /// if they still do not fit.
     pub(super) fn check_writable(&self) -> Result<()> {
         self.local.check_changeable()?;
         let has_postponed = self.local.check_online()?;
@@ -299,10 +309,11 @@ impl WriterGuard<'_> {
         self.state.broken = Some(cause);
     }
 
-    /// Shows the end and the watermarks to readers (log.md 1.7).
+    /// Makes the log end and the watermarks visible to readers (tests/spec/log.md 1.7).
     pub(super) fn publish(&mut self) {
         let start = self.published.start_offset();
         let mut first_unstable = self.producers().transactions.first_unstable_offset();
+        // The first batches of this transaction may have been deleted. Readers then stop at its first remaining batch.
         if first_unstable.is_some_and(|first| first < self.state.partly_deleted.limit(start)) {
             if let Err(error) = self.prepare_start(start) {
                 self.local.emit(EventKind::TaskFailed, |event| Event {
@@ -322,18 +333,19 @@ impl WriterGuard<'_> {
         self.published.publish_end(self.state.log_end(), watermarks);
     }
 
-    /// Repeats a search for the last stable offset that has failed in the load, where no event can report it.
+    /// Repeats the search for the last stable offset, in case it failed during the load, where no event can report the failure.
     pub(super) fn check_stable_offset(&mut self) -> Result<()> {
         match self.prepare_start(self.published.start_offset()) {
             Ok(()) => self.publish(),
             Err(e) if e.is_disk_failure() || e.kind() == ErrorKind::NoFiles => return Err(e),
-            // A log must open on a full disk, and with corrupt records.
+            // A log must be able to open on a full disk, and with corrupt records.
             Err(_) => {}
         }
         Ok(())
     }
 
-    /// Reads what the last stable offset depends on once the log starts at `start`.
+    /// Finds the first remaining batch of each transaction that is partly deleted once the log start offset is `start`. The last
+    /// stable offset depends on these batches.
     pub(super) fn prepare_start(&mut self, start: Offset) -> Result<()> {
         let state = &mut *self.state;
         let (producers, offsets) = (state.producers.producers(), start..state.end);
@@ -342,7 +354,8 @@ impl WriterGuard<'_> {
             .search(producers, self.published, offsets)
     }
 
-    /// Publishes a new log end offset. The high watermark follows it, or is capped by it (log.md 1.2, 3.4 (13)).
+    /// Publishes a new log end offset. The high watermark follows it; a manual high watermark is only capped at it
+    /// (tests/spec/log.md 1.2, 3.4 (13)).
     pub(super) fn publish_end(&mut self, end: Offset) {
         self.state.end = end;
         if !self.state.is_watermark_manual || self.state.high_watermark > end {
@@ -351,7 +364,7 @@ impl WriterGuard<'_> {
         self.publish();
     }
 
-    /// Hides the records below `start` from readers.
+    /// Raises the log start offset to `start`, which hides the records below it from readers.
     pub(super) fn raise_start(&mut self, start: Offset) {
         if self.published.raise_start(start) {
             self.state.producers.raise_start(start);
@@ -363,6 +376,7 @@ impl WriterGuard<'_> {
         self.state.is_watermark_manual
     }
 
+    /// Lets the application set the high watermark from now on. It resumes at the value that a checkpoint would store.
     pub(super) fn make_watermark_manual(&mut self) {
         if !std::mem::replace(&mut self.state.is_watermark_manual, true) {
             self.set_high_watermark(self.published.stored_high_watermark());
@@ -370,6 +384,7 @@ impl WriterGuard<'_> {
         }
     }
 
+    /// Makes the high watermark follow the log end offset.
     pub(super) fn make_watermark_follow(&mut self) {
         self.state.is_watermark_manual = false;
         self.publish_high_watermark(self.state.end);
@@ -391,7 +406,7 @@ impl WriterGuard<'_> {
         self.state.producers.set_expiration_ms(expiration_ms);
     }
 
-    /// Returns how many producers have expired (state.md 4.11).
+    /// Removes the expired producers, and returns their number (tests/spec/state.md 4.11).
     pub(super) fn expire_producers(&mut self) -> usize {
         self.state.producers.expire(self.local.clock().now())
     }
@@ -410,7 +425,8 @@ impl WriterGuard<'_> {
         self.state.active.finish()
     }
 
-    /// Starts a sync of the directory entries, unless none is due. Also returns a producer snapshot to sync with them.
+    /// Starts a sync of the directory entries, or returns `None` if none is due. Also returns the unsynced producer snapshot, if any,
+    /// which the caller must sync with them.
     pub(super) fn begin_entry_sync(&mut self) -> Result<Option<(EntrySync, Snapshot)>> {
         if self.state.sync.awaits_first_flush() {
             self.state.epochs.settle()?;
@@ -419,6 +435,7 @@ impl WriterGuard<'_> {
         Ok(sync.map(|sync| (sync, self.state.producers.take_unsynced())))
     }
 
+    /// Ends what [`Self::begin_entry_sync`] started. After a failure, the entries and the snapshot are due for a sync again.
     pub(super) fn end_entry_sync(&mut self, sync: EntrySync, snapshot: &Snapshot, is_synced: bool) {
         if is_synced {
             return self.state.sync.entries_synced();
@@ -437,7 +454,7 @@ impl WriterGuard<'_> {
         }
     }
 
-    /// Continues in the files of `copy`, which has the same records and is dropped next. The log is frozen.
+    /// Switches the log to the files of `copy`, which has the same records and is dropped afterwards. The log must be frozen.
     pub(super) fn move_to(&mut self, mut copy: WriterGuard<'_>) {
         let truncation = self.published.begin_truncation();
         truncation.move_to(copy.published);
@@ -446,7 +463,7 @@ impl WriterGuard<'_> {
             state.producers.producers_mut(),
             next.producers.producers_mut(),
         );
-        // A truncation may have left the end above the last batch. Offsets that were handed out are not reused.
+        // A truncation may have left the log end offset beyond the last batch. Offsets that were once assigned must not be reused.
         next.end = next.end.max(state.end);
         next.high_watermark = state.high_watermark;
         next.is_watermark_manual = state.is_watermark_manual;

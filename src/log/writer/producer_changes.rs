@@ -1,5 +1,9 @@
-//! The effect of an append on producers and transactions: checked before the write, and merged after it. Implements log.md 3.4
-//! (10), (14), (15), state.md 4 and 5.4.
+//! The effect of an append on producers and transactions.
+//!
+//! [`check`] validates the batches before the write, and collects the changes without applying them. [`Changes::merge_into`] applies
+//! them after the write, so a failed append leaves the producer state unchanged.
+//!
+//! Implements tests/spec/log.md 3.4 (10), (14), (15) and tests/spec/state.md 4, 5.4.
 
 use super::append::Stamped;
 use crate::error::{Error, Result};
@@ -17,20 +21,22 @@ use crate::types::Offset;
 /// The result of the producer checks.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// Its batch is in the log already (state.md 4.3).
+    /// The append repeats this batch, which is already in the log (tests/spec/state.md 4.3).
     Duplicate(BatchDescriptor),
     /// The changes to merge after the write.
     Changes(Changes),
 }
 
-/// Changes that were checked and wait for the append to be stored.
+/// Validated changes to the producer state, to be applied once the batches are written.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
+    /// The new state of each producer in the append.
     staged: Vec<StagedProducer>,
+    /// The transactions that the append commits or aborts.
     completed: Vec<CompletedTxn>,
 }
 
-/// Checks batches against the state of their producers.
+/// Checks batches against the state of their producers. `version` is the transaction version of the markers among them.
 pub(super) fn check(
     producers: &Producers,
     stamped: &Stamped<'_>,
@@ -53,7 +59,8 @@ pub(super) fn check(
             return Ok(Outcome::Duplicate(*repeated));
         }
         if header.attributes.is_control() && !control::is_marker(header) {
-            // Recovery ignores such a batch, so a follower's append does too. A leader's is rejected.
+            // This control batch is too large to be a transaction marker. Recovery ignores such a batch, so a follower's append does
+            // too. A leader's append is rejected.
             if origin == Origin::Replication {
                 continue;
             }
@@ -91,6 +98,7 @@ pub(super) fn check(
 }
 
 impl Changes {
+    /// Returns the staged state of the batch's producer. For its first batch in the append, that starts from its current state.
     fn stage(&mut self, producers: &Producers, header: &BatchHeader) -> &mut StagedProducer {
         let id = header.producer_id;
         let at = self.staged.iter().position(|s| s.producer_id() == id);
@@ -104,8 +112,8 @@ impl Changes {
         }
     }
 
-    /// The entries of the transaction index that the append adds: its aborted transactions, each with the last stable offset
-    /// that holds when it ends (state.md 5.4).
+    /// Returns the entries that the append adds to the transaction index: one for each transaction that it aborts, with the last
+    /// stable offset at the time of that abort (tests/spec/state.md 5.4).
     pub(super) fn aborted(&self, producers: &Producers) -> Vec<AbortedTxn> {
         if self.completed.iter().all(|txn| !txn.is_aborted) {
             return Vec::new();
@@ -130,7 +138,7 @@ impl Changes {
         entries
     }
 
-    /// Applies the changes, after the write.
+    /// Applies the changes. Call this only after the batches are written.
     pub(super) fn merge_into(self, producers: &mut Producers) {
         for staged in self.staged {
             producers.merge(staged);

@@ -1,14 +1,15 @@
-//! When the log rolls, and the creation of the new segment. [`super::sync_state`] describes the two kinds of roll.
-//! Implements log.md 2.9, 2.10 and 4, W1, W2.
+//! Decides when the log rolls, and creates the new segment. [`super::sync_state`] describes the two kinds of roll, synchronous and
+//! deferred. Implements tests/spec/log.md 2.9, 2.10, 4, W1, W2.
 //!
-//! This file runs under the append lock, and `flush/roll.rs` syncs under the flush lock. The loop in `api/append.rs` alternates
-//! between them.
+//! The code in this file runs under the append lock, and `flush/roll.rs` syncs under the flush lock. The loop in `api/append.rs`
+//! alternates between them.
 //!
 //! - A **synchronous** roll takes three attempts, and other appends wait for it. The first returns `FlushFirst`, and the flush
 //!   finishes and syncs the old segment. The second creates the new segment and returns `FlushFirst` again, to sync its directory
 //!   entry. The third appends. `Log::roll` takes the first two steps, and leaves the directory entry to the next append.
-//! - A **deferred** roll creates the new segment at once, and queues the old one for a tick, a flush or the close. It needs a durable
-//!   roll marker and a place in that queue; otherwise it returns `PrepareFirst` to get them.
+//! - A **deferred** roll creates the new segment at once, and queues the old one to be synced by a tick of the manager, a flush or the
+//!   close. It needs a durable roll marker (a file that tells recovery which segments may be unsynced) and space in that queue. If
+//!   either is missing, it returns `PrepareFirst`.
 //!
 //! An append defers its roll, except in these cases:
 //!
@@ -30,46 +31,47 @@ use crate::log::writer_history::add_gap;
 use crate::segment::path_of;
 use crate::types::{Offset, TimestampMs};
 
-/// A segment requests the roll marker at this size at the latest, while the disk is not yet busy with its pages.
+/// The roll marker is requested when the active segment reaches this size, or half of its maximum if that is less. The disk is then
+/// not yet busy writing the segment's pages.
 const MARKER_AT_BYTES: u64 = 8 << 20;
 
 /// Why the log rolls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RollReason {
-    /// The data would make it larger than `segment.bytes`.
+    /// The append would make the active segment larger than `segment.bytes`.
     Size,
-    /// It is older than `segment.ms`.
+    /// The active segment is older than `segment.ms`.
     Age,
-    /// One of its indexes is full.
+    /// An index of the active segment is full.
     IndexFull,
-    /// The last offset does not fit its relative range.
+    /// The last offset of the append is too far from the base offset to be stored as a relative offset.
     OffsetRange,
 }
 
-/// What the decision to roll depends on.
+/// The inputs of [`should_roll`].
 #[derive(Clone, Copy, Debug)]
 pub struct RollInput {
-    /// Base offset of the active segment.
+    /// The base offset of the active segment.
     pub base_offset: Offset,
-    /// Its bytes.
+    /// The size of the active segment.
     pub size_bytes: u64,
-    /// `segment.bytes`.
+    /// The maximum size of a segment (`segment.bytes`).
     pub max_size_bytes: u64,
-    /// Bytes to be appended.
+    /// The size of the append.
     pub incoming_bytes: u64,
-    /// Last offset to be appended.
+    /// The last offset of the append.
     pub incoming_last_offset: Offset,
-    /// Largest timestamp to be appended, -1 for none.
+    /// The largest timestamp of the append, or -1 if it has none.
     pub incoming_max_timestamp: TimestampMs,
-    /// `segment.ms` and what limits it, less the segment's jitter.
+    /// The maximum age of the segment: `segment.ms` or a setting that caps it, minus the segment's jitter.
     pub max_age_ms: i64,
-    /// Max timestamp of the segment's first batch, if it has one.
+    /// The largest timestamp of the segment's first batch, if it has one.
     pub rolling_timestamp: Option<TimestampMs>,
     /// When the segment was opened.
     pub created: TimestampMs,
-    /// The wall time.
+    /// The current wall-clock time.
     pub now: TimestampMs,
-    /// Whether one of its indexes is full.
+    /// Whether an index of the active segment is full.
     pub is_index_full: bool,
 }
 
@@ -83,7 +85,7 @@ pub(crate) enum RollStep {
     Deferred,
     /// The caller must release the append lock, call `Flusher::flush_before_append` and try again.
     FlushFirst,
-    /// As `FlushFirst`, with `Flusher::prepare_deferred_roll`.
+    /// The caller must release the append lock, call `Flusher::prepare_deferred_roll` and try again.
     PrepareFirst,
 }
 
@@ -117,19 +119,19 @@ pub fn should_roll(input: &RollInput) -> Option<RollReason> {
         .find_map(|(rolls, reason)| rolls.then_some(reason))
 }
 
-/// Draws a segment's share of `segment.jitter.ms` (log.md 2.3).
+/// Draws a random jitter for a new segment, up to `segment.jitter.ms` (tests/spec/log.md 2.3).
 pub(super) fn draw_jitter_ms(config: &LogConfig) -> i64 {
     if config.segment_jitter_ms == 0 {
         return 0;
     }
-    // Without random bytes all segments roll together, which is harmless.
+    // If the system has no random bytes, there is no jitter. All logs then roll at the same time, which is harmless.
     let random = getrandom::u32().unwrap_or(0);
     config.segment_jitter(random.cast_signed())
 }
 
 impl WriterGuard<'_> {
-    /// Rolls for an append, without a sync if that is safe. `may_flush` says that the append is synced or `flush.messages` is
-    /// set.
+    /// Rolls to a segment at `base` for an append, and defers the sync if that is safe. `may_flush` is true if the append is synced or
+    /// `flush.messages` is set.
     #[cold]
     pub(super) fn roll_for_append(&mut self, base: Offset, may_flush: bool) -> Result<RollStep> {
         let (local, syncs) = (self.local, self.local.shared().syncs());
@@ -137,7 +139,7 @@ impl WriterGuard<'_> {
         let may_defer = syncs.unsynced_segments_max() > 0
             && bytes > 0
             && self.state.sync.may_defer(!may_flush && syncs.is_worth_deferring(bytes))
-            // A recovery point at the new base would declare the indexes of the old segment durable.
+            // A recovery point at the new base offset would claim that the indexes of the old segment are durable.
             && self.published.stored_recovery_point().max(self.published.recovery_point()) < base
             && self.active_ends_at(base)?;
         if !may_defer {
@@ -164,7 +166,8 @@ impl WriterGuard<'_> {
         Ok(RollStep::Deferred)
     }
 
-    /// Reads the last batch header, because a truncation can leave the log end offset beyond it.
+    /// Whether the last batch of the active segment ends just before `offset`. This reads the batch header, because a truncation can
+    /// leave the log end offset beyond the last batch.
     fn active_ends_at(&self, offset: Offset) -> Result<bool> {
         match self.active().read_next_offset() {
             Ok(end) => Ok(end == offset),
@@ -173,7 +176,7 @@ impl WriterGuard<'_> {
         }
     }
 
-    /// Asks the next tick for a roll marker once the active segment is likely to need one.
+    /// Asks the manager's next tick to create the roll marker, once the active segment is likely to need one.
     #[inline]
     pub(super) fn request_marker(&mut self, config: &LogConfig) {
         let (bytes, syncs) = (self.active().size_bytes(), self.local.shared().syncs());
@@ -186,7 +189,8 @@ impl WriterGuard<'_> {
         }
     }
 
-    /// Rolls synchronously to a segment at `base`, if the log is durable. After a failure the old segment stays active.
+    /// Rolls synchronously to a segment at `base`, or returns `FlushFirst` if the log is not durable yet. After a failure the old
+    /// segment stays active.
     pub(crate) fn roll_at(&mut self, base: Offset) -> Result<RollStep> {
         let active_base = self.active().base_offset();
         if base < active_base || (base == active_base && self.active().size_bytes() > 0) {
@@ -196,7 +200,7 @@ impl WriterGuard<'_> {
             )
             .at_offset(base));
         }
-        // A follower's `base` may be above the log end offset, which is as far as a flush reaches.
+        // On a follower, `base` may be above the log end offset. A flush reaches only the log end offset, so the roll waits for that.
         let end = self.state.end;
         if !self.state.sync.begin_roll(end, base == active_base) {
             return Ok(RollStep::FlushFirst);
@@ -210,12 +214,14 @@ impl WriterGuard<'_> {
         Ok(RollStep::Done)
     }
 
-    /// Creates the active segment. An empty one with the same base offset, whose indexes are full, is recreated (KAFKA-6388).
+    /// Creates a new active segment at `base`. If the active segment already has that base offset, it is empty and its indexes are
+    /// full; it is then recreated (KAFKA-6388).
     fn start_segment(&mut self, base: Offset) -> Result<()> {
         let (local, config, dir) = (self.local, self.local.config(), self.local.dir());
         let is_new = base != self.active().base_offset();
         for kind in SegmentFileKind::OF_SEGMENT {
-            // A recreated segment keeps its `.log` throughout, but not the transaction index that a truncation left.
+            // Remove leftover files. A recreated segment keeps its `.log` throughout, and loses only the transaction index that a
+            // truncation may have left.
             if is_new || kind == SegmentFileKind::TxnIndex {
                 remove_file_if_exists(local.fs(), &path_of(&dir, base, kind))?;
             }
@@ -228,7 +234,7 @@ impl WriterGuard<'_> {
         }
         let created = create_segment(local.shared_fs(), &dir, base, &config, local.clock().now());
         if created.is_err() && is_new {
-            // The next load would take a leftover file for the end of the log, whatever is appended before it.
+            // The next load would mistake a leftover file for the last segment, whatever is appended to the old segment meanwhile.
             let path = path_of(&dir, base, SegmentFileKind::Log);
             if let Err(error) = remove_file_if_exists(local.fs(), &path) {
                 self.mark_broken(error);

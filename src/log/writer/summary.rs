@@ -1,4 +1,5 @@
-//! Stores the indexes and the producers of an active segment, so that recovery and readers in other processes need not scan it.
+//! Writes a *summary* of the active segment: its index files and a producer snapshot. Recovery, and readers in other processes, then
+//! need not scan the part of the segment that the summary covers.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,10 +10,10 @@ use crate::log::producer_log::Durability;
 use crate::segment::Segment;
 use crate::types::Offset;
 
-/// The durable bytes that are worth a summary.
+/// A new summary is written once this many bytes have become durable since the last one.
 pub(crate) const SUMMARY_BYTES_MIN: u64 = 4 << 20;
 
-/// Files that describe the records below `end`. They are used once the checkpointed recovery point has reached that.
+/// The files that describe the records below `end`. They are used only once the checkpointed recovery point has reached `end`.
 pub(crate) struct Summary {
     pub(crate) end: Offset,
     pub(crate) segment: Arc<Segment>,
@@ -20,10 +21,12 @@ pub(crate) struct Summary {
 }
 
 impl WriterGuard<'_> {
-    /// Writes the files that a clean shutdown would, if enough became durable since they were last written. The caller syncs them.
+    /// Writes the indexes and the producer snapshot as a clean shutdown would, and returns them for the caller to sync. Returns `None`
+    /// if too little has become durable since the last summary, or if the log must be flushed first.
     pub(crate) fn summarize(&mut self) -> Result<Option<Summary>> {
         let segment = Arc::clone(self.active());
         let segments = self.published.segments();
+        // A roll takes its snapshot at a segment's base offset. Any other snapshot is treated as an earlier summary.
         let is_summary = |at: &Offset| {
             segments
                 .floor(*at)
@@ -31,7 +34,7 @@ impl WriterGuard<'_> {
         };
         let snapshots = self.state.producers.snapshots_upto(Offset::MAX);
         let mut earlier: Vec<_> = snapshots.filter(is_summary).collect();
-        // The last one of this segment stays, because the checkpoint does not cover the new one yet.
+        // The last summary of this segment is kept, because the checkpointed recovery point does not cover the new one yet.
         let last = earlier.pop_if(|at| *at > segment.base_offset());
         let position = |offset| {
             segment.with_indexes(|indexes| {
@@ -45,7 +48,7 @@ impl WriterGuard<'_> {
         }
         self.check_writable()?;
         let state = &mut *self.state;
-        // The snapshot of a roll is still to be synced, and must not be displaced.
+        // The producer snapshot of a roll may still await its sync, and the new snapshot must not take its place.
         if state.sync.needs_flush_before_append(true) {
             return Ok(None);
         }

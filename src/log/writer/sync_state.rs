@@ -1,12 +1,16 @@
-//! What a log has not synced yet, and the progress of a roll. This state machine does no I/O.
+//! Tracks what a log has not synced yet, and the progress of a roll. This state machine does no I/O.
 //!
-//! A *synchronous* roll creates the new segment once everything before it is durable:
-//! `begin_roll` (refused), a flush and `roll_flushed`, `begin_roll` (granted), `segment_created`, a sync of the directory.
+//! A *synchronous* roll creates the new segment only once everything before it is durable. Its steps are:
+//! 1. `begin_roll` returns false, and the roll is now pending.
+//! 2. The flusher syncs the old segment, and calls `roll_flushed`.
+//! 3. `begin_roll` returns true. The writer calls `segment_created`, and creates the segment.
+//! 4. The flusher syncs the directory.
 //!
-//! A *deferred* roll leaves the sync of the old segment to a tick, a flush or the close. After power loss such a segment may
-//! lack its tail while later ones survive. Three rules let recovery end the log there:
-//! 1. A roll is deferred only while a durable roll marker exists, and only if it leaves no offset gap.
-//! 2. The marker advances when a segment is durable, and before the recovery point, compaction or retention pass the segment.
+//! A *deferred* roll leaves the sync of the old segment to a tick of the manager, a flush or the close. After power loss, such a
+//! segment may lack its tail although later segments survive. The *roll marker*, a file with the base offset of the first segment that
+//! may be unsynced, lets recovery detect this and end the log there. That relies on three rules:
+//! 1. A roll is deferred only while a durable roll marker exists, and only if the roll leaves no offset gap.
+//! 2. The marker advances past a segment once that is durable, and before the recovery point, compaction or retention pass it.
 //! 3. A synchronous roll, a truncation and a close first sync all segments and remove the marker.
 
 use std::collections::VecDeque;
@@ -21,34 +25,36 @@ use crate::types::Offset;
 /// The file of a producer snapshot that is not synced yet.
 pub(super) type Snapshot = Option<Arc<dyn File>>;
 
-/// The roll and sync state of a log, under its append lock.
+/// The roll and sync state of a log. The append lock protects it.
 #[derive(Debug)]
 pub(crate) struct SyncState {
     entries: DirEntrySync,
     roll: PendingRoll,
     marker: Marker,
-    /// The segments of deferred rolls, oldest first.
+    /// The unsynced segments of deferred rolls, oldest first.
     unsynced: VecDeque<RolledSegment>,
-    /// Whether a failed append was truncated away and that is not durable yet.
+    /// Whether a failed append was rolled back by truncating the file, and that truncation is not synced yet.
     has_unsynced_rollback: bool,
-    /// The records below this offset are synced or in the journal. `None` from a rollback until an atomic write has synced it.
+    /// The records below this offset are synced or in the journal. A rollback sets it to `None`, until an atomic write has synced the
+    /// segment.
     journaled: Option<Offset>,
-    /// Whether a summary or a failed roll may have left a producer snapshot inside the active segment.
+    /// Whether a summary or a failed roll may have left a producer snapshot at an offset inside the active segment.
     has_stray_snapshot: bool,
 }
 
 /// Which directory entries of the log need a sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DirEntrySync {
-    /// They are durable, or will be synced together with the segment of a deferred roll.
+    /// The entries are durable, or will be synced together with the segment of a deferred roll.
     NoSyncDue,
-    /// Those of a segment from a synchronous roll. They are synced before the next append.
+    /// A synchronous roll has created a segment. Its entries are synced before the next append.
     NewSegment,
-    /// Those that a killed owner has left, and the length of the active segment. They are synced before the first change.
+    /// The log is *inherited*: its previous owner was killed, so its entries and the length of the active segment may be unsynced.
+    /// They are synced before the first change.
     Inherited,
-    /// The partition directory and all in it. They are synced by the first flush; until then power loss may take the log.
+    /// The log is new. Its first flush syncs the partition directory and all entries in it. Until then, power loss may remove the log.
     NewLog(NewName),
-    /// As `NewLog`, while that flush runs. It may miss a file that is replaced from now on.
+    /// The first flush of a new log is running. It may miss a file that is replaced from now on.
     SyncingNewLog(NewName),
 }
 
@@ -56,7 +62,7 @@ enum DirEntrySync {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PendingRoll {
     None,
-    /// It waits for the flush of the old segment, and appends wait for it.
+    /// The roll waits for the flush of the old segment, and appends wait for the roll.
     AwaitsFlush,
     /// The old segment is finished, and durable up to this log end offset.
     Ready(Offset),
@@ -66,9 +72,9 @@ enum PendingRoll {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Marker {
     Absent,
-    /// Absent; the next tick creates it.
+    /// The file does not exist, and the next tick creates it.
     Requested,
-    /// It is being created or removed, or that has failed.
+    /// The file may or may not exist: its creation or removal is running, or has failed.
     Unsure,
     Durable,
 }
@@ -88,7 +94,7 @@ pub(crate) struct RolledSegment {
 pub(crate) struct EntrySync(DirEntrySync);
 
 impl EntrySync {
-    /// The partition directory's own entry, if that needs a sync too.
+    /// Returns the partition directory's own entry in the log directory, if that needs a sync too.
     pub(crate) fn new_name(self) -> Option<NewName> {
         match self.0 {
             DirEntrySync::NewLog(name) | DirEntrySync::SyncingNewLog(name) => Some(name),
@@ -96,7 +102,7 @@ impl EntrySync {
         }
     }
 
-    /// Whether the active segment needs a sync too.
+    /// Whether the log is inherited from a killed owner, so that the active segment needs a sync too.
     pub(crate) fn is_inherited(self) -> bool {
         self.0 == DirEntrySync::Inherited
     }
@@ -119,8 +125,8 @@ impl SyncState {
         }
     }
 
-    /// Whether a flush must precede an append. For an append that `may_flush`, everything else is synced first, so
-    /// that it cannot both fail and be in the log.
+    /// Whether a flush must precede an append. If the append `may_flush`, everything else is synced first. Otherwise a failure of
+    /// those syncs would fail an append whose records are already in the log.
     pub(super) fn needs_flush_before_append(&self, may_flush: bool) -> bool {
         matches!(
             self.entries,
@@ -133,7 +139,8 @@ impl SyncState {
         self.journaled = None;
     }
 
-    /// The offset below which the records are synced or in the journal. `None` if a replay could find the batch of a failed append.
+    /// Returns the offset below which the records are synced or in the journal. Returns `None` if a replay of the journal could find
+    /// the batch of a failed append in the segment.
     pub(super) fn journaled_below(&self) -> Option<Offset> {
         self.journaled
     }
@@ -146,6 +153,7 @@ impl SyncState {
         self.has_stray_snapshot = may_exist;
     }
 
+    /// Records that the records below `end` are synced or in the journal.
     pub(super) fn journaled(&mut self, end: Offset) {
         self.journaled = Some(end);
     }
@@ -154,7 +162,7 @@ impl SyncState {
         self.has_unsynced_rollback
     }
 
-    /// Returns whether the caller must sync the rollback of a failed append.
+    /// Returns whether the rollback of a failed append is unsynced, and clears that flag. The caller must then sync the segment.
     pub(crate) fn take_rollback(&mut self) -> bool {
         std::mem::take(&mut self.has_unsynced_rollback)
     }
@@ -164,17 +172,17 @@ impl SyncState {
         EntrySync(self.entries).new_name().is_some()
     }
 
-    /// Whether nothing of the log was synced since a killed owner left it.
+    /// Whether the log's previous owner was killed, and the log has not been synced since.
     pub(crate) fn is_inherited(&self) -> bool {
         self.entries == DirEntrySync::Inherited
     }
 
-    /// Whether the first flush is still to start, and will therefore sync a file that is replaced now.
+    /// Whether the log's first flush has not started yet, and will therefore sync a file that is replaced now.
     pub(super) fn awaits_first_flush(&self) -> bool {
         matches!(self.entries, DirEntrySync::NewLog(_))
     }
 
-    /// Starts a sync of the directory entries, unless none is due.
+    /// Starts a sync of the directory entries, or returns `None` if none is due.
     pub(super) fn begin_entry_sync(&mut self) -> Option<EntrySync> {
         let before = self.entries;
         if let DirEntrySync::NewLog(name) = before {
@@ -183,7 +191,8 @@ impl SyncState {
         (before != DirEntrySync::NoSyncDue).then_some(EntrySync(before))
     }
 
-    /// No roll can have created a segment meanwhile, because it would have needed a flush.
+    /// Records that the directory entries are durable. No roll can have created a segment during the sync, because it would have
+    /// needed a flush first.
     pub(super) fn entries_synced(&mut self) {
         self.entries = DirEntrySync::NoSyncDue;
     }
@@ -196,8 +205,9 @@ impl SyncState {
         self.roll != PendingRoll::None
     }
 
-    /// Returns whether a synchronous roll at `end` may create its segment now. Otherwise it awaits a flush. Recreating an empty
-    /// segment `in_place` needs none.
+    /// Returns whether a synchronous roll at the log end offset `end` may create its segment now. If not, the roll becomes pending and
+    /// awaits a flush. A roll `in_place`, which recreates an empty segment, needs no flush unless earlier segments are unsynced or the
+    /// log is inherited.
     pub(super) fn begin_roll(&mut self, end: Offset, in_place: bool) -> bool {
         let is_ready = self.roll == PendingRoll::Ready(end)
             || in_place && self.unsynced.is_empty() && !self.is_inherited();
@@ -213,12 +223,12 @@ impl SyncState {
         self.roll == PendingRoll::AwaitsFlush
     }
 
-    /// Ends the flush of a synchronous roll, which made the log durable up to `end` or failed.
+    /// Ends the flush of a synchronous roll. `end` is the offset up to which the log is now durable, or `None` if the flush failed.
     pub(crate) fn roll_flushed(&mut self, end: Option<Offset>) {
         self.roll = end.map_or(PendingRoll::None, PendingRoll::Ready);
     }
 
-    /// A truncation has made the flush of a pending roll obsolete, and what the journal has covered.
+    /// Records a truncation. It cancels a pending roll, whose flush is now obsolete, and the journal no longer covers any record.
     pub(super) fn truncated(&mut self) {
         self.journaled = Some(Offset::NONE);
         self.roll = PendingRoll::None;
@@ -228,7 +238,7 @@ impl SyncState {
         self.entries = DirEntrySync::NewSegment;
     }
 
-    /// Whether a roll may be deferred. Without a marker, the roll must be `worth_a_marker`.
+    /// Whether a roll may be deferred. If there is no durable marker yet, the caller must find the roll `worth_a_marker`.
     pub(super) fn may_defer(&self, worth_a_marker: bool) -> bool {
         !self.is_roll_pending()
             && !self.has_unsynced_rollback
@@ -242,17 +252,18 @@ impl SyncState {
             && self.unsynced.len() < unsynced_max
     }
 
-    /// The new directory entries are synced together with the old segment.
+    /// Queues the old segment of a deferred roll. The new segment's directory entries are synced together with it.
     pub(super) fn roll_deferred(&mut self, rolled: RolledSegment) {
         self.entries = DirEntrySync::NoSyncDue;
         self.unsynced.push_back(rolled);
     }
 
-    /// The segments of deferred rolls, oldest first.
+    /// Returns the unsynced segments of deferred rolls, oldest first.
     pub(crate) fn unsynced(&self) -> &VecDeque<RolledSegment> {
         &self.unsynced
     }
 
+    /// Records that the `count` oldest segments of [`Self::unsynced`] are now durable.
     pub(crate) fn oldest_synced(&mut self, count: usize) {
         self.unsynced.drain(..count);
     }
@@ -269,8 +280,8 @@ impl SyncState {
         self.marker == Marker::Requested
     }
 
-    /// Returns whether the caller should create the marker. A pending synchronous roll forbids that: it finishes without the
-    /// flush lock, and may leave a gap.
+    /// Starts the creation of the marker, and returns whether the caller should write the file. It must not while a synchronous roll
+    /// is pending, because that roll finishes without the flush lock and may leave an offset gap.
     pub(crate) fn begin_marker(&mut self) -> bool {
         let creates = self.marker != Marker::Durable
             && !self.is_roll_pending()
@@ -285,12 +296,12 @@ impl SyncState {
         self.marker = Marker::Durable;
     }
 
-    /// The file was missing. The next roll creates it again.
+    /// Records that the marker file was found missing. The next deferred roll creates it again.
     pub(crate) fn marker_lost(&mut self) {
         self.marker = Marker::Unsure;
     }
 
-    /// Stops deferring rolls. Returns whether there may be a marker to remove.
+    /// Stops deferring rolls. Returns whether a marker file may exist, which the caller must then remove.
     pub(crate) fn begin_marker_removal(&mut self) -> bool {
         let may_exist = !matches!(self.marker, Marker::Absent | Marker::Requested);
         if may_exist {

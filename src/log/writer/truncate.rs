@@ -1,5 +1,7 @@
-//! The writer's steps in a truncation, which `remove::truncate` puts in order. They sync under the append lock, because no
-//! append may run meanwhile.
+//! The writer's steps in a truncation. They sync under the append lock, because no append may run meanwhile.
+//!
+//! `remove/truncate.rs` calls them in this order: `begin_truncation`, then `truncate_active` (or `restart` if no segment remains),
+//! `end_truncation` and `record_gap`.
 
 use super::WriterGuard;
 use super::roll::draw_jitter_ms;
@@ -17,8 +19,8 @@ use crate::segment::{SegmentWriter, path_of};
 use crate::types::Offset;
 
 impl WriterGuard<'_> {
-    /// Shows readers the log that ends at `offset` and lacks the records from `first_removed` on, before any file changes.
-    /// `reopen` returns the new active segment, if one remains.
+    /// Publishes the truncated log, before any file changes. It ends at `offset`, and lacks the records from `first_removed` on.
+    /// `reopen` returns the new active segment, or `None` if no segment remains.
     pub(crate) fn begin_truncation(
         &mut self,
         segments: SegmentList,
@@ -59,17 +61,17 @@ impl WriterGuard<'_> {
         Ok(())
     }
 
-    /// Truncates the files of the active segment, which keeps its first `aborted` transactions, and the leader epochs.
+    /// Truncates the files of the active segment, and the leader epochs. The transaction index keeps its first `aborted` entries.
     pub(crate) fn truncate_active(&mut self, aborted: usize) -> Result<()> {
-        // Recovery takes index entries as evidence against a batch, so none may describe a truncated one. Like a new
-        // segment, this one gets its index files when it is closed. They are removed first: after a kill, their absence
-        // tells recovery that the end of the segment may be unsynced, even if it is the checkpointed recovery point.
+        // Recovery treats a batch that contradicts an index entry as corrupt, so no entry may describe a truncated batch. Like a new
+        // segment, this one gets its index files when it is closed. They are removed before the truncation: if the process is killed,
+        // their absence tells recovery that the end of the segment may be unsynced, even if it is at the checkpointed recovery point.
         let base = self.active().base_offset();
         for kind in [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex] {
             remove_file_if_exists(self.local.fs(), &path_of(&self.local.dir(), base, kind))?;
         }
         self.state.active.cut_back()?;
-        // If a view holds truncated bytes, the segment has been replaced by a copy.
+        // If a view (a zero-copy read) pins truncated bytes, the segment has been replaced by a copy, which readers must get.
         let kept = self.active();
         self.published.add_segment(kept);
         kept.keep_aborted(aborted)?;
@@ -105,8 +107,9 @@ impl WriterGuard<'_> {
         state.producers.restart_at(state.end)
     }
 
-    /// Notes in the writer history that a truncation has left the offsets from `first_removed` to the log end offset without
-    /// records. A truncation must work on a full disk, where the next append rolls instead.
+    /// Records in the writer history that a truncation has left no records between `first_removed` and the log end offset. A
+    /// truncation must succeed on a full disk, so if the history cannot be written for lack of space or file descriptors, the next
+    /// append rolls instead.
     pub(crate) fn record_gap(&mut self, first_removed: Offset) -> Result<()> {
         let end = self.state.end;
         let (gap, next) = (
@@ -136,10 +139,10 @@ impl WriterGuard<'_> {
         let (producers, notes) = (&mut self.state.producers, &mut LoadNotes::default());
         producers
             .rebuild(segments.as_slice(), range, Shutdown::Unclean, notes)
-            // The next attempt must not trust the partial state.
+            // The rebuild is incomplete, so the next attempt must not start from its state.
             .inspect_err(|_| producers.set_map_end(Offset::NONE))?;
         self.publish_high_watermark(self.state.high_watermark);
-        // For the snapshots that were removed and created.
+        // The rebuild has removed and created producer snapshots.
         self.local.sync_dir()?;
         self.state.sync.entries_synced();
         let offset = Some(self.state.end);

@@ -1,8 +1,8 @@
-//! The first unstable offset of a log that has lost the first records of a transaction: the log start offset has passed them,
-//! or they were aborted and compacted before a truncation removed the marker.
+//! Finds the first unstable offset of a log in which a transaction has lost its first records. That happens if the log start offset
+//! has passed them, or if they were aborted and compacted away before a truncation removed the abort marker.
 //!
-//! Such a transaction holds readers back from its first remaining batch. A load without a producer snapshot knows no more
-//! than that, so every manager of the log, and every copy, arrives at the same offset.
+//! Such a transaction holds back read-committed readers from its first remaining batch on. A load without a producer snapshot can know
+//! no more than that, so with this rule every manager of the log, and every copy of it, computes the same offset.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,19 +19,21 @@ use crate::types::{Offset, ProducerId};
 /// The progress of the search for a transaction's first remaining batch.
 #[derive(Clone, Copy, Debug)]
 struct Search {
-    /// The transaction has no record between the log start offset and this one.
+    /// The transaction has no record between the log start offset and this offset.
     offset: Offset,
+    /// Whether the search is complete: `offset` is that of the first remaining batch, or of a corrupt range that may hide it.
     is_found: bool,
 }
 
-/// The searches of the transactions whose first batch may be missing. Each reads a batch header at most once.
+/// The searches for all transactions whose first batch may be missing. Each search resumes where it stopped, so it reads a batch
+/// header at most once.
 #[derive(Debug)]
 pub(super) struct PartlyDeleted {
-    /// The log end offset when the producers were rebuilt. A snapshot may name missing batches below it.
+    /// The log end offset when the producer state was rebuilt. Below it, a snapshot may refer to batches that no longer exist.
     rebuilt_at: Offset,
-    /// The log start offset of the last search.
+    /// The log start offset at the last search.
     start: Offset,
-    /// By the first offset of the transaction.
+    /// The search of each transaction, by the transaction's first offset.
     searches: SortedMap<Offset, Search>,
 }
 
@@ -44,12 +46,13 @@ impl PartlyDeleted {
         }
     }
 
-    /// Transactions that begin below this offset need a search.
+    /// Returns the offset below which a transaction's first batch may be missing, if the log start offset is `start`.
     pub(super) fn limit(&self, start: Offset) -> Offset {
         self.rebuilt_at.max(start)
     }
 
-    /// Searches for the first remaining batches in a log with these `offsets`.
+    /// Searches for the first remaining batch of each such transaction. `offsets` runs from the log start offset to the log end
+    /// offset.
     #[cold]
     pub(super) fn search(
         &mut self,
@@ -78,7 +81,7 @@ impl PartlyDeleted {
         result
     }
 
-    /// The first unstable offset at the last search. If that failed, the offset is too low, which is safe.
+    /// Returns the first unstable offset as of the last search. If that search failed, the offset is too low, which is safe.
     pub(super) fn first_unstable(&self, producers: &Producers) -> Option<Offset> {
         let remaining = self.searches.values().map(|search| search.offset);
         let whole = producers
@@ -89,6 +92,7 @@ impl PartlyDeleted {
 }
 
 impl Search {
+    /// Continues the search up to the transaction's marker, or up to the log end offset `end` if the transaction is open.
     fn advance(
         &mut self,
         txn: &UnstableTxn,
@@ -98,6 +102,7 @@ impl Search {
     ) -> Result<()> {
         let producer = producers.get(txn.producer_id);
         let last_batch = producer.and_then(|producer| producer.batches.back().copied());
+        // If the producer's last data batch is before the search position, only the marker can remain and nothing needs to be read.
         let found = if last_batch.is_some_and(|last| last.last_offset < self.offset) {
             txn.marker
         } else {
@@ -110,7 +115,7 @@ impl Search {
     }
 }
 
-/// The base offset of the producer's first transactional batch in `offsets`, or of a corrupt range that may hide it.
+/// Returns the base offset of the producer's first transactional batch in `offsets`, or the start of a corrupt range that may hide it.
 fn first_batch_of(
     producer_id: ProducerId,
     segments: &SegmentList,
