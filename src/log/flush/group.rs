@@ -1,8 +1,8 @@
 //! Group commit: one thread, the leader, flushes for all threads that are waiting.
 //!
-//! Threads that alternate between appending and syncing return together. The first would sync alone, so the group waits until
-//! it is as large as the previous one, for at most half the duration of the previous sync. The last thread to arrive leads,
-//! because it needs no wake-up. A single thread never waits.
+//! Threads that alternate between appending and syncing all return from a flush at the same time. The first to come back would then
+//! sync alone. So the group waits until it is as large as the previous group, but for at most half the duration of the previous sync.
+//! The last thread to arrive becomes the leader, because it needs no wake-up. A thread that is the log's only user never waits.
 
 use std::time::Duration;
 
@@ -10,16 +10,16 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::io::{Bell, Deadline, Stopwatch};
 
-/// The longest wait for other threads, which may never return after a slow sync.
+/// The longest time to wait for other threads. After a slow sync, they may never come back.
 const GATHER_MAX: Duration = Duration::from_millis(10);
-/// The most threads to wait for. Others append during the sync, and share the next one.
+/// The largest number of threads to wait for. Further threads append during the sync, and share the next one.
 const GATHERED_MAX: usize = 16;
 
 /// The threads that wait for a flush of a log.
 #[derive(Debug, Default)]
 pub(crate) struct FlushGroup {
     state: Mutex<State>,
-    /// Signals the end of a flush. One call wakes all threads, whereas a condition variable wakes them in a chain.
+    /// Signals the end of a flush. This futex wakes all threads with one call, whereas a condition variable wakes one after another.
     ended: Bell,
 }
 
@@ -28,14 +28,15 @@ struct State {
     has_leader: bool,
     /// How many flushes have ended.
     ended: u64,
-    /// How many threads have arrived since then.
+    /// How many threads have arrived since the last flush ended.
     size: usize,
     /// The size of the group at the end of the last flush, including its leader.
     last_size: usize,
+    /// The duration of the last flush.
     last_took: Duration,
 }
 
-/// The right to flush for the group. Dropping it wakes the others.
+/// The right to flush for the group. Dropping it ends the flush, and wakes the other threads.
 #[derive(Debug)]
 pub(crate) struct Leader<'a> {
     group: &'a FlushGroup,
@@ -43,7 +44,8 @@ pub(crate) struct Leader<'a> {
 }
 
 impl FlushGroup {
-    /// Waits until `is_done`, or until the caller becomes the leader.
+    /// Waits until a flush has ended and `is_done` returns true, or until the caller becomes the leader. Returns `Some` to the leader,
+    /// which must then flush.
     pub(crate) fn join(&self, is_done: impl Fn() -> bool) -> Option<Leader<'_>> {
         loop {
             let leader = self.lead_or_wait();
@@ -53,14 +55,14 @@ impl FlushGroup {
         }
     }
 
-    /// Leads the next flush, or waits for the end of another leader's.
+    /// Becomes the leader of the next flush, or waits for the end of another leader's flush and returns `None`.
     fn lead_or_wait(&self) -> Option<Leader<'_>> {
         let mut state = self.state.lock();
         state.size += 1;
         let leads_at = if state.size >= state.last_size.min(GATHERED_MAX) {
             Deadline::AT_ONCE
         } else if state.size == 1 {
-            // The first thread times the wait for all.
+            // Only the first thread waits with a timeout. It becomes the leader if the group does not fill up in time.
             Deadline::within((state.last_took / 2).min(GATHER_MAX))
         } else {
             Deadline::NEVER
@@ -90,7 +92,7 @@ impl Drop for Leader<'_> {
     fn drop(&mut self) {
         let took = Duration::from_nanos(self.began.elapsed_ns());
         let mut state = self.group.state.lock();
-        // Reset before they wake, so that they do not count for the next flush.
+        // The size is reset before the waiters wake up, so that they do not count as members of the next group.
         *state = State {
             has_leader: false,
             ended: state.ended + 1,
@@ -139,7 +141,7 @@ mod tests {
         assert!(!group.state.lock().has_leader);
     }
 
-    /// Those that shared a sync of an hour may have gone for good.
+    /// After a sync that took an hour, the threads that shared it may never come back.
     #[test]
     fn a_leader_does_not_wait_long_for_those_that_do_not_come_back() {
         let group = FlushGroup::default();

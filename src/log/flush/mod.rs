@@ -1,9 +1,13 @@
-//! The flush lock, and every sync of a log's records. Implements log.md 2.19, 2.20, 7, W1, W2, manager.md 10.3.
+//! Flushes a log: this module has the flush lock, and every sync of the log's records.
 //!
-//! Most flushes are one sync of the active segment's file. The first flush of a new log also syncs its directory entries, and
-//! the first after a deferred roll also syncs the earlier segments ([`roll`]).
+//! Most flushes are one sync of the active segment's file. The first flush of a new log also syncs its directory entries, and the
+//! first flush after a deferred roll also syncs the earlier segments ([`roll`]). A log is *inherited* if its previous owner was
+//! killed. Its directory entries may then be unsynced too.
 //!
-//! One flush runs at a time, outside the append lock. Threads that wait for it share the next one ([`group`]).
+//! One flush runs at a time, outside the append lock, so appends continue. The threads that wait for it share the next flush
+//! ([`group`]).
+//!
+//! Implements tests/spec/log.md 2.19, 2.20, 7, W1, W2 and tests/spec/manager.md 10.3.
 
 mod group;
 mod roll;
@@ -27,7 +31,7 @@ use crate::types::{Offset, TimestampMs};
 
 pub(crate) use group::FlushGroup;
 
-/// The least time after which a scheduled flush that failed is tried again.
+/// The delay before a scheduled flush that failed is tried again.
 const RETRY_MS_MIN: i64 = 100;
 
 /// Decides and runs the flushes of a log.
@@ -42,14 +46,15 @@ pub(super) struct Flusher {
     last_flush: AtomicI64,
     /// Whether a flush for `flush.ms` is scheduled.
     is_scheduled: AtomicBool,
-    /// Whether the directory is known to be neither new nor inherited. Finding out takes the append lock.
+    /// Caches that the log is neither new nor inherited, because finding that out takes the append lock.
     has_durable_dir: AtomicBool,
+    /// Whether [`Self::sync_inherited_dir`] has synced the directory.
     has_synced_inherited_dir: AtomicBool,
     /// A `klog.properties` that the next flush must store first.
     unsynced_properties: Mutex<Option<PropertiesFile>>,
 }
 
-/// The flush lock, held. It also excludes truncation, retention, the cleaner's swap and moves.
+/// Holds the flush lock. Besides other flushes, it excludes truncation, retention, the cleaner's swap and moves.
 #[derive(Debug)]
 pub(super) struct FlushGuard<'a> {
     flusher: &'a Flusher,
@@ -91,7 +96,7 @@ impl Flusher {
         self.guard(Some(Held::enter(Level::Flush)))
     }
 
-    /// Takes the flush lock to freeze the log. The order is not checked, because a move also flushes the copy.
+    /// Takes the flush lock in order to freeze the log. The lock order is not checked, because a move also flushes the log's copy.
     pub(super) fn lock_to_freeze(&self) -> FlushGuard<'_> {
         self.guard(None)
     }
@@ -111,7 +116,8 @@ impl Flusher {
             if is_done() && !self.has_unsynced_entries() {
                 return Ok(());
             }
-            // An empty new log is always done, so each waiter checks whether the leader has synced its directory entries.
+            // `is_done` is always true for an empty new log. So each waiter loops, and checks whether the leader has also synced the
+            // directory entries.
             if let Some(leader) = self.group.join(is_done) {
                 break leader;
             }
@@ -124,18 +130,21 @@ impl Flusher {
             return Ok(());
         }
         let end = flush.sync_active(sync_records)?;
-        // The segment may have rolled at `end` during the sync.
+        // A deferred roll may have closed the segment at `end` during the sync. Its indexes must be durable before the recovery point
+        // reaches `end`.
         let _writer = flush.sync_rolled(end)?;
         self.raise_recovery_point(end.min(limit));
         Ok(())
     }
 
+    /// Makes all records that are in the log now durable.
     pub(super) fn flush_all(&self) -> Result<()> {
         self.local.check_changeable()?;
         self.flush(self.published.end_offset(), Offset::MAX)
     }
 
-    /// Starts to write unflushed records to the disk. The descriptor pool keeps a failure for the flush that follows.
+    /// Starts the write-back of unflushed records, without waiting for it. If that fails, the pool of file descriptors keeps the error
+    /// for the flush that follows.
     pub(super) fn start_flush(&self) {
         if self.local.check_changeable().is_ok()
             && self.published.recovery_point() < self.published.end_offset()
@@ -163,7 +172,7 @@ impl Flusher {
         self.local.clock().monotonic().0.saturating_sub(last) >= self.local.config().flush_ms
     }
 
-    /// Schedules a flush for an append. Returns false if one is scheduled already.
+    /// Schedules a flush in `flush_ms`, after an append. Returns false if one is scheduled already.
     #[cold]
     pub(super) fn flush_within(&self, flush_ms: i64) -> bool {
         let is_first = !self.is_scheduled.load(Ordering::SeqCst);
@@ -190,8 +199,9 @@ impl Flusher {
         syncs.schedule_flush(self.local.partition(), due);
     }
 
+    /// Runs the scheduled flush. After a failure it is scheduled again, unless the directory has gone offline.
     pub(super) fn flush_scheduled(&self) -> Result<()> {
-        // Cleared first, so that an append which the flush misses schedules another.
+        // The flag is cleared first, so that an append which this flush misses schedules another flush.
         self.is_scheduled.store(false, Ordering::SeqCst);
         self.flush_all().inspect_err(|e| {
             if !e.took_dir_offline() {
@@ -200,8 +210,8 @@ impl Flusher {
         })
     }
 
-    /// Syncs the rollback of a failed append, so that power loss cannot restore its batches. This is safe in an offline
-    /// directory too, because no sync of this file has failed. Returns the error for the caller.
+    /// Syncs the rollback of an append that failed with `error`, so that power loss cannot restore its batches. This is safe even in
+    /// an offline directory, because no sync of this file has failed. Returns the error to report: `error`, or that of the sync.
     pub(super) fn sync_rollback(&self, error: Error) -> Error {
         let mut writer = self.writer.lock();
         if !writer.sync_state().take_rollback() {
@@ -248,11 +258,11 @@ impl Flusher {
         is_unsynced && !self.local.is_deleted()
     }
 
-    /// Syncs the directory once, if it is inherited from a killed owner.
+    /// Syncs the partition directory if the log is inherited. Only the first call syncs.
     pub(super) fn sync_inherited_dir(&self) -> Result<()> {
         let is_synced = self.has_durable_dir.load(Ordering::SeqCst)
             || self.has_synced_inherited_dir.load(Ordering::SeqCst);
-        // A move may have frozen the log, and be waiting for the caller.
+        // `lock` could deadlock: a move may have frozen the log, and be waiting for the caller.
         if !is_synced && self.writer.lock_frozen().sync_state().is_inherited() {
             self.local.check_has_dir()?;
             self.local.sync_dir().map_err(|e| self.record_failure(e))?;
@@ -261,7 +271,8 @@ impl Flusher {
         Ok(())
     }
 
-    /// Writes a summary of the active segment if that is due, and makes it durable together with its records.
+    /// Writes a summary of the active segment (its indexes and a producer snapshot) if one is due, and makes it durable together with
+    /// the records that it covers.
     pub(super) fn summarize(&self) -> Result<()> {
         let Some(summary) = self.writer.lock().summarize()? else {
             return Ok(());
@@ -278,8 +289,8 @@ impl Flusher {
         *self.unsynced_properties.lock() = Some(file);
     }
 
-    /// Gives a new log's `klog.properties` another `content` before its first flush. Returns false if it is too late for that, or
-    /// if the content is shorter, because the file is overwritten in place.
+    /// Replaces the content of a new log's `klog.properties`, before the first flush stores it. Returns false if it is too late for
+    /// that. Also returns false if `content` is shorter than the old content, because the file is overwritten in place.
     pub(super) fn amend_new_properties(&self, content: &[u8]) -> bool {
         let is_provisional = self
             .unsynced_properties
@@ -301,7 +312,7 @@ impl Flusher {
         if let Some(file) = unsynced.as_ref().filter(|_| !self.local.is_deleted()) {
             let store = || file.store(self.local.fs(), &self.local.dir());
             match self.local.shared().spaces().essential(store) {
-                // Retention must not wait for the space that it is about to free.
+                // This thread is freeing space, as retention does, and must not wait for that space. The file stays deferred.
                 Err(e) if e.is_no_space() && spill::is_allowed() => return Ok(()),
                 stored => stored.map_err(|e| self.local.record_error(e))?,
             }
@@ -310,7 +321,7 @@ impl Flusher {
         Ok(())
     }
 
-    /// Shuts the log down cleanly. After a failure it is closed too, and its next load recovers.
+    /// Shuts the log down cleanly. If that fails, the log is closed nevertheless, and its next load runs recovery.
     pub(super) fn close(&self) -> Result<()> {
         let prepared = {
             let mut writer = self.writer.lock();
@@ -318,7 +329,7 @@ impl Flusher {
                 return Ok(());
             }
             let is_writable = writer.check_writable();
-            // From here on there is no append that the flush could miss.
+            // Appends fail from here on, so the final flush cannot miss one.
             self.local.mark_closed();
             self.published.wake_all();
             is_writable
@@ -344,7 +355,8 @@ fn sync_records(segment: &Segment) -> Result<()> {
 }
 
 impl FlushGuard<'_> {
-    /// Syncs the `changes` of the active segment, which must be finished, or else all files and directory entries.
+    /// Runs the syncs of a clean shutdown. The active segment must be finished. With `changes`, only its changed files are synced;
+    /// without, all of them are. Directory entries and rolled segments that are still unsynced are synced in both cases.
     fn sync_for_close(&self, changes: Option<FileChanges>) -> Result<()> {
         self.local.health().check()?;
         self.sync_entries()?;
@@ -363,8 +375,8 @@ impl FlushGuard<'_> {
         synced.map_err(|e| self.record_failure(e))
     }
 
-    /// Runs `sync` on the active segment. Returns the log end offset that it covers, which includes the appends that ran
-    /// while this thread waited for the lock.
+    /// Runs `sync` on the active segment. Returns the log end offset that the sync covers, which includes the appends that ran while
+    /// this thread waited for the flush lock.
     fn sync_active(&self, sync: fn(&Segment) -> Result<()>) -> Result<Offset> {
         let (end, active) = {
             let mut writer = self.writer.lock();
@@ -375,7 +387,8 @@ impl FlushGuard<'_> {
         synced.map_err(|e| self.record_failure(e))?;
         let health = self.local.health();
         match health.check_still_owns(&active.path(SegmentFileKind::Log)) {
-            // A deletion, or a truncation that has failed halfway, renames the file too.
+            // The synced file is no longer at its path, or the directory has another owner. That is a failure unless klog has renamed
+            // the file itself, in a deletion or in a truncation that has failed halfway.
             Err(e) if !self.local.is_deleted() && self.writer.lock().check_writable().is_ok() => {
                 Err(health.fail(e))
             }
@@ -403,7 +416,8 @@ impl FlushGuard<'_> {
         let Some((sync, snapshot)) = begun.map_err(|e| self.record_failure(e))? else {
             return Ok(());
         };
-        // What is appended next must not join bytes that a killed owner has truncated without a sync.
+        // A killed owner may have truncated the active segment without a sync. Power loss must not restore those bytes next to newly
+        // appended ones.
         let inherited = sync
             .is_inherited()
             .then(|| Arc::clone(writer.active().file()));

@@ -1,5 +1,8 @@
-//! The syncs of a roll: those that a synchronous roll waits for, and those that a deferred roll leaves for later.
-//! `writer::sync_state` has the states and the rules.
+//! The syncs of a roll: those that a synchronous roll waits for, and those that a deferred roll leaves for later. They run under the
+//! flush lock, and release the append lock while they wait for the disk.
+//!
+//! `writer/sync_state.rs` describes the two kinds of roll, and the roll marker: the file that tells recovery which segments may be
+//! unsynced.
 
 use std::sync::Arc;
 
@@ -12,7 +15,7 @@ use crate::segment::Segment;
 use crate::types::Offset;
 
 impl Flusher {
-    /// Rolls synchronously at the log end offset, and returns that.
+    /// Rolls synchronously at the log end offset, and returns the new segment's base offset.
     pub(crate) fn roll(&self) -> Result<Offset> {
         loop {
             let mut writer = self.writer.lock();
@@ -26,8 +29,8 @@ impl Flusher {
         }
     }
 
-    /// Takes the step [`RollStep::FlushFirst`]. Before a synchronous roll it finishes and syncs the old segment, and after one
-    /// it syncs the new directory entries. Concurrent appends all wait for it, so it runs once.
+    /// Performs [`RollStep::FlushFirst`]. Before a synchronous roll, this finishes and syncs the old segment. After the roll, it syncs
+    /// the new directory entries. Concurrent appends all wait here, and only the first one finds work to do.
     pub(crate) fn flush_before_append(&self) -> Result<()> {
         let flush = self.lock();
         flush.sync_entries()?;
@@ -52,7 +55,8 @@ impl Flusher {
         synced.map(drop)
     }
 
-    /// Takes the step [`RollStep::PrepareFirst`]: creates the marker, or syncs the oldest segment at the limit.
+    /// Performs [`RollStep::PrepareFirst`]: creates the roll marker if necessary, and syncs the oldest rolled segment if
+    /// `klog.roll.max.unsynced.segments` is reached.
     pub(crate) fn prepare_deferred_roll(&self) -> Result<()> {
         let flush = self.lock();
         flush.create_marker()?;
@@ -64,15 +68,16 @@ impl Flusher {
         }
     }
 
-    /// Syncs the segments that have rolled so far, or creates a requested marker. Unsynced appends continue meanwhile.
+    /// Creates the roll marker if it was requested, or else syncs the segments that have rolled so far. Appends that need no sync
+    /// continue meanwhile.
     pub(crate) fn sync_deferred_rolls(&self) -> Result<()> {
         if self.writer.lock().sync_state().is_marker_requested() {
-            // On a full disk the roll tries again, and reports the error.
+            // A full disk is ignored here. The roll tries again, and reports the error.
             return self
                 .prepare_deferred_roll()
                 .or_else(|e| if e.is_no_space() { Ok(()) } else { Err(e) });
         }
-        // One at a time, so that an append at the limit waits for one segment only.
+        // The flush lock is released after each segment, so that an append at the limit of unsynced segments waits for only one sync.
         for end in self.unsynced_ends() {
             let flush = self.lock();
             self.local.check_open()?;
@@ -81,6 +86,7 @@ impl Flusher {
         Ok(())
     }
 
+    /// Returns the end offset of each unsynced rolled segment, oldest first.
     fn unsynced_ends(&self) -> Vec<Offset> {
         let mut writer = self.writer.lock();
         writer
@@ -93,8 +99,8 @@ impl Flusher {
 }
 
 impl<'a> FlushGuard<'a> {
-    /// A missing transaction index looks healthy. Its directory entry must therefore be durable before a later segment exists,
-    /// after which recovery no longer rebuilds it.
+    /// Syncs the directory if the active segment has a transaction index. A missing transaction index looks like a segment without
+    /// aborts, and recovery no longer rebuilds it once a later segment exists. So its directory entry must be durable before the roll.
     fn sync_txn_index_entry(&self) -> Result<()> {
         let active = Arc::clone(self.writer.lock().active());
         let sync = || {
@@ -107,6 +113,7 @@ impl<'a> FlushGuard<'a> {
         sync().map_err(|e| self.record_failure(e))
     }
 
+    /// Creates the roll marker durably, unless it exists or a synchronous roll is pending.
     fn create_marker(&self) -> Result<()> {
         self.local.check_open()?;
         self.sync_entries()?;
@@ -128,7 +135,8 @@ impl<'a> FlushGuard<'a> {
         Ok(())
     }
 
-    /// Syncs the rolled segments that end at or before `upto`. Returns with the append lock, so that no thread can roll.
+    /// Syncs the rolled segments that end at or before `upto`. Returns with the append lock held, so that no other thread can roll
+    /// before the caller has acted.
     pub(crate) fn sync_rolled(&self, upto: Offset) -> Result<WriterGuard<'a>> {
         loop {
             let mut writer = self.flusher.writer.lock();
@@ -149,6 +157,7 @@ impl<'a> FlushGuard<'a> {
         }
     }
 
+    /// Syncs these segments with their snapshots and directory entries, and then advances the roll marker to `end`.
     fn sync_segments(&self, due: &[RolledSegment], end: Offset) -> Result<()> {
         for rolled in due {
             self.local
@@ -165,7 +174,7 @@ impl<'a> FlushGuard<'a> {
         Ok(())
     }
 
-    /// Syncs all rolled segments and removes the marker.
+    /// Syncs all rolled segments, and removes the roll marker.
     pub(crate) fn stop_deferring(&self) -> Result<()> {
         if !self.writer.lock().sync_state().begin_marker_removal() {
             return Ok(());
