@@ -1,22 +1,28 @@
-//! Checks in debug builds that each thread takes the locks of a store's owner, and then those of a log, in their order.
+//! Checks the lock order in debug builds: a thread takes the locks of a store's owner first, and then those of a log. A violation
+//! panics. Release builds check nothing. docs/internals/locks.md describes the locks.
 
 #[cfg(debug_assertions)]
 use std::cell::RefCell;
 
-/// A lock's place in the order.
+/// A lock's place in the order. A thread must take locks in the order of these variants, and may hold several of one level only where
+/// the variant says so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Level {
+    /// The gate of the store's engine, which is shared during a request.
     Gate,
+    /// Held during a round of firing timers.
     FiringRound,
-    /// On timers, and then on keys.
+    /// The claims on timers, and then the claims on keys.
     Claims,
-    /// A transaction takes several, in the order of their names.
+    /// The locks of consumer groups. A transaction takes several, in the order of their names.
     Groups,
-    /// It is reentrant.
+    /// The catalog of topics. This lock is reentrant.
     Catalog,
     /// A topic's quota, or the index of the timers.
     TopicState,
+    /// A log's flush lock, or the refresh lock of a read-only log.
     Flush,
+    /// A log's append lock.
     Append,
 }
 
@@ -25,7 +31,7 @@ thread_local! {
     static HELD: RefCell<Vec<Level>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Records that this thread holds a lock. Create it before taking the lock.
+/// Records that this thread holds a lock, until it is dropped. Create it before taking the lock.
 #[derive(Debug)]
 pub(crate) struct Held(#[cfg(debug_assertions)] Level);
 
@@ -37,7 +43,7 @@ impl Held {
 
     #[cfg(debug_assertions)]
     pub(crate) fn enter(level: Level) -> Self {
-        // A thread that is ending has no list, and goes unchecked.
+        // A thread that is exiting may have dropped its list already. Its locks are then not checked.
         let _ = HELD.try_with(|held| {
             let mut held = held.borrow_mut();
             assert!(

@@ -1,5 +1,7 @@
-//! The segments of a log by base offset: an immutable list that readers hold while the writer makes the next one.
-//! Implements log.md 2.25.
+//! The list of a log's segments, sorted by base offset, and the creation of a segment from the log's configuration.
+//!
+//! A list is immutable. Readers keep using the one that they hold, while the writer publishes a new one. Implements
+//! tests/spec/log.md 2.25.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +15,7 @@ use crate::segment::{Segment, SegmentOptions, SegmentWriter};
 use crate::sorted::SortedMap;
 use crate::types::{Offset, TimestampMs};
 
-/// The settings that a segment keeps from its creation.
+/// Returns the settings that are fixed when a segment is created.
 pub(super) fn segment_options(config: &LogConfig) -> SegmentOptions {
     SegmentOptions {
         index_interval_bytes: u64::from(config.index_interval_bytes),
@@ -39,29 +41,30 @@ pub(super) fn create_segment(
     )
 }
 
-/// The initial size of a segment file, if `preallocate` is set.
+/// Returns the initial size of a segment file, if `preallocate` is set.
 pub(super) fn preallocation(config: &LogConfig) -> Option<u64> {
     Some(config.initial_file_bytes()).filter(|&bytes| bytes > 0)
 }
 
-/// Segments, sorted by base offset. Cheap to clone.
+/// An immutable list of segments with distinct base offsets, in ascending order. Cloning it is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct SegmentList(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
     segments: Box<[Arc<Segment>]>,
-    /// Of the first ones, as many as were asked for: the largest timestamp up to and with each. Never of the last one, which
-    /// is appended to, nor behind one without timestamps.
+    /// A cache for [`SegmentList::first_reaching`]: entry `i` is the largest timestamp in the segments `0..=i`. It grows as far as
+    /// lookups need. It never covers the last segment, which is still appended to, and ends before the first segment without
+    /// timestamps.
     reached: Mutex<Vec<TimestampMs>>,
 }
 
 impl SegmentList {
-    /// A list of segments in any order; of two with one base the later one counts.
+    /// Creates a list from segments in any order. If two have the same base offset, the later one is used.
     #[must_use]
     pub fn new(segments: impl IntoIterator<Item = Arc<Segment>>) -> Self {
         let segments: Vec<_> = segments.into_iter().collect();
-        // As they mostly come.
+        // Fast path: the segments are usually sorted already.
         if segments.is_sorted_by(|a, b| a.base_offset() < b.base_offset()) {
             return Self::of_sorted(segments.into());
         }
@@ -79,42 +82,42 @@ impl SegmentList {
         }))
     }
 
-    /// How many there are.
+    /// Returns the number of segments.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.segments.len()
     }
 
-    /// Whether there is none.
+    /// Whether the list has no segments.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.segments.is_empty()
     }
 
-    /// All, rising.
+    /// Iterates over the segments, by ascending base offset.
     pub fn iter(&self) -> std::slice::Iter<'_, Arc<Segment>> {
         self.0.segments.iter()
     }
 
-    /// All, rising.
+    /// Returns the segments, by ascending base offset.
     #[must_use]
     pub fn as_slice(&self) -> &[Arc<Segment>] {
         &self.0.segments
     }
 
-    /// The one with the lowest base.
+    /// Returns the segment with the lowest base offset.
     #[must_use]
     pub fn first(&self) -> Option<&Arc<Segment>> {
         self.0.segments.first()
     }
 
-    /// The one with the highest base: the active segment.
+    /// Returns the segment with the highest base offset, which is the active segment.
     #[must_use]
     pub fn last(&self) -> Option<&Arc<Segment>> {
         self.0.segments.last()
     }
 
-    /// The segment with the greatest base at or below `offset`, with those above it.
+    /// Returns the segment that [`Self::floor`] finds, and all later ones. The result is empty if there is no such segment.
     #[must_use]
     pub fn from_floor(&self, offset: Offset) -> &[Arc<Segment>] {
         match self
@@ -127,20 +130,21 @@ impl SegmentList {
         }
     }
 
-    /// The segment with the greatest base at or below `offset`.
+    /// Returns the segment with the greatest base offset at or below `offset`.
     #[must_use]
     pub fn floor(&self, offset: Offset) -> Option<&Arc<Segment>> {
         self.from_floor(offset).first()
     }
 
-    /// Segments that may hold offsets of `[from, to)`: from the floor of `from`, or the first, up to bases below `to`.
+    /// Returns the segments that may hold offsets in `[from, to)`. They start at the floor of `from`, or at the first segment if it
+    /// has none, and end with the last one whose base offset is below `to`.
     #[must_use]
     pub fn range(&self, from: Offset, to: Offset) -> &[Arc<Segment>] {
         range(self.as_slice(), from, to)
     }
 
-    /// The first one whose time is `target` or later ([`Segment::largest_timestamp`]). None is looked at twice, and none behind
-    /// the answer.
+    /// Returns the first segment whose largest timestamp ([`Segment::largest_timestamp`]) is `target` or later. The timestamps are
+    /// cached, so repeated lookups rarely examine a segment again. No segment after the result is examined.
     pub fn first_reaching(&self, target: TimestampMs) -> Result<Option<&Arc<Segment>>> {
         let segments = &self.0.segments;
         let (known, mut largest) = {
@@ -155,6 +159,7 @@ impl SegmentList {
         let mut found = None;
         for (i, segment) in segments.iter().enumerate().skip(known) {
             let max = segment.max_timestamp()?.timestamp;
+            // The cache grows only without a gap, and only by closed segments that have timestamps.
             if i == known + more.len() && i + 1 < segments.len() && max.is_some() {
                 largest = largest.max(max);
                 more.push(largest);
@@ -165,19 +170,20 @@ impl SegmentList {
             }
         }
         let mut reached = self.0.reached.lock();
+        // Another thread may have extended the cache meanwhile.
         if reached.len() == known {
             reached.append(&mut more);
         }
         Ok(found)
     }
 
-    /// The list with one more, which replaces one of the same base.
+    /// Returns a copy of the list with `segment` added. It replaces a segment with the same base offset.
     #[must_use]
     pub fn with(&self, segment: Arc<Segment>) -> Self {
         Self::new(self.0.segments.iter().cloned().chain([segment]))
     }
 
-    /// The list without the segments above this base.
+    /// Returns a copy of the list without the segments whose base offset is above `base`.
     #[must_use]
     pub fn without_above(&self, base: Offset) -> Self {
         Self::of_sorted(
@@ -191,7 +197,7 @@ impl SegmentList {
     }
 }
 
-/// [`SegmentList::range`] of segments that rise and are no list yet.
+/// As [`SegmentList::range`], for a slice that is sorted by base offset.
 pub(super) fn range(segments: &[Arc<Segment>], from: Offset, to: Offset) -> &[Arc<Segment>] {
     let above = segments.partition_point(|s| s.base_offset() <= from);
     let end = segments.partition_point(|s| s.base_offset() < to);

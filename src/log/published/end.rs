@@ -1,8 +1,8 @@
 //! The log end and its watermarks, which readers load together without a lock.
 //!
-//! This is a sequence lock. The version is odd while the holder of the append lock changes the values. A reader that sees it
-//! odd or changed tries again. Stores release and loads acquire, so a reader that sees an end also sees the segment list and
-//! the sizes that were stored before it.
+//! This is a sequence lock. The version is odd while the holder of the append lock changes the values. A reader tries again if it
+//! finds the version odd or changed. The stores have release ordering and the loads at least acquire ordering, so a reader that sees a
+//! log end also sees the segment list and the segment sizes that were stored before it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Release, SeqCst};
@@ -11,19 +11,19 @@ use std::sync::atomic::{AtomicI64, AtomicU64, fence};
 use crate::segment::{Extent, Segment};
 use crate::types::Offset;
 
-/// Where a log ends (log.md 1.3).
+/// Where a log ends (tests/spec/log.md 1.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogEnd {
     /// The next offset to be assigned.
     pub offset: Offset,
-    /// Base of the active segment.
+    /// The base offset of the active segment.
     pub segment_base: Offset,
-    /// Bytes of complete batches in it.
+    /// The size of the complete batches in the active segment, in bytes.
     pub position: u64,
 }
 
 impl LogEnd {
-    /// How many bytes of a segment are below this end.
+    /// Returns how many bytes of `segment` are below this end.
     #[inline]
     pub(crate) fn bytes_of(self, segment: &Segment) -> u64 {
         match segment.base_offset().cmp(&self.segment_base) {
@@ -33,7 +33,7 @@ impl LogEnd {
         }
     }
 
-    /// The bytes and offsets of a segment that are below this end.
+    /// Returns the part of `segment` that is below this end, in bytes and in offsets. `next` is the segment after it.
     #[inline]
     pub(crate) fn extent_of(self, segment: &Segment, next: Option<&Arc<Segment>>) -> Extent {
         Extent {
@@ -43,17 +43,17 @@ impl LogEnd {
     }
 }
 
-/// How far readers of an isolation may read (log.md 1.1).
+/// The offsets that limit how far a reader may read, depending on its isolation level (tests/spec/log.md 1.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Watermarks {
     /// Records below this offset are on all replicas.
     pub high_watermark: Offset,
-    /// Where the oldest transaction begins that is open, or ended at or above the high watermark.
+    /// The first offset of the oldest transaction that is still open, or whose marker is at or above the high watermark.
     pub first_unstable: Option<Offset>,
 }
 
 impl Watermarks {
-    /// Readers of committed transactions stop here (state.md 5.3).
+    /// Returns the last stable offset, at which read-committed readers stop (tests/spec/state.md 5.3).
     #[must_use]
     pub fn last_stable_offset(&self) -> Offset {
         self.first_unstable
@@ -61,7 +61,7 @@ impl Watermarks {
     }
 }
 
-/// A [`LogEnd`] with its [`Watermarks`] that one thread publishes and any number read.
+/// A [`LogEnd`] with its [`Watermarks`]. One thread publishes them, and any number of threads read them.
 #[derive(Debug, Default)]
 pub(super) struct PublishedEnd {
     version: AtomicU64,
@@ -69,12 +69,12 @@ pub(super) struct PublishedEnd {
     segment_base: AtomicI64,
     position: AtomicU64,
     high_watermark: AtomicI64,
-    /// -1 for none.
+    /// The first unstable offset, or -1 if there is none.
     first_unstable: AtomicI64,
 }
 
 impl PublishedEnd {
-    /// Publishes an end. One thread at a time: the holder of the append lock.
+    /// Publishes a log end and its watermarks. The caller holds the append lock, so there is only one writer at a time.
     pub(super) fn publish(&self, end: LogEnd, watermarks: Watermarks) {
         let version = self.version.load(SeqCst);
         self.version.store(version + 1, Release);
@@ -86,11 +86,11 @@ impl PublishedEnd {
         self.first_unstable
             .store(watermarks.first_unstable.unwrap_or(Offset::NONE).0, Release);
         self.version.store(version + 2, Release);
-        // Orders the stores before the check for waiting readers.
+        // The stores must be visible before the caller checks for waiting readers, or a wake-up could be lost (`waits.rs`).
         fence(SeqCst);
     }
 
-    /// What was published last.
+    /// Returns the values that were published last.
     pub(super) fn load_all(&self) -> (LogEnd, Watermarks) {
         loop {
             let before = self.version.load(SeqCst);
@@ -111,7 +111,7 @@ impl PublishedEnd {
         }
     }
 
-    /// The log end offset alone.
+    /// Returns only the log end offset, which needs no version check.
     pub(super) fn offset(&self) -> Offset {
         Offset(self.offset.load(SeqCst))
     }

@@ -1,25 +1,26 @@
-//! The recent truncations of a log. A cursor or a waiter remembers the truncation counter, and asks what happened since.
+//! The recent truncations of a log. A cursor or a waiter remembers the truncation counter, and later uses this history to find out
+//! whether its position was truncated in between.
 //!
 //! A cursor checks the counter on each call and after each read, and drops its read-ahead if the counter has changed. The Go and Java
-//! cursors buffer records themselves; they ask the library again after a truncation or a refresh through their manager.
+//! cursors buffer records themselves. They call the library again after their manager has truncated or refreshed a log.
 
 use crate::types::Offset;
 
-/// The most truncations that are kept apart. Older ones are merged, which can only lower the offset that is reported.
+/// The maximum number of entries. Beyond it the two oldest are merged, which can only lower the offset that is reported.
 const ENTRIES_MAX: usize = 1024;
 
 /// What one truncation removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Removed {
-    /// The first offset that was removed. It is below `target` if that was inside a batch, or if the whole log was removed.
+    /// The first offset that was removed. It is below `target` if `target` was inside a batch, or if the whole log was removed.
     pub(super) first: Offset,
     /// The log end offset after the truncation.
     pub(super) target: Offset,
-    /// The log end offset before it.
+    /// The log end offset before the truncation.
     pub(super) old_end: Offset,
 }
 
-/// Each truncation with the value of the truncation counter at its end, oldest first.
+/// The truncations, oldest first, each with the value that the truncation counter had when it ended.
 #[derive(Debug, Default)]
 pub(super) struct History(Vec<(u64, Removed)>);
 
@@ -36,8 +37,8 @@ impl History {
         self.0.push((counter, removed));
     }
 
-    /// Lowers `position` to the `bound` of each truncation since `counter`. Returns `None` if none was below it. A position
-    /// beyond the old log end offset never referred to removed records, and stays.
+    /// Lowers `position` to the `bound` of each truncation that ended after the counter was `counter`. Returns `None` if none of them
+    /// lowers it. A truncation does not affect a position beyond its old log end offset, which never referred to the removed records.
     pub(super) fn lower(
         &self,
         position: Offset,

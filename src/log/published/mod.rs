@@ -1,8 +1,8 @@
-//! What readers see of a log, and the waiters for it. Implements log.md 1.
+//! The state of a log that readers see, and the threads that wait for it to change. Implements tests/spec/log.md 1.
 //!
-//! This is the only file that changes the segment list, the log start offset, the recovery point and the truncation counter.
-//! Readers take no lock. They read an immutable segment list up to the published end, and start again if the truncation
-//! counter has changed meanwhile.
+//! This is the only file that changes the segment list, the log start offset, the recovery point and the truncation counter. Readers
+//! take no lock. They read an immutable segment list up to the published log end, and start again if the truncation counter has
+//! changed meanwhile.
 
 mod end;
 mod history;
@@ -41,43 +41,46 @@ pub(crate) struct Published {
     local: Arc<LocalLog>,
     segments: ArcSwap<SegmentList>,
     end: PublishedEnd,
-    /// Counts the starts and ends of [`Truncation`]s, so it is odd during one.
+    /// The truncation counter. It is incremented at the start and at the end of each [`Truncation`], so it is odd during one.
     truncations: AtomicU64,
-    /// Changes only while `truncations` is odd.
+    /// The recent truncations. Changes only while `truncations` is odd.
     history: Mutex<History>,
-    /// Odd during a rewrite of segments. Changes only while `rewrites` is locked.
+    /// Counts the rewrites of closed segments, and is odd during one. Changes only while `rewrites` is locked.
     rewrite_count: AtomicU64,
     rewrites: Mutex<Rewrites>,
+    /// The log start offset.
     start: AtomicI64,
-    /// The offsets that the log start offset has passed since they were last taken. Boxed, because it is rarely set.
+    /// The offsets that the log start offset has passed since the last [`Self::take_passed`]. Boxed, because it is rarely set.
     passed: Mutex<Option<Box<Range<Offset>>>>,
-    /// The log start offset in the checkpoint, and the local one, when the log was loaded.
+    /// The checkpointed and the local log start offset when the log was loaded.
     starts_at_load: (Offset, Offset),
     recovery_point: AtomicI64,
     /// The journal of atomic writes has made the log durable below this offset.
     journaled_below: AtomicI64,
-    /// Recovery has made the log durable below this offset, so the checkpoint may be that high (compatibility.md D90).
+    /// Recovery has made the log durable below this offset, so the checkpointed recovery point may be that high
+    /// (docs/reference/compatibility.md D90).
     recovered_below: AtomicI64,
-    /// The highest recovery point that may be checkpointed while files are spilled.
+    /// The highest recovery point that may be checkpointed while derived files are spilled to memory (`dir/spill.rs`).
     checkpoint_limit: AtomicI64,
-    /// Present from the load until the program says who moves the high watermark.
+    /// Set from the load until the application chooses between a manual and an automatic high watermark.
     loaded_watermark: Mutex<Option<LoadedWatermark>>,
-    /// Whether the high watermark is manual only because it was so in an earlier run. It changes under the append lock.
+    /// Whether the high watermark is manual only because it was manual in an earlier run. Changes only under the append lock.
     is_watermark_held: AtomicBool,
-    /// The corruption at which a read-only log ends early.
+    /// The corruption that makes a read-only log end early, if there is any.
     blocked: Mutex<Option<Error>>,
     waits: Arc<WaitList>,
 }
 
-/// The checkpointed high watermark of a log that was loaded with its high watermark at the end.
+/// The checkpointed high watermark of a log whose load has set the high watermark to the log end offset.
 #[derive(Clone, Copy, Debug)]
 struct LoadedWatermark {
     checkpointed: Offset,
+    /// The log end offset at the load, or after a later truncation. `checkpointed` applies only while the log still ends there.
     log_end: Offset,
 }
 
 impl Published {
-    /// The state after loading. The writer publishes the end before any reader exists.
+    /// Creates the state of a loaded log. The writer publishes the log end before any reader exists.
     pub(super) fn new(local: &Arc<LocalLog>, loaded: &Loaded, options: &LoadOptions) -> Self {
         Self {
             local: Arc::clone(local),
@@ -127,6 +130,7 @@ impl Published {
         self.replace_segments(|segment| segment.base_offset() < base, &[]);
     }
 
+    /// Returns the log end and the watermarks, as of one moment.
     #[inline]
     pub(super) fn ends(&self) -> (LogEnd, Watermarks) {
         self.end.load_all()
@@ -136,7 +140,7 @@ impl Published {
         self.end.offset()
     }
 
-    /// Publishes a new end, under the append lock.
+    /// Publishes a new log end, and wakes the waiters whose condition now holds. The caller holds the append lock.
     pub(super) fn publish_end(&self, end: LogEnd, watermarks: Watermarks) {
         self.end.publish(end, watermarks);
         self.notify();
@@ -147,7 +151,7 @@ impl Published {
         Offset(self.start.load(SeqCst))
     }
 
-    /// Hides the records below `start`. Returns whether the log start offset rose; the caller then publishes the end.
+    /// Raises the log start offset to `start`. Returns whether it rose; the caller must then publish the log end again.
     pub(super) fn raise_start(&self, start: Offset) -> bool {
         let before = Offset(self.start.fetch_max(start.0, SeqCst));
         if before < start {
@@ -158,7 +162,7 @@ impl Published {
         before < start
     }
 
-    /// The offsets that [`Self::raise_start`] has hidden since the last call.
+    /// Returns the offsets that [`Self::raise_start`] has hidden since the last call.
     pub(super) fn take_passed(&self) -> Option<Range<Offset>> {
         self.passed.lock().take().map(|range| *range)
     }
@@ -168,7 +172,8 @@ impl Published {
         self.start.store(start.0, SeqCst);
     }
 
-    /// The checkpoint entry to keep for a log that may start in remote storage, if its local start is still `start`.
+    /// Returns the log start offset that the checkpoint must keep for a log that may start in remote (tiered) storage. Returns `None`
+    /// for other logs, and if the local log start offset `start` has changed since the load.
     pub(crate) fn remote_start(&self, start: Offset) -> Option<Offset> {
         let ((stored, local), config) = (self.starts_at_load, self.local.config());
         let is_kept = config.tiered
@@ -189,18 +194,18 @@ impl Published {
         has_risen
     }
 
-    /// The offset below which the records survive power loss.
+    /// Returns the offset below which the records survive power loss, because they are flushed or in the journal.
     pub(crate) fn durable_offset(&self) -> Offset {
         self.recovery_point()
             .max(Offset(self.journaled_below.load(SeqCst)))
     }
 
-    /// Whether an atomic write has made the log durable up to `offset` at least.
+    /// Whether there has been an atomic write, and the journal has made the log durable below `offset`.
     pub(crate) fn is_journaled_below(&self, offset: Offset) -> bool {
         self.journaled_below.load(SeqCst) >= offset.0.max(1)
     }
 
-    /// Records that the journal covers the log below `end`, which is published already.
+    /// Records that the journal covers the log below `end`. The caller has already published that log end offset.
     pub(super) fn raise_journaled(&self, end: Offset) {
         self.journaled_below.store(end.0, SeqCst);
         self.notify();
@@ -211,7 +216,7 @@ impl Published {
         self.recovery_point.store(point.0, SeqCst);
     }
 
-    /// The recovery point for the checkpoint file.
+    /// Returns the recovery point to write to the checkpoint file.
     pub(super) fn stored_recovery_point(&self) -> Offset {
         let recovered_below = Offset(self.recovered_below.load(SeqCst));
         let point = self.recovery_point().max(recovered_below);
@@ -221,13 +226,13 @@ impl Published {
         point
     }
 
-    /// Keeps [`Self::stored_recovery_point`] at its present value for as long as files are spilled.
+    /// Keeps [`Self::stored_recovery_point`] from rising above its current value while files are spilled.
     pub(super) fn limit_checkpoint(&self) {
         self.checkpoint_limit
             .store(self.stored_recovery_point().0, SeqCst);
     }
 
-    /// Keeps the checkpoint's entry after a load, in case the program opens the log with a manual high watermark.
+    /// Remembers the checkpointed high watermark after a load, in case the application opens the log with a manual high watermark.
     pub(crate) fn keep_loaded_watermark(&self, checkpointed: Option<Offset>) {
         let (end, watermarks) = self.ends();
         let checkpointed = checkpointed
@@ -253,9 +258,11 @@ impl Published {
         *self.loaded_watermark.lock() = None;
     }
 
-    /// The high watermark for the checkpoint file. That is the loaded one until the program opens or extends the log.
+    /// Returns the high watermark to write to the checkpoint file. That is the checkpointed one from the load, until the application
+    /// opens the log or appends to it.
     pub(crate) fn stored_high_watermark(&self) -> Offset {
-        // A truncation publishes its end under this lock, and a manual high watermark is published before the loaded one is forgotten.
+        // The lock keeps the two values consistent: a truncation publishes its log end under it, and a manual high watermark is
+        // published before the loaded one is forgotten.
         let loaded = self.loaded_watermark.lock();
         let (end, watermarks) = self.ends();
         match *loaded {
@@ -291,13 +298,13 @@ impl Published {
         truncations.is_multiple_of(2) && self.truncations() == truncations
     }
 
-    /// The first offset below `position` that a truncation has removed since the counter was `truncations`.
+    /// Returns the first offset below `position` that a truncation has removed since the counter was `truncations`.
     pub(super) fn first_removed_below(&self, position: Offset, truncations: u64) -> Option<Offset> {
         let history = self.history.lock();
         history.lower(position, truncations, |removed| removed.first)
     }
 
-    /// Makes readers start again until the result is dropped. The caller holds the append lock.
+    /// Starts a [`Truncation`]. Until the result is dropped, every read starts again. The caller holds the append lock.
     pub(super) fn begin_truncation(&self) -> Truncation<'_> {
         self.truncations.fetch_add(1, SeqCst);
         Truncation(self)
@@ -308,8 +315,8 @@ impl Published {
 pub(super) struct Truncation<'a>(&'a Published);
 
 impl Truncation<'_> {
-    /// Records for cursors and waiters that the offsets from `first` on are removed, and that the log will end at `target`.
-    /// Precedes the publication of that end.
+    /// Records, for cursors and waiters, that the offsets from `first` on are removed and that the log will end at `target`. Call this
+    /// before that log end is published.
     pub(super) fn record(&self, first: Offset, target: Offset) {
         let removed = Removed {
             first: first.min(target),
@@ -319,7 +326,8 @@ impl Truncation<'_> {
         self.0.history.lock().add(self.0.truncations() + 1, removed);
     }
 
-    /// Shortens the log. No offset is stable until the writer has rebuilt the producers, because markers may be deleted.
+    /// Publishes the truncated log. The truncation may delete transaction markers, so no offset is stable until the writer has rebuilt
+    /// the producer state.
     pub(super) fn shorten(
         &self,
         segments: SegmentList,

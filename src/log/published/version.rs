@@ -1,4 +1,7 @@
-//! Lets a reader that keeps offsets, such as a table, detect every change of a log other than an append.
+//! Lets a reader that remembers offsets, such as a table, detect every change of a log other than an append.
+//!
+//! There are three such changes: a truncation, a rise of the log start offset, and a *rewrite*, which replaces closed segments with
+//! ones that may have fewer records, as compaction does.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -7,7 +10,7 @@ use super::Published;
 use crate::segment::Segment;
 use crate::types::Offset;
 
-/// While this is unchanged, a log keeps all its records.
+/// Identifies a state of the log. As long as the version is unchanged, no record has been removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Version {
     /// The truncation counter, which also counts moves and reloads.
@@ -18,17 +21,18 @@ pub(crate) struct Version {
     pub(crate) start: Offset,
 }
 
-/// What the rewrites since the log was opened may have removed.
+/// Describes which records the rewrites since the log was opened may have removed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Rewrites {
-    /// No record from this offset on.
+    /// No rewrite has removed a record at or above this offset.
     pub(crate) below: Offset,
-    /// The [`Version::rewrites`] after the last one that may have removed the latest record of a key, and not only compacted.
+    /// The value of [`Version::rewrites`] after the last *erasure*: a rewrite that, unlike compaction, may have removed the latest
+    /// record of a key.
     pub(crate) last_erasure: u64,
 }
 
 impl Published {
-    /// Waits for a running truncation or rewrite to be published.
+    /// Returns the current version. If a truncation or a rewrite is being published, spins until that is complete.
     pub(in crate::log) fn version(&self) -> Version {
         loop {
             let (truncations, rewrites) = (self.truncations(), self.rewrite_count.load(SeqCst));
@@ -52,7 +56,7 @@ impl Published {
         *self.rewrites.lock()
     }
 
-    /// As [`Self::replace_segments`], for closed segments that may lose records.
+    /// As [`Self::replace_segments`], for closed segments that may lose records. Changes the [`Version`].
     pub(in crate::log) fn rewrite_segments(
         &self,
         is_old: impl Fn(&Segment) -> bool,
@@ -76,6 +80,7 @@ impl Published {
     /// Records that the last rewrite may have erased keys.
     pub(crate) fn note_erasure(&self) {
         let mut rewrites = self.rewrites.lock();
+        // Adding 2 changes the version, and keeps the counter even.
         rewrites.last_erasure = self.rewrite_count.fetch_add(2, SeqCst) + 2;
     }
 }

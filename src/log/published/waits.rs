@@ -1,10 +1,10 @@
-//! The waiters of a log. They are woken when an end passes their offset, and when the log is truncated, closed, deleted or
-//! offline.
+//! The waiters of a log. Each waits for one of the log's *ends* (see [`WaitKind`]) to pass an offset. It is also woken when the log is
+//! truncated, closed or deleted, or its directory goes offline.
 //!
-//! **No wake-up is lost.** A waiter enlists and then checks the end; a writer stores the end and then checks for waiters. All
-//! four accesses are sequentially consistent, so one side sees the other. A woken waiter checks again, and may enlist again.
+//! **No wake-up is lost.** A waiter enlists and then checks the end. A writer stores the end and then checks for waiters. All four
+//! accesses are sequentially consistent, so at least one side sees the other. A woken waiter checks again, and may enlist again.
 //!
-//! **An append pays one load** while there is no waiter. Otherwise it removes and wakes only the waiters whose offset it
+//! **An append costs one atomic load** while there is no waiter. Otherwise it removes and wakes only the waiters whose offset it has
 //! passed, so waiters for distant offsets cost almost nothing.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,7 +20,7 @@ use crate::types::Offset;
 
 #[derive(Debug, Default)]
 pub(super) struct WaitList {
-    /// How many are enlisted. SeqCst: see above.
+    /// The number of enlisted waiters. Every access is `SeqCst`, so that no wake-up is lost.
     count: AtomicUsize,
     /// Allocated at first use, because most logs never have a waiter.
     enlisted: Mutex<Option<Box<Entries>>>,
@@ -29,10 +29,11 @@ pub(super) struct WaitList {
 #[derive(Debug)]
 struct Entries {
     next_id: u64,
+    /// The waiters by id.
     waiting: SortedMap<u64, Entry>,
-    /// The waiters by the offset that must be passed, for each [`WaitKind`].
+    /// For each [`WaitKind`], the awaited offset and the id of each waiter.
     by_offset: [SortedSet<(Offset, u64)>; WaitKind::ALL.len()],
-    /// The truncation counter at the last check.
+    /// The truncation counter when the waiters were last checked.
     truncations_seen: u64,
     /// The directory that wakes this list when it goes offline.
     health: Weak<DirHealth>,
@@ -46,7 +47,7 @@ struct Entry {
     wake: Arc<dyn Wake>,
 }
 
-/// A waiter's entry. Dropping it removes the waiter.
+/// A waiter's registration. Dropping it removes the waiter from the list.
 #[derive(Debug)]
 pub(crate) struct Enlisted {
     list: Arc<WaitList>,
@@ -63,7 +64,7 @@ impl Drop for Enlisted {
                 .store(entries.waiting.len(), Ordering::SeqCst);
             left
         };
-        // Outside the lock, because this may drop the last reference to the waiter.
+        // The entry is dropped outside the lock, because it may hold the last reference to the waiter.
         drop(left);
     }
 }
@@ -106,7 +107,7 @@ impl Entries {
         Some(entry)
     }
 
-    /// Removes and returns the waiters that are due.
+    /// Removes and returns the waiters whose condition holds, or whose offset was truncated.
     fn take_due(&mut self, log: &Published) -> Vec<Entry> {
         let mut ids = Vec::new();
         let truncations = log.truncations();
@@ -117,7 +118,7 @@ impl Entries {
             }
         } else {
             self.truncations_seen = truncations;
-            // The log may have been truncated below any of them.
+            // The log may have been truncated below the offset of any waiter, so all of them are checked.
             ids.extend(self.waiting.keys());
         }
         ids.retain(|id| {
@@ -189,13 +190,14 @@ impl Published {
         self.waits.wake();
     }
 
-    /// Wakes `wake` once, when the condition may hold. The caller checks afterwards, because it may hold already.
+    /// Registers `wake` to be woken once, when the condition of `watch` may hold. The caller must check the condition after this call,
+    /// because it may hold already.
     pub(crate) fn enlist(&self, watch: &Watch, wake: Arc<dyn Wake>) -> Enlisted {
         let health = self.local.health();
         let mut entries = self.waits.entries();
         self.waits.register_with(&mut entries, &health);
         if entries.waiting.is_empty() {
-            // It was not updated while the list was empty.
+            // `notify` does not update this counter while the list is empty.
             entries.truncations_seen = self.truncations();
         }
         let id = entries.add(Entry {

@@ -1,26 +1,28 @@
-//! The condition of a waiter: one of the log's ends has passed an offset, with enough bytes in between. Nothing here sleeps.
-//! Implements log.md 1.1 and klog_wait_options of klog.h.
+//! The condition that a waiter waits for: one of the log's ends has passed an offset, with enough bytes in between. This file only
+//! evaluates the condition, and never sleeps. `waits.rs` wakes the waiters.
+//!
+//! Implements tests/spec/log.md 1.1, and `klog_wait_options` of the C API.
 
 use super::{LogEnd, Published};
 use crate::error::{ErrorKind, Result};
 use crate::types::Offset;
 
-/// Which end of a log is waited for.
+/// Which end of a log to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum WaitKind {
-    /// The log end: something was appended.
+    /// The log end offset, which every append raises.
     #[default]
     LogEnd,
     /// The high watermark.
     HighWatermark,
     /// The last stable offset.
     LastStable,
-    /// The recovery point, or the end of a later atomic write: records below survive a power cut.
+    /// The recovery point, or the end of a later atomic write. The records below it survive power loss.
     Durable,
 }
 
 impl WaitKind {
-    /// All of them.
+    /// All kinds, in the order of their discriminants.
     pub(crate) const ALL: [Self; 4] = [
         Self::LogEnd,
         Self::HighWatermark,
@@ -29,28 +31,28 @@ impl WaitKind {
     ];
 }
 
-/// What is waited for.
+/// The condition that ends a wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Condition {
-    /// Which end.
+    /// The end to wait for.
     pub kind: WaitKind,
     /// The end must be above this offset.
     pub offset: Offset,
-    /// The minimum size of the batches from the one that holds the offset to the end. 0 and 1 accept any.
+    /// The minimum size of the batches between the one that holds `offset` and that end. With 0 or 1, any size is enough.
     pub min_bytes: u64,
 }
 
-/// A condition and its progress.
+/// A condition, with the state that is kept between its checks.
 #[derive(Clone, Debug)]
 pub(crate) struct Watch {
     condition: Condition,
     /// The truncation counter when the wait began.
     truncations: u64,
-    /// Where bytes are counted from.
+    /// The position of the awaited offset, from which the bytes for `min_bytes` are counted.
     from: Option<Place>,
 }
 
-/// The position of a batch, valid until the next truncation.
+/// The position of a batch. It is valid while the truncation counter equals `truncations`.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     truncations: u64,
@@ -63,7 +65,7 @@ impl Watch {
         &self.condition
     }
 
-    /// Also reports the truncations since the counter was `truncations`.
+    /// Makes the watch also report earlier truncations: all since the counter was `truncations`.
     pub(crate) fn since(self, truncations: u64) -> Self {
         Self {
             truncations,
@@ -71,18 +73,18 @@ impl Watch {
         }
     }
 
-    /// Whether [`Published::look_for`] would return an offset or a truncation. May run under the append lock.
+    /// Whether [`Published::look_for`] would return an offset or report a truncation. This may run under the append lock.
     pub(super) fn is_due(&mut self, log: &Published) -> bool {
         self.passed(log).is_some() || self.truncated_to(log).is_some()
     }
 
-    /// The awaited end, if the condition holds.
+    /// Returns the value of the awaited end, if the condition holds.
     fn passed(&mut self, log: &Published) -> Option<Offset> {
         let (end, value) = log.ends_of(self.condition.kind);
         (value > self.condition.offset && self.has_bytes(log, end, value)).then_some(value)
     }
 
-    /// The lowest offset below the awaited one that the log was truncated to, even if it has grown again.
+    /// If the log was truncated below the awaited offset during the wait, returns the lowest target, even if the log has grown again.
     fn truncated_to(&self, log: &Published) -> Option<Offset> {
         if log.truncations() == self.truncations {
             return None;
@@ -91,7 +93,8 @@ impl Watch {
         history.lower(offset, self.truncations, |removed| removed.target)
     }
 
-    /// Whether there are enough bytes between the offset and `upto`. An error counts as enough, so that the read reports it.
+    /// Whether there are at least `min_bytes` between the awaited offset and `upto`. An error counts as enough, so that the waiter
+    /// wakes up and its read reports the error.
     fn has_bytes(&mut self, log: &Published, end: LogEnd, upto: Offset) -> bool {
         let enough = self.condition.min_bytes;
         if enough <= 1 || self.condition.offset < log.start_offset() {
@@ -109,6 +112,7 @@ impl Watch {
 }
 
 impl Place {
+    /// Returns the position of the first batch that reaches `offset`, or that of the log end if there is none.
     fn of(log: &Published, offset: Offset, end: LogEnd) -> Result<Self> {
         let place = |segment_base, position| Self {
             truncations: log.truncations(),
@@ -142,8 +146,9 @@ impl Published {
         }
     }
 
-    /// Returns the awaited end once the condition holds, and `None` until then. Fails if the log is closed, deleted or offline,
-    /// and with OFFSET_OUT_OF_RANGE and the target of the truncation if it was truncated below the offset.
+    /// Returns the value of the awaited end once the condition holds, and `None` until then. Fails if the log is closed or deleted, or
+    /// its directory is offline. If the log was truncated below the awaited offset, fails with OFFSET_OUT_OF_RANGE and the target of
+    /// the truncation.
     pub(crate) fn look_for(&self, watch: &mut Watch) -> Result<Option<Offset>> {
         self.local.check_open()?;
         if let Some(value) = watch.passed(self) {
@@ -166,7 +171,7 @@ impl Published {
         self.ends_of(kind).1
     }
 
-    /// The log end, and the end of a kind.
+    /// Returns the log end, and the value of the end that `kind` selects, as of one moment.
     fn ends_of(&self, kind: WaitKind) -> (LogEnd, Offset) {
         let (end, watermarks) = self.ends();
         let value = match kind {
@@ -178,7 +183,7 @@ impl Published {
         (end, value)
     }
 
-    /// Counts the bytes from `from` to the batch that holds `upto`, stopping at `enough`.
+    /// Counts the bytes from `from` to the batch that holds `upto`. Stops early once the count reaches `enough`.
     fn bytes_between(&self, from: Place, end: LogEnd, upto: Offset, enough: u64) -> Result<u64> {
         let mut bytes = 0u64;
         let segments = self.segments();
