@@ -1,23 +1,29 @@
-//! Index entries in memory: those that were loaded in one piece, those that were added behind them.
+//! The in-memory entries of an index, and the result of searching an index.
+//!
+//! [`Entries`] is append-only. It consists of the entries that were loaded at once, followed by those that were added later.
 
 use once_cell::race::OnceBox;
 
 use crate::format::offset_index::floor;
 
-/// The entries next to a place in an index: all that a search has to tell.
+/// The result of an index search: the entries around the partition point, which is the first entry that fails the predicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Around<T> {
+    /// The last entry that satisfies the predicate.
     pub(super) before: Option<T>,
+    /// The first entry that fails the predicate.
     pub(super) at: Option<T>,
+    /// The entry after `at`.
     pub(super) behind: Option<T>,
 }
 
 impl<T: Copy> Around<T> {
-    /// The place behind the first entries, of which `is_before` holds.
+    /// Searches a slice. The entries that satisfy `is_before` must precede all others.
     pub(super) fn within(entries: &[T], is_before: impl Fn(&T) -> bool) -> Self {
         Self::among(entries.len(), |i| entries.get(i).copied(), is_before)
     }
 
+    /// Searches the first `count` entries. `entry` returns the entry with a given number.
     fn among(
         count: usize,
         entry: impl Fn(usize) -> Option<T>,
@@ -33,6 +39,7 @@ impl<T: Copy> Around<T> {
         }
     }
 
+    /// Converts each entry with `decode`.
     #[inline]
     pub(super) fn decoded<E>(self, decode: impl Fn(&T) -> Option<E>) -> Around<E> {
         Around {
@@ -43,11 +50,11 @@ impl<T: Copy> Around<T> {
     }
 }
 
-/// A list that grows at its end. One thread adds, any number look meanwhile, without a lock.
+/// An append-only list. One thread adds entries while any number of threads read them without a lock.
 #[derive(Debug)]
 pub(super) struct Entries<T> {
     loaded: Box<[T]>,
-    /// Most logs of a directory are idle: they have no list, which takes half a kilobyte empty.
+    /// Allocated by the first push. An empty list takes half a kilobyte, and most logs of a directory are idle.
     added: OnceBox<boxcar::Vec<T>>,
 }
 
@@ -72,7 +79,7 @@ impl<T: Copy> Entries<T> {
         }
     }
 
-    /// The place behind the first entries, of which `is_before` holds. Those that are added meanwhile are not seen.
+    /// Searches the list as [`Around::within`] does. Entries that are added during the search are ignored.
     pub(super) fn around(&self, is_before: impl Fn(&T) -> bool) -> Around<T> {
         let count = self.count();
         if count == self.loaded.len() {

@@ -1,7 +1,9 @@
-//! The offset and time index of a segment, while it grows and after it was closed. Implements records.md 6.4-6.7, 7.2-7.5.
+//! The offset index and the time index of a segment.
 //!
-//! While a segment grows its entries are in memory, where readers find them without a lock while the writer adds more;
-//! the files are written when the segment is closed. From then on they are searched there ([`super::index_file`]).
+//! While a segment is appended to, its entries are in memory, where readers search them without a lock while the writer adds more. The
+//! files are written when the segment is closed, and later searches use them ([`super::index_file`]).
+//!
+//! Implements tests/spec/records.md 6.4-6.7, 7.2-7.5.
 
 use std::ops::Range;
 
@@ -14,11 +16,11 @@ use crate::format::offset_index::{self, OffsetEntry};
 use crate::format::time_index::{self, TimeEntry};
 use crate::types::{Offset, TimestampMs, to_usize};
 
-/// Entries are held as the files have them, which takes the least memory.
+/// Entries are held in their on-disk encoding, which takes the least memory.
 type StoredOffset = [u8; offset_index::ENTRY_BYTES];
 type StoredTime = [u8; time_index::ENTRY_BYTES];
 
-/// How many entries the indexes of a segment may have (records.md 6.2, 7.2).
+/// The maximum number of entries in each index of a segment (tests/spec/records.md 6.2, 7.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexCapacity {
     offsets: usize,
@@ -26,7 +28,7 @@ pub struct IndexCapacity {
 }
 
 impl IndexCapacity {
-    /// The capacity of files of this size (`segment.index.bytes`).
+    /// Returns the capacity of index files of this size (`segment.index.bytes`).
     #[must_use]
     pub fn of_bytes(bytes: u64) -> Self {
         Self {
@@ -39,13 +41,13 @@ impl IndexCapacity {
 /// The indexes of a segment.
 #[derive(Debug)]
 pub enum Indexes {
-    /// Of the segment that is appended to.
+    /// The in-memory indexes of a segment that is appended to.
     Growing(Box<GrowingIndexes>),
-    /// Of a closed one: opened and checked when first used.
+    /// The index files of a closed segment. They are opened and checked on first use.
     Closed(OnceCell<ClosedIndexes>),
 }
 
-/// Entries in memory. One writer adds, any number of readers look.
+/// In-memory indexes. One writer adds entries while any number of readers search them.
 #[derive(Debug)]
 pub struct GrowingIndexes {
     base_offset: Offset,
@@ -64,7 +66,7 @@ impl GrowingIndexes {
         }
     }
 
-    /// The entries below `target` of other indexes of the same segment (log.md 2.18).
+    /// Copies the entries of `view` whose offsets are below `target` (tests/spec/log.md 2.18).
     #[inline]
     pub(super) fn below(
         capacity: IndexCapacity,
@@ -82,20 +84,21 @@ impl GrowingIndexes {
         })
     }
 
-    /// Whether the offset index takes no further entry (records.md 6.4).
+    /// Returns whether the offset index is full (tests/spec/records.md 6.4).
     #[must_use]
     pub fn is_offset_index_full(&self) -> bool {
         self.offsets.count() >= self.capacity.offsets
     }
 
-    /// Whether the time index takes no further entry but the last one of a closed segment (records.md 7.2).
+    /// Returns whether the time index is full. Its last slot is reserved for the entry that is added on close
+    /// (tests/spec/records.md 7.2).
     #[must_use]
     pub fn is_time_index_full(&self) -> bool {
         self.times.count() + 1 >= self.capacity.times
     }
 
-    /// Adds an entry that is due. A full index stays as it is, as does one whose last entry is not below: appending
-    /// never fails for an index (log.md 2.7).
+    /// Adds an offset entry, unless the index is full or the offset is not above the last one. Neither case is an error, because an
+    /// append never fails on account of an index (tests/spec/log.md 2.7).
     pub(super) fn add_offset(&self, entry: OffsetEntry) {
         let rises = self
             .last_offset()
@@ -108,7 +111,7 @@ impl GrowingIndexes {
         }
     }
 
-    /// Adds an entry if its timestamp is above the last one (records.md 7.3).
+    /// Adds a time entry if there is a slot for it and its timestamp is above the last one (tests/spec/records.md 7.3).
     pub(super) fn maybe_add_time(&self, entry: TimeEntry, room: TimeRoom) {
         let full = match room {
             TimeRoom::Usual => self.is_time_index_full(),
@@ -119,6 +122,7 @@ impl GrowingIndexes {
         }
     }
 
+    /// Encodes `entry` if it may follow the last entry: the timestamp must increase, and the offset must not decrease.
     fn if_due(&self, entry: TimeEntry) -> Option<StoredTime> {
         let last = self.last_time();
         let rises = entry.timestamp > last.map_or(TimestampMs::NONE, |last| last.timestamp)
@@ -134,12 +138,13 @@ impl GrowingIndexes {
         TimeEntry::decode(&self.times.last()?, 0, self.base_offset)
     }
 
-    /// The bytes of both files.
+    /// Returns the contents of the offset index file and the time index file.
     pub(super) fn encode(&self) -> (Vec<u8>, Vec<u8>) {
         self.encode_finished(None)
     }
 
-    /// The bytes of both files as they are when the segment is closed: `last_time` is added in the slot kept for it.
+    /// As [`Self::encode`], for a segment that is being closed. `last_time` is appended in the reserved slot, if it may follow the last
+    /// entry.
     pub(super) fn encode_finished(&self, last_time: Option<TimeEntry>) -> (Vec<u8>, Vec<u8>) {
         let mut offsets = Vec::with_capacity(self.offsets.count());
         offsets.extend(self.offsets.iter());
@@ -149,7 +154,7 @@ impl GrowingIndexes {
         (offsets.into_flattened(), times.into_flattened())
     }
 
-    /// The sizes of what [`Self::encode`] returns.
+    /// Returns the sizes of the two buffers that [`Self::encode`] returns.
     pub(super) fn encoded_bytes(&self) -> [usize; 2] {
         [
             self.offsets.count() * size_of::<StoredOffset>(),
@@ -158,32 +163,32 @@ impl GrowingIndexes {
     }
 }
 
-/// The entries of an offset index next to an offset.
+/// The offset index entries around a target offset.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OffsetSurroundings {
-    /// The last one at or below it.
+    /// The last entry at or below the target.
     pub(super) floor: Option<OffsetEntry>,
-    /// The first one at or above it.
+    /// The first entry at or above the target.
     pub(super) ceiling: Option<OffsetEntry>,
-    /// The one behind that.
+    /// The entry after `ceiling`.
     behind: Option<OffsetEntry>,
 }
 
 impl OffsetSurroundings {
-    /// Whether there is an entry at or below the offset.
+    /// Returns whether there is an entry at or below the target.
     pub(super) fn is_behind_an_entry(&self) -> bool {
         self.floor.is_some()
     }
 
-    /// The bytes from the batch of the last entry at or below the offset up to that of the first one at or above it, or to the
-    /// end of the segment. Empty if one entry is both.
+    /// Returns the file positions from `floor`, or the start of the segment, to `ceiling`, or `end`. The range is empty if an entry
+    /// matches the target exactly.
     #[inline]
     pub(super) fn below(&self, end: u64) -> Range<u64> {
         let start = self.floor.map_or(0, |e| u64::from(e.position));
         start..self.ceiling.map_or(end, |e| u64::from(e.position))
     }
 
-    /// The bytes from the batch of the first entry at or above the offset up to that of the next one.
+    /// Returns the file positions from `ceiling` to the next entry, or to `end`. Returns `None` unless `ceiling` is before `end`.
     #[inline]
     pub(super) fn above(&self, end: u64) -> Option<Range<u64>> {
         let start = u64::from(self.ceiling?.position);
@@ -192,7 +197,7 @@ impl OffsetSurroundings {
     }
 }
 
-/// Whether the slot may be used that a time index keeps free for the entry of closing.
+/// Whether a time entry may use the slot that is reserved for the entry that is added on close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TimeRoom {
     Usual,
@@ -208,7 +213,7 @@ pub struct ClosedIndexes {
 }
 
 impl ClosedIndexes {
-    /// Indexes that are not in files.
+    /// Wraps encoded indexes that are held in memory.
     pub(super) fn own(base_offset: Offset, offsets: Vec<u8>, times: Vec<u8>) -> Self {
         Self {
             base_offset,
@@ -220,19 +225,19 @@ impl ClosedIndexes {
 
 /// Read access to indexes in either state.
 pub enum IndexView<'a> {
-    /// Entries in memory.
+    /// The in-memory indexes of a segment that is appended to.
     Growing(&'a GrowingIndexes),
-    /// Files.
+    /// The indexes of a closed segment.
     Closed(&'a ClosedIndexes),
 }
 
 impl IndexView<'_> {
-    /// The entry with the largest offset at or below `target`.
+    /// Returns the entry with the largest offset at or below `target`.
     pub fn floor_offset(&self, target: Offset) -> Result<Option<OffsetEntry>> {
         Ok(self.search_offsets(|e| e.offset <= target)?.before)
     }
 
-    /// The entries next to `target`.
+    /// Returns the offset index entries around `target`.
     pub(super) fn around_offset(&self, target: Offset) -> Result<OffsetSurroundings> {
         let Around { before, at, behind } = self.search_offsets(|e| e.offset < target)?;
         Ok(OffsetSurroundings {
@@ -242,14 +247,14 @@ impl IndexView<'_> {
         })
     }
 
-    /// The entry with the largest position at or below `position`.
+    /// Returns the entry with the largest position at or below `position`.
     pub fn floor_position(&self, position: u64) -> Result<Option<OffsetEntry>> {
         let found = self.search_offsets(|e| u64::from(e.position) <= position)?;
         Ok(found.before)
     }
 
-    /// The entry with the smallest position at or above `position`, by which Kafka bounds the offsets of a read. If that is
-    /// the first entry Kafka takes the second (records.md 6.6).
+    /// Returns the entry with the smallest position at or above `position`, which Kafka uses to bound the offsets of a read. If the
+    /// first entry of the index matches `position` exactly, returns the second one, as Kafka does (tests/spec/records.md 6.6).
     pub fn bound_above(&self, position: u64) -> Result<Option<OffsetEntry>> {
         let Around { before, at, behind } =
             self.search_offsets(|e| u64::from(e.position) < position)?;
@@ -267,7 +272,7 @@ impl IndexView<'_> {
         Ok(self.search_offsets(|_| true)?.before)
     }
 
-    /// How many entries the offset and the time index have.
+    /// Returns the number of entries in the offset index and in the time index.
     #[must_use]
     pub fn entry_counts(&self) -> (usize, usize) {
         match self {
@@ -288,7 +293,7 @@ impl IndexView<'_> {
         Ok(stored.iter().filter_map(|e| self.time(e)).collect())
     }
 
-    /// The place in the offset index behind the first entries, of which `is_before` holds.
+    /// Searches the offset index. The entries that satisfy `is_before` must precede all others.
     pub(super) fn search_offsets(
         &self,
         is_before: impl Fn(OffsetEntry) -> bool,
@@ -301,7 +306,7 @@ impl IndexView<'_> {
         Ok(found.decoded(|stored| self.offset(stored)))
     }
 
-    /// The same in the time index.
+    /// Searches the time index. The entries that satisfy `is_before` must precede all others.
     pub(super) fn search_times(
         &self,
         is_before: impl Fn(TimeEntry) -> bool,

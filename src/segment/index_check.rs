@@ -1,4 +1,6 @@
-//! Checks index files for a caller that reads all batches of their segment anyway.
+//! Checks the offset and time index files of a segment, for a caller that reads all its batches anyway.
+//!
+//! The caller adds each batch in order. The files pass only if they equal, byte for byte, those that recovery would write.
 
 use super::index::GrowingIndexes;
 use super::open::EntriesDue;
@@ -7,14 +9,14 @@ use crate::error::Result;
 use crate::format::names::SegmentFileKind;
 use crate::io::read_parsed;
 
-/// The entries that recovery would write for the batches so far.
+/// The index entries that recovery would write for the batches added so far.
 pub(crate) struct IndexCheck {
     derived: GrowingIndexes,
     entries: EntriesDue,
 }
 
 impl IndexCheck {
-    /// For `segment`, or a copy of it.
+    /// Starts a check of `segment`, or of a copy of it.
     pub(crate) fn new(segment: &Segment) -> Self {
         let capacity = IndexCapacity::of_bytes(segment.options.index_bytes_max);
         Self {
@@ -23,12 +25,13 @@ impl IndexCheck {
         }
     }
 
+    /// Adds the next batch of the segment.
     pub(crate) fn add(&mut self, batch: &Scanned) {
         self.entries
             .batch(&self.derived, &batch.header, batch.position);
     }
 
-    /// Whether the files of `segment` have exactly these entries.
+    /// Returns whether the index files of `segment` contain exactly the derived entries.
     pub(crate) fn matches(self, segment: &Segment) -> Result<bool> {
         self.entries.finish(&self.derived);
         let (offsets, times) = self.derived.encode();

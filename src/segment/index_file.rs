@@ -1,8 +1,8 @@
-//! An index file of a closed segment: entries of `N` bytes, found to be in order when it was opened.
+//! An index file of a closed segment. Its entries have `N` bytes each, and their order is checked when the file is opened.
 //!
-//! A small one is read, a large one mapped. Where there are no mappings (a look, a follower, `KLOG_OPEN_NO_MMAP`) only every
-//! 256th entry is held, and a search reads the one page between two of those: the memory of who reads a terabyte is not that
-//! of its indexes. Implements c-abi.md.
+//! A small file is read into memory, and a large one is mapped. Inspection, read-only logs and `KLOG_OPEN_NO_MMAP` use no mappings.
+//! They keep only every 256th entry in memory, and a search reads the one page between two such entries. A process that reads a
+//! terabyte therefore does not have to hold all its indexes. See docs/reference/c-abi.md.
 
 use std::sync::Arc;
 
@@ -12,23 +12,27 @@ use crate::format::crc::crc32c;
 use crate::io::{File, Mapping};
 use crate::types::to_usize;
 
-/// A file of so many bytes is read: a mapping of it would take more memory, and a descriptor.
+/// A file up to this size is read into memory. A mapping would take more memory, and a file descriptor.
 const READ_WHOLE_BYTES: u64 = 4096;
-/// From the first entry of a page to that of the next.
+/// The number of entries in a page.
 const PAGE_ENTRIES: usize = 256;
-/// A page is read with the first two entries of the next: a search tells of two behind its place.
+/// A page is read together with the first two entries of the next, because a search returns two entries after the last match.
 const READ_ENTRIES: usize = PAGE_ENTRIES + 2;
 
-/// The entries of an index that does not grow.
+/// The entries of an index that no longer grows.
 #[derive(Debug)]
 pub(super) enum IndexFile<const N: usize> {
+    /// All entries are in memory.
     Own(Vec<u8>),
+    /// The file is mapped. It stays open so that its length can be checked.
     Mapped(Mapping, Arc<dyn File>),
+    /// The file is read one page at a time.
     Paged(Box<Paged<N>>),
 }
 
 impl<const N: usize> IndexFile<N> {
-    /// `None` unless `is_sane` holds of all of it. That may be asked of parts, which overlap.
+    /// Returns `None` unless the file consists of whole entries and `is_sane` accepts all of them. `is_sane` may be called with
+    /// overlapping parts of the file.
     pub(super) fn open(
         file: Arc<dyn File>,
         is_sane: impl Fn(&[u8]) -> bool,
@@ -58,7 +62,7 @@ impl<const N: usize> IndexFile<N> {
         }
     }
 
-    /// The place behind the first entries, of which `is_before` holds.
+    /// Searches the index. The entries that satisfy `is_before` must precede all others.
     pub(super) fn around(&self, is_before: impl Fn(&[u8; N]) -> bool) -> Result<Around<[u8; N]>> {
         let bytes = match self {
             Self::Own(bytes) => bytes,
@@ -79,8 +83,8 @@ impl<const N: usize> IndexFile<N> {
     }
 }
 
-/// The bytes, after a look whether the file still has them: another process may have cut it, and touching a page behind its
-/// end would kill this one (hard-cases.md HC42 (b)).
+/// Returns the mapped bytes after checking that the file is still long enough. Another process may have truncated it, and touching a
+/// page beyond its end would kill this process with SIGBUS (tests/spec/hard-cases.md HC42 (b)).
 fn still_mapped<'m>(mapping: &'m Mapping, file: &dyn File) -> Result<&'m [u8]> {
     if file.trusts_mappings() || file.len()? >= mapping.len() as u64 {
         return Ok(mapping);
@@ -94,7 +98,8 @@ fn still_mapped<'m>(mapping: &'m Mapping, file: &dyn File) -> Result<&'m [u8]> {
     ))
 }
 
-/// A file that is read page by page. It gives what it had when it was opened, or [`Error::is_changed_meanwhile`].
+/// An index file that is read one page at a time. A read returns the entries that the file had when it was opened, or fails with an
+/// error for which [`Error::is_changed_meanwhile`] is true.
 #[derive(Debug)]
 pub(super) struct Paged<const N: usize> {
     file: Arc<dyn File>,
@@ -105,7 +110,7 @@ pub(super) struct Paged<const N: usize> {
 #[derive(Debug)]
 struct Page<const N: usize> {
     first: [u8; N],
-    /// Of what was checked: the owner of a log may write its index anew, and nothing else would tell.
+    /// The CRC of the entries that were checked. The log's owner may rewrite the index, and nothing else would detect that.
     crc: u32,
 }
 
@@ -151,6 +156,7 @@ impl<const N: usize> Paged<N> {
         Ok(all)
     }
 
+    /// Reads one page and its overlap with the next. Checks the CRC, except while the file is being opened.
     fn read<'r>(
         &self,
         number: usize,

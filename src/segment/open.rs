@@ -1,8 +1,10 @@
-//! Making and opening segments, and the checks of what is believed on opening. Implements log.md 2.23, W8, 8.11 and
-//! hard-cases.md HC11, HC12.
+//! Creates and opens segments, and checks their indexes and their last batches.
 //!
-//! An index is derived from its log, so a wrong one is made anew and never an error. Small indexes are checked whole when
-//! the log is loaded, large ones at both ends then and whole before they are first used.
+//! The offset and time indexes are derived from the log, so an invalid one is rebuilt and is never an error. A small index is checked
+//! completely when the log is loaded. Of a large one, only the first and last entries are checked then, and the rest before its first
+//! use.
+//!
+//! Implements tests/spec/log.md 2.23, W8, 8.11 and tests/spec/hard-cases.md HC11, HC12.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,21 +28,21 @@ use crate::format::time_index::{self, TimeEntry};
 use crate::io::{BorrowingWrites, FileSystem, OpenMode};
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, to_usize};
 
-/// Index files up to this size are checked whole when a log is loaded.
+/// Index files up to this size are checked completely when a log is loaded.
 const CHECKED_WHOLE_BYTES: u64 = 64 * 1024;
 
-/// What the look at a segment's index files found.
+/// The result of checking a segment's offset and time index files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IndexFiles {
-    /// They can be believed, as far as was looked.
+    /// Both passed the checks, which may not have covered every entry.
     Sane,
-    /// There is no offset index: Kafka recovers the segment then, whatever its recovery point.
+    /// The offset index is missing. Kafka then recovers the segment, regardless of the recovery point.
     OffsetIndexMissing,
-    /// One is missing, damaged or contradicts the log: both are to be made anew.
+    /// The time index is missing, or an index is corrupt or contradicts the log. Both must be rebuilt.
     Wrong,
 }
 
-/// How much of the offset index is at hand.
+/// How much of the offset index was read for a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Extent {
     Whole,
@@ -49,7 +51,7 @@ pub(super) enum Extent {
 }
 
 impl Segment {
-    /// Makes the file of a new segment. `preallocate_bytes` is the size that the file gets at once, if any.
+    /// Creates a new segment. With `preallocate_bytes`, the `.log` file is extended to that length at once.
     pub fn create(
         fs: &Arc<dyn FileSystem>,
         dir: &Arc<Path>,
@@ -62,7 +64,7 @@ impl Segment {
         Self::create_in_state(fs, dir, base_offset, options, preallocate_bytes, now, state)
     }
 
-    /// Makes the file of a segment that is to replace others, in place of one that was given up before.
+    /// Creates a `.cleaned` segment, which will replace other segments. First deletes any files that an earlier attempt has left.
     pub fn create_cleaned(
         fs: &Arc<dyn FileSystem>,
         dir: &Arc<Path>,
@@ -153,7 +155,7 @@ impl Segment {
         }
     }
 
-    /// Looks at the index files as far as that is cheap. An error of the transaction index is CORRUPT_INDEX.
+    /// Runs the cheap checks of the index files. An invalid transaction index fails with CORRUPT_INDEX.
     pub fn check_index_files(self: &Arc<Self>) -> Result<IndexFiles> {
         self.check_txn_index()?;
         let offsets = match self
@@ -199,8 +201,8 @@ impl Segment {
         time_index::is_sane(entries, self.base_offset, end)
     }
 
-    /// Whether indexes that are sane in themselves agree with the log: the last offset entry leads to its batch, and so does
-    /// the last time entry, and an empty time index belongs to a log without timestamps.
+    /// Returns whether indexes that are internally consistent also agree with the log. The last entry of each index must lead to its
+    /// batch, and the time index may be empty only if the first batch has no timestamp.
     pub(super) fn agrees_with(&self, indexes: &ClosedIndexes, extent: Extent) -> Result<bool> {
         let indexes = IndexView::Closed(indexes);
         if let Some(last) = indexes.last_offset()? {
@@ -216,7 +218,7 @@ impl Segment {
             None => Ok(!self
                 .first_batch_timestamp()?
                 .is_some_and(TimestampMs::is_some)),
-            // Without the entries between, the way to the batch would be long.
+            // Without the offset entries in between, finding the batch would take a long scan.
             Some(_) if extent == Extent::Ends => Ok(true),
             Some(entry) => Ok(self
                 .header_of(&indexes, entry.offset)?
@@ -224,7 +226,7 @@ impl Segment {
         }
     }
 
-    /// The header of the batch that holds `offset`, found by way of these indexes.
+    /// Uses `indexes` to find the header of the first batch that reaches `offset`. Returns `None` if the scan meets corruption.
     fn header_of(&self, indexes: &IndexView<'_>, offset: Offset) -> Result<Option<BatchHeader>> {
         let floor = indexes.floor_offset(offset)?;
         let from = floor.map_or(0, |e| u64::from(e.position));
@@ -239,9 +241,10 @@ impl Segment {
         }
     }
 
-    /// Whether an entry of the offset index leads to the batch that ends with its offset (hard-cases.md HC11). Where the
-    /// offset lies in a hole, to the first batch behind the hole: then no look-up misses anything by it. The batches from
-    /// `from` on are walked, which must be the place of a batch in front.
+    /// Returns whether an offset index entry points to the batch that ends with its offset (tests/spec/hard-cases.md HC11). If the
+    /// offset is in a gap, the entry may point to the first batch after the gap, because no lookup then misses a record.
+    ///
+    /// The scan starts at `from`, which must be the position of a batch at or before the entry.
     fn leads_to_its_batch(&self, entry: OffsetEntry, from: u64) -> Result<bool> {
         let mut scan = BatchScan::headers(Arc::clone(&self.file), from..self.size_bytes());
         let position = u64::from(entry.position);
@@ -265,8 +268,7 @@ impl Segment {
         }
     }
 
-    /// Opens the indexes of a closed segment for reading; if they cannot be believed they are made anew from the log,
-    /// in the files too if these can be written.
+    /// Opens the indexes of a closed segment. If they fail the checks, rebuilds them from the log and tries to rewrite the files.
     pub(super) fn open_checked_indexes(&self) -> Result<ClosedIndexes> {
         let (offset_path, time_path) = (
             self.path(SegmentFileKind::OffsetIndex),
@@ -280,13 +282,13 @@ impl Segment {
         }
         let (offsets, times) = self.derive_indexes()?.encode();
         let _borrowing = BorrowingWrites::begin();
-        // The bytes in memory serve as well: that the files cannot be written now is no reason to refuse a read.
+        // A failed write is no reason to fail the read, because the entries in memory serve as well.
         let _ = overwrite(&*self.fs, &offset_path, &offsets)
             .and_then(|()| overwrite(&*self.fs, &time_path, &times));
         Ok(ClosedIndexes::own(self.base_offset, offsets, times))
     }
 
-    /// Both files, if they are sane in themselves and agree with the log.
+    /// Opens both index files. Returns `None` unless they are internally consistent and agree with the log.
     fn open_sane_indexes(&self, offsets: &Path, times: &Path) -> Result<Option<ClosedIndexes>> {
         let open = |path| self.fs.open(path, OpenMode::Read);
         let offsets = IndexFile::open(open(offsets)?, |entries| self.are_offsets_sane(entries))?;
@@ -302,7 +304,7 @@ impl Segment {
         Ok(self.agrees_with(&opened, Extent::Whole)?.then_some(opened))
     }
 
-    /// Makes the index files of a segment anew from its log (log.md 8.4). Nothing of the log is changed.
+    /// Rebuilds the offset and time index files from the `.log` file, which is not changed (tests/spec/log.md 8.4).
     pub fn rebuild_indexes(&self) -> Result<()> {
         let (offsets, times) = self.derive_indexes()?.encode();
         overwrite(
@@ -317,8 +319,8 @@ impl Segment {
         Ok(())
     }
 
-    /// The entries that recovery would write, from the headers alone. Batches after a corrupt range count too: retention
-    /// relies on the largest timestamp.
+    /// Derives from the batch headers the entries that recovery would write. Batches after a corrupt range are included, because
+    /// retention relies on the largest timestamp.
     pub(super) fn derive_indexes(&self) -> Result<GrowingIndexes> {
         let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
         let derived = GrowingIndexes::new(self.base_offset, capacity);
@@ -331,7 +333,7 @@ impl Segment {
         Ok(derived)
     }
 
-    /// Opens the segment for appending: its indexes are taken into memory. They must have been checked.
+    /// Opens the segment for appending, and loads its indexes into memory. The caller must have checked them.
     pub fn into_writer(self: Arc<Self>) -> Result<SegmentWriter> {
         let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
         let growing = match &*self.indexes() {
@@ -348,8 +350,8 @@ impl Segment {
         SegmentWriter::new(self, files_are_current)
     }
 
-    /// Whether the end of the log is in order: from the last index entry on every batch has a good checksum, offsets
-    /// rise, and the last batch ends at the end of the file (hard-cases.md HC12). The answer names what is wrong.
+    /// Checks the end of the log (tests/spec/hard-cases.md HC12). From the last index entry on, every batch must have a valid CRC,
+    /// offsets must increase, and the last batch must end at the end of the file. The inner error describes the first violation.
     pub fn check_tail(self: &Arc<Self>) -> Result<std::result::Result<(), String>> {
         self.check_tail_against(Offset::NONE)
     }
@@ -375,8 +377,8 @@ impl Segment {
             .map_or(Ok(()), |lost| Err(lost.to_string())))
     }
 
-    /// Returns the offset after the last batch according to the headers from the last index entry on. Checks nothing and
-    /// leaves the indexes closed.
+    /// Returns the offset after the last batch, according to the headers from the last index entry on. Validates nothing, and does not
+    /// load the indexes.
     pub(crate) fn estimate_next_offset(&self) -> Result<Offset> {
         let mut stored = [0; offset_index::ENTRY_BYTES];
         match self
@@ -409,7 +411,7 @@ impl Segment {
     }
 }
 
-/// The whole of a small index file; of a large one its first and last entries, which must be in order too.
+/// Reads the part of an index file that is checked at load: all of a small file, or the first and last entries of a large one.
 fn ends_of(file: &dyn crate::io::File, entry_bytes: usize) -> Result<Vec<u8>> {
     let len = file.len()?;
     let mut bytes;
@@ -417,7 +419,7 @@ fn ends_of(file: &dyn crate::io::File, entry_bytes: usize) -> Result<Vec<u8>> {
         bytes = vec![0; to_usize(len.min(CHECKED_WHOLE_BYTES + 1))];
         let read = file.read_at(&mut bytes, 0)?;
         bytes.truncate(read);
-        // A length that is no multiple of an entry must stay one that is none.
+        // If the file ends in a partial entry, the result must too, so that the check rejects it.
         if !len.is_multiple_of(entry_bytes as u64) && bytes.len().is_multiple_of(entry_bytes) {
             bytes.push(0);
         }
@@ -430,10 +432,11 @@ fn ends_of(file: &dyn crate::io::File, entry_bytes: usize) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// When index entries are due, as a walk over a whole segment sees it (log.md 2.15). A writer that wrote the segment in
-/// one go made the same entries.
+/// Adds the index entries that are due while a whole segment is scanned (tests/spec/log.md 2.15). A writer that wrote the segment
+/// without a restart has produced the same entries.
 pub(super) struct EntriesDue {
     interval: u64,
+    /// The position of the last batch that got an entry.
     last_entry_end: u64,
     max: MaxTimestamp,
 }
@@ -451,7 +454,7 @@ impl EntriesDue {
         }
     }
 
-    /// Continues after the entries of the batch at `position`.
+    /// Resumes after the batch at `position`, which already has its entries. The second argument is the last time entry.
     pub(super) fn after(self, position: u64, TimeEntry { timestamp, offset }: TimeEntry) -> Self {
         Self {
             last_entry_end: position,
@@ -460,6 +463,7 @@ impl EntriesDue {
         }
     }
 
+    /// Takes the next batch, and adds entries for it to `indexes` if they are due.
     pub(super) fn batch(&mut self, indexes: &GrowingIndexes, header: &BatchHeader, position: u64) {
         if header.max_timestamp > self.max.timestamp {
             self.max = MaxTimestamp {
@@ -480,6 +484,7 @@ impl EntriesDue {
         }
     }
 
+    /// Adds the final time entry of a closed segment, and returns the largest timestamp.
     pub(super) fn finish(self, indexes: &GrowingIndexes) -> MaxTimestamp {
         let MaxTimestamp { timestamp, offset } = self.max;
         if timestamp.is_some() {

@@ -1,4 +1,6 @@
-//! The part of an active segment that its index files describe, which a load need not scan.
+//! Lets a load skip the first part of the active segment, which the index files already describe.
+//!
+//! The index entries for that prefix are checked and loaded, and the scan starts at the batch of the last one.
 
 use super::index::{ClosedIndexes, GrowingIndexes, IndexView};
 use super::open::{EntriesDue, Extent};
@@ -10,18 +12,21 @@ use crate::format::time_index::{self, TimeEntry};
 use crate::io::OpenMode;
 use crate::types::Offset;
 
-/// How many index entries are read at a time.
+/// The number of index entries that are read at a time.
 const ENTRIES_AT_ONCE: usize = 2048;
 
-/// Where a scan of the segment starts, and its state there.
+/// The point at which a scan of the segment starts, and the state of the indexes there.
 pub(crate) struct Prefix {
     pub(super) indexes: GrowingIndexes,
     pub(super) entries: EntriesDue,
+    /// The position of the first batch to scan.
     pub(super) position: u64,
+    /// The lowest offset that this batch may have.
     pub(super) offset: Offset,
 }
 
 impl Segment {
+    /// Returns the prefix for a scan of the whole segment.
     pub(crate) fn empty_prefix(&self) -> Prefix {
         Prefix {
             indexes: GrowingIndexes::new(
@@ -34,7 +39,8 @@ impl Segment {
         }
     }
 
-    /// The prefix up to the last index entry below `end`. Returns `None` if the index files contradict the segment.
+    /// Returns the prefix up to the last offset index entry below `end`. Returns `None` if there is no such entry, or if the index
+    /// files contradict the segment.
     pub(crate) fn indexed_prefix(&self, end: Offset) -> Result<Option<Prefix>> {
         let base = self.base_offset;
         let offsets = self.leading_entries(
@@ -63,7 +69,7 @@ impl Segment {
         let position = u64::from(last.position);
         let batch = BatchScan::headers(self.file.clone(), position..self.size_bytes())
             .intact_at(position)?;
-        // A later timestamp than the last entry's shows that the time index is incomplete.
+        // If the batch has a later timestamp than the last time entry, the time index is incomplete.
         let found = batch.zip(indexes.last_time()).filter(|(batch, time)| {
             batch.header.is_v2() && batch.header.max_timestamp <= time.timestamp
         });
@@ -75,7 +81,8 @@ impl Segment {
         }))
     }
 
-    /// The offset after the last entry of the time index. Whatever a crash has left of that file, it is complete up to there.
+    /// Returns the offset after the last entry of the time index. Even if a crash has shortened that file, it is complete up to this
+    /// offset.
     pub(crate) fn timed_end(&self) -> Result<Offset> {
         let times =
             self.leading_entries(SegmentFileKind::TimeIndex, time_index::ENTRY_BYTES, |_| {
@@ -86,7 +93,7 @@ impl Segment {
         Ok(last.map_or(self.base_offset, |entry| entry.offset.saturating_next()))
     }
 
-    /// Reads an index file while `is_wanted` accepts its entries, and up to the zeros that a broker preallocates.
+    /// Reads the entries of an index file until `is_wanted` rejects one, or until the zeros that a broker preallocates.
     fn leading_entries(
         &self,
         kind: SegmentFileKind,

@@ -1,4 +1,6 @@
-//! The transaction index of a segment: a file that exists only if a transaction was aborted. Implements records.md 8.2-8.5.
+//! The transaction index of a segment. It lists the aborted transactions, and the first of them creates the file.
+//!
+//! The entries are read on first use and cached. Every change to the file clears the cache. Implements tests/spec/records.md 8.2-8.5.
 
 use std::sync::Arc;
 
@@ -9,13 +11,13 @@ use crate::format::txn_index::{self, AbortedTxn, ENTRY_BYTES};
 use crate::io::{OpenMode, open_bounded};
 use crate::types::{Offset, to_usize};
 
-/// So much of an index is read however small its segment is: one that is made before its log.
+/// An index may have this size however small its segment is, because it can be written before its `.log` file.
 const FEW_BYTES: u64 = 1 << 20;
-/// How much is read at a time; a multiple of the size of an entry.
+/// The number of bytes that are read at a time. It is a multiple of the entry size.
 const PIECE_BYTES: usize = 4096 * ENTRY_BYTES;
 
 impl Segment {
-    /// The transactions whose abort markers lie in this segment. The file is read when they are first asked for.
+    /// Returns the transactions whose abort markers are in this segment. The first call reads the file.
     pub fn aborted_txns(&self) -> Result<Arc<Vec<AbortedTxn>>> {
         let mut known = self.aborted.lock();
         if let Some(entries) = &*known {
@@ -28,9 +30,9 @@ impl Segment {
 
     fn read_aborted(&self) -> Result<Vec<AbortedTxn>> {
         let path = self.path(SegmentFileKind::TxnIndex);
-        // Each entry stands for a marker in the segment, which is larger.
+        // Each entry stands for a marker, which is larger than the entry. A valid index is thus smaller than its segment.
         let bytes_max = self.size_bytes().max(FEW_BYTES);
-        // Whoever loads a segment makes a corrupt index anew.
+        // CORRUPT_INDEX tells the code that loads the segment to rebuild the index.
         let corrupt = |e: Error| Error::new(ErrorKind::CorruptIndex, e.to_string()).in_file(&path);
         let (file, len) = match open_bounded(&*self.fs, &path, bytes_max)? {
             None => return Ok(Vec::new()),
@@ -51,7 +53,7 @@ impl Segment {
         Ok(entries)
     }
 
-    /// Whether each entry can belong to this segment (records.md 8.4); CORRUPT_INDEX if not.
+    /// Fails with CORRUPT_INDEX if the marker of an entry is below the segment's base offset (tests/spec/records.md 8.4).
     pub(super) fn check_txn_index(&self) -> Result<()> {
         match self
             .aborted_txns()?
@@ -70,28 +72,29 @@ impl Segment {
         }
     }
 
-    /// Adds an entry; the file is created by the first.
+    /// Appends an entry, and creates the file if necessary.
     pub fn append_aborted(&self, txn: &AbortedTxn) -> Result<()> {
         self.append_all_aborted(std::slice::from_ref(txn))
     }
 
-    /// Adds entries, in their order; the file is created by the first.
+    /// Appends entries in the given order, and creates the file if necessary.
     pub fn append_all_aborted(&self, txns: &[AbortedTxn]) -> Result<()> {
         if txns.is_empty() {
             return Ok(());
         }
-        // Held over the write: nobody reads half an entry, or keeps what was read before it.
+        // The lock is held during the write, so that no reader sees half an entry or caches the old contents.
         let mut known = self.aborted.lock();
         *known = None;
         let file = self
             .fs
             .open(&self.path(SegmentFileKind::TxnIndex), OpenMode::Create)?;
+        // Overwrite a partial entry at the end of the file.
         let whole = file.len()? / ENTRY_BYTES as u64;
         let bytes: Vec<u8> = txns.iter().flat_map(AbortedTxn::encode).collect();
         file.write_at(&bytes, whole * ENTRY_BYTES as u64)
     }
 
-    /// How many entries have markers below `target`; they are the first ones.
+    /// Returns the number of leading entries whose markers are below `target`.
     pub(super) fn aborted_below(&self, target: Offset) -> Result<usize> {
         let entries = self.aborted_txns()?;
         Ok(entries
@@ -100,13 +103,13 @@ impl Segment {
             .unwrap_or(entries.len()))
     }
 
-    /// Keeps the first `count` entries of the index, if there is one, and makes that durable.
+    /// Truncates the index to its first `count` entries, and syncs it. Does nothing if the file is missing or has no more than that.
     pub fn keep_aborted(&self, count: usize) -> Result<()> {
         let bytes = (count * ENTRY_BYTES) as u64;
         let mut known = self.aborted.lock();
         *known = None;
         let path = self.path(SegmentFileKind::TxnIndex);
-        // An append that failed for lack of descriptors must be undone without one.
+        // Use stat before open: an append that failed for lack of file descriptors must be undone without one.
         match self.fs.stat(&path) {
             Ok(stat) if stat.len > bytes => {
                 let file = self.fs.open(&path, OpenMode::ReadWrite)?;
@@ -119,7 +122,7 @@ impl Segment {
         }
     }
 
-    /// Empties the index before it is made anew. Kafka leaves an empty file where there was one.
+    /// Empties the index before it is rebuilt. As in Kafka, an existing file is kept with a length of zero.
     pub(super) fn reset_txn_index(&self) -> Result<()> {
         *self.aborted.lock() = None;
         match self
