@@ -1,4 +1,7 @@
-//! A range of a segment file that holds no valid batch.
+//! Describes a range of a segment file that holds no valid batch.
+//!
+//! [`super::BatchReader`] finds such ranges. The methods here build the error for a reader, and help to distinguish real corruption
+//! from a torn write or from the zeros that are preallocated after the last batch.
 
 use std::fmt;
 use std::ops::Range;
@@ -13,7 +16,8 @@ use crate::format::control::END_MARKER_BYTES;
 use crate::io::{File, written_end};
 use crate::types::{Offset, to_usize};
 
-/// How many zeros a batch with a corrupt size may end in. It bounds the search in a preallocated file.
+/// The maximum number of trailing zeros that count as part of a batch with a corrupt size field. It bounds the search in a preallocated
+/// file.
 const OWN_ZEROS_MAX: u64 = 4096;
 /// A disk writes this many bytes atomically.
 const SECTOR_BYTES: u64 = 512;
@@ -27,7 +31,7 @@ pub(crate) struct Corruption {
     pub(crate) bytes: Range<u64>,
     /// The offsets that the range may have held. Ends at [`Offset::MAX`] if nothing bounds them.
     pub(crate) offsets: Range<Offset>,
-    /// The header at the start, if its size is exactly that of the range.
+    /// The header at the start of the range, if its size field matches the range exactly.
     pub(crate) header: Option<BatchHeader>,
     /// Whether the range is known to be a single batch.
     pub(crate) is_one_batch: bool,
@@ -57,15 +61,18 @@ impl Corruption {
             .resuming_at(resume.map(i64::from))
     }
 
-    /// Whether the range looks like the space ahead of the appends: only zeros, which could hold a batch or end a page.
+    /// Returns whether the range looks like preallocated space. It must reach the end of the file and hold only zeros. It must also be
+    /// large enough for a batch header, or end at a page boundary.
     pub(crate) fn is_zero_tail(&self, file: &dyn File) -> Result<bool> {
         let Range { start, end } = self.bytes;
         let is_space = end - start >= HEADER_BYTES as u64 || end.is_multiple_of(4096);
         Ok(self.is_tail && is_space && written_end(file)? <= start)
     }
 
-    /// Whether a crash can explain the range. A sector that missed a write, or the end of one, has zeros in its place. A batch
-    /// without such a sector, and with an intact batch after it, was stored whole and has changed since.
+    /// Returns whether a torn write can explain the range.
+    ///
+    /// A sector that missed a write holds zeros, and a sector that missed the end of a write ends in zeros. If a batch has no such
+    /// sector and an intact batch follows it, it was stored completely and was corrupted later.
     pub(crate) fn may_be_torn(&self, file: &dyn File) -> Result<bool> {
         if self.is_tail || !self.is_one_batch {
             return Ok(true);
@@ -85,8 +92,8 @@ impl Corruption {
         Ok(false)
     }
 
-    /// Narrows a tail to its first batch, if only zeros follow it and it accounts for all offsets below `end`. The zeros are
-    /// then the space ahead of the appends.
+    /// Narrows a range at the end of the file to its first batch, if only zeros follow that batch and it accounts for all offsets below
+    /// `end`. The zeros are then preallocated space, not corruption.
     pub(crate) fn without_zeros(mut self, file: &Arc<dyn File>, end: Offset) -> Result<Self> {
         if self.is_tail
             && !self.is_one_batch
@@ -100,7 +107,8 @@ impl Corruption {
         Ok(self)
     }
 
-    /// The first batch, if it has the last byte that is not zero. Its CRC may prove a flipped bit in its size.
+    /// Returns the first batch of the range, if only zeros follow it. If the CRC matches with one bit of the size field flipped, the
+    /// batch is returned with the corrected size.
     fn batch_before_zeros(&self, file: &Arc<dyn File>) -> Result<Option<Scanned>> {
         let (position, written) = (self.bytes.start, written_end(&**file)?);
         if written <= position || self.bytes.end - position < HEADER_BYTES as u64 {
@@ -123,7 +131,7 @@ impl Corruption {
                 return Ok(Some(batch));
             }
         }
-        // A marker with a wrong size must not pass for a data batch.
+        // A transaction marker with a corrupt size must not be mistaken for a data batch.
         Ok(framed(head).filter(|Scanned { header, .. }| {
             !header.attributes.is_control() || END_MARKER_BYTES.contains(&header.size_bytes)
         }))

@@ -1,4 +1,7 @@
-//! Evidence of where the last batch of a log ends.
+//! Decides whether the recovery point is known to be the end of a batch in the last segment.
+//!
+//! No CRC covers the base offset of a batch, and the last batch of a log has no successor to check it against. A proven end offset lets
+//! [`super::BatchReader`] detect a corrupt base offset there.
 
 use std::ops::Range;
 use std::path::Path;
@@ -12,10 +15,11 @@ use crate::format::writer_history::{self, WriterHistory};
 use crate::io::{FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, exists, read_parsed};
 use crate::types::Offset;
 
-/// Returns the recovery point if a batch of the last segment provably ended there, otherwise [`Offset::NONE`].
+/// Returns the recovery point if a batch of the last segment provably ended there, otherwise [`Offset::NONE`]. `offsets` is the range
+/// of the segment, which ends at [`Offset::MAX`] for the last one.
 ///
-/// A truncation can leave the recovery point inside an offset gap. It is proven only by a clean shutdown, or by the last
-/// entry of the time index.
+/// A truncation can leave the recovery point inside an offset gap. Only a clean shutdown or the last entry of the time index proves
+/// that it is the end of a batch.
 pub(crate) fn proven_end(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -34,7 +38,7 @@ pub(crate) fn proven_end(
         OpenMode::Read,
     ) {
         Ok(index) => {
-            // A full disk or a crash may have left part of an entry.
+            // Read the last complete entry. A full disk or a crash may have left a partial entry after it.
             if let Some(last) = (index.len()? / ENTRY_BYTES as u64).checked_sub(1) {
                 index.read_at(&mut stored, last * ENTRY_BYTES as u64)?;
             }
@@ -52,7 +56,8 @@ pub(crate) fn proven_end(
     })
 }
 
-/// Whether the writer history has a gap up to `offset`. It outweighs the time index, which has no checksum.
+/// Returns whether the writer history allows for an offset gap that ends at `offset`. The history overrides the time index, which has
+/// no checksum.
 fn ends_gap(fs: &dyn FileSystem, dir: &Path, offset: Offset) -> Result<bool> {
     let path = dir.join(writer_history::FILE);
     let found = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, WriterHistory::parse)?;
@@ -60,7 +65,7 @@ fn ends_gap(fs: &dyn FileSystem, dir: &Path, offset: Offset) -> Result<bool> {
 }
 
 impl Segment {
-    /// As [`proven_end`], for this segment with offsets below `limit`.
+    /// Calls [`proven_end`] for this segment, whose offsets are below `limit`.
     pub(crate) fn proven_end(&self, limit: Offset, recovery_point: Offset) -> Result<Offset> {
         proven_end(
             &*self.fs,

@@ -1,4 +1,11 @@
-//! From an offset to bytes. Implements log.md 2.11-2.13.
+//! Finds the batch that holds an offset, and the run of valid batches that a read returns from there.
+//!
+//! A lookup tries three methods, the cheapest first:
+//! 1. Read the batch that the next index entry points to, if that batch is likely to hold the offset.
+//! 2. Scan headers from the previous index entry, as long as the batches are dense ([`check::is_dense`]).
+//! 3. Use a [`BatchReader`], which handles offset gaps, compacted batches, old formats and corruption.
+//!
+//! Implements tests/spec/log.md 2.11-2.13.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,23 +21,23 @@ use crate::format::names::SegmentFileKind;
 use crate::format::offset_index::OffsetEntry;
 use crate::types::{Offset, to_usize};
 
-/// Where a batch lies.
+/// The offsets of a batch and its location in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchPosition {
-    /// First offset of its range.
+    /// The first offset of the batch.
     pub base_offset: Offset,
-    /// Last offset of its range.
+    /// The last offset of the batch.
     pub last_offset: Offset,
-    /// Where it begins in the file.
+    /// The file position at which the batch starts.
     pub position: u64,
-    /// All of its bytes.
+    /// The size of the batch, including its header.
     pub size_bytes: u32,
 }
 
-/// The part of a segment that a reader may look at.
+/// The part of a segment that a reader may read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Extent {
-    /// The number of complete bytes.
+    /// The number of completely written bytes.
     pub(crate) bytes: u64,
     /// The base offset of the next segment or the log end offset; [`Offset::MAX`] if unknown.
     pub(crate) limit: Offset,
@@ -68,7 +75,8 @@ impl Run {
 }
 
 impl Segment {
-    /// Looks into the indexes; those of a closed segment are opened and checked if this is the first time.
+    /// Runs `look` on the indexes. The indexes of a closed segment are opened and checked on first use. `look` runs a second time if
+    /// another process has changed the files.
     pub fn with_indexes<T>(&self, look: impl Fn(IndexView<'_>) -> Result<T>) -> Result<T> {
         let indexes = self.indexes.load();
         let closed = match &**indexes {
@@ -76,7 +84,7 @@ impl Segment {
             Indexes::Closed(cell) => cell.get_or_try_init(|| self.open_checked_indexes())?,
         };
         match look(IndexView::Closed(closed)) {
-            // Another process has removed or rewritten the files: the log tells the same.
+            // Another process has deleted or rewritten the index files. Derive the same entries from the log.
             Err(e) if e.is_changed_meanwhile() => {
                 let (offsets, times) = self.derive_indexes()?.encode();
                 let derived = ClosedIndexes::own(self.base_offset, offsets, times);
@@ -89,14 +97,14 @@ impl Segment {
         }
     }
 
-    /// The first batch whose last offset is at or above `target`, among the first `end` bytes; `None` if there is none.
+    /// Returns the first batch in the first `end` bytes whose last offset is at or above `target`, if there is one.
     pub fn translate(self: &Arc<Self>, target: Offset, end: u64) -> Result<Option<BatchPosition>> {
         let found = self.translate_reading(target, end, &mut [])?;
         Ok(found.map(|(batch, _)| batch))
     }
 
-    /// As [`Self::translate`]. `ahead` gets what was read on the way: so many bytes from the beginning of the batch on are
-    /// there already.
+    /// As [`Self::translate`], and copies the bytes that the lookup has already read, from the start of the batch on, into `ahead`.
+    /// Also returns the number of these bytes.
     pub fn translate_reading(
         self: &Arc<Self>,
         target: Offset,
@@ -139,11 +147,13 @@ impl Segment {
         Ok(Some((batch, held_bytes)))
     }
 
-    /// Where the batch of [`Self::translate`] begins. It is not looked into: of a compressed one of an old format the first
-    /// offset, which nobody asks for here, would cost reading all of it.
-    /// For an offset in a corrupt range, the start of that range.
+    /// Returns the position of the batch that [`Self::translate`] would find. For an offset in a corrupt range, returns the start of
+    /// that range.
+    ///
+    /// The base offset is not determined, because that would mean reading all of a compressed batch of magic 0 or 1.
     pub fn position_of(self: &Arc<Self>, target: Offset, end: u64) -> Result<Option<u64>> {
-        // The range of a corrupt batch includes an offset gap after it.
+        // The offsets of a corrupt range include any offset gap after its batch. If the header shows that the batch ends just below
+        // `target`, the position after the range is the right one.
         let edge = |lost: &Corruption| match lost.header {
             Some(header) if check::is_dense(&header, &(lost.offsets.start..target)) => {
                 lost.bytes.end
@@ -153,8 +163,8 @@ impl Segment {
         self.search(target, Extent::unlimited(end), edge)
     }
 
-    /// How many bytes a reader that stops at the offset `bound` may look at. They include a corrupt range that starts below
-    /// the bound, so that the reader reports it.
+    /// Returns how many bytes a reader may read if it stops at the offset `bound`. They include a corrupt range that starts below the
+    /// bound, so that the reader reports it.
     pub(crate) fn bytes_below(&self, bound: Offset, extent: Extent) -> Result<u64> {
         let edge = |lost: &Corruption| {
             if lost.offsets.start < bound {
@@ -166,7 +176,8 @@ impl Segment {
         Ok(self.search(bound, extent, edge)?.unwrap_or(extent.bytes))
     }
 
-    /// The position of the first batch that ends at or after `target`, or the chosen `edge` of a corrupt range.
+    /// Returns the position of the first batch that ends at or after `target`. If a corrupt range comes first, `edge` chooses the
+    /// position.
     fn search(
         &self,
         target: Offset,
@@ -188,13 +199,14 @@ impl Segment {
     /// Returns the error that reports a corrupt range of this segment.
     pub(crate) fn error_of(&self, lost: &Corruption) -> Error {
         let kind = match lost.defect {
-            // As for any batch that has a valid CRC and cannot be decoded.
+            // Use the same kind as for any other batch that has a valid CRC but cannot be decoded.
             check::Defect::Magic(_) => ErrorKind::InvalidRecord,
             _ => ErrorKind::CorruptMessage,
         };
         lost.error_of_kind(kind, &self.path(SegmentFileKind::Log))
     }
 
+    /// Adds the file and the position to a decoding error. For corrupt data, also adds the offset to resume at.
     #[cold]
     fn undecodable(&self, error: Error, batch: &Scanned) -> Error {
         let resume = error
@@ -206,7 +218,8 @@ impl Segment {
             .resuming_at(resume)
     }
 
-    /// The batch of [`Self::translate`], by a walk from the last index entry at or below `target` on.
+    /// Scans from the last index entry at or below `target` to the first batch or corrupt range that reaches `target`. Also returns the
+    /// scan, whose buffer may already hold the batch.
     fn find_below(
         &self,
         around: &OffsetSurroundings,
@@ -242,21 +255,22 @@ impl Segment {
         Ok(BatchReader::new(scan, first..limit, consumer).with_index_of(self))
     }
 
-    /// The position at which [`Self::reader_near`] starts, among the first `end` bytes.
+    /// Returns the position at which [`Self::reader_near`] would start, within the first `end` bytes.
     pub(crate) fn position_near(&self, target: Offset, end: u64) -> Result<u64> {
         let mut scan = BatchScan::headers(Arc::clone(&self.file), 0..end);
         Ok(self.confirmed_floor(&mut scan, target)?.0)
     }
 
-    /// The position and base offset of the last indexed batch at or before `target`. The index has no checksum, so an entry is
-    /// used only if the log has that batch there.
+    /// Returns the position and base offset of the last indexed batch at or before `target`. The index has no checksum, so an entry is
+    /// used only if the log has a matching batch at its position.
     fn confirmed_floor(&self, scan: &mut BatchScan, target: Offset) -> Result<(u64, Offset)> {
         let mut below = target;
         loop {
             let Some(entry) = self.with_indexes(|indexes| indexes.floor_offset(below))? else {
                 return Ok((0, self.base_offset));
             };
-            // An entry by an older broker may name another offset of the same append. Its batch only serves to reach the next.
+            // An older broker may have indexed a batch under another offset of the same append. Such an entry is accepted only as a
+            // starting point for reaching the batch of a later entry.
             if let Some(Scanned { position, header }) = scan.intact_at(u64::from(entry.position))?
                 && header.follows(self.base_offset)
                 && (header.last_offset == entry.offset
@@ -268,8 +282,10 @@ impl Segment {
         }
     }
 
-    /// A walk that begins at or in front of the batch that holds `target`, or the next one. If the index tells that batch,
-    /// `wanted_of` says how many of its bytes are read at once. Also returns the index entry at which the walk begins.
+    /// Returns a scan that starts at or before the first batch that reaches `target`, and the index entry at which it starts.
+    ///
+    /// If the index points directly at that batch, `wanted_of` receives the distance to the next entry and returns how many bytes to
+    /// read at once.
     pub(super) fn walk_to(
         self: &Arc<Self>,
         target: Offset,
@@ -287,7 +303,7 @@ impl Segment {
                     scan.move_to(first.position);
                     return Ok((scan, around.ceiling));
                 }
-                // What is wrong there is told by who comes there from below.
+                // Ignore corruption here. The scan from the previous index entry reaches it and reports it.
                 Err(e) if !e.is_corrupt_data() => return Err(e),
                 _ => {}
             }
@@ -295,7 +311,8 @@ impl Segment {
         Ok((self.headers_below(&around, end), around.floor))
     }
 
-    /// The stretch of the first index entry at or above an offset, if its batch is likely to hold the offset.
+    /// Returns the file positions from the first index entry at or above the target to the next entry, if the batch of that first entry
+    /// is likely to hold the target.
     pub(super) fn likely_stretch(
         &self,
         around: &OffsetSurroundings,
@@ -306,20 +323,21 @@ impl Segment {
         around.above(end).filter(|_| is_next)
     }
 
-    /// Whether between two entries there is likely nothing but the batch of the first one. As long as batches are smaller than
-    /// the interval of the index two entries are less than two intervals apart, and many batches lie between them; a larger one
-    /// is followed by an entry. The first batch of a segment has none.
+    /// Returns whether the range `below`, between two index entries, probably holds only the batch of the first entry.
+    ///
+    /// While batches are smaller than the index interval, two entries are less than two intervals apart and have many batches between
+    /// them. A larger batch is always followed by an entry. The first batch of a segment has no entry, so the answer is no for it.
     fn is_of_one_batch(&self, around: &OffsetSurroundings, below: &Range<u64>) -> bool {
         let interval = self.options.index_interval_bytes;
         let bytes = below.end.saturating_sub(below.start);
         around.is_behind_an_entry() && bytes > interval.saturating_mul(2)
     }
 
-    /// A walk over headers from the last index entry at or below an offset on.
+    /// Returns a scan of headers that starts at the last index entry at or below the target.
     fn headers_below(&self, around: &OffsetSurroundings, end: u64) -> BatchScan {
         let below = around.below(end);
         let scan = BatchScan::headers(Arc::clone(&self.file), below.start..end).mapped();
-        // All of them, and the one of the next entry.
+        // One read should cover all headers in the range, and the header at the next entry.
         let bytes = below.end.saturating_sub(below.start) + HEADER_BYTES as u64;
         if self.is_of_one_batch(around, &below) || bytes > HEADERS_CHUNK_BYTES as u64 {
             return scan;
@@ -327,7 +345,7 @@ impl Segment {
         scan.expecting(bytes)
     }
 
-    /// The batch of the next index entry if it holds `target`, and how many bytes of it `ahead` got.
+    /// Returns the batch of the next index entry if it holds `target`, and the number of bytes that were read into `ahead`.
     fn read_holding(
         &self,
         around: &OffsetSurroundings,
@@ -350,7 +368,7 @@ impl Segment {
         };
         let read = self.file.read_mapped(place, stretch.start)?;
         let read_bytes = place.get(..read).unwrap_or_default();
-        // What is wrong there is told by who comes there from below.
+        // Ignore corruption here. The scan from the previous index entry reaches it and reports it.
         let Ok(header) = check::frame(read_bytes, rest) else {
             return Ok(None);
         };
@@ -369,8 +387,8 @@ impl Segment {
         Ok(Some((batch, if room >= HEADER_BYTES { read } else { 0 })))
     }
 
-    /// Where the last whole batch ends that ends at or below `limit`, from `first` on, and the offset behind it; `None` if even
-    /// `first` ends above. A corrupt range ends the stretch.
+    /// Takes whole batches from `first` on, as long as they end at or before the position `limit`, and stops at a corrupt range.
+    /// Returns the position and the offset after the last one, or `None` if even `first` ends after `limit`.
     pub fn end_of_batches(
         &self,
         first: &BatchPosition,
@@ -380,8 +398,8 @@ impl Segment {
         Ok((run.batches > 0).then_some((run.end, run.next_offset)))
     }
 
-    /// Returns the valid batches from `first`, which [`Self::locate`] found, that end at or before `upto`. `held` has the
-    /// bytes in between if the caller has read them.
+    /// Returns the run of valid batches that starts with `first` and ends at or before the position `upto`. `first` must come from
+    /// [`Self::locate`]. If the caller has already read these bytes, it passes them in `held`.
     #[inline]
     pub(crate) fn run_from(
         &self,
@@ -419,7 +437,7 @@ impl Segment {
                     run.add(&header);
                 }
                 Err(_) if head.len() < HEADER_BYTES && upto < extent.bytes => break,
-                // The cause may be the length of the previous batch.
+                // A corrupt length in the previous batch may have caused this, so that batch is checked again too.
                 _ => return self.extend_run(before_last, upto, extent),
             }
         }
@@ -444,14 +462,14 @@ impl Segment {
         Ok(run)
     }
 
-    /// The offset behind the last whole batch of the file, found from the last index entry on; the base offset if there
-    /// is none (log.md 2.13). A size field that no batch can have is CORRUPT_MESSAGE.
+    /// Returns the offset after the last whole batch, or the base offset if there is none (tests/spec/log.md 2.13). Scans from the last
+    /// index entry on. An impossible size field fails with CORRUPT_MESSAGE.
     pub fn read_next_offset(self: &Arc<Self>) -> Result<Offset> {
         let last = self.last_batch()?;
         Ok(last.map_or(self.base_offset, |last| last.header.last_offset.next()))
     }
 
-    /// The headers of the whole batches at these positions. An error names the file, and ends the walk.
+    /// Iterates over the headers of the whole batches at these positions. An error names the file and ends the iteration.
     pub(crate) fn batches_in(
         &self,
         positions: Range<u64>,
@@ -474,7 +492,7 @@ impl Segment {
     }
 }
 
-/// Whether a header tells the base offset: that of a compressed wrapper of an old format stands inside.
+/// Returns whether the header contains the base offset. A compressed wrapper of magic 0 or 1 stores it only in its inner messages.
 fn is_plain(header: &BatchHeader) -> bool {
     header.is_v2() || !header.attributes.is_compressed()
 }

@@ -1,4 +1,7 @@
-//! The fast path for reading one batch: one index search and, as a rule, one read.
+//! The fast path for reading a single batch. It takes one index search and usually one read.
+//!
+//! It handles only dense batches ([`check::is_dense`]) and never reports corruption. In every other case the caller falls back to the
+//! general read path.
 
 use std::ops::Range;
 
@@ -8,20 +11,23 @@ use crate::format::batch::HEADER_BYTES;
 use crate::format::check;
 use crate::types::{Offset, to_usize};
 
-/// The most bytes that [`Segment::read_point`] holds.
+/// The maximum number of bytes that [`Segment::read_point`] reads.
 pub(crate) const POINT_BYTES_MAX: usize = 64 * 1024;
 
-/// A batch in a buffer.
+/// The location of a batch in the caller's buffer.
 pub(crate) struct Point {
     /// The position of the buffer's first byte in the segment.
     pub(crate) position: u64,
+    /// The range of the buffer that holds the batch.
     pub(crate) bytes: Range<usize>,
     pub(crate) is_transactional: bool,
 }
 
 impl Segment {
-    /// Reads the batch that holds `target` into `buffer`. `batch_bytes` is a guess of its size. Returns `None` unless all
-    /// batches from the index entry on are dense; the general read then finds the batch or reports the corruption.
+    /// Reads the batch that holds `target` into `buffer`. `batch_bytes` is an estimate of its size.
+    ///
+    /// Returns `None` unless all batches from the index entry on are dense and fit in [`POINT_BYTES_MAX`]. The general read path then
+    /// finds the batch or reports the corruption.
     #[inline]
     pub(crate) fn read_point(
         &self,
@@ -35,6 +41,7 @@ impl Segment {
             (around.ceiling, above)
         } else {
             let below = around.below(extent.bytes);
+            // Estimate the position of the target by interpolating between the two entries, and add a margin.
             let low = around.floor.map_or(self.base_offset, |entry| entry.offset);
             let high = around.ceiling.map_or(extent.limit, |entry| entry.offset);
             let each = below.end.saturating_sub(below.start) / high.0.abs_diff(low.0).max(1) + 1;
@@ -56,12 +63,14 @@ impl Segment {
             if held < wanted {
                 return Ok(None);
             }
+            // Follow the headers in the buffer. If the target's batch is not completely there, the outer loop reads more.
             let mut end = at;
             while let Some(head) = buffer[..held].get(at..at + HEADER_BYTES) {
                 let Ok(header) = check::frame(head, rest - at as u64) else {
                     return Ok(None);
                 };
                 if let Some(entry) = entry.take() {
+                    // The index entry has the last offset of the first batch, which gives the base offset to expect.
                     next = entry.offset + -i64::from(header.last_offset_delta());
                 }
                 if target < next || !check::is_dense(&header, &(next..extent.limit)) {

@@ -1,8 +1,10 @@
-//! What each consumer of stored batches does about each defect.
+//! Decides, for each kind of code that reads stored batches, which defects it tolerates and which it reports.
+//!
+//! [`super::BatchReader`] detects the defects and consults this table. A "consumer" here is a part of klog, not a Kafka consumer.
 
 use crate::format::check::Defect;
 
-/// Who reads stored batches.
+/// The part of klog that is reading stored batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Consumer {
     /// Log recovery, and the refresh of a read-only log.
@@ -24,21 +26,21 @@ pub(crate) enum Consumer {
 pub(super) enum Action {
     /// Treats the batch as valid, as Kafka does.
     Accept,
-    /// Looks for the defect only where the header is in doubt, and then reports it.
+    /// Checks for the defect only if the header is suspect, and then reports it.
     ReportIfInDoubt,
-    /// Receives a corrupt range in place of the batch.
+    /// Reports a corrupt range in place of the batch.
     Report,
 }
 
 impl Consumer {
-    /// Whether it delivers records to a caller. Such a consumer also checks offsets against the index, and gets one report for
-    /// each corrupt batch whose offsets are known.
+    /// Returns whether this consumer delivers records to a caller. Such a consumer also checks offsets against the index, and gets a
+    /// separate report for each corrupt batch whose offsets are known.
     pub(super) fn delivers(self) -> bool {
         matches!(self, Self::Read | Self::Cursor)
     }
 
-    /// The table of actions. After a report, recovery applies `klog.on.corruption`, the cleaner and copy stop, and the
-    /// others can resume at the next valid batch.
+    /// Returns the action for a defect. After a report, recovery applies `klog.on.corruption`, the cleaner and copy stop, and the other
+    /// consumers can resume at the next valid batch.
     #[inline]
     pub(super) fn action(self, defect: Defect) -> Action {
         match (self, defect) {

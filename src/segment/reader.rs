@@ -1,4 +1,8 @@
-//! The reader of stored batches: returns each valid batch, and each corrupt range between them.
+//! Reads the batches of a segment in order, and returns each valid batch and each corrupt range between them.
+//!
+//! The CRC of a batch covers neither its base offset nor its length. The reader therefore checks them against the neighbouring batches,
+//! the segment's offset range and the offset index. [`super::policy`] decides which defects are reported, and [`super::resync`] finds
+//! the next batch after one.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -32,21 +36,21 @@ pub(crate) struct BatchReader<'s> {
     room: Range<Offset>,
     /// An offset at which a batch is known to end.
     recovery_point: Offset,
-    /// The segment, if its index file may help to resynchronise.
+    /// The segment, if its index file may be used to find the next batch after a defect.
     segment: Option<&'s Segment>,
-    /// The segment, while its checked index has entries ahead.
+    /// The segment, if base offsets are checked against its offset index and that index has entries left.
     indexed: Option<&'s Segment>,
-    /// The last result of looking for the next index entry.
+    /// The next offset index entry, as found by the last search.
     next_entry: Option<OffsetEntry>,
-    /// The position of a batch that overlaps its predecessor, if either of them could be the wrong one.
+    /// The position of a batch that overlaps its predecessor, if either of the two could be the corrupt one.
     disputed: Option<u64>,
-    /// The position of the batch after the last corrupt range, which explains the offset gap before it.
+    /// The position of the first batch after the last corrupt range. That range explains an offset gap before the batch.
     resumed: Option<u64>,
     resync: Option<Box<Resync>>,
 }
 
 impl<'s> BatchReader<'s> {
-    /// Reads from where `scan` is. The offsets must be within `room`.
+    /// Creates a reader that starts at the position of `scan`. The offsets of the batches must be within `room`.
     pub(crate) fn new(scan: BatchScan, room: Range<Offset>, consumer: Consumer) -> Self {
         Self {
             scan,
@@ -62,7 +66,7 @@ impl<'s> BatchReader<'s> {
         }
     }
 
-    /// Reads the first `len` bytes of a file.
+    /// Creates a reader of the first `len` bytes of a file.
     pub(crate) fn of_file(
         file: &Arc<dyn File>,
         len: u64,
@@ -115,7 +119,7 @@ impl<'s> BatchReader<'s> {
         self.scan
     }
 
-    /// Returns the next batch or corrupt range. An error is an I/O error, never a verdict on the bytes.
+    /// Returns the next batch or corrupt range. An error means that the file could not be read; corrupt bytes are never an error.
     pub(crate) fn step(&mut self) -> Result<Step> {
         if self.scan.rest_bytes() == 0 {
             return Ok(Step::End);
@@ -165,6 +169,7 @@ impl<'s> BatchReader<'s> {
         }
     }
 
+    /// Validates the batch at `position`, and returns it or its defect. `is_in_doubt` forces a CRC check.
     fn examine(
         &mut self,
         position: u64,
@@ -213,6 +218,7 @@ impl<'s> BatchReader<'s> {
     fn is_displaced(&mut self, scanned: &Scanned, follows_corruption: bool) -> Result<bool> {
         let header = &scanned.header;
         let from = self.room.start;
+        // The index gives this batch a lower last offset, and the batch would fit there.
         if self.indexed_offset(scanned.position)?.is_some_and(|last| {
             header.is_v2()
                 && last < header.base_offset
@@ -220,6 +226,7 @@ impl<'s> BatchReader<'s> {
         }) {
             return Ok(true);
         }
+        // The gap is legal if the next batch starts after this one.
         let following = self.scan.offset_field_at(scanned.end())?;
         let is_inside = check::placement(header, &self.room).is_none();
         if is_inside && following.is_some_and(|next| next > header.last_offset) {
@@ -233,7 +240,7 @@ impl<'s> BatchReader<'s> {
         if next.header.base_offset > header.last_offset || next.header == *header || slack < 0 {
             return Ok(false);
         }
-        // The two overlap, and this one fits before the other. The other is in doubt too if it fits after this one.
+        // The two batches overlap, and this one would fit before the next. The next one is suspect too if it would fit after this one.
         let bound = probe
             .intact_at(next.end())?
             .map_or(self.room.end, |third| third.header.base_offset);
@@ -245,12 +252,13 @@ impl<'s> BatchReader<'s> {
         Ok(true)
     }
 
+    /// As [`Self::is_displaced`], for a batch that no intact batch follows.
     fn is_last_displaced(&self, header: &BatchHeader, follows_corruption: bool) -> bool {
         if self.room.end < Offset::MAX {
             return header.last_offset >= self.room.end && check::slack(header, &self.room) >= 0;
         }
-        // Without the gap the batch would end at the recovery point, and one flipped bit explains the gap. A corrupt
-        // batch before it is the better explanation.
+        // The base offset is corrupt if the batch would end at the recovery point without the gap, and one flipped bit explains the
+        // gap. If a corrupt range precedes the batch, that is the better explanation.
         !follows_corruption
             && header.is_v2()
             && check::slack(header, &(self.room.start..self.recovery_point)) == 0
@@ -276,7 +284,7 @@ impl<'s> BatchReader<'s> {
             .map(|e| e.offset))
     }
 
-    /// Moves to the next valid batch after a defect at `start`.
+    /// Moves to the next valid batch after a defect at `start`, and returns the range that was skipped.
     #[cold]
     fn skip(&mut self, start: u64, defect: Defect) -> Result<Corruption> {
         let mut resync = self
@@ -299,6 +307,7 @@ impl<'s> BatchReader<'s> {
             if self.scan.rest_bytes() == 0 {
                 break None;
             }
+            // If the next header confirms the offsets of the corrupt batch, report that batch on its own.
             if let Some(first) = first.filter(|first| self.consumer.delivers() && first.end() == at)
                 && check::placement(&first.header, &self.room).is_none()
                 && self.is_confirmed(&first)?
@@ -332,10 +341,11 @@ impl<'s> BatchReader<'s> {
     }
 }
 
-/// The fast path of lookups: a walk that stops at the first batch that is not dense. A [`BatchReader`] takes over there.
+/// The fast path of lookups: a scan that stops at the first batch that is not dense ([`check::is_dense`]). The caller then switches to
+/// a [`BatchReader`].
 pub(super) struct DenseWalk {
     room: Range<Offset>,
-    /// The index entry of the first batch, unless the walk starts at the start of the segment.
+    /// The index entry of the first batch, unless the scan starts at the start of the segment.
     entry: Option<OffsetEntry>,
 }
 
@@ -360,7 +370,7 @@ impl DenseWalk {
         Ok(Some(scanned))
     }
 
-    /// Returns whether the walk has reached the end of the segment, in bytes and in offsets.
+    /// Returns whether the scan has reached the end of the segment, both in bytes and in offsets.
     pub(super) fn is_complete(&self, scan: &BatchScan) -> bool {
         scan.rest_bytes() == 0 && (self.room.is_empty() || self.room.end == Offset::MAX)
     }
@@ -379,7 +389,8 @@ impl Segment {
         reader
     }
 
-    /// Searches the offset index file as it is. An exact match is evidence even in a file that has not been checked.
+    /// Returns whether the offset index file has an entry for `batch`. An exact match is evidence even if the file has not been
+    /// checked.
     fn has_stored_entry(&self, batch: &Scanned) -> Result<bool> {
         let file = self
             .fs

@@ -5,7 +5,7 @@
 //!
 //! 1. The CRC of the defective batch matches at its stated length, or at that length with one bit flipped.
 //! 2. A batch starts at the stated length.
-//! 3. A search finds a run of batches that has an index entry, or does not start or end the way a value inside a record does.
+//! 3. A search finds a run of batches that has an index entry, or that does not start or end as a value inside a record would.
 
 use std::ops::Range;
 
@@ -16,17 +16,19 @@ use crate::format::check;
 use crate::format::varint::{read_varint, write_varlong};
 use crate::types::Offset;
 
-/// How much is searched at a time.
+/// The number of bytes that are searched at a time.
 const WINDOW_BYTES: usize = 64 * 1024;
-/// A run of batches of this length is not taken for a record value.
+/// A run of batches of this length is never treated as a record value.
 const LONG_RUN_BYTES: u64 = 16 << 20;
 /// A lost write leaves at least one sector of zeros.
 const SECTOR_BYTES: usize = 512;
 
+/// The state of the search. A reader keeps it for all defects of a file.
 pub(super) struct Resync {
     probe: BatchScan,
-    /// Bytes that may still be checksummed. Without a bound, a crafted file would take quadratic time.
+    /// The number of bytes that may still be checksummed. Without a bound, a crafted file would take quadratic time.
     budget: u64,
+    /// See [`Self::take_passed_intact`].
     passed_intact: bool,
 }
 
@@ -44,9 +46,10 @@ impl Resync {
         std::mem::take(&mut self.passed_intact)
     }
 
-    /// Returns the first position after `start` at which a batch starts, or the end of the file, and whether it is the end of
-    /// the batch at `start`.
-    /// `is_indexed` tells whether the offset index has an entry for a batch.
+    /// Returns the first position after `start` at which a batch starts, or the end of the file. Also returns whether that position is
+    /// known to be the end of the batch at `start`.
+    ///
+    /// `room` holds the offsets that later batches may have. `is_indexed` returns whether the offset index has an entry for a batch.
     pub(super) fn next_boundary(
         &mut self,
         start: u64,
@@ -58,6 +61,7 @@ impl Resync {
         head[..read.len()].copy_from_slice(read);
         let size = u32::from_be_bytes([0, 1, 2, 3].map(|i| head[SIZE_AT + i]));
         let stated = self.probe.frame_at(start)?.ok();
+        // Evidence 1: the CRC matches at the stated length, or with one bit of it flipped.
         for flipped in std::iter::once(0).chain((0..32).map(|bit| 1 << bit)) {
             if let Some(batch) = self.resized(head, start, size ^ flipped)
                 && (flipped == 0 || self.is_boundary(batch.end(), room)?)
@@ -67,21 +71,24 @@ impl Resync {
                 return Ok((batch.end(), true));
             }
         }
-        // Inside the extent of a believable header, as of a torn write, only its own CRC proves a boundary.
+        // A torn write leaves a plausible header. Within the length that it states, only the batch's own CRC proves a boundary.
         let believed =
             BatchHeader::parse(&head).filter(|h| h.magic == 2 && h.base_offset == room.start);
         let extent_end = believed.map_or(start, |h| start + u64::from(h.size_bytes));
+        // Evidence 2: a batch starts at the stated length.
         if let Some(stated) = stated
             && self.is_boundary(stated.end(), room)?
         {
             return Ok((stated.end(), true));
         }
+        // Evidence 3: search for an intact batch.
         let mut from = start + 1;
         while let Some(found) = self.next_candidate(from, room)? {
             from = found.position + 1;
             if !self.is_intact(&found)? {
                 continue;
             }
+            // Perhaps only the size field is corrupt, and the batch ends here. That field excludes the first 12 bytes of a batch.
             let own_size = u32::try_from((found.position - start).saturating_sub(12)).unwrap_or(0);
             if let Some(batch) = self.resized(head, start, own_size)
                 && found.header.base_offset == batch.header.last_offset.saturating_next()
@@ -110,6 +117,7 @@ impl Resync {
         })
     }
 
+    /// Returns whether the CRC matches. Once the budget is used up, returns false and assumes that intact batches are skipped.
     fn is_intact(&mut self, batch: &Scanned) -> Result<bool> {
         self.budget = self
             .budget
@@ -158,7 +166,8 @@ impl Resync {
             }
             from += starts as u64;
             if is_zero {
-                // A preallocated file ends in a hole. A header can start with zeros.
+                // Skip the hole at the end of a preallocated file. Resume a little before the next data, because a header can start
+                // with zeros.
                 let written = self.probe.file().written_from(from)?.unwrap_or(end);
                 from = from.max(written.saturating_sub(HEADER_BYTES as u64));
             }
@@ -179,7 +188,8 @@ impl Resync {
         Ok(at == position)
     }
 
-    /// Follows the batches from `first` on. Returns where they end, and whether they are stored batches and not a value.
+    /// Follows consecutive batches from `first` on. Returns where they end, and whether they are batches of the log rather than the
+    /// value of a record in the corrupt batch at `start`.
     fn follow_run(
         &mut self,
         start: u64,
@@ -187,6 +197,7 @@ impl Resync {
         limit: Offset,
         is_indexed: &dyn Fn(&Scanned) -> bool,
     ) -> Result<(u64, bool)> {
+        // A record value is preceded by its length as a varint.
         let mut length = Vec::new();
         write_varlong(&mut length, i64::from(first.header.size_bytes));
         if let Some(before) = first.position.checked_sub(length.len() as u64)
@@ -219,7 +230,8 @@ impl Resync {
     }
 }
 
-/// Returns whether a header is worth a CRC. No batch is more than 2^32 offsets away from the previous one in its segment.
+/// Returns whether a header is plausible enough to check its CRC. No batch is more than 2^32 offsets away from the previous one in its
+/// segment.
 fn is_plausible(header: &BatchHeader, room: &Range<Offset>) -> bool {
     check::placement(header, room).is_none()
         && header.last_offset - room.start < 1 << 32
@@ -230,6 +242,7 @@ fn is_plausible(header: &BatchHeader, room: &Range<Offset>) -> bool {
 /// Returns whether the key and value lengths of a message of magic 0 or 1 add up to its size, as far as `bytes` show them.
 /// Such a header has so few fields that small integers in a payload often resemble one.
 fn has_legacy_lengths(header: &BatchHeader, bytes: &[u8]) -> bool {
+    // The position of the key length. Magic 1 has a timestamp of 8 bytes before it.
     let mut at = if header.magic == 0 { 18 } else { 26 };
     for _ in ["key", "value"] {
         match bytes

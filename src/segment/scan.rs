@@ -1,7 +1,10 @@
-//! A walk over the batches of a file, reading ahead. Implements records.md 2.14, log.md 12.4-12.6.
+//! A buffered scan of the batches in a file.
 //!
-//! The walk knows no checksum and no order: it follows the size fields to the end that it was given. Memory is one
-//! buffer; a batch that claims to be larger is looked at piece by piece.
+//! [`BatchScan::next_batch`] follows the size fields up to a given end position, and checks neither CRCs nor the order of offsets.
+//! [`BatchReader`] adds these checks. A scan uses one buffer. It checks the CRC of a larger batch piece by piece, so a corrupt size
+//! field causes no large allocation.
+//!
+//! Implements tests/spec/records.md 2.14 and tests/spec/log.md 12.4-12.6.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -18,58 +21,58 @@ use crate::format::legacy;
 use crate::io::File;
 use crate::types::{Offset, to_usize};
 
-/// The largest batch that the walk holds in memory without being asked to.
+/// The read size of a scan of whole batches. A larger batch is held in memory only if the caller asks for its bytes.
 const CHUNK_BYTES: usize = 1024 * 1024;
-/// How much is read at a time when only headers are wanted, at most.
+/// The maximum read size of a scan of headers.
 pub(super) const HEADERS_CHUNK_BYTES: usize = 16 * 1024;
-/// How much is read then at first: a look-up ends at one of the next headers, and batches are often larger than this.
+/// The initial read size of a scan of headers. A lookup ends at one of the next few headers, and batches are often larger than this.
 const HEADERS_FIRST_BYTES: usize = 512;
-/// By how much a read is larger than that before it where batches turn out to be small.
+/// The factor by which the read size grows when the batches turn out to be small.
 const HEADERS_GROWTH: usize = 4;
 
-/// What is expected is read at once up to here.
+/// The largest read that [`BatchScan::expecting`] allows, and the largest buffer that is kept for reuse.
 const EXPECTED_BYTES_MAX: usize = 64 * 1024;
 
 thread_local! {
-    /// A buffer for the next look-up of this thread, which zeroes no new one then.
+    /// A buffer for this thread's next lookup, which then need not allocate and zero a new one.
     static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// A batch that the walk met.
+/// A batch that a scan has found.
 #[derive(Clone, Copy, Debug)]
 pub struct Scanned {
-    /// Where it begins in the file.
+    /// The file position at which the batch starts.
     pub position: u64,
-    /// What its fixed part says.
+    /// The header of the batch.
     pub header: BatchHeader,
 }
 
 impl Scanned {
-    /// Where it ends in the file.
+    /// Returns the file position after the batch.
     #[must_use]
     pub fn end(&self) -> u64 {
         self.position + u64::from(self.header.size_bytes)
     }
 }
 
-/// How a walk ended.
+/// How a scan ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tail {
-    /// At the end, or with a few bytes that are no batch: so many are left.
+    /// The scan reached the end, or a remainder of this many bytes that is not a whole batch.
     Rest(u64),
-    /// At a size field that no batch can have.
+    /// The scan stopped at an impossible size field.
     Bad,
 }
 
-/// Walks over the batches of a file from a position to an end.
+/// Scans the batches of a file between two positions.
 pub struct BatchScan {
     file: Arc<dyn File>,
     position: u64,
     end: u64,
     chunk_bytes: usize,
-    /// What `chunk_bytes` grows to while headers lie close to each other.
+    /// The limit to which `chunk_bytes` grows while headers are close together.
     max_chunk_bytes: usize,
-    /// Its first `held` bytes are those of the file from `buffer_at` on; what is behind was zeroed once and is reused.
+    /// The first `held` bytes are the file's bytes from position `buffer_at` on. The rest is initialized space that later reads reuse.
     buffer: Vec<u8>,
     buffer_at: u64,
     held: usize,
@@ -77,13 +80,13 @@ pub struct BatchScan {
 }
 
 impl BatchScan {
-    /// A walk for which whole batches are wanted.
+    /// Creates a scan for a caller that needs whole batches.
     #[must_use]
     pub fn new(file: Arc<dyn File>, range: Range<u64>) -> Self {
         Self::reading(file, range, CHUNK_BYTES)
     }
 
-    /// A walk for which only the headers are wanted: it reads less ahead, and next to nothing of large batches.
+    /// Creates a scan for a caller that needs only headers. It reads ahead less, and skips almost all of a large batch.
     #[must_use]
     pub fn headers(file: Arc<dyn File>, range: Range<u64>) -> Self {
         let mut scan = Self::reading(file, range, HEADERS_FIRST_BYTES);
@@ -91,7 +94,7 @@ impl BatchScan {
         scan
     }
 
-    /// The same, of which about so many bytes will be looked at: as far as that is not much they are read at once.
+    /// Tells the scan that about `bytes` bytes will be needed. Up to 64 KiB, they are fetched in one read; a larger hint is ignored.
     #[must_use]
     pub fn expecting(mut self, bytes: u64) -> Self {
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
@@ -101,19 +104,19 @@ impl BatchScan {
         self
     }
 
-    /// The same, which begins anew with reading next to nothing behind what it is asked for.
+    /// Resets the read size to its minimum, so that the next read fetches little more than the caller asks for.
     pub(super) fn without_reading_ahead(mut self) -> Self {
         self.chunk_bytes = HEADERS_FIRST_BYTES;
         self
     }
 
-    /// The same, with [`File::read_mapped`].
+    /// Makes the scan read with [`File::read_mapped`].
     pub(super) fn mapped(mut self) -> Self {
         self.is_mapped = true;
         self
     }
 
-    /// A walk that reads so many bytes at a time.
+    /// Creates a scan that reads `chunk_bytes` at a time.
     #[must_use]
     pub fn reading(file: Arc<dyn File>, range: Range<u64>, chunk_bytes: usize) -> Self {
         Self {
@@ -129,20 +132,21 @@ impl BatchScan {
         }
     }
 
-    /// Where the next batch is looked for.
+    /// Returns the position at which the next batch is expected.
     #[must_use]
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// Bytes between the place of the next batch and the end.
+    /// Returns the number of bytes from the current position to the end of the scan.
     #[must_use]
     pub fn rest_bytes(&self) -> u64 {
         self.end.saturating_sub(self.position)
     }
 
-    /// The next batch; `None` at the end or where less than a batch is left. A size field below 14 is CORRUPT_MESSAGE
-    /// with its position; so is a batch too short for the format that its magic tells.
+    /// Returns the next batch, or `None` if less than a whole batch is left.
+    ///
+    /// Fails with CORRUPT_MESSAGE and the position if the size field is below 14, or if the batch is too short for its magic.
     pub fn next_batch(&mut self) -> Result<Option<Scanned>> {
         match self.frame_at(self.position)? {
             Ok(scanned) => {
@@ -177,7 +181,7 @@ impl BatchScan {
         Ok(self.sum_of(scanned)?.check().is_ok())
     }
 
-    /// Returns the offset field of the batch at `position`, and keeps the buffer as it is.
+    /// Returns the offset field of the batch at `position`, without changing the buffer.
     pub(crate) fn offset_field_at(&self, position: u64) -> Result<Option<Offset>> {
         let mut field = [0; 8];
         if let Some(held) = self.held_from(position).first_chunk() {
@@ -193,7 +197,7 @@ impl BatchScan {
         self.window_at(position, HEADER_BYTES)
     }
 
-    /// Returns `len` bytes at `position`, or those up to the end of the walk.
+    /// Returns `len` bytes at `position`, or fewer at the end of the scan. Fails if the file ends before that.
     #[inline]
     pub(super) fn window_at(&mut self, position: u64, len: usize) -> Result<&[u8]> {
         let len = to_usize(self.end.saturating_sub(position)).min(len);
@@ -204,7 +208,7 @@ impl BatchScan {
         Ok(bytes)
     }
 
-    /// Returns another walk over the rest, with its own buffer.
+    /// Returns a second scan of the remaining headers, with its own buffer.
     pub(super) fn probe(&self) -> Self {
         Self::headers(Arc::clone(&self.file), self.position..self.end)
     }
@@ -221,7 +225,7 @@ impl BatchScan {
         &*self.file
     }
 
-    /// All bytes of a batch that [`Self::next_batch`] gave last.
+    /// Returns all bytes of the batch that [`Self::next_batch`] returned last.
     pub fn bytes_of(&mut self, scanned: &Scanned) -> Result<Batch<'_>> {
         let position = scanned.position;
         let bytes = self.bytes_at(position, scanned.header.size_bytes as usize)?;
@@ -231,7 +235,7 @@ impl BatchScan {
         Batch::new(bytes).map_err(|e| e.at_position(position))
     }
 
-    /// Checks the checksum of a batch that [`Self::next_batch`] gave last, without holding more of it than a chunk.
+    /// Checks the CRC of the batch that [`Self::next_batch`] returned last. Holds at most one chunk of the batch in memory.
     pub fn ensure_valid(&mut self, scanned: &Scanned) -> Result<()> {
         self.sum_of(scanned)?
             .check()
@@ -250,7 +254,8 @@ impl BatchScan {
         Ok(sum)
     }
 
-    /// The next batch, which must have a good checksum and offsets from `expected` on; else CORRUPT_MESSAGE.
+    /// Returns the next batch, or `None` if less than a whole batch is left. Fails with CORRUPT_MESSAGE unless the batch has a valid
+    /// CRC and its offsets are at or above `expected`.
     pub fn next_valid(&mut self, expected: Offset) -> Result<Option<Scanned>> {
         let placeholder = self.probe();
         let scan = std::mem::replace(self, placeholder);
@@ -270,8 +275,8 @@ impl BatchScan {
         }
     }
 
-    /// Walks to the end over batches with good checksums and offsets that rise from `expected` on. The offset behind the
-    /// last one; or what is wrong, bytes that are no whole batch among it.
+    /// Scans to the end, and returns the offset after the last batch. All CRCs must be valid, offsets must increase from `expected` on,
+    /// and no partial batch may remain. The inner error describes the first violation.
     pub fn end_of_valid(
         &mut self,
         mut expected: Offset,
@@ -286,7 +291,8 @@ impl BatchScan {
         }
     }
 
-    /// First offset of a batch that [`Self::next_batch`] gave last; a wrapper of an old format tells it only from inside.
+    /// Returns the first offset of the batch that [`Self::next_batch`] returned last. A compressed wrapper of magic 0 or 1 has to be
+    /// decompressed for this.
     pub fn base_offset_of(&mut self, scanned: &Scanned) -> Result<Offset> {
         if scanned.header.is_v2() || !scanned.header.attributes.is_compressed() {
             return Ok(scanned.header.base_offset);
@@ -294,7 +300,7 @@ impl BatchScan {
         legacy::base_offset(&self.bytes_of(scanned)?, &mut Decompressor::new())
     }
 
-    /// What lies behind the last whole batch, if anything does.
+    /// Describes the bytes after the last whole batch, if there are any.
     #[must_use]
     pub fn trailing(&self) -> Option<String> {
         let rest = self.rest_bytes();
@@ -306,7 +312,7 @@ impl BatchScan {
         })
     }
 
-    /// What was read already from `position` on.
+    /// Returns the buffered bytes from `position` on.
     #[inline]
     pub(super) fn held_from(&self, position: u64) -> &[u8] {
         let from = position.checked_sub(self.buffer_at).map(to_usize);
@@ -314,7 +320,7 @@ impl BatchScan {
         held.unwrap_or_default()
     }
 
-    /// `len` bytes at `position`, fewer only if the file ends before them.
+    /// Returns `len` bytes at `position`, or fewer if the file or the scan ends first.
     #[inline]
     fn bytes_at(&mut self, position: u64, len: usize) -> Result<&[u8]> {
         if position < self.buffer_at || position + len as u64 > self.buffer_at + self.held as u64 {
@@ -324,7 +330,7 @@ impl BatchScan {
         Ok(rest.get(..len).unwrap_or(rest))
     }
 
-    /// Reads a chunk that begins at `position`, keeping what is there of it already.
+    /// Refills the buffer so that it starts at `position`. Bytes that are already buffered are not read again.
     fn fill(&mut self, position: u64, len: usize) -> Result<()> {
         let kept_from = position
             .checked_sub(self.buffer_at)
@@ -337,6 +343,7 @@ impl BatchScan {
             }
             None => 0,
         };
+        // A read close to the previous one means that the batches are small, so larger reads save system calls.
         let is_near = position <= self.buffer_at + 2 * self.held as u64;
         if is_near && self.held > 0 {
             self.chunk_bytes = self
@@ -381,7 +388,7 @@ impl Drop for BatchScan {
     fn drop(&mut self) {
         let buffer = std::mem::take(&mut self.buffer);
         if (1..=EXPECTED_BYTES_MAX).contains(&buffer.len()) {
-            // At the end of a thread there may be none any more.
+            // The thread-local may already be destroyed if the thread is exiting.
             let _ = SPARE.try_with(|spare| spare.set(buffer));
         }
     }

@@ -1,4 +1,6 @@
-//! Times of a segment: its largest timestamp, and the record for a time. Implements log.md 2.4, 2.10, 2.14, 6.2.
+//! The timestamps of a segment: its largest timestamp, and lookups of a record by timestamp.
+//!
+//! Implements tests/spec/log.md 2.4, 2.10, 2.14, 6.2.
 
 use std::sync::Arc;
 
@@ -16,31 +18,31 @@ use crate::types::{LeaderEpoch, Offset, TimestampMs, to_usize};
 /// The largest timestamp of a segment, and the last offset of the batch that has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MaxTimestamp {
-    /// -1 without any.
+    /// The timestamp, or -1 if the segment has none.
     pub timestamp: TimestampMs,
-    /// The segment's base without any.
+    /// The last offset of the batch, or the segment's base offset if it has no timestamp.
     pub offset: Offset,
 }
 
-/// A record found by its time.
+/// A record that was found by its timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordTime {
-    /// Its time.
+    /// The timestamp of the record.
     pub timestamp: TimestampMs,
-    /// Its offset.
+    /// The offset of the record.
     pub offset: Offset,
-    /// Leader epoch of its batch, if it has one.
+    /// The leader epoch of the record's batch, if it has one.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
 impl Segment {
-    /// The largest timestamp, if the segment has one and it is known without I/O.
+    /// Returns the largest timestamp, if the segment has one and it is known without I/O.
     pub(crate) fn cached_max_timestamp(&self) -> Option<TimestampMs> {
         let known = *self.max_timestamp.lock();
         known.map(|max| max.timestamp).filter(|time| time.is_some())
     }
 
-    /// The largest timestamp so far: in memory, or the last entry of the time index.
+    /// Returns the largest timestamp so far. The first call reads it from the last entry of the time index.
     pub fn max_timestamp(&self) -> Result<MaxTimestamp> {
         let mut known = self.max_timestamp.lock();
         if let Some(max) = *known {
@@ -61,8 +63,7 @@ impl Segment {
         Ok(max)
     }
 
-    /// What time-based decisions take for the time of the segment: its largest timestamp, else the modification time of
-    /// its file.
+    /// Returns the time of the segment for time-based decisions: its largest timestamp, or else the modification time of its file.
     pub fn largest_timestamp(&self) -> Result<TimestampMs> {
         let max = self.max_timestamp()?.timestamp;
         if max.is_some() {
@@ -72,8 +73,8 @@ impl Segment {
         }
     }
 
-    /// The first record at or after `start` with a timestamp of at least `target`, in a segment of which `end` bytes are
-    /// complete (log.md 2.14). Bodies of compressed records above `max_body_bytes` are INVALID_RECORD.
+    /// Returns the first record at or after the offset `start` whose timestamp is at least `target` (tests/spec/log.md 2.14). Reads
+    /// only the first `end` bytes. A compressed record whose body exceeds `max_body_bytes` fails with INVALID_RECORD.
     pub fn find_by_timestamp(
         self: &Arc<Self>,
         target: TimestampMs,
@@ -95,7 +96,7 @@ impl Segment {
         let around =
             self.with_indexes(|indexes| indexes.search_times(|e| e.timestamp <= target))?;
         let from = around.before.map_or(self.base_offset, |e| {
-            // No record up to that one is later than the entry says.
+            // No record up to the entry's offset has a later timestamp than the entry, so these records can be skipped.
             if e.timestamp < target {
                 e.offset.saturating_next()
             } else {
@@ -110,7 +111,8 @@ impl Segment {
             if scanned.header.max_timestamp < target {
                 continue;
             }
-            // Whatever the front does not settle, errors and the last record among it, the whole does.
+            // First search the part of the batch that is already buffered. After an error, no match, or a match in the last record,
+            // read the whole batch instead.
             let header = &scanned.header;
             let front = scan.held_from(scanned.position);
             if is_skimmed(header)
@@ -132,6 +134,7 @@ impl Segment {
         if dense.is_complete(&scan) {
             return Ok(None);
         }
+        // The fast path met a batch that is not dense. Search again with the general reader.
         let mut reader = self.reader_near(scan, from, limit, Consumer::Read)?;
         loop {
             match reader.step_to(from)? {
@@ -149,8 +152,9 @@ impl Segment {
         }
     }
 
-    /// The first record with the segment's largest timestamp, in the first batch that states it (log.md 6.2): the answer is
-    /// that batch's even if compaction took the record, and a batch of magic 0 has no times.
+    /// Returns the first record with the largest timestamp (tests/spec/log.md 6.2). Only the first batch whose header states that
+    /// timestamp is searched, even if compaction has removed the record from it. Returns `None` in that case, and for a batch of magic
+    /// 0, which has no timestamps.
     pub fn find_max_timestamp(
         self: &Arc<Self>,
         max: MaxTimestamp,
@@ -186,12 +190,12 @@ impl Segment {
         Ok(None)
     }
 
-    /// Max timestamp of the first batch, from which time-based rolling counts; none for an empty segment.
+    /// Returns the max timestamp of the first batch, from which time-based rolling counts, or `None` for an empty segment.
     pub fn first_batch_timestamp(&self) -> Result<Option<TimestampMs>> {
         Ok(self.first_header()?.map(|header| header.max_timestamp))
     }
 
-    /// Whether it can be split. An unreadable segment counts as one that can, so that the split reports the error.
+    /// Returns whether the segment can be split. An unreadable segment returns true, so that the split reports the error.
     pub(crate) fn has_several_batches(&self) -> bool {
         let is_followed = |first: BatchHeader| u64::from(first.size_bytes) < self.size_bytes();
         self.first_header()
@@ -208,7 +212,8 @@ impl Segment {
     }
 }
 
-/// The first record of a batch at or behind `start` with a timestamp of at least `target`.
+/// Returns the timestamp and offset of the first record of a batch that is at or after `start` and has a timestamp of at least
+/// `target`.
 fn first_reaching(
     batch: &Batch<'_>,
     target: TimestampMs,
@@ -230,11 +235,12 @@ fn first_reaching(
     Ok(None)
 }
 
+/// Returns whether the timestamps and offsets of the records can be read without a full decode.
 fn is_skimmed(header: &BatchHeader) -> bool {
     header.is_v2() && !header.attributes.is_compressed()
 }
 
-/// [`first_reaching`] among records that are not compressed.
+/// As [`first_reaching`], for uncompressed records of magic 2.
 fn skim_to(
     header: &BatchHeader,
     records: &[u8],
@@ -253,8 +259,8 @@ fn skim_to(
     Ok(hit)
 }
 
-/// How many of the bytes between two entries are read first: up to where `target` lies if time passed evenly, and some more.
-/// Copying them is most of a look-up.
+/// Returns how many of the `bytes` between two index entries to read first: up to where `target` would be if timestamps were spread
+/// evenly, plus a margin. Copying these bytes is most of the cost of a lookup.
 fn likely_bytes(around: &Around<TimeEntry>, target: TimestampMs, bytes: u64) -> u64 {
     match (around.before, around.at) {
         (Some(before), Some(after)) if before.timestamp < target => {

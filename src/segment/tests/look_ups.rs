@@ -1,4 +1,4 @@
-//! Look-ups beside a plain walk over what was appended, and what they read.
+//! Compares lookups by offset and by timestamp with a linear scan, and counts the reads that they take.
 
 use proptest::prelude::*;
 
@@ -13,7 +13,7 @@ fn options() -> SegmentOptions {
     }
 }
 
-/// Batches of some records of some bytes, each some offsets behind the one before and with times around its own.
+/// Builds one batch for each shape: the record count, the size of each value, the offset gap before the batch, and its max timestamp.
 fn batches(shapes: &[(i64, usize, i64, i64)]) -> Vec<Vec<u8>> {
     let mut next = 0;
     let build = |&(records, value_bytes, hole, time): &(i64, usize, i64, i64)| {
@@ -100,7 +100,7 @@ fn a_batch_larger_than_the_interval_takes_one_read() {
     let segment = w.segment();
     let end = segment.size_bytes();
     let mut buffer = [0; 4096];
-    // The first batch has no entry, and so the second one is not known to be the next.
+    // Start at the third batch. The first has no index entry, so a lookup cannot tell that the second follows it directly.
     for offset in 10..100 {
         let before = disk.counts().reads;
         let (batch, held) = segment
@@ -142,7 +142,7 @@ fn without_mappings_an_index_that_its_owner_rewrites_misleads_nobody() {
     let before = offsets(&segment);
     let path = segment.path(SegmentFileKind::OffsetIndex);
     let index = fs.open(&path, OpenMode::ReadWrite).unwrap();
-    // In order in itself, and each entry points behind its batch.
+    // Point each entry at the batch after its own. The index is then wrong, but still sorted.
     for (i, pair) in before.windows(2).enumerate() {
         let position = pair[1].1.to_be_bytes();
         index.write_at(&position, 8 * i as u64 + 4).unwrap();
@@ -154,7 +154,8 @@ fn without_mappings_an_index_that_its_owner_rewrites_misleads_nobody() {
     assert_eq!(offsets(&segment), before);
 }
 
-/// Times of a batch that are even, all at its beginning, or all at its end: the guess is right, too short, too long.
+/// A lookup estimates the position of a timestamp in a batch. The timestamps here are spread evenly, clustered at the start of the
+/// batch's time range, or clustered at its end. The estimate is then right, too short or too long.
 #[test]
 fn a_look_up_by_time_reads_half_a_batch_where_times_are_even_and_is_right_where_not() {
     let times: [fn(i64) -> i64; 3] = [|i| 10 * i, |i| if i < 99 { i } else { 990 }, |i| 891 + i];
