@@ -1,4 +1,7 @@
-//! A segment that another process appends to, as one that only reads it sees it: what was taken in counts, and no more.
+//! A read-only view of a segment that another process, the owner, appends to.
+//!
+//! The view contains only the batches that this process has replayed, even if the file is already longer. The index files belong to the
+//! owner, so the view keeps its own index entries in memory.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +16,8 @@ use crate::io::FileSystem;
 use crate::types::{Offset, TimestampMs};
 
 impl Segment {
-    /// Opens a segment of which nothing counts yet. Its index files are its owner's business: entries are kept in memory.
+    /// Opens a segment with a size of zero and empty in-memory indexes. The caller adds the batches that it replays with
+    /// [`SegmentWriter::commit`].
     pub fn follow(
         fs: &Arc<dyn FileSystem>,
         dir: &Arc<Path>,
@@ -28,14 +32,13 @@ impl Segment {
         SegmentWriter::new(segment, false)
     }
 
-    /// Adds an entry to the transaction index as this process knows it. The file, which is its owner's, is not looked at any
-    /// more.
+    /// Adds an entry to the in-memory transaction index. The file belongs to the owner, and is not read after this call.
     pub fn note_aborted(&self, txn: AbortedTxn) {
         let mut known = self.aborted.lock();
         Arc::make_mut(known.get_or_insert_default()).push(txn);
     }
 
-    /// The last batch that counts, found from the last index entry on.
+    /// Returns the last whole batch within [`Self::size_bytes`]. Scans the headers from the last offset index entry on.
     pub fn last_batch(self: &Arc<Self>) -> Result<Option<Scanned>> {
         let entry = self.with_indexes(|indexes| indexes.last_offset())?;
         let position = entry.map_or(0, |e| u64::from(e.position));

@@ -1,12 +1,15 @@
-//! One segment of a log: a `.log` file of batches with the indexes that find them.
+//! One segment of a log: a `.log` file of batches, and the indexes that locate them.
 //!
-//! Owns the files `.log`, `.index`, `.timeindex`, `.txnindex` of one base offset. Any number of threads read a
-//! [`Segment`] while one [`SegmentWriter`], under its log's append lock, adds to it: a reader is given the end up to
-//! which bytes are complete and never looks beyond.
+//! A [`Segment`] owns the `.log`, `.index`, `.timeindex` and `.txnindex` files of one base offset. Any number of threads can read it
+//! while one [`SegmentWriter`] appends under the log's append lock. Each reader is given the number of bytes that are completely
+//! written, and never reads beyond them.
 //!
-//! Promises: index entries follow Kafka's rule exactly; what can be rebuilt is checked before it is believed; nothing is
-//! mapped for writing, and an index is written by pwrite when its segment is closed. Implements log.md 2 and 12,
-//! records.md 6-8.
+//! Invariants:
+//! - Index entries follow Kafka's rule exactly.
+//! - A file that can be rebuilt from the log is checked before it is trusted.
+//! - No index is mapped for writing. The offset and time indexes are written with `pwrite`, at the latest when the segment is closed.
+//!
+//! Implements tests/spec/log.md 2 and 12, and tests/spec/records.md 6-8.
 
 mod corruption;
 mod end;
@@ -62,12 +65,12 @@ pub use truncate::SegmentCut;
 pub(crate) use write::FileChanges;
 pub use write::SegmentWriter;
 
-/// What a segment fixes when it is opened (log.md 2.1).
+/// The settings of a segment. They are fixed when it is opened (tests/spec/log.md 2.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentOptions {
-    /// More bytes than this between two index entries make an entry due.
+    /// `index.interval.bytes`: an index entry is added once more than this many bytes follow the previous entry.
     pub index_interval_bytes: u64,
-    /// The size in bytes that bounds each index file.
+    /// `segment.index.bytes`: the maximum size of each index file.
     pub index_bytes_max: u64,
 }
 
@@ -79,40 +82,41 @@ pub struct Segment {
     base_offset: Offset,
     options: SegmentOptions,
     file: Arc<dyn File>,
-    /// How its files are called now, as a [`FileState`]. Two segments of one base may exist at a time: a cleaned one and the
-    /// one that it replaces.
+    /// The current suffix of the file names, as the number of a [`FileState`]. Two segments with the same base offset can exist at
+    /// once: a cleaned segment and the one that it replaces.
     state: AtomicU8,
-    /// Bytes that are complete. Stored after they were written, read before they are looked at.
+    /// The number of completely written bytes. The writer stores it after writing them, and a reader loads it before reading them.
     size_bytes: AtomicU64,
-    /// Wall time when this object was made, or emptied: what time-based rolling counts from without timestamps (log.md 2.1).
+    /// The wall-clock time at which this object was created or the segment was emptied. Time-based rolling counts from it if the
+    /// records have no timestamps (tests/spec/log.md 2.1).
     created: AtomicI64,
-    /// Largest timestamp so far with its offset; read from the time index when first asked for.
+    /// The largest timestamp so far, with its offset. It is read from the time index on first use.
     max_timestamp: Mutex<Option<MaxTimestamp>>,
     indexes: ArcSwap<Indexes>,
-    /// The entries of the transaction index, once they were asked for.
+    /// The entries of the transaction index. They are read on first use.
     aborted: Mutex<Option<Arc<Vec<AbortedTxn>>>>,
 }
 
 impl Segment {
-    /// The offset in the names of its files: none of its records is below.
+    /// Returns the offset in the file names. No record of the segment has a lower offset.
     #[must_use]
     pub fn base_offset(&self) -> Offset {
         self.base_offset
     }
 
-    /// Bytes of complete batches.
+    /// Returns the number of completely written bytes in the `.log` file.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.size_bytes.load(Ordering::SeqCst)
     }
 
-    /// Wall time when this object was made, or emptied.
+    /// Returns the wall-clock time at which this object was created or the segment was emptied.
     #[must_use]
     pub fn created(&self) -> TimestampMs {
         TimestampMs(self.created.load(Ordering::SeqCst))
     }
 
-    /// What it was opened with.
+    /// Returns the settings that the segment was opened with.
     #[must_use]
     pub fn options(&self) -> &SegmentOptions {
         &self.options
@@ -124,7 +128,7 @@ impl Segment {
         &self.file
     }
 
-    /// The path of one of its files.
+    /// Returns the current path of one of the segment's files.
     #[must_use]
     pub fn path(&self, kind: SegmentFileKind) -> PathBuf {
         let file = SegmentFile::live(self.base_offset, kind);
@@ -135,48 +139,46 @@ impl Segment {
         path
     }
 
-    /// How its files are called now.
+    /// Returns the state that the suffix of the file names shows, such as live or `.cleaned`.
     #[must_use]
     pub fn state(&self) -> FileState {
         FileState::from_number(self.state.load(Ordering::SeqCst))
     }
 
-    /// Renames its files, the `.log` first; those that do not exist are passed over (log.md 2.21). The directory is not
-    /// synced.
+    /// Renames the segment's files, the `.log` first, and skips missing ones (tests/spec/log.md 2.21). Does not sync the directory.
     pub fn rename_to(&self, to: FileState) -> Result<()> {
         rename_files(&*self.fs, &self.dir, self.base_offset, self.state(), to)?;
         self.state.store(to.number(), Ordering::SeqCst);
         Ok(())
     }
 
-    /// Its indexes as they are now.
+    /// Returns the current offset and time indexes.
     #[must_use]
     pub fn indexes(&self) -> Arc<Indexes> {
         self.indexes.load_full()
     }
 
-    /// Modification time of the `.log` file.
+    /// Returns the modification time of the `.log` file.
     pub fn modified(&self) -> Result<TimestampMs> {
         Ok(self.fs.stat(&self.path(SegmentFileKind::Log))?.modified)
     }
 
-    /// Sets the modification time of one of its files.
+    /// Sets the modification time of one of the segment's files.
     pub fn set_modified(&self, kind: SegmentFileKind, time: TimestampMs) -> Result<()> {
         self.fs.set_modified(&self.path(kind), time)
     }
 
-    /// Takes into memory what readers may want of its other files, before these lose their names: who holds the segment can
-    /// read it on.
+    /// Loads the indexes before their files are renamed or deleted, so that a reader that still holds the segment can continue.
     pub fn detach(&self) -> Result<()> {
         self.aborted_txns()?;
         match self.with_indexes(|_| Ok(())) {
-            // Then its readers do without: it goes in any case.
+            // The segment is deleted in any case, so its readers have to manage without these indexes.
             Err(e) if e.is_corrupt_data() || e.is_not_found() => Ok(()),
             other => other,
         }
     }
 
-    /// Drops the mappings of its index files. The next lookup opens them again.
+    /// Drops the mappings of the index files. The next lookup opens them again.
     pub(crate) fn unmap_indexes(&self) {
         if matches!(&**self.indexes.load(), Indexes::Closed(cell) if cell.get().is_some()) {
             self.indexes
@@ -184,18 +186,18 @@ impl Segment {
         }
     }
 
-    /// Whether it was opened in `fs`.
+    /// Returns whether the segment was opened through `fs`.
     pub(crate) fn is_in(&self, fs: &dyn FileSystem) -> bool {
         std::ptr::addr_eq(Arc::as_ptr(&self.fs), fs)
     }
 
-    /// Makes its bytes and its index files durable as they are (log.md 2.24).
+    /// Syncs the `.log` file and the index files (tests/spec/log.md 2.24). Does not write index entries that are only in memory.
     pub fn sync_all(&self) -> Result<()> {
         self.file.sync()?;
         self.sync_index_files()
     }
 
-    /// Makes its index files durable as they are; those that do not exist are passed over.
+    /// Syncs the index files, and skips missing ones. Does not write index entries that are only in memory.
     pub fn sync_index_files(&self) -> Result<()> {
         [
             SegmentFileKind::OffsetIndex,
@@ -219,14 +221,14 @@ pub(crate) fn sync_if_exists(fs: &dyn FileSystem, path: &Path) -> Result<()> {
     }
 }
 
-/// The path of a live file of a segment.
+/// Returns the path of a live segment file, that is, one without a suffix such as `.cleaned`.
 #[must_use]
 pub fn path_of(dir: &Path, base_offset: Offset, kind: SegmentFileKind) -> PathBuf {
     dir.join(SegmentFile::live(base_offset, kind).name())
 }
 
-/// Renames the files of a segment from one state to another, the `.log` first; those that do not exist are passed over
-/// (log.md 2.21). The directory is not synced.
+/// Renames the files of a segment from one state to another, the `.log` first, and skips missing ones (tests/spec/log.md 2.21). Does
+/// not sync the directory.
 pub fn rename_files(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -248,8 +250,8 @@ pub fn rename_files(
     Ok(())
 }
 
-/// Removes the files of a segment that are in one state; those that do not exist are passed over. Indexes go first: they are
-/// nothing without their log. The directory is not synced.
+/// Deletes the files of a segment that are in `state`, and skips missing ones. The indexes are deleted first, because they are useless
+/// without their `.log` file. Does not sync the directory.
 pub fn remove_files(
     fs: &dyn FileSystem,
     dir: &Path,

@@ -1,5 +1,11 @@
-//! Recovery of a segment: everything that is derived from its log is made anew, and the log ends in front of the first
-//! bytes that are wrong. Implements log.md 2.15, 2.16, hard-cases.md HC13.
+//! Recovers a segment: rebuilds everything that is derived from its `.log` file, and ends the segment before the first corrupt byte.
+//!
+//! Recovery has three steps, so that the caller can act before any bytes are lost:
+//! 1. [`Segment::verify`] scans the batches and builds the indexes in memory.
+//! 2. [`Segment::accept`] adopts that result and rewrites the transaction index.
+//! 3. [`SegmentWriter::finish`] truncates the `.log` file and writes the offset and time indexes.
+//!
+//! Implements tests/spec/log.md 2.15, 2.16 and tests/spec/hard-cases.md HC13.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,13 +20,13 @@ use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
 use crate::format::txn_index::AbortedTxn;
 use crate::types::Offset;
 
-/// How many entries of a transaction index are written at a time.
+/// The number of transaction index entries that are written at a time.
 const ABORTED_AT_ONCE: usize = 4096;
 
-/// What the log that a segment belongs to learns from its batches.
+/// Receives the batches of a segment during recovery, so that the log can rebuild its state from them.
 pub trait RecoverySink {
-    /// A valid batch, in order; a control batch of a producer comes with its bytes. An aborted transaction that ends with
-    /// it goes into the segment's index.
+    /// Called for each valid batch, in order. `control` holds the bytes of a producer's control batch. If the batch ends an aborted
+    /// transaction, returns the entry for the segment's transaction index.
     fn batch(
         &mut self,
         header: &BatchHeader,
@@ -28,16 +34,16 @@ pub trait RecoverySink {
     ) -> Result<Option<AbortedTxn>>;
 }
 
-/// What a recovery did.
+/// The result of a recovery.
 #[derive(Clone, Debug)]
 pub struct Recovery {
-    /// Bytes behind the last good batch, to be cut off.
+    /// The number of bytes after the last valid batch, which will be truncated.
     pub truncated_bytes: u64,
-    /// What was wrong with them.
+    /// Why these bytes are invalid.
     pub reason: Option<String>,
 }
 
-/// What a look at every batch of a segment found. Nothing has changed yet.
+/// The result of checking the batches of a segment. Nothing has been changed yet.
 #[derive(Debug)]
 pub struct Verified {
     indexes: Indexes,
@@ -45,15 +51,16 @@ pub struct Verified {
     valid_bytes: u64,
     /// Whether the batches end exactly where a sync is known to have reached, and only zeros follow.
     pub(crate) is_synced: bool,
-    /// What ended the valid batches before the end of the file.
+    /// The corruption that ended the valid batches before the end of the file, if any.
     pub(crate) corruption: Option<Box<Corruption>>,
 }
 
 impl Segment {
-    /// Recovers the segment up to the files of its log and indexes, which are as they were until
-    /// [`SegmentWriter::finish`] cuts and writes them: what has to be in order before bytes go comes in between. It can be
-    /// appended to afterwards. An I/O error cuts nothing (hard-cases.md HC22). An offset that does not fit the segment's
-    /// range is SEGMENT_OVERFLOW and cuts nothing either.
+    /// Recovers the segment, and returns a writer that can append to it.
+    ///
+    /// The `.log` file and the offset and time index files stay unchanged until [`SegmentWriter::finish`], so the caller can first do
+    /// whatever must precede a truncation. An I/O error truncates nothing (tests/spec/hard-cases.md HC22). An offset outside the
+    /// segment's range fails with SEGMENT_OVERFLOW, and truncates nothing either.
     pub fn recover(
         self: Arc<Self>,
         sink: &mut dyn RecoverySink,
@@ -66,8 +73,8 @@ impl Segment {
         self.accept(verified, &aborted)
     }
 
-    /// Looks at every batch and makes the entries of the indexes, in memory. `tell` hears of each good batch, in order; a
-    /// control batch of a producer comes with its bytes. Can be done by any thread while nothing is appended.
+    /// Checks every batch and builds the index entries in memory. Calls `tell` for each valid batch in order, with its bytes if it is a
+    /// producer's control batch. Any thread may call this while nothing is appended.
     pub fn verify(
         &self,
         tell: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
@@ -85,7 +92,10 @@ impl Segment {
         self.verify_after(self.empty_prefix(), limit, recovery_point, None, tell)
     }
 
-    /// As [`Self::verify_within`], for the batches after `prefix`. The file is synced, unless `synced_below` covers them all.
+    /// As [`Self::verify_within`], for the batches after `prefix`.
+    ///
+    /// The records below `synced_below` are known to be on disk. Unless the batches end exactly there, the file is synced and dropped
+    /// from the page cache, and the remaining batches are read from the disk.
     pub(crate) fn verify_after(
         &self,
         prefix: Prefix,
@@ -94,7 +104,7 @@ impl Segment {
         mut synced_below: Option<Offset>,
         mut tell: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
-        // If only unsynced batches can follow, a read before the sync would be wasted.
+        // If any bytes follow the prefix here, they are unsynced, so reading them before the sync would be wasted.
         if synced_below.is_some_and(|synced| synced <= prefix.offset) {
             let mut head = [0; HEADER_BYTES];
             self.file.read_at(&mut head, prefix.position)?;
@@ -116,6 +126,7 @@ impl Segment {
         let corruption = loop {
             let next_offset = reader.next_offset();
             let step = reader.step();
+            // The file does not end where the last sync did. Sync it, and repeat this step on what the disk holds.
             if let Some(synced) = synced_below
                 && !self.is_synced(&step, next_offset, synced)?
             {
@@ -124,6 +135,7 @@ impl Segment {
                 reader = reader_of(valid_bytes..self.size_bytes(), next_offset);
                 continue;
             }
+            // A running owner may have changed the end of the last segment. Retry, but only once for the same range.
             if !matches!(step, Ok(Step::Batch(_)))
                 && limit == Offset::MAX
                 && self.has_tail_changed(&step, valid_bytes)?
@@ -168,19 +180,19 @@ impl Segment {
         })
     }
 
-    /// Whether a `step` from `next_offset` has found what a sync of the records below `synced` has left.
+    /// Returns whether `step`, which started at `next_offset`, is consistent with a file that holds exactly the records below `synced`.
     fn is_synced(&self, step: &Result<Step>, next_offset: Offset, synced: Offset) -> Result<bool> {
         Ok(match step {
             Ok(Step::Batch(scanned)) => scanned.header.last_offset < synced,
             Ok(Step::End) => next_offset == synced,
             Ok(Step::Corrupt(lost)) => next_offset == synced && lost.is_zero_tail(&*self.file)?,
-            // The caller reports it.
+            // The caller reports the error.
             Err(_) => true,
         })
     }
 
-    /// Whether `step` failed at `position` because a running owner has trimmed or overwritten the zeros after its last batch.
-    /// Adopts the trimmed length.
+    /// Returns whether `step` failed at `position` because a running owner has trimmed or overwritten the zeros after its last batch.
+    /// If the file was trimmed, adopts its new length.
     #[cold]
     fn has_tail_changed(&self, step: &Result<Step>, position: u64) -> Result<bool> {
         let rest = position..self.size_bytes();
@@ -200,7 +212,7 @@ impl Segment {
         }
     }
 
-    /// Takes over what [`Self::verify`] found, with the transactions that were found to be aborted: see [`Self::recover`].
+    /// Adopts the result of [`Self::verify`], and rewrites the transaction index with `aborted`. See [`Self::recover`].
     pub fn accept(
         self: Arc<Self>,
         verified: Verified,

@@ -1,8 +1,10 @@
-//! Cutting a segment whose bytes somebody holds: its file is not cut but replaced, under its name, by one that has the bytes
-//! that are left. Implements c-abi.md.
+//! Truncates a segment while a zero-copy view has pinned some of the bytes to remove.
 //!
-//! The new file is a `.cleaned` one until it is durable, which every load, Kafka's too, removes; then it takes the name, and
-//! the directory is synced. A crash leaves the whole segment or what the cut leaves of it.
+//! Such a file cannot be truncated in place. It is replaced, under the same name, by a copy of the prefix that remains:
+//! 1. The prefix is copied to a `.cleaned` file and synced. Every load, including Kafka's, deletes a leftover `.cleaned` file.
+//! 2. The copy is renamed over the `.log` file, and the directory is synced.
+//!
+//! A crash therefore leaves either the whole segment or the truncated one. See docs/reference/c-abi.md.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64, Ordering};
@@ -15,11 +17,11 @@ use crate::error::{Error, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::io::{File, OpenMode};
 
-/// How much is copied at a time.
+/// The number of bytes that are copied at a time.
 const STEP_BYTES: u64 = 1024 * 1024;
 
 impl Segment {
-    /// If somebody holds bytes behind the first `len`: a file with these, durable, that can take the place of the segment's.
+    /// If bytes after the first `len` are pinned, returns a synced copy of the first `len` bytes that can replace the `.log` file.
     pub(super) fn prefix_if_pinned(&self, len: u64) -> Result<Option<Arc<dyn File>>> {
         if !self.file.is_pinned_behind(len)? {
             return Ok(None);
@@ -33,7 +35,7 @@ impl Segment {
                 e.context("copying what a cut leaves of a segment that a view holds bytes of")
             });
         if let Err(error) = copied {
-            // What is left of it goes at the next load, should it not go now.
+            // If this removal fails too, the next load deletes the partial copy.
             let _ = self.fs.remove_file(&path);
             return Err(error);
         }
@@ -59,12 +61,12 @@ impl Segment {
         Ok(())
     }
 
-    /// Gives the name of the segment's file to `prefix`, durably. The segment over it; this one still reads the old file.
+    /// Durably renames `prefix` over the `.log` file, and returns a segment that reads the new file. `self` still reads the old one.
     pub(super) fn swapped_for(&self, prefix: Arc<dyn File>) -> Result<Arc<Self>> {
         let from = self.dir.join(self.prefix_file().name());
         match self.fs.rename(&from, &self.path(SegmentFileKind::Log)) {
             Err(e) if !e.is_not_found() => return Err(e),
-            // An earlier attempt may have failed after the rename.
+            // A missing file is not an error, because an earlier attempt may have failed after the rename.
             _ => self.fs.sync_dir(&self.dir)?,
         }
         Ok(Arc::new(Self {

@@ -1,24 +1,26 @@
-//! The zeros after the last batch of the active segment. They give later writes their blocks and the file its length.
+//! Writes zeros after the last batch of the active segment, so that later appends need not allocate blocks or extend the file.
 //!
-//! `preallocate` only sets a length, as in Kafka. That hole is filled a step at a time, which costs less than one block for each append.
+//! As in Kafka, `preallocate` only sets the file length, which leaves a hole. That hole is filled in large steps, which is cheaper than
+//! allocating a block for each append. Zeros are only written after the last batch.
 
 use std::ops::Range;
 
 use crate::error::Result;
 use crate::io::{File, Pages, file_size_limit, write_zeros};
 
-/// How much is filled at a time, from a multiple of it on.
+/// A preallocated file is filled up to the next multiple of this size.
 const STEP_BYTES: u64 = 256 * 1024;
-/// A segment with less takes no more of the disk than it holds: of thousands of logs most may stay small.
+/// A smaller segment is not filled, so it takes no more disk space than its batches. Among thousands of logs, most may stay small.
 const BUSY_BYTES: u64 = 16 * 1024;
 
+/// Tracks how far a segment file has been filled with zeros.
 #[derive(Debug, Default)]
 pub(super) struct Room {
-    /// The length that `preallocate` has set.
+    /// The file length that `preallocate` has set, or 0 if the hole is not to be filled.
     preallocated: u64,
-    /// Where the zeros end that were written.
+    /// The position at which the written zeros end.
     filled: u64,
-    /// Zeros up to this position did not fit, and are not tried again.
+    /// Filling up to this position failed for lack of space, and is not tried again.
     refused: u64,
 }
 
@@ -34,13 +36,14 @@ impl Room {
         self.filled
     }
 
+    /// Fills the part of a range that has not been filled yet. The range must not overlap a batch.
     pub(super) fn fill(&mut self, file: &dyn File, zeros: Range<u64>, pages: Pages) -> Result<()> {
         write_zeros(file, zeros.start.max(self.filled)..zeros.end, pages)?;
         self.filled = self.filled.max(zeros.end);
         Ok(())
     }
 
-    /// Fills a range that starts after the last batch, unless there is no space for it.
+    /// As [`Self::fill`], but a lack of space is not an error. The zeros of a partial write are then truncated.
     pub(super) fn try_fill(
         &mut self,
         file: &dyn File,
@@ -59,7 +62,7 @@ impl Room {
         }
     }
 
-    /// Fills the next step of a preallocated file before a small write.
+    /// Fills the next step of a preallocated file, if a small write is about to enter the hole.
     #[inline]
     pub(super) fn prepare(&mut self, file: &dyn File, write: &Range<u64>) {
         if write.end > self.preallocated
@@ -74,7 +77,7 @@ impl Room {
             .next_multiple_of(STEP_BYTES)
             .min(self.preallocated);
         if self.fill(file, write.start..end, Pages::Large).is_err() {
-            // A disk that is too full for this may have room for the append, whose own write tells.
+            // A disk that is too full for the zeros may still have space for the append. If not, the append's own write fails.
             self.preallocated = 0;
         }
     }

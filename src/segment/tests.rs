@@ -1,4 +1,4 @@
-//! Appends, look-ups, cuts and recoveries of one segment on a simulated disk, and the bytes of its indexes.
+//! Tests of one segment, mostly on a simulated disk: appends, lookups, recovery, and the bytes of its indexes.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,6 +19,7 @@ const OPTIONS: SegmentOptions = SegmentOptions {
     index_bytes_max: 10 * 1024 * 1024,
 };
 
+/// A recovery sink that ignores all batches.
 struct Nothing;
 
 impl RecoverySink for Nothing {
@@ -31,7 +32,7 @@ impl RecoverySink for Nothing {
     }
 }
 
-/// A batch of records `k<i>`=`v<i>` with timestamps rising by one up to `max`.
+/// Builds a batch of `records` records with the key `kk`. Their timestamps increase by one and end at `max`.
 fn batch(base: i64, records: i64, max: i64, value_bytes: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new();
     for i in 0..records {
@@ -113,7 +114,7 @@ fn g_segment_index_entries_of_single_appends() {
             ..OPTIONS
         },
     );
-    // The golden's appends: last offset, size, max timestamp.
+    // The appends that produced the golden files: base offset, last offset, size, max timestamp.
     for (base, last, size, max) in [
         (1000, 1000, 73, T),
         (1001, 1001, 73, T + 5),
@@ -147,7 +148,7 @@ fn g_segment_index_entries_of_single_appends() {
             offset: Offset(1007)
         }
     );
-    // Recovery writes the same bytes for a segment written in one go.
+    // Recovery writes the same index bytes as a writer that was never restarted.
     let again = Segment::open(&fs, &dir, Offset(1000), *segment.options(), TimestampMs(0)).unwrap();
     again.recover(&mut Nothing).unwrap().0.finish().unwrap();
     assert_eq!(
@@ -156,6 +157,7 @@ fn g_segment_index_entries_of_single_appends() {
     );
 }
 
+/// Builds a batch of five records and 116 bytes, as in tests/spec/log.md 14.
 fn five(base: i64, max: i64) -> Vec<u8> {
     let built = batch(base, 5, max, 2);
     assert_eq!(built.len(), 116, "the batch of log.md 14");
@@ -342,7 +344,7 @@ fn recovery_cuts_in_front_of_the_first_wrong_byte() {
         (good[..240].to_vec(), 232),
         ([good.clone(), vec![0; 4096]].concat(), 348),
         ([good.clone(), vec![7; 5]].concat(), 348),
-        // HC13: offsets that go back end the log, whatever the index interval.
+        // A decreasing offset ends the log, regardless of the index interval (tests/spec/hard-cases.md HC13).
         ([good.clone(), five(2, 9)].concat(), 348),
         ([good.clone(), five(10, 9)].concat(), 348),
         ([good.clone(), five(100, 9)].concat(), 464),
@@ -448,7 +450,7 @@ fn hc42_b_an_index_cut_by_another_process_is_an_error_and_no_signal() {
             .find_by_timestamp(TimestampMs(2500), Offset(0), size, 1000)
             .is_err()
     );
-    // The log itself is read by pread: a file that shrank gives an error too.
+    // The `.log` file is read with pread, so its truncation causes an error too.
     fs.open(
         &dir.path().join("00000000000000000000.log"),
         OpenMode::ReadWrite,

@@ -1,7 +1,11 @@
-//! Cutting a segment short at an offset. Implements log.md 2.18.
+//! Truncates a segment at an offset.
 //!
-//! In three steps, so that a failure changes nothing and no reader looks behind the end: what would be left is worked out,
-//! then it counts in memory, then the log publishes the new end, then the files are cut.
+//! The steps are ordered so that a failure to read or copy changes nothing, and no reader reads beyond the new end:
+//! 1. [`Segment::plan_cut`] computes what will remain.
+//! 2. [`Segment::take_cut`] applies that plan in memory, and the log publishes its new end.
+//! 3. [`SegmentWriter::cut_back`] and [`Segment::keep_aborted`] truncate the files.
+//!
+//! Implements tests/spec/log.md 2.18.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,7 +20,7 @@ use crate::format::names::SegmentFileKind;
 use crate::io::File;
 use crate::types::{Offset, TimestampMs};
 
-/// What is left of a segment that is cut at an offset.
+/// A planned truncation: what will remain of the segment.
 #[derive(Debug)]
 pub struct SegmentCut {
     size_bytes: u64,
@@ -24,22 +28,23 @@ pub struct SegmentCut {
     indexes: GrowingIndexes,
     max_timestamp: MaxTimestamp,
     aborted: usize,
+    /// A copy of the remaining bytes, if the file is pinned and has to be replaced ([`super::replace`]).
     prefix: Option<Arc<dyn File>>,
 }
 
 impl SegmentCut {
-    /// Bytes of the `.log` that are left.
+    /// Returns the number of bytes that remain in the `.log` file.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.size_bytes
     }
 
-    /// The base offset of the batch that holds the target, or else the target.
+    /// Returns the base offset of the batch that holds the target, or the target if no batch holds it.
     pub(crate) fn first_removed(&self) -> Offset {
         self.first_removed
     }
 
-    /// Entries of the transaction index that are left.
+    /// Returns the number of entries that remain in the transaction index.
     #[must_use]
     pub fn aborted(&self) -> usize {
         self.aborted
@@ -47,8 +52,8 @@ impl SegmentCut {
 }
 
 impl Segment {
-    /// Works out what is left when the batch that holds `target`, and all behind it, goes. Nothing changes; what takes much
-    /// room or time is done now, so that it fails now.
+    /// Plans the removal of the batch that holds `target` and of all later batches. The segment does not change. Work that takes much
+    /// space or time is done here, so that it fails before any change.
     pub fn plan_cut(self: &Arc<Self>, target: Offset) -> Result<SegmentCut> {
         let size_bytes = self
             .position_of(target, self.size_bytes())?
@@ -84,7 +89,7 @@ impl Segment {
         })
     }
 
-    /// The last time entry, or a batch behind its place that is larger.
+    /// Returns the largest timestamp in the first `end` bytes: that of the last time entry, unless a later batch has a larger one.
     fn max_timestamp_below(&self, end: u64, indexes: &GrowingIndexes) -> Result<MaxTimestamp> {
         let mut max = indexes.last_time().map_or(
             MaxTimestamp {
@@ -111,8 +116,8 @@ impl Segment {
         Ok(max)
     }
 
-    /// Lets only what is left count, and opens it for appending. The files are cut by [`SegmentWriter::cut_back`] and
-    /// [`Segment::keep_aborted`], once no reader is led behind the new end.
+    /// Applies a plan in memory, and opens the segment for appending. The caller truncates the files with [`SegmentWriter::cut_back`]
+    /// and [`Segment::keep_aborted`], once no reader can be directed beyond the new end.
     pub fn take_cut(self: &Arc<Self>, cut: SegmentCut, now: TimestampMs) -> Result<SegmentWriter> {
         self.size_bytes.store(cut.size_bytes, Ordering::SeqCst);
         self.indexes

@@ -1,4 +1,9 @@
-//! Appending to a segment, and closing it for writing. Implements log.md 2.5-2.7, 2.19, records.md 6.7, 7.4.
+//! Appends to a segment, and closes it for writing.
+//!
+//! An append has two steps. [`SegmentWriter::store`] writes the bytes after the end of the segment, where readers ignore them.
+//! [`SegmentWriter::commit`] then adds the index entries in memory and publishes the new size; it cannot fail.
+//!
+//! Implements tests/spec/log.md 2.5-2.7, 2.19 and tests/spec/records.md 6.7, 7.4.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,21 +23,21 @@ use crate::format::time_index::TimeEntry;
 use crate::io::{File, FileSystem, OpenMode, Pages};
 use crate::types::{TimestampMs, to_usize};
 
-/// The one writer of a segment, held under the append lock of its log.
+/// The only writer of a segment. The append lock of its log protects it.
 #[derive(Debug)]
 pub struct SegmentWriter {
     segment: Arc<Segment>,
     growing: Arc<Indexes>,
     bytes_since_entry: u64,
     max_timestamp: MaxTimestamp,
-    /// Max timestamp of the first batch, known once it was needed (log.md 2.10).
+    /// The max timestamp of the first batch. It is read on first use (tests/spec/log.md 2.10).
     rolling_timestamp: Option<TimestampMs>,
-    /// Whether the index files say what is in memory.
+    /// Whether the index files match the entries in memory.
     files_are_current: bool,
     /// How many bytes of the offset index and of the time index are known to be in their files.
     stored_index_bytes: [usize; 2],
     changes: FileChanges,
-    /// What takes the place of the file when it is cut, made before; see [`Segment::prefix_if_pinned`].
+    /// A prepared copy that replaces the `.log` file at the next truncation; see [`Segment::prefix_if_pinned`].
     prefix: Option<Arc<dyn File>>,
     room: Room,
 }
@@ -41,7 +46,7 @@ pub struct SegmentWriter {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct FileChanges {
     pub(crate) has_truncated: bool,
-    /// Whether it has written to each of [`INDEX_FILES`].
+    /// Whether the writer has written to each of [`INDEX_FILES`].
     has_written_index: [bool; 2],
 }
 
@@ -56,7 +61,7 @@ impl FileChanges {
 }
 
 impl SegmentWriter {
-    /// The writer of a segment whose indexes grow.
+    /// Creates the writer of a segment. The segment's indexes must be [`Indexes::Growing`].
     pub(super) fn new(segment: Arc<Segment>, files_are_current: bool) -> Result<Self> {
         let max_timestamp = segment.max_timestamp()?;
         let growing = segment.indexes();
@@ -77,13 +82,14 @@ impl SegmentWriter {
         })
     }
 
-    /// With a file that was made to take the place of the segment's when that is cut.
+    /// Sets the prepared copy that replaces the `.log` file at the next truncation.
     pub(super) fn with_prefix(mut self, prefix: Option<Arc<dyn File>>) -> Self {
         self.prefix = prefix;
         self
     }
 
-    /// Counts the index interval from the last entry. Kafka counts it from the load, so short runs never add an entry.
+    /// Counts the index interval from the last entry. Kafka counts it from the load, so a process that appends little in each run would
+    /// never add an entry.
     pub(crate) fn resume_index_interval(&mut self) -> Result<()> {
         let last = self
             .segment
@@ -93,13 +99,13 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// With a file that was given this length beforehand.
+    /// Records that the file was preallocated with this length.
     pub(super) fn preallocated(mut self, bytes: u64) -> Self {
         self.room = Room::of_bytes(bytes);
         self
     }
 
-    /// The segment that it writes.
+    /// Returns the segment that is being written.
     #[must_use]
     pub fn segment(&self) -> &Arc<Segment> {
         &self.segment
@@ -116,14 +122,14 @@ impl SegmentWriter {
         }
     }
 
-    /// Whether an index has no room for another entry, so that the next append rolls (log.md 2.9).
+    /// Returns whether either index is full, in which case the next append rolls the segment (tests/spec/log.md 2.9).
     #[must_use]
     pub fn is_index_full(&self) -> bool {
         self.indexes()
             .is_some_and(|g| g.is_offset_index_full() || g.is_time_index_full())
     }
 
-    /// What time-based rolling counts from: max timestamp of the first batch, none for an empty segment.
+    /// Returns the max timestamp of the first batch, from which time-based rolling counts, or `None` for an empty segment.
     pub fn rolling_timestamp(&mut self) -> Result<Option<TimestampMs>> {
         if self.rolling_timestamp.is_none() && self.segment.size_bytes() > 0 {
             self.rolling_timestamp = self.segment.first_batch_timestamp()?;
@@ -131,16 +137,16 @@ impl SegmentWriter {
         Ok(self.rolling_timestamp)
     }
 
-    /// Writes whole batches behind the end, where they do not count yet. When this fails some bytes may lie there: the
-    /// caller cuts them off with [`Self::cut_back`].
+    /// Writes whole batches after the end of the segment. They are not part of it until [`Self::commit`]. After an error some bytes may
+    /// have been written, and the caller must truncate them with [`Self::cut_back`].
     pub fn store(&mut self, bytes: &[u8]) -> Result<()> {
         let (file, end) = (&*self.segment.file, self.segment.size_bytes());
         self.room.prepare(file, &(end..end + bytes.len() as u64));
         file.write_at(bytes, end)
     }
 
-    /// As [`Self::store`], for one batch that [has zeros](Self::has_zeros_for). Its length is stored last, so that no other
-    /// process takes a part of it for a batch.
+    /// As [`Self::store`], but writes one batch through a mapping. [`Self::has_zeros_for`] must be true for it. The length field is
+    /// stored last, so that another process never mistakes a partial batch for a whole one.
     pub(crate) fn store_mapped(&self, batch: &[u8]) -> Result<()> {
         let end = self.segment.size_bytes();
         self.segment
@@ -148,12 +154,12 @@ impl SegmentWriter {
             .write_mapped(batch, end, SIZE_AT..LEADER_EPOCH_AT)
     }
 
-    /// Whether the next `bytes` would overwrite zeros that were written.
+    /// Returns whether the next `bytes` bytes would overwrite only zeros that this writer has written.
     pub(crate) fn has_zeros_for(&self, bytes: u64) -> bool {
         self.segment.size_bytes() + bytes <= self.room.filled()
     }
 
-    /// How many zeros follow the last batch.
+    /// Returns the number of written zeros after the last batch.
     pub(crate) fn zero_bytes(&self) -> u64 {
         self.room.filled().saturating_sub(self.segment.size_bytes())
     }
@@ -171,7 +177,7 @@ impl SegmentWriter {
             .fill(&*self.segment.file, end..end + bytes, Pages::Small)
     }
 
-    /// Lets the batches count that were stored last, of which `headers` are the fixed parts in order.
+    /// Makes the batches that were stored last part of the segment. `headers` are their headers, in order.
     pub fn commit(&mut self, headers: &[BatchHeader]) {
         let mut position = self.segment.size_bytes();
         let before = self.max_timestamp;
@@ -193,7 +199,7 @@ impl SegmentWriter {
             *self.segment.max_timestamp.lock() = Some(self.max_timestamp);
         }
         self.files_are_current = false;
-        // Stored last: whoever sees the size sees the bytes.
+        // The size is stored last, so that a reader that sees it also sees the bytes.
         self.segment.size_bytes.store(position, Ordering::Release);
     }
 
@@ -215,9 +221,10 @@ impl SegmentWriter {
         growing.maybe_add_time(TimeEntry { timestamp, offset }, TimeRoom::Usual);
     }
 
-    /// Cuts off what a failed append left behind the end, or what a cut of the log took. Where somebody holds such bytes
-    /// ([`crate::io::File::pin`]) the file is replaced by its prefix, durably, and [`Self::segment`] is another one from now
-    /// on: that before can still be read, up to where it was cut.
+    /// Truncates the `.log` file to the segment's size, after a failed append or a truncation of the log.
+    ///
+    /// If the bytes to remove are pinned ([`crate::io::File::pin`]), the file is instead durably replaced by its prefix.
+    /// [`Self::segment`] then returns a new segment. The old one can still be read up to the truncation point.
     pub fn cut_back(&mut self) -> Result<()> {
         self.room = Room::default();
         self.changes.has_truncated = true;
@@ -237,18 +244,19 @@ impl SegmentWriter {
         }
     }
 
-    /// Brings the files to the state in which a closed segment has them (log.md 2.19): a preallocated tail of the log is
-    /// cut, the index files have all entries and the last time entry. Nothing is synced. What is in memory stays as it
-    /// is, so appending may go on; then this is to be done again.
+    /// Brings the files into the state of a closed segment (tests/spec/log.md 2.19). Truncates the preallocated end of the `.log` file,
+    /// and writes all index entries, including the final time entry. Does not sync.
+    ///
+    /// The indexes in memory do not change, so appends may continue. This must then be called again.
     pub fn finish(&mut self) -> Result<()> {
-        // This also ends the mapping of a segment whose zeros are used up.
+        // The truncation also ends the write mapping, so it is needed even if appends have used up all zeros.
         if self.room.filled() > 0 || self.segment.file.len()? != self.segment.size_bytes() {
             self.cut_back()?;
         }
         self.finish_indexes()
     }
 
-    /// Brings the index files to the state in which a closed segment has them.
+    /// Writes the index files as a closed segment has them.
     pub fn finish_indexes(&mut self) -> Result<()> {
         if let Some(growing) = self.indexes()
             && !self.files_are_current
@@ -256,7 +264,7 @@ impl SegmentWriter {
             let MaxTimestamp { timestamp, offset } = self.max_timestamp;
             let last_time = Some(TimeEntry { timestamp, offset }).filter(|_| timestamp.is_some());
             let (offsets, times) = growing.encode_finished(last_time);
-            // The entry for `last_time` is not among them, because a later one may take its place.
+            // The entry for `last_time` does not count as stored, because a later entry may overwrite it.
             let lasting_bytes = growing.encoded_bytes();
             for (at, content) in [offsets, times].iter().enumerate() {
                 self.write_index(at, content)?;
@@ -272,7 +280,7 @@ impl SegmentWriter {
         let path = self.segment.path(INDEX_FILES[at]);
         let file = self.segment.fs.open(&path, OpenMode::Create)?;
         let len = to_usize(file.len()?);
-        // A full disk may have had the file removed.
+        // Write the whole file if it is shorter than expected. It may have been deleted to free space on a full disk.
         let stored = Some(self.stored_index_bytes[at]).filter(|stored| *stored <= len);
         let from = stored.unwrap_or(0);
         self.changes.has_written_index[at] |= from < content.len().max(len);
@@ -285,7 +293,7 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Ends writing for good, after [`Self::finish`]: from now on the indexes are read from their files.
+    /// Closes the segment for writing, after [`Self::finish`]. From now on its indexes are read from their files.
     pub fn close(self) -> Arc<Segment> {
         self.segment
             .indexes
@@ -294,7 +302,8 @@ impl SegmentWriter {
     }
 }
 
-/// Writes a file that nobody trusts before its segment was closed in order: in place, exactly as long as `content`.
+/// Overwrites a file in place with exactly `content`. This is not atomic, so it is only for files that are not trusted unless their
+/// segment was closed cleanly.
 pub(super) fn overwrite(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<()> {
     let file = fs.open(path, OpenMode::Create)?;
     if !content.is_empty() {
@@ -307,7 +316,7 @@ pub(super) fn overwrite(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Res
 }
 
 impl Segment {
-    /// The indexes of a segment that has none yet.
+    /// Returns empty in-memory indexes for this segment.
     pub(super) fn empty_indexes(&self) -> Indexes {
         let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
         Indexes::Growing(Box::new(GrowingIndexes::new(self.base_offset, capacity)))
