@@ -1,40 +1,43 @@
-//! What of a log can be cleaned, and which log is cleaned first. Implements cleaner.md 2. Decisions over values; what they
-//! look at is gathered by [`super::examine`].
+//! Decides which part of a log can be cleaned, and which log is cleaned first.
+//!
+//! These are pure functions; [`super::examine`] gathers their inputs. As in Kafka, a log has a clean part, a dirty part that starts at
+//! the cleaner checkpoint, and an uncleanable part at its end. Implements tests/spec/cleaner.md 2.
 
 use crate::types::{Offset, TimestampMs};
 
-/// What is looked at of a segment.
+/// The properties of a segment, clean or dirty, that these decisions need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DirtySegment {
-    /// Its base offset.
+    /// The base offset.
     pub base: Offset,
-    /// Bytes of its log.
+    /// The size of the `.log` file.
     pub bytes: u64,
-    /// Its largest timestamp, or its file's time; needed with a `min.compaction.lag.ms` only.
+    /// The largest timestamp, or else the file's modification time. It is needed only if `min.compaction.lag.ms` is set.
     pub largest_timestamp: TimestampMs,
 }
 
 /// The offsets that bound what is cleaned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogBounds {
-    /// Where the log starts.
+    /// The log start offset.
     pub start: Offset,
-    /// The next offset to be assigned.
+    /// The log end offset.
     pub end: Offset,
-    /// Data at or above may belong to an open transaction, or be unreplicated.
+    /// Records at or above this offset may belong to an open transaction, or be unreplicated.
     pub last_stable: Offset,
 }
 
-/// Where the dirty part of a log begins (cleaner.md 2.2).
+/// The start of the dirty part of a log (tests/spec/cleaner.md 2.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FirstDirty {
-    /// The offset.
+    /// The first dirty offset.
     pub offset: Offset,
-    /// Whether the checkpoint does not fit the log and is to be written anew.
+    /// Whether the checkpoint is outside the log and must be rewritten.
     pub rewrites_checkpoint: bool,
 }
 
-/// Where the dirty part begins by the checkpoint: one that lies outside the log counts as the log start.
+/// Returns the start of the dirty part. That is the checkpoint, or the log start offset if the checkpoint is missing or outside the
+/// log.
 #[must_use]
 pub fn first_dirty(checkpoint: Option<Offset>, bounds: &LogBounds) -> FirstDirty {
     let stored = checkpoint.unwrap_or(bounds.start);
@@ -51,8 +54,8 @@ pub fn first_dirty(checkpoint: Option<Offset>, bounds: &LogBounds) -> FirstDirty
     }
 }
 
-/// Where `segments(from, to)` of cleaner.md 2.3 begins and ends in a list of bases: from the one that holds `from`, or the
-/// first, to all below `to`.
+/// Returns the indexes of the segments that may hold offsets in `from..to` (tests/spec/cleaner.md 2.3). The range starts with the
+/// segment that holds `from`, or else the first segment, and ends with the last one whose base offset is below `to`.
 #[must_use]
 pub fn segment_range(
     segments: &[DirtySegment],
@@ -69,7 +72,7 @@ pub fn segment_range(
     start..end.max(start)
 }
 
-/// The segments from the one that holds `from` on, without the active one.
+/// Returns the segments from the one that holds `from` on, without the active segment.
 #[must_use]
 pub fn non_active(segments: &[DirtySegment], from: Offset) -> &[DirtySegment] {
     let Some(active) = segments.last() else {
@@ -83,8 +86,8 @@ pub fn non_active(segments: &[DirtySegment], from: Offset) -> &[DirtySegment] {
         .unwrap_or_default()
 }
 
-/// Where the part begins that must not be cleaned yet (cleaner.md 2.2): at an open transaction or the high watermark, at
-/// the active segment, or at the first segment that is younger than `min_lag_ms`.
+/// Returns the first offset that must not be cleaned yet (tests/spec/cleaner.md 2.2). It is the lowest of the last stable offset, the
+/// base offset of the active segment, and that of the first dirty segment younger than `min_lag_ms`. It is never below `first_dirty`.
 #[must_use]
 pub fn first_uncleanable(
     segments: &[DirtySegment],
@@ -105,8 +108,8 @@ pub fn first_uncleanable(
     first_dirty.max(bound)
 }
 
-/// How long a record has waited beyond `max.compaction.lag.ms` (cleaner.md 2.4), by the times of the first batches of the
-/// dirty segments; 0 if none has. What has no time does not count.
+/// Returns how long the oldest dirty record has waited beyond `max.compaction.lag.ms`, or 0 (tests/spec/cleaner.md 2.4).
+/// `first_batch_times` has the timestamp of the first batch of each dirty segment. Batches without a timestamp are ignored.
 #[must_use]
 pub fn compaction_delay_ms(
     first_batch_times: impl IntoIterator<Item = TimestampMs>,
@@ -126,23 +129,23 @@ pub fn compaction_delay_ms(
     }
 }
 
-/// A log with what of it can be cleaned (cleaner.md 2.5).
+/// The cleanable range of a log and its size, like Kafka's `LogToClean` (tests/spec/cleaner.md 2.5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cleanable {
-    /// Where the dirty part begins.
+    /// The start of the dirty part.
     pub first_dirty: Offset,
-    /// Where the part begins that is not cleaned: the base of a segment.
+    /// The start of the uncleanable part, rounded down to the base offset of a segment.
     pub first_uncleanable: Offset,
-    /// Bytes of the clean part.
+    /// The size of the clean part.
     pub clean_bytes: u64,
-    /// Bytes of the dirty part that can be cleaned. A segment that the border cuts counts on both sides.
+    /// The size of the dirty part that can be cleaned. If `first_dirty` is inside a segment, that segment counts in both sizes.
     pub cleanable_bytes: u64,
-    /// How long a record waits beyond what the configuration allows; above 0 it must be cleaned.
+    /// The result of [`compaction_delay_ms`]. If it is above 0, the log must be cleaned.
     pub delay_ms: i64,
 }
 
 impl Cleanable {
-    /// What lies between the bounds.
+    /// Measures the clean and the cleanable part of a log.
     #[must_use]
     pub fn new(
         segments: &[DirtySegment],
@@ -168,13 +171,13 @@ impl Cleanable {
         }
     }
 
-    /// Bytes of both parts.
+    /// Returns the combined size of the clean and the cleanable part.
     #[must_use]
     pub fn total_bytes(&self) -> u64 {
         self.clean_bytes + self.cleanable_bytes
     }
 
-    /// The share of what can be cleaned; 0 of an empty log.
+    /// Returns the dirty ratio: the cleanable bytes divided by the total, or 0 for an empty log.
     #[must_use]
     #[allow(
         clippy::cast_precision_loss,
@@ -189,7 +192,8 @@ impl Cleanable {
         }
     }
 
-    /// Whether it is a candidate (cleaner.md 2.6): enough of it is dirty, or something of it must be cleaned.
+    /// Returns whether the log should be cleaned: its dirty ratio is above `min_ratio`, or a record is overdue
+    /// (tests/spec/cleaner.md 2.6).
     #[must_use]
     pub fn is_candidate(&self, min_ratio: f64) -> bool {
         let must = self.delay_ms > 0 && self.cleanable_bytes > 0;
@@ -197,7 +201,7 @@ impl Cleanable {
     }
 }
 
-/// Which of the candidates is the filthiest: the first with the largest share of dirty bytes.
+/// Returns the index of the candidate with the largest dirty ratio. The first one wins a tie.
 #[must_use]
 pub fn filthiest(candidates: &[Cleanable]) -> Option<usize> {
     let mut best: Option<(usize, f64)> = None;
@@ -258,8 +262,8 @@ mod tests {
             (Some(2), 3, (3, 6, 216, 216, true)),
         ] {
             let (found, rewrites) = cleanable(&list, checkpoint, &bounds(start, 9));
-            // Kafka answers the offset that was asked for where that lies above the active base; klog as the spec of the
-            // log to clean says it: the active base.
+            // If the first dirty offset is above the active segment's base offset, Kafka reports it as the first uncleanable offset.
+            // klog reports that base offset instead (tests/spec/cleaner.md 2.5). The expected values are Kafka's.
             let upto = found.first_uncleanable.0.max(found.first_dirty.0);
             assert_eq!(
                 (

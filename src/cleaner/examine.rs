@@ -1,4 +1,7 @@
-//! Looks at a log for what of it can be cleaned: gathers what [`super::choose`] decides by. Implements cleaner.md 2.2-2.5.
+//! Examines a log to find out which part of it can be cleaned.
+//!
+//! This file gathers the segment sizes, offsets and timestamps, and [`super::choose`] makes the decisions. Implements
+//! tests/spec/cleaner.md 2.2-2.5.
 
 use std::sync::Arc;
 
@@ -10,23 +13,23 @@ use crate::error::Result;
 use crate::log::{Log, LogEnd, SegmentList, Shape};
 use crate::types::{Offset, TimestampMs};
 
-/// A log with what of it can be cleaned, as it was at one moment.
+/// A snapshot of a log and its cleanable range. It is the input of a cleaning pass.
 #[derive(Clone, Debug)]
 pub struct Examined {
-    /// The segments.
+    /// The segments at the time of the snapshot.
     pub(super) segments: Arc<SegmentList>,
-    /// Tells whether the log was cut since.
+    /// Detects a truncation of the log since the snapshot.
     pub(super) shape: Shape,
-    /// Where the log ended: what is appended later is not looked at.
+    /// The end of the log at the time of the snapshot. A pass ignores later appends.
     pub(super) end: LogEnd,
-    /// What can be cleaned.
+    /// The range that can be cleaned.
     pub cleanable: Cleanable,
-    /// Whether the checkpoint did not fit the log: it is to be written anew, whether the log is cleaned now or not.
+    /// Whether the checkpoint is outside the log. It must then be rewritten, even if the log is not cleaned now.
     pub rewrites_checkpoint: bool,
 }
 
 impl Examined {
-    /// The same as if a segment began at `end`, and the records from there on could not be cleaned. Only for a dry run.
+    /// Pretends that a new segment starts at `end`, and that the records from there on are uncleanable. Only for a dry run.
     pub(crate) fn split_at(mut self, end: LogEnd) -> Self {
         self.end = end;
         self.cleanable.first_dirty = self.cleanable.first_dirty.min(end.segment_base);
@@ -35,22 +38,23 @@ impl Examined {
     }
 }
 
-/// Which of a log's segments is taken for the one that is appended to.
+/// Which segment is treated as the active one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Active {
-    /// The last one, as it is.
+    /// The last segment of the log.
     AsItIs,
-    /// An empty one behind it, as after a roll: for telling what a pass after a roll would do.
+    /// An imaginary empty segment after the last one. This predicts what a pass would do after a roll.
     AsIfRolled,
 }
 
-/// Looks at a log whose checkpoint is this one, as if it were `now`.
+/// Examines a log at the time `now`. `checkpoint` is its entry in the cleaner checkpoint file, if it has one.
 pub fn examine(
     log: &Log,
     checkpoint: Option<Offset>,
     active: Active,
     now: TimestampMs,
 ) -> Result<Examined> {
+    // First complete any swap or truncation that failed halfway.
     log.resume()?;
     let config = log.config();
     let (list, shape) = log.segments_and_shape();

@@ -1,33 +1,36 @@
-//! What becomes of a batch and of each of its records: the tables of cleaner.md 6.2-6.6 as functions of values, with
-//! compatibility.md D82.
+//! The rules that decide whether the cleaner keeps a batch and each of its records.
+//!
+//! These are pure functions; `rewrite.rs` applies them. A batch's *delete horizon* is the time from which its tombstones, or its
+//! transaction marker, may be removed. Implements tests/spec/cleaner.md 6.2-6.6 and docs/reference/compatibility.md D82.
 
 use crate::format::batch::BatchHeader;
 use crate::types::{Offset, TimestampMs};
 
-/// The last of a producer that is known of it, by which it is recognised when it writes again.
+/// The last write of a producer, according to the producer state. Its batch is kept, so that the producer is recognised when it writes
+/// again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LastOfProducer {
-    /// Its last data ends at this offset.
+    /// The producer's last data batch ends at this offset.
     Data(Offset),
-    /// Only markers are known; they are of this epoch.
+    /// Only transaction markers of the producer are known. They have this producer epoch.
     MarkersOf(i16),
 }
 
-/// What happens to a batch of which no record is kept.
+/// What happens to a batch if none of its records is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Retention {
-    /// It goes, whatever its records are.
+    /// The batch is deleted without reading its records.
     Delete,
-    /// It stays as an empty batch: the last of its producer.
+    /// An empty batch is kept, because this is the last batch of its producer.
     RetainEmptyForProducer,
-    /// It stays as an empty batch: the last one below the high watermark.
+    /// An empty batch is kept, because this is the last batch below the high watermark.
     RetainEmptyAtHighWatermark,
-    /// It goes.
+    /// The batch is deleted if filtering leaves it empty.
     DeleteEmpty,
 }
 
 impl Retention {
-    /// Whether an empty batch is left where no record is.
+    /// Returns whether an empty batch is written if no record is kept.
     #[must_use]
     pub const fn retains_empty(self) -> bool {
         matches!(
@@ -37,8 +40,10 @@ impl Retention {
     }
 }
 
-/// Whether the records of a batch go without a look at their keys (cleaner.md 6.2): aborted data at once, markers of
-/// transactions of which nothing is left once their horizon has come.
+/// Returns whether all records of a batch are dropped, regardless of their keys (tests/spec/cleaner.md 6.2).
+///
+/// For a data batch, `can_discard` means that it was aborted, and it is dropped at once. For a marker, it means that no data of its
+/// transaction remains, and the marker is dropped once its delete horizon is reached.
 #[must_use]
 pub fn discards_records(header: &BatchHeader, can_discard: bool, now: TimestampMs) -> bool {
     if header.attributes.is_control() {
@@ -51,7 +56,7 @@ pub fn discards_records(header: &BatchHeader, can_discard: bool, now: TimestampM
     }
 }
 
-/// Whether a batch is the last of its producer that is still known (cleaner.md 6.3).
+/// Returns whether a batch is the last one of a producer that is still in the producer state (tests/spec/cleaner.md 6.3).
 #[must_use]
 pub fn is_last_of_producer(header: &BatchHeader, known: Option<LastOfProducer>) -> bool {
     match known {
@@ -63,7 +68,7 @@ pub fn is_last_of_producer(header: &BatchHeader, known: Option<LastOfProducer>) 
     }
 }
 
-/// What happens to a batch if no record is kept (cleaner.md 6.3).
+/// Decides what happens to a batch if none of its records is kept (tests/spec/cleaner.md 6.3).
 #[must_use]
 pub fn batch_retention(
     header: &BatchHeader,
@@ -82,70 +87,70 @@ pub fn batch_retention(
     }
 }
 
-/// Whether tombstones of messages of magic 0 and 1, which have no horizon, are still kept: by their segment's time.
+/// Whether tombstones of magic 0 and 1 are kept. They have no delete horizon, so the modification time of their segment decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LegacyTombstones {
-    /// They stay.
+    /// The tombstones are kept.
     Keep,
-    /// They go.
+    /// The tombstones are dropped.
     Drop,
 }
 
-/// What a record's fate depends on besides its key.
+/// The properties of a record, apart from its key, that decide whether it is kept.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordFacts {
-    /// Its offset.
+    /// The offset of the record.
     pub offset: Offset,
-    /// Whether it has a key.
+    /// Whether the record has a key.
     pub has_key: bool,
-    /// Whether it has a value, be it an empty one.
+    /// Whether the record has a value, even an empty one. A record without a value is a tombstone.
     pub has_value: bool,
 }
 
-/// What the fates of a batch's records depend on.
+/// The inputs of [`fate_of`] that are the same for all records of a batch.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchRule {
-    /// Whether all go ([`discards_records`]).
+    /// Whether all records are dropped ([`discards_records`]).
     pub discards_records: bool,
-    /// Whether they are control records, whose keys mean nothing here.
+    /// Whether this is a control batch. The keys of control records play no part in compaction.
     pub is_control: bool,
-    /// Whether the batch is of magic 2.
+    /// Whether the batch has magic 2.
     pub is_v2: bool,
-    /// From when on its tombstones may go.
+    /// The delete horizon of the batch, if it has one.
     pub horizon: Option<TimestampMs>,
-    /// Up to where keys were mapped.
+    /// The last offset that the offset map covers.
     pub mapped_upto: Offset,
-    /// For tombstones of magic 0 and 1.
+    /// The rule for tombstones of magic 0 and 1.
     pub legacy_tombstones: LegacyTombstones,
     /// The time of the pass.
     pub now: TimestampMs,
 }
 
-/// What becomes of a record, and why.
+/// Whether a record is kept or dropped, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Fate {
-    /// Goes: its transaction was aborted.
+    /// The record's transaction was aborted.
     DropAborted,
-    /// Goes: a marker of a transaction of which nothing is left, past its horizon.
+    /// The record is a marker whose transaction has no data left, and its delete horizon is reached.
     DropMarker,
-    /// Stays: a control record.
+    /// The record is a control record.
     KeepControl,
-    /// Stays: the map does not reach so far.
+    /// The record is beyond the range that the offset map covers.
     KeepUnmapped,
-    /// Goes: without a key nothing says which record it replaces.
+    /// The record has no key, so compaction cannot tell which record it replaces.
     DropNoKey,
-    /// Goes: its key has a later record.
+    /// A later record has the same key.
     DropSuperseded,
-    /// Stays: the last one of its key.
+    /// The record is the latest one with its key.
     KeepLatest,
-    /// Stays: a tombstone, which a reader may still need to see.
+    /// The record is a tombstone that a reader may still need to see.
     KeepTombstone,
-    /// Goes: a tombstone past its horizon.
+    /// The record is a tombstone whose delete horizon is reached.
     DropTombstone,
 }
 
 impl Fate {
-    /// Every fate, in the order of their numbers.
+    /// All variants, in the order of their discriminants.
     pub const ALL: [Self; 9] = [
         Self::DropAborted,
         Self::DropMarker,
@@ -158,7 +163,7 @@ impl Fate {
         Self::DropTombstone,
     ];
 
-    /// Whether the record stays.
+    /// Returns whether the record is kept.
     #[must_use]
     pub const fn keeps(self) -> bool {
         matches!(
@@ -168,7 +173,8 @@ impl Fate {
     }
 }
 
-/// What becomes of a record (cleaner.md 6.5). `latest` is asked for the mapped offset of its key only where that counts.
+/// Decides whether a record is kept (tests/spec/cleaner.md 6.5). `latest` looks up the record's key in the offset map, and is called
+/// only if the result depends on it.
 #[must_use]
 #[inline]
 pub fn fate_of(
@@ -210,33 +216,34 @@ pub fn fate_of(
     }
 }
 
-/// What of a batch's records is kept.
+/// A summary of the records that are kept from one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Kept {
-    /// How many.
+    /// The number of records that are kept.
     pub records: u64,
-    /// Of how many.
+    /// The number of records in the batch.
     pub of: u64,
-    /// Whether one of them has no value.
+    /// Whether a kept record is a tombstone.
     pub has_tombstone: bool,
 }
 
 /// What is written in place of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// Nothing.
+    /// Nothing is written.
     Nothing,
-    /// A batch without records.
+    /// A batch without records is written.
     Empty,
-    /// Its own bytes.
+    /// The batch is copied unchanged.
     Verbatim,
-    /// A new batch of what is kept, with this delete horizon.
+    /// A new batch is written, with the kept records and this delete horizon.
     Rewritten(Option<TimestampMs>),
 }
 
-/// What is written in place of a batch (cleaner.md 6.6). `starts_horizon`: it is the marker of a transaction of which
-/// nothing is left. `new_horizon` is the one that a tombstone kept for the first time gets; none if that time lies outside
-/// what a batch can store.
+/// Decides what is written in place of a batch (tests/spec/cleaner.md 6.6).
+///
+/// `starts_horizon` is true for a marker whose transaction has no data left. Such a marker, or a tombstone, gets `new_horizon` when it
+/// is kept for the first time. `new_horizon` is `None` if a batch cannot store that time.
 #[must_use]
 pub fn outcome(
     header: &BatchHeader,
@@ -263,7 +270,8 @@ pub fn outcome(
     Outcome::Rewritten(own.filter(|horizon| horizon.0 >= 0))
 }
 
-/// The horizon of tombstones that are kept for the first time. Kafka's sum wraps, and a negative one is none.
+/// Returns the delete horizon for tombstones that are kept for the first time. As in Kafka, the sum wraps on overflow, and a negative
+/// result means no horizon.
 #[must_use]
 pub fn new_horizon(now: TimestampMs, delete_retention_ms: i64) -> Option<TimestampMs> {
     Some(TimestampMs(now.0.wrapping_add(delete_retention_ms))).filter(|horizon| horizon.0 >= 0)

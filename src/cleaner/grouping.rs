@@ -1,23 +1,26 @@
-//! Which segments are cleaned into one. Implements cleaner.md 4.4.
+//! Divides segments into groups. The cleaner merges each group into one new segment.
+//!
+//! Grouping uses the sizes before cleaning. A group of several segments must fit the size limits of one segment, and its offsets must
+//! fit in the 31 bits of a relative offset. Implements tests/spec/cleaner.md 4.4.
 
 use std::ops::Range;
 
 use crate::types::{MAX_RELATIVE_OFFSET, Offset};
 
-/// What grouping looks at of a segment, before it is cleaned.
+/// The sizes of a segment before it is cleaned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentSize {
-    /// Its base offset.
+    /// The base offset.
     pub base: Offset,
-    /// Bytes of its log.
+    /// The size of the `.log` file.
     pub log_bytes: u64,
-    /// Bytes of its offset index: entries times their size.
+    /// The size of the entries in the offset index.
     pub offset_index_bytes: u64,
-    /// Bytes of its time index, in the same way.
+    /// The size of the entries in the time index.
     pub time_index_bytes: u64,
 }
 
-/// What a group may not exceed. A group of one segment may.
+/// The size limits of a group. A group with only one segment may exceed them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupLimits {
     /// `segment.bytes`.
@@ -26,7 +29,8 @@ pub struct GroupLimits {
     pub index_bytes: u64,
 }
 
-/// Divides segments, in their order, into groups. Behind the last one the log goes on at `first_uncleanable`.
+/// Divides consecutive segments into groups, and returns each group as a range of indexes. `first_uncleanable` is the offset at which
+/// the log continues after the last segment.
 #[must_use]
 pub fn group_segments(
     segments: &[SegmentSize],
@@ -60,8 +64,8 @@ pub fn group_segments(
     groups
 }
 
-/// Whether a segment, behind which the log goes on at `behind`, may join a group. An empty one may whatever its offsets
-/// are (KAFKA-12889).
+/// Returns whether a segment may join the group whose totals are `sum`. `behind` is the base offset of the following segment. An empty
+/// segment may join regardless of its offsets (KAFKA-12889).
 fn fits(sum: &SegmentSize, segment: &SegmentSize, behind: Offset, limits: GroupLimits) -> bool {
     let span = behind.0.wrapping_sub(1).wrapping_sub(sum.base.0);
     sum.log_bytes + segment.log_bytes <= limits.log_bytes

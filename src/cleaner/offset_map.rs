@@ -1,31 +1,33 @@
-//! From a key to the last offset that has it, for as many keys as a given memory holds. Implements cleaner.md 7, compatibility.md
-//! D80.
+//! The cleaner's map from a key to its latest offset. It holds as many keys as fit in a given amount of memory.
 //!
-//! A key is known by a keyed hash of 128 bits, whose key is drawn anew for each map and stored nowhere: whoever chooses the
-//! records' keys cannot make two of them collide, and so cannot have a live record dropped.
+//! The map stores a keyed 128-bit hash in place of each key. Each map draws a new random secret for the hash and never persists it. A
+//! producer therefore cannot craft two colliding keys, which would make the cleaner drop a live record.
 //!
-//! Slots are sorted by hash: a key's home grows with its hash, and a slot that is taken pushes the key behind those with
-//! smaller hashes. So the table can grow in place, which keeps the memory at what the keys need and never above the limit.
+//! The table uses linear probing, and its used slots are sorted by hash. A key's *home*, the first slot that is probed, increases with
+//! its hash. A key is stored at its home, or after it if keys with smaller hashes are in the way. This order lets the table grow in
+//! place, so it takes only the memory that the keys need, and growing does not exceed the limit.
+//!
+//! Implements tests/spec/cleaner.md 7 and docs/reference/compatibility.md D80.
 
 use siphasher::sip128::SipHasher24;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{Offset, to_usize};
 
-/// Bytes of a slot: the hash and an offset.
+/// The size of a slot, which holds a hash and an offset.
 pub const SLOT_BYTES: u64 = 24;
 
-/// Slots that a map begins with.
+/// The initial number of slots.
 const FIRST_SLOTS: usize = 1024;
-/// By how many slots a map is extended where keys run over its end.
+/// The number of slots that are added when probing runs past the end of the table.
 const EXTENSION_SLOTS: usize = 64;
-/// A table that may still grow does so when more than this share of it is used.
+/// A table that is below its maximum size grows when more than this fraction (numerator, denominator) is used.
 const USED_BEFORE_GROWTH: (usize, usize) = (7, 10);
 
 /// Marks a free slot: no record has this offset.
 const FREE: i64 = i64::MIN;
 
-/// The hash of a key, by the key of one map.
+/// The hash of a record key. It is valid only for the map that computed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyHash {
     high: u64,
@@ -57,21 +59,23 @@ impl Slot {
     }
 }
 
-/// Where a key is, or belongs.
+/// The slot in which a key is stored, or in which it belongs.
 enum Place {
+    /// The key is in this slot.
     Taken(usize),
+    /// The key is absent, and belongs in this free slot. The slot may be just past the end of the table.
     Free(usize),
-    /// Before this slot, which has a larger hash.
+    /// The key is absent, and belongs before this slot, which has a larger hash.
     Before(usize),
 }
 
-/// The offsets of keys.
+/// A map from the hash of a key to its latest offset.
 #[derive(Debug)]
 pub struct OffsetMap {
     hasher: SipHasher24,
     slots_max: usize,
     keys_max: usize,
-    /// Homes: a key's first choice is among the first so many slots. There may be more behind them.
+    /// The number of slots that can be a key's home. Overflow slots may follow them.
     homes: usize,
     slots: Vec<Slot>,
     keys: usize,
@@ -79,8 +83,8 @@ pub struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// A map in at most `memory_bytes`, of whose slots the share `load_factor` may be used. INVALID_CONFIG if that is not
-    /// more than one key (cleaner.md 3.11).
+    /// Creates a map with at most `memory_bytes` of slots, of which the fraction `load_factor` may be used. Fails with INVALID_CONFIG
+    /// if the factor is invalid or not even one key fits (tests/spec/cleaner.md 3.11).
     pub fn new(memory_bytes: u64, load_factor: f64) -> Result<Self> {
         let mut key = [0; 16];
         getrandom::fill(&mut key).map_err(|e| {
@@ -116,48 +120,48 @@ impl OffsetMap {
         Ok(map)
     }
 
-    /// How many slots the memory has room for.
+    /// Returns the number of slots that fit in the memory limit.
     #[must_use]
     pub fn slots(&self) -> u64 {
         self.slots_max as u64
     }
 
-    /// How many keys there are.
+    /// Returns the number of keys.
     #[must_use]
     pub fn len(&self) -> u64 {
         self.keys as u64
     }
 
-    /// Whether there is no key.
+    /// Returns whether the map has no keys.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.keys == 0
     }
 
-    /// Whether no further key is taken.
+    /// Returns whether the map has reached its load factor, and accepts no more puts.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.keys >= self.keys_max
     }
 
-    /// The offset that was mapped last, -1 for none (cleaner.md 5.4).
+    /// Returns the offset that was mapped last, or -1 if there is none (tests/spec/cleaner.md 5.4).
     #[must_use]
     pub fn latest_offset(&self) -> Offset {
         self.latest_offset
     }
 
-    /// Everything up to this offset was mapped.
+    /// Records that all records up to and including `offset` have been mapped.
     pub fn set_latest_offset(&mut self, offset: Offset) {
         self.latest_offset = offset;
     }
 
-    /// Bytes of memory in use.
+    /// Returns the number of bytes that the table has allocated.
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
         self.slots.capacity() as u64 * SLOT_BYTES
     }
 
-    /// The hash by which this map knows a key.
+    /// Returns the hash that identifies a key in this map.
     #[must_use]
     pub fn hash(&self, key: &[u8]) -> KeyHash {
         let hash = self.hasher.hash(key);
@@ -167,8 +171,8 @@ impl OffsetMap {
         }
     }
 
-    /// Brings the places of keys that are asked for next into the processor's cache, all at once: one by one each would be
-    /// waited for.
+    /// Prefetches the slots of the keys that will be looked up next. The cache misses then overlap, whereas separate lookups would wait
+    /// for each in turn.
     pub fn warm(&self, hashes: impl Iterator<Item = KeyHash>) {
         let homes = hashes.map(|hash| self.home_of(hash.high));
         let seen = homes.fold(0, |seen, home| {
@@ -179,7 +183,7 @@ impl OffsetMap {
         std::hint::black_box(seen);
     }
 
-    /// The offset of a key; `None` if it has none.
+    /// Returns the offset of a key, or `None` if the key is absent.
     #[must_use]
     pub fn get(&self, hash: KeyHash) -> Option<Offset> {
         match self.place_of(hash) {
@@ -188,7 +192,7 @@ impl OffsetMap {
         }
     }
 
-    /// Maps a key to an offset, which replaces an earlier one also if it is smaller. A full map must not be asked to.
+    /// Maps a key to an offset. It replaces the previous offset even if it is smaller. Fails if the map is full.
     pub fn put(&mut self, hash: KeyHash, offset: Offset) -> Result<()> {
         self.replace(hash, offset).map(drop)
     }
@@ -226,7 +230,7 @@ impl OffsetMap {
         };
         match place {
             Place::Taken(at) | Place::Free(at) => {
-                // Behind the last slot: keys that belong to the end have filled it.
+                // The keys with the largest hashes have filled the table up to its last slot.
                 if at >= self.slots.len() {
                     self.extend()?;
                 }
@@ -239,7 +243,7 @@ impl OffsetMap {
     }
 
     fn home_of(&self, high: u64) -> usize {
-        // The product's upper half is below `homes`.
+        // Scales the hash to `0..homes`. The upper half of the product is always below `homes`.
         to_usize(((u128::from(high) * self.homes as u128) >> 64) as u64)
     }
 
@@ -260,7 +264,7 @@ impl OffsetMap {
         Place::Free(self.slots.len())
     }
 
-    /// Moves the slots from `at` up to the next free one behind by one.
+    /// Inserts a slot at `at`, after shifting the slots from there up to the next free one by one place.
     fn insert_before(&mut self, at: usize, slot: Slot) -> Result<()> {
         let behind = self.slots.get(at..).unwrap_or_default();
         let free = at
@@ -276,13 +280,13 @@ impl OffsetMap {
         Ok(())
     }
 
-    /// A few slots more at the end, which the keys that belong there have filled.
+    /// Adds a few overflow slots at the end of the table.
     fn extend(&mut self) -> Result<()> {
         self.set_len(self.slots.len() + EXTENSION_SLOTS)
     }
 
     fn set_len(&mut self, len: usize) -> Result<()> {
-        // Exactly: a vector that doubles would take more than the limit.
+        // Reserve the exact size, because a vector that doubles would exceed the memory limit.
         self.slots
             .try_reserve_exact(len.saturating_sub(self.slots.len()))
             .map_err(|_| {
@@ -297,7 +301,7 @@ impl OffsetMap {
 
     fn grow(&mut self) -> Result<()> {
         let wanted = (self.homes * 2).min(self.slots_max);
-        // The last step would be a small one: it is taken now.
+        // If the step after this one would be small, grow to the maximum now.
         let wanted = if wanted * 3 / 2 >= self.slots_max {
             self.slots_max
         } else {
@@ -306,8 +310,10 @@ impl OffsetMap {
         self.resize(wanted)
     }
 
-    /// Gives the table `homes` homes: all keys move to the end, in their order, then each to its place, which is never
-    /// behind the one that it is taken from.
+    /// Grows the table in place to `homes` home slots.
+    ///
+    /// All keys first move to the end of the table, in order. Each key then moves to its new slot. That slot is never after the one it
+    /// comes from, so no key is overwritten.
     fn resize(&mut self, homes: usize) -> Result<()> {
         let had = self.slots.len();
         self.homes = homes;
@@ -344,13 +350,13 @@ impl OffsetMap {
     }
 }
 
-/// How many slots a memory has room for.
+/// Returns the number of slots that fit in `memory_bytes`.
 #[must_use]
 pub fn slots_of(memory_bytes: u64) -> u64 {
     memory_bytes / SLOT_BYTES
 }
 
-/// How many keys a map of so many slots takes: the product, rounded down.
+/// Returns the number of keys that a map accepts: `slots` times `load_factor`, rounded down.
 #[allow(
     clippy::cast_precision_loss,
     clippy::cast_possible_truncation,
@@ -428,7 +434,7 @@ mod tests {
         assert!(map.memory_bytes() < 40_000 * SLOT_BYTES);
         fill(&mut map, 10_000..900_000);
         assert!(map.is_full());
-        // Keys that run over the end take a few slots more.
+        // The overflow slots at the end of the table take a little extra memory.
         assert!(map.memory_bytes() < 1_050_000 * SLOT_BYTES);
     }
 

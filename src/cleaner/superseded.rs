@@ -1,22 +1,26 @@
-//! One bit for each offset of the dirty range: whether a later record has the same key. The copy phase reads it instead of
-//! hashing each key a second time. An unset bit keeps the record.
+//! A bitmap with one bit for each offset of the dirty range. A bit is set if a later record has the same key.
+//!
+//! The mapping phase fills it, and the copying phase reads it instead of hashing each key a second time. An unset bit never causes a
+//! record to be dropped. Batches that the bitmap does not cover are looked up in the offset map.
 
 use crate::format::batch::BatchHeader;
 use crate::types::{Offset, to_usize};
 
-/// The bitmap may add this fraction to the memory of the offset map. Keys at offsets beyond it are hashed again.
+/// The bitmap takes at most the offset map's memory divided by this. Keys at offsets beyond its end are hashed again.
 const SHARE_OF_MAP: u64 = 32;
 
 pub(super) struct Superseded {
+    /// The offset of the first bit.
     first: Offset,
     words: Vec<u64>,
     /// The offset after the last batch that was mapped completely.
     mapped_end: Offset,
+    /// The offset of the last record that was mapped.
     last_noted: Offset,
 }
 
 impl Superseded {
-    /// For the offsets from `first` to before `end`.
+    /// Creates a bitmap for the offsets `first..end`, or for as many of them as its share of `map_bytes` allows.
     pub(super) fn new(first: Offset, end: Offset, map_bytes: u64) -> Self {
         let words = end
             .0
@@ -31,11 +35,11 @@ impl Superseded {
         }
     }
 
-    /// Notes that the record at `offset` took the place of `replaced` in the offset map.
+    /// Notes that the record at `offset` was mapped. `replaced` is the previous offset of its key, which is now superseded.
     #[inline]
     pub(super) fn note(&mut self, offset: Offset, replaced: Option<Offset>) {
         if offset <= self.last_noted {
-            // A replicated batch may repeat offsets, which then do not identify records.
+            // A replicated batch may repeat offsets. An offset then does not identify a record, so the bitmap is disabled.
             self.words.clear();
         }
         self.last_noted = offset;
@@ -46,12 +50,13 @@ impl Superseded {
         }
     }
 
+    /// Notes that all records of a batch were mapped.
     pub(super) fn note_batch_end(&mut self, header: &BatchHeader) {
         self.mapped_end = header.last_offset.saturating_next();
     }
 
-    /// Whether the bitmap answers for the records of a batch. As in Kafka, the mapping phase can skip a transactional
-    /// batch that the copy phase keeps.
+    /// Returns whether the bitmap is valid for all records of a batch. It never is for a transactional batch: as in Kafka, the mapping
+    /// phase can skip one that the copying phase keeps.
     pub(super) fn covers(&self, header: &BatchHeader) -> bool {
         header.is_v2()
             && !header.attributes.is_transactional()
@@ -60,12 +65,14 @@ impl Superseded {
             && self.place(header.last_offset).0 < self.words.len()
     }
 
+    /// Returns whether the record at `offset` is superseded.
     #[inline]
     pub(super) fn contains(&self, offset: Offset) -> bool {
         let (word, bit) = self.place(offset);
         self.words.get(word).is_some_and(|word| word & bit != 0)
     }
 
+    /// Returns the index of the word for `offset`, and the mask of its bit.
     #[inline]
     fn place(&self, offset: Offset) -> (usize, u64) {
         let index = offset.0.wrapping_sub(self.first.0).cast_unsigned();

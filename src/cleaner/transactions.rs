@@ -1,8 +1,10 @@
-//! What is known of transactions while the batches of a round pass by, in the order of their offsets. Implements cleaner.md
-//! 9, compatibility.md D89.
+//! Tracks transactions while the cleaner reads batches in offset order, like Kafka's `CleanedTransactionMetadata`.
 //!
-//! One instance lives as long as a round, over all its segments and groups: data may lie in one segment and its marker in
-//! another (KAFKA-5196, 8351). Pure: it is told of each batch once.
+//! It decides which data batches were aborted, and which markers have no data left. One instance serves a whole phase of a pass, across
+//! all segments and groups, because the data can be in one segment and its marker in another (KAFKA-5196, KAFKA-8351). It does no I/O,
+//! and must be given each batch exactly once.
+//!
+//! Implements tests/spec/cleaner.md 9 and docs/reference/compatibility.md D89.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, HashSet};
@@ -14,14 +16,17 @@ use crate::format::decoder::RecordDecoder;
 use crate::format::txn_index::AbortedTxn;
 use crate::types::{Offset, ProducerId};
 
-/// Transactions of the batches so far.
+/// The state of the transactions in the batches seen so far.
 #[derive(Default)]
 pub struct CleanedTransactions {
-    /// Aborted ones that begin further on, by first offset; the number keeps equal ones apart.
+    /// The aborted transactions that have not started yet, as a first offset and an index into `entries`. The index also distinguishes
+    /// equal offsets.
     to_come: BinaryHeap<Reverse<(Offset, usize)>>,
-    /// What the numbers stand for.
+    /// The entries that `to_come` refers to.
     entries: Vec<AbortedTxn>,
+    /// The aborted transactions that have started, and whose marker has not been seen yet.
     aborted: HashMap<ProducerId, Ongoing>,
+    /// The producers with data of a committed transaction whose marker has not been seen yet.
     committed: HashSet<ProducerId>,
     decoder: RecordDecoder,
 }
@@ -29,21 +34,21 @@ pub struct CleanedTransactions {
 #[derive(Clone, Copy, Debug)]
 struct Ongoing {
     entry: AbortedTxn,
-    /// Whether data of it was met in this round, emptied batches among it.
+    /// Whether this phase has seen a data batch of the transaction, even an empty one.
     has_data: bool,
 }
 
 /// What a control batch means for the cleaner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
-    /// Whether nothing is left of the transaction that it ends, as far as this round has seen.
+    /// Whether this phase has seen no data of the transaction that the marker ends.
     pub can_discard: bool,
-    /// The entry that goes with the marker into the transaction index of the segment that receives it.
+    /// The entry to add to the transaction index of the new segment that receives the marker.
     pub aborted: Option<AbortedTxn>,
 }
 
 impl CleanedTransactions {
-    /// None yet. Markers that are decompressed to more than a few times `held_bytes_max` are TOO_LARGE.
+    /// Creates an empty tracker. A marker that decompresses to more than a few times `held_bytes_max` fails with TOO_LARGE.
     #[must_use]
     pub fn bounded(held_bytes_max: Option<usize>) -> Self {
         let mut transactions = Self::default();
@@ -53,7 +58,7 @@ impl CleanedTransactions {
         transactions
     }
 
-    /// Takes in entries of transaction indexes; the same ones may come again.
+    /// Adds entries from the transaction indexes. The same entry may be added more than once.
     pub fn add(&mut self, entries: &[AbortedTxn]) {
         for entry in entries {
             self.to_come
@@ -62,7 +67,7 @@ impl CleanedTransactions {
         }
     }
 
-    /// Passes a batch of data. Whether its records were aborted.
+    /// Processes a data batch, and returns whether its records were aborted.
     pub fn on_data(&mut self, header: &BatchHeader) -> bool {
         self.begin_up_to(header.last_offset);
         if !header.attributes.is_transactional() {
@@ -76,7 +81,7 @@ impl CleanedTransactions {
         false
     }
 
-    /// Passes a control batch. One that holds something else than a marker is kept for ever.
+    /// Processes a control batch. An empty one can be discarded. One whose record is not a transaction marker is always kept.
     pub fn on_control(&mut self, batch: &Batch<'_>) -> Result<Marker> {
         let header = batch.header();
         self.begin_up_to(header.last_offset);
@@ -113,6 +118,7 @@ impl CleanedTransactions {
         })
     }
 
+    /// Starts the aborted transactions whose first offset is at or below `offset`.
     fn begin_up_to(&mut self, offset: Offset) {
         while let Some(Reverse((first, number))) = self.to_come.peek().copied() {
             if first > offset {
@@ -185,7 +191,7 @@ mod tests {
     #[test]
     fn cleaner_md_9_5_an_abort_marker_goes_only_once_no_data_of_it_was_met() {
         let mut txns = CleanedTransactions::default();
-        // The same entry is collected for each segment.
+        // The cleaner adds the same entry again for each segment.
         txns.add(&[entry(0, 4), entry(0, 4)]);
         assert!(txns.on_data(&data(0)));
         assert_eq!(
