@@ -1,7 +1,8 @@
-//! Removes chosen records, such as all with one key, from a log's files, whatever its cleanup policy is.
+//! Removes chosen records, such as all those with one key, from the files of a log, regardless of its cleanup policy.
 //!
-//! Only the segments that hold the key are rewritten, through the cleaner's swap. Other records keep their offsets. A batch that
-//! loses all its records stays as an empty one, so producer sequences, transactions and the range of offsets remain complete.
+//! Only the segments that hold such records are rewritten, and the cleaner's swap replaces them. Other records keep their offsets. A
+//! batch that loses all its records remains as an empty batch, so producer sequences, transactions and the range of offsets stay
+//! complete.
 
 use std::sync::Arc;
 
@@ -16,20 +17,20 @@ use crate::log::{Log, Shape, with_limits};
 use crate::segment::Segment;
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, to_usize};
 
-/// What was erased from a log, or would be.
+/// What was erased from a log, or would be erased.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Erased {
-    /// The records with the key, including tombstones, aborted records and those below the log start offset.
+    /// The number of matching records, including tombstones, aborted records and those below the log start offset.
     pub records: u64,
-    /// The segments that hold them.
+    /// The number of segments that hold them.
     pub segments: usize,
 }
 
-/// Tells whether a record is erased.
+/// A predicate that returns true for the records to erase.
 pub(crate) type Choice<'a> = &'a dyn Fn(&Record<'_>) -> bool;
 
-/// Finds and removes the chosen records of one log. The caller excludes the cleaner.
+/// Finds and removes the chosen records of one log. The caller must keep the cleaner off the log.
 pub(crate) struct Eraser<'a> {
     log: &'a Log,
     is_erased: Choice<'a>,
@@ -52,20 +53,21 @@ impl<'a> Eraser<'a> {
         }
     }
 
-    /// Counts the records with the key, and changes nothing.
+    /// Counts the chosen records without changing anything.
     pub(crate) fn count(&mut self) -> Result<Erased> {
         self.find().map(|(found, _)| found)
     }
 
-    /// Removes the records with the key, and the files that held them. Corruption anywhere in the log fails this before any
-    /// change, because a corrupt batch may hold the key.
+    /// Removes the chosen records, and deletes the files that held them. Corruption anywhere in the log fails the call before any
+    /// change, because a corrupt batch may hold such a record.
     pub(crate) fn erase(&mut self) -> Result<Erased> {
         self.log.resume()?;
         let (_, shape) = self.log.segments_and_shape();
         let (found, holders) = self.find()?;
-        // The index may have the key even after its records are gone.
+        // The key index may still contain a key after its records were deleted.
         self.log.key_files().erase()?;
         if let Some(last) = holders.last() {
+            // The active segment cannot be replaced, so roll it first.
             if last.base_offset() == self.log.ends().0.segment_base {
                 self.log.roll_for_upkeep()?;
             }
@@ -75,16 +77,16 @@ impl<'a> Eraser<'a> {
             let rewritten = self.rewrite(&segment, shape);
             self.log.published().note_erasure();
             rewritten?;
-            // One segment at a time needs the least free space.
+            // Delete each old segment before rewriting the next, which needs the least free space.
             drop(segment);
             self.log.remove_due(TimestampMs(i64::MAX))?;
         }
-        // Segments that were deleted earlier may hold the key too.
+        // Segments that are still waiting for their delayed deletion may hold such records too.
         self.log.remove_due(TimestampMs(i64::MAX))?;
         Ok(found)
     }
 
-    /// Also returns the segments that hold the key.
+    /// Counts the chosen records, and returns the segments that hold them.
     fn find(&mut self) -> Result<(Erased, Vec<Arc<Segment>>)> {
         let (mut records, mut holders) = (0, Vec::new());
         let segments = self.log.segments();
@@ -105,6 +107,7 @@ impl<'a> Eraser<'a> {
         Ok((Erased { records, segments }, holders))
     }
 
+    /// Replaces a segment with a copy that lacks the chosen records.
     fn rewrite(&mut self, segment: &Arc<Segment>, shape: Shape) -> Result<()> {
         let aborted = segment.aborted_txns()?;
         let bytes_max = u64::from(MAX_RELATIVE_OFFSET);

@@ -1,12 +1,16 @@
-//! Compaction: what of a log can be cleaned, the map from key to last offset, which records stay, the segments in place of
-//! the old ones.
+//! Log compaction: finds the cleanable part of a log, maps each key to its latest offset, and rewrites the segments without the
+//! superseded records.
 //!
-//! [`examine::examine`] looks at a log, [`pass::clean`] cleans it; [`state`] keeps two from cleaning one log at a time, and
-//! lets others wait for the end of a pass. Which log is next, checkpoints and threads are [`crate::manager`]'s.
+//! [`examine::examine`] finds the range to clean, and [`pass::clean`] cleans it. [`state`] prevents two threads from cleaning the same
+//! log, and lets others wait for the end of a pass. [`crate::manager`] chooses the next log, and owns the checkpoints and threads.
 //!
-//! Promises: what stays is what Kafka 4.4.0 would keep, in the same batches; a batch whose checksum is wrong is never written
-//! anew; memory is bounded by the map and a few buffers; after any crash the log has the old segments or the new ones.
-//! Implements cleaner.md 1-9. What a crashed cleaner left in a directory is finished or taken back by `log::load`.
+//! Invariants:
+//! - The cleaner keeps the records that Kafka 4.4.0 would keep, in the same batches.
+//! - A batch with an invalid CRC is never rewritten.
+//! - Memory use is bounded by the offset map and a few buffers.
+//! - After a crash the log has either the old segments or the new ones. `log::load` completes or rolls back an interrupted swap.
+//!
+//! Implements tests/spec/cleaner.md 1-9.
 
 pub mod choose;
 pub(crate) mod erase;

@@ -1,5 +1,9 @@
-//! The segments that a group becomes: `.cleaned` files until they take the place of the old ones. Implements cleaner.md 4.5,
-//! 4.8, 4.9, 4.11, compatibility.md D83, D86.
+//! Writes the new segments that replace a group of old ones.
+//!
+//! The new files have the suffix `.cleaned` until the log swaps them in. They are complete and synced before that, and are deleted if
+//! the rewrite fails.
+//!
+//! Implements tests/spec/cleaner.md 4.5, 4.8, 4.9, 4.11 and docs/reference/compatibility.md D83, D86.
 
 use std::sync::Arc;
 
@@ -11,35 +15,36 @@ use crate::log::Log;
 use crate::segment::{Segment, SegmentWriter};
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs};
 
-/// Batches are written when so many bytes of them are there.
+/// Buffered batches are written once they reach this size.
 const WRITE_BYTES: usize = 1024 * 1024;
 
-/// Where the batches of a group go.
+/// The destination of the batches that are kept from a group.
 pub(super) enum Output<'l> {
-    /// Into files.
+    /// The batches are written to new segments.
     Files(Box<Files<'l>>),
-    /// Nowhere: they are only counted.
+    /// The batches are only counted, in a dry run.
     Nowhere,
 }
 
-/// Segments that are being written. What is not finished is removed when this is dropped.
+/// The new segments of one group. Dropping this deletes their files, unless [`Self::hand_over`] was called.
 pub(super) struct Files<'l> {
     log: &'l Log,
-    /// Largest size of a segment.
+    /// The maximum size of a new segment.
     bytes_max: u64,
-    /// The time that the segments get.
+    /// The modification time to set on the new files.
     modified: TimestampMs,
     done: Vec<Arc<Segment>>,
     writer: Option<SegmentWriter>,
-    /// Batches that are not written yet.
+    /// The batches that are not written yet.
     buffer: Vec<u8>,
     headers: Vec<BatchHeader>,
+    /// The transaction index entries of the current segment.
     aborted: Vec<AbortedTxn>,
     are_wanted: bool,
 }
 
 impl<'l> Files<'l> {
-    /// Begins the first segment, which there is also if no batch comes: it keeps the place of the old ones.
+    /// Creates the first segment. It exists even if no batch is added, because it takes the place of the old segments.
     pub(super) fn begin(
         log: &'l Log,
         base: Offset,
@@ -59,7 +64,8 @@ impl<'l> Files<'l> {
         })
     }
 
-    /// Adds a batch. Bytes that were written for it, which is often none.
+    /// Adds a batch, with its transaction index entry if it is an abort marker. Returns the number of bytes that this call wrote to
+    /// disk, which is often 0 because batches are buffered.
     pub(super) fn add(&mut self, bytes: &[u8], aborted: Option<AbortedTxn>) -> Result<u64> {
         let header = BatchHeader::parse(bytes)
             .ok_or_else(|| Error::corrupt("a batch is too short for its format"))?;
@@ -87,7 +93,7 @@ impl<'l> Files<'l> {
         Ok(written)
     }
 
-    /// Completes the segment, and starts one at `base`. Returns the bytes that were written.
+    /// Completes the current segment, and starts a new one at `base`. Returns the number of bytes that this call wrote.
     pub(super) fn start_segment(&mut self, base: Offset) -> Result<u64> {
         let written = self.finish_segment()?;
         self.writer = Some(self.log.create_cleaned(base)?);
@@ -107,13 +113,13 @@ impl<'l> Files<'l> {
         Ok(written)
     }
 
-    /// Completes the segment and makes it durable.
+    /// Completes the current segment and syncs it. Returns the number of bytes that this call wrote.
     fn finish_segment(&mut self) -> Result<u64> {
         let written = self.write()?;
         let Some(mut writer) = self.writer.take() else {
             return Ok(written);
         };
-        // In the list from here on, so that it is removed if something fails.
+        // Add the segment to `done` first, so that it is deleted if one of the next steps fails.
         self.done.push(Arc::clone(writer.segment()));
         writer.finish()?;
         writer
@@ -131,12 +137,12 @@ impl<'l> Files<'l> {
         Ok(written)
     }
 
-    /// Completes all. Bytes that were written by this.
+    /// Completes the last segment. Returns the number of bytes that this call wrote.
     pub(super) fn finish(&mut self) -> Result<u64> {
         self.finish_segment()
     }
 
-    /// The segments, for the log to take over: it sees to what becomes of their files.
+    /// Returns the new segments for the swap. From now on the log is responsible for their files.
     pub(super) fn hand_over(&mut self) -> &[Arc<Segment>] {
         self.are_wanted = true;
         &self.done

@@ -1,14 +1,17 @@
-//! One pass over a log: the keys of its dirty part are mapped, then its segments are written anew without the records that
-//! have a later one. Implements cleaner.md 4 and 5.
+//! One cleaning pass over a log. It has two phases:
+//! 1. Mapping: read the dirty part, and map each key to its latest offset. The dirty part ends at the high watermark, an open
+//!    transaction or the active segment.
+//! 2. Copying: rewrite the segments, one group at a time, without the records that a later record supersedes.
 //!
-//! Nothing changes before a group of segments is complete on disk; then it takes the place of the old ones in one step. A
-//! pass that ends early leaves the groups that it swapped, which is no harm: cleaning again gives the same.
+//! The log does not change until a group's new segments are complete on disk. A swap then replaces the old segments atomically: it
+//! renames the synced `.cleaned` files to `.swap`, renames the old files to `.deleted`, and drops the `.swap` suffix. Erasing a key
+//! copies and swaps segments in the same way. A pass that stops early leaves the groups that it has swapped. That is harmless, because
+//! cleaning them again gives the same result.
 //!
-//! The checksum of every batch is checked in both phases (compatibility.md D81): a key that a flipped bit made up must not
-//! have a good record dropped, and a damaged batch must not be sealed under a new checksum.
+//! Both phases check the CRC of every batch (docs/reference/compatibility.md D81). A key with a flipped bit must not cause a valid
+//! record to be dropped, and a corrupt batch must not be rewritten with a new, valid CRC.
 //!
-//! The dirty part ends at the high watermark, an open transaction or the active segment. A swap syncs the `.cleaned` files, renames
-//! them to `.swap`, marks the old files `.deleted`, and drops the suffix. Erasing a key copies and swaps segments in the same way.
+//! Implements tests/spec/cleaner.md 4 and 5.
 
 use std::sync::Arc;
 
@@ -34,43 +37,43 @@ use crate::log::{LastOfProducers, Log, LogEnd, SegmentList, Shape, with_limits};
 use crate::segment::Segment;
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, to_usize};
 
-/// Whether a pass is for real.
+/// Whether a pass changes the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// The log is cleaned.
+    /// The pass cleans the log.
     Clean,
-    /// What that would do is only counted.
+    /// The pass only counts what cleaning would do.
     DryRun,
 }
 
-/// How a pass is done.
+/// The settings of a pass.
 #[derive(Clone, Copy, Debug)]
 pub struct PassOptions {
-    /// The time by which tombstones go, and from which their horizon is counted.
+    /// The time of the pass. Delete horizons are compared with it, and new ones are counted from it.
     pub now: TimestampMs,
-    /// Memory of the offset map.
+    /// The memory limit of the offset map.
     pub map_bytes: u64,
-    /// Share of its slots that is used.
+    /// The fraction of the offset map's slots that may be used.
     pub load_factor: f64,
-    /// The largest segment that is written. A file has no more than 2147483647 bytes; tests set less.
+    /// The maximum size of a new segment. A segment file has at most 2147483647 bytes; tests set a lower limit.
     pub segment_bytes_max: u64,
-    /// How much is read at a time, unless one batch is larger.
+    /// The number of bytes that are read at a time, unless a batch is larger.
     pub read_bytes: usize,
-    /// A larger batch, and one that is decompressed to more than a few times this where it has to be held, is TOO_LARGE; `None`
-    /// holds what there is.
+    /// The memory limit for one batch, or `None` for no limit. A larger batch fails with TOO_LARGE. So does a batch that needs more
+    /// than a few times this much memory to decompress.
     pub held_bytes_max: Option<usize>,
-    /// Whether it is for real.
+    /// Whether the pass changes the log.
     pub purpose: Purpose,
 }
 
-/// So many records are looked up together.
+/// The number of records whose keys are prefetched and looked up in the offset map together.
 pub(super) const RECORDS_TOGETHER: usize = 8192;
 
-/// Less than this at a time makes a pass slow.
+/// The default read size. Smaller reads make a pass slow.
 pub const READ_BYTES_MIN: usize = 1 << 20;
 
 impl PassOptions {
-    /// For real, with a map of so many bytes of which nine tenths are used.
+    /// Returns the default options for a real pass, with an offset map of `map_bytes` and a load factor of 0.9.
     #[must_use]
     pub fn new(now: TimestampMs, map_bytes: u64) -> Self {
         Self {
@@ -85,19 +88,19 @@ impl PassOptions {
     }
 }
 
-/// What a pass shares with others.
+/// The objects through which other threads observe and control a pass.
 #[derive(Clone, Copy)]
 pub struct Surroundings<'a> {
-    /// Where others follow it, and end it.
+    /// Publishes the progress of the pass, and lets other threads abort it.
     pub watch: &'a Watch,
-    /// Keeps reads and writes below a rate.
+    /// Limits the rate of reads and writes.
     pub throttle: Option<&'a Throttle>,
-    /// Whether the caller wants it to end.
+    /// Lets the caller cancel the pass.
     pub cancel: Option<CancelCheck<'a>>,
 }
 
 impl<'a> Surroundings<'a> {
-    /// Only the watch: as fast as it goes, to the end.
+    /// Returns surroundings without a throttle or a cancellation check.
     #[must_use]
     pub fn new(watch: &'a Watch) -> Self {
         Self {
@@ -108,8 +111,10 @@ impl<'a> Surroundings<'a> {
     }
 }
 
-/// Cleans a log as far as it was found to be cleanable. CLEAN_ABORTED if it was asked to end, or the log was cut meanwhile; CORRUPT_MESSAGE with file
-/// and position if a batch is damaged.
+/// Cleans the range that `examined` found to be cleanable.
+///
+/// Fails with CLEAN_ABORTED if the pass was aborted or the log was truncated meanwhile. Fails with CORRUPT_MESSAGE, and the file and
+/// position, if a batch is corrupt.
 pub fn clean(
     log: &Log,
     examined: &Examined,
@@ -119,8 +124,8 @@ pub fn clean(
     clean_and_release(log, examined.clone(), options, surroundings)
 }
 
-/// As [`clean`], and releases each segment as soon as it is replaced. A file that is still open keeps its space on the disk, which has
-/// headroom for only one group of segments.
+/// As [`clean`], but releases each old segment as soon as it is replaced. A deleted file keeps its disk space while it is open, and the
+/// disk has headroom for only one group of segments.
 pub(crate) fn clean_and_release(
     log: &Log,
     examined: Examined,
@@ -128,7 +133,7 @@ pub(crate) fn clean_and_release(
     surroundings: Surroundings<'_>,
 ) -> Result<Cleaned> {
     let dirty = examined.cleanable;
-    // compatibility.md D87: an empty round moves nothing.
+    // A pass with nothing to clean must not move the checkpoint (docs/reference/compatibility.md D87).
     if dirty.first_dirty >= dirty.first_uncleanable {
         return Ok(Cleaned {
             end: dirty.first_dirty,
@@ -170,15 +175,16 @@ pub(crate) fn clean_and_release(
     })
 }
 
+/// The state of one pass.
 struct Pass<'a> {
     log: &'a Log,
-    /// Empty once the copying begins.
+    /// The segments of the log. The list is emptied when copying starts, so that replaced segments can be closed.
     segments: Arc<SegmentList>,
-    /// Their base offsets.
+    /// The base offsets of all segments, which copying still needs.
     bases: Vec<Offset>,
     shape: Shape,
     end: LogEnd,
-    /// Of each segment that has any, the aborted transactions of its index.
+    /// The base offset and the aborted transactions of each segment that has any.
     aborted: Vec<(Offset, Arc<Vec<AbortedTxn>>)>,
     dirty: Cleanable,
     options: &'a PassOptions,
@@ -189,10 +195,12 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
+    /// Runs both phases, and returns the new first dirty offset.
     fn run(&mut self) -> Result<Offset> {
-        // The debt of a stopped pass comes first, or each new attempt would add to it.
+        // First wait for the throttle time that a stopped pass has booked. Otherwise each new attempt would add to that debt.
         self.steps.throttled(0)?;
-        // An aborted record that passed for committed would replace the last committed value of its key.
+        // Add the aborted transactions that are missing from the indexes. An aborted record that was mistaken for a committed one would
+        // replace the last committed value of its key.
         let unindexed = self
             .log
             .unindexed_aborts(&self.segments, Offset::ZERO..self.dirty.first_uncleanable)?;
@@ -237,6 +245,7 @@ impl Pass<'_> {
             .map(own)
             .map(<[_]>::to_vec)
             .collect();
+        // Only `groups` may hold the segments from here on, so that each group is released after its swap.
         drop(sources);
         self.segments = Arc::default();
         for group in groups {
@@ -247,7 +256,8 @@ impl Pass<'_> {
         Ok(end)
     }
 
-    /// Tombstones of magic 0 and 1 go from segments that are not younger than this (cleaner.md 4.1).
+    /// Returns the delete horizon for tombstones of magic 0 and 1. They are dropped from segments that were last modified at or before
+    /// this time (tests/spec/cleaner.md 4.1).
     fn legacy_horizon(&self) -> Result<TimestampMs> {
         let clean = segments_between(&self.segments, Offset::ZERO, self.dirty.first_dirty);
         let Some(last) = clean.last() else {
@@ -259,7 +269,8 @@ impl Pass<'_> {
         ))
     }
 
-    /// The aborted transactions that a range may hold data of (cleaner.md 9.2): from the segment that holds `from` on.
+    /// Returns the aborted transactions that may have data in `from..upper` (tests/spec/cleaner.md 9.2). The search starts at the
+    /// segment that holds `from`.
     fn collect_aborted(&self, from: Offset, upper: Offset) -> Vec<AbortedTxn> {
         let Some(&floor) = self.bases[..self.bases.partition_point(|base| *base <= from)].last()
         else {
@@ -280,7 +291,7 @@ impl Pass<'_> {
         found
     }
 
-    /// Where the next segment begins: below it lie the offsets of this one.
+    /// Returns the exclusive upper bound of a segment's offsets: the next base offset, or the log end offset.
     fn upper_of(&self, segment: &Segment) -> Offset {
         let next = self
             .bases
@@ -288,7 +299,7 @@ impl Pass<'_> {
         self.bases.get(next).copied().unwrap_or(self.end.offset)
     }
 
-    /// How far a segment is read: what is appended to the active one during a dry run lies behind.
+    /// Returns how many bytes of a segment the pass reads. This excludes what is appended to the active segment during a dry run.
     fn bytes_of(&self, segment: &Segment) -> u64 {
         let bytes = segment.size_bytes();
         if segment.base_offset() == self.end.segment_base {
@@ -298,6 +309,7 @@ impl Pass<'_> {
         }
     }
 
+    /// Divides `sources` into the groups that are each merged into one segment.
     fn groups(&self, sources: &[Arc<Segment>]) -> Result<Vec<std::ops::Range<usize>>> {
         let mut sizes = Vec::with_capacity(sources.len());
         for segment in sources {
@@ -316,7 +328,7 @@ impl Pass<'_> {
         Ok(group_segments(&sizes, limits, self.dirty.first_uncleanable))
     }
 
-    /// Learns the last offset of each key of the dirty part, as far as the map has room (cleaner.md 5).
+    /// The mapping phase: maps each key of the dirty part to its latest offset, until the map is full (tests/spec/cleaner.md 5).
     fn map_dirty(&mut self) -> Result<Superseded> {
         let Cleanable {
             first_dirty,
@@ -350,15 +362,17 @@ impl Pass<'_> {
             let next = dirty
                 .get(i + 1)
                 .map_or(first_uncleanable, |next| next.base_offset());
-            // Also over a gap at the segment's end (KAFKA-8764).
+            // The mapped range also covers an offset gap at the end of the segment (KAFKA-8764).
             self.map.set_latest_offset(next + -1);
         }
+        // Without this sync, power loss could undo the commit of a record that has already superseded a flushed one.
         if mapping.has_txns && self.options.purpose == Purpose::Clean {
             self.log.sync_markers()?;
         }
         self.steps.settle().map(|()| mapping.superseded)
     }
 
+    /// Adds the keys of one segment, from the first dirty offset on, to the offset map.
     fn map_segment(&mut self, segment: &Arc<Segment>, mapping: &mut Mapping) -> Result<Room> {
         let start = self.dirty.first_dirty;
         let (upper, bytes) = (self.upper_of(segment), self.bytes_of(segment));
@@ -385,7 +399,7 @@ impl Pass<'_> {
         Ok(Room::Left)
     }
 
-    /// Writes a group of segments anew and puts the result in their place.
+    /// Rewrites a group of segments, and swaps the result in. A dry run only counts.
     fn clean_group(&mut self, group: &[Arc<Segment>], copy: &mut Copying) -> Result<()> {
         let (Some(first), Some(last)) = (group.first(), group.last()) else {
             return Ok(());
@@ -420,6 +434,7 @@ impl Pass<'_> {
         Ok(())
     }
 
+    /// Filters each batch of one segment, and adds what remains to `output`.
     fn copy_segment(
         &mut self,
         segment: &Arc<Segment>,
@@ -500,30 +515,32 @@ impl Pass<'_> {
     }
 }
 
-/// What is kept over the groups of a pass.
+/// The state of the copying phase, which is kept from one group to the next.
 struct Copying {
     transactions: CleanedTransactions,
     rewriter: Rewriter,
     legacy_horizon: TimestampMs,
 }
 
-/// What is kept while the dirty part is mapped.
+/// The state of the mapping phase.
 struct Mapping {
     transactions: CleanedTransactions,
     decoder: RecordDecoder,
-    /// Of some records of the batch that is mapped: each one's offset, and the hash of its key if that counts.
+    /// The next records of the current batch: the offset of each, and the hash of its key if it is to be mapped.
     keys: Vec<(Offset, Option<KeyHash>)>,
     superseded: Superseded,
+    /// Whether a transactional batch was seen.
     has_txns: bool,
 }
 
-/// Whether the map has room for a further key.
+/// Whether the offset map has space for another key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Room {
     Left,
     Full,
 }
 
+/// Adds the keys of a batch to the offset map. Skips control batches, aborted batches and records below `start`.
 fn map_batch(
     batch: &crate::format::batch::Batch<'_>,
     start: Offset,
@@ -552,6 +569,7 @@ fn map_batch(
     decoder.begin(batch)?;
     loop {
         keys.clear();
+        // Take the fast path for as many uncompressed records as possible. The general decoder handles the rest.
         if !decoder.is_inflating() {
             decoder.give_usual(batch, RECORDS_TOGETHER, |parts| {
                 let key = parts
@@ -583,7 +601,7 @@ fn map_batch(
     }
 }
 
-/// The segments that may hold offsets of `[from, to)`; none if that is empty.
+/// Returns the segments that may hold offsets in `from..to`. An empty range has none.
 fn segments_between(segments: &SegmentList, from: Offset, to: Offset) -> &[Arc<Segment>] {
     if from < to {
         segments.range(from, to)

@@ -1,7 +1,8 @@
-//! Removes the records that every group has finished from the middle of a store's queue.
+//! Compacts a store's queue: removes the records that every group has finished, even from the middle of the log.
 //!
-//! The other records keep their offsets. A batch without any of them is dropped, unless it has a producer or ends its segment. It
-//! then stays as an empty one, so that sequences remain complete, and a gap between two segments still means lost records.
+//! The other records keep their offsets. A batch with no record left is dropped, unless it has a producer id or is the last batch of
+//! the new segment. Such a batch remains as an empty batch, so that producer sequences stay complete, and an offset gap between two
+//! segments still means lost records.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,12 +18,12 @@ use crate::log::{Log, Shape};
 use crate::segment::Segment;
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, to_usize};
 
-/// The records of a queue that some group has not finished.
+/// The offsets of a queue that are still needed, because some group has not finished their records.
 #[derive(Clone, Debug)]
 pub(crate) struct Needed {
-    /// All records from this offset on.
+    /// All offsets from this one on are needed.
     from: Offset,
-    /// The others, in ascending order.
+    /// The needed offsets below `from`, in ascending order.
     offsets: Vec<Offset>,
 }
 
@@ -34,17 +35,18 @@ impl Needed {
         Self { from, offsets }
     }
 
-    /// The offsets among which some records are needed and others not. None before them is needed, and all after them are.
+    /// Returns the range in which only some offsets are needed. No offset before it is needed, and all offsets after it are.
     pub(crate) fn sparse(&self) -> Range<Offset> {
         self.offsets.first().copied().unwrap_or(self.from)..self.from
     }
 
+    /// Returns the part of `offsets` that is in `range`.
     fn listed(&self, range: &Range<Offset>) -> &[Offset] {
         let index = |bound| self.offsets.partition_point(|offset| *offset < bound);
         &self.offsets[index(range.start)..index(range.end.max(range.start))]
     }
 
-    /// How many offsets of a range are needed.
+    /// Returns the number of needed offsets in `range`.
     pub(crate) fn count(&self, range: &Range<Offset>) -> i64 {
         let listed = i64::try_from(self.listed(range).len()).unwrap_or(i64::MAX);
         listed + (range.end - range.start.max(self.from)).max(0)
@@ -54,7 +56,7 @@ impl Needed {
         offset >= self.from || self.offsets.binary_search(&offset).is_ok()
     }
 
-    /// Whether it has all that `later` needs in a range.
+    /// Returns whether this set contains every offset in `range` that `later` needs.
     pub(crate) fn includes(&self, later: &Self, range: &Range<Offset>) -> bool {
         later.from.max(range.start) >= self.from.min(range.end)
             && later
@@ -64,8 +66,9 @@ impl Needed {
     }
 }
 
+/// Returns a range that contains all offsets of a batch.
 fn offsets_of(header: &BatchHeader) -> Range<Offset> {
-    // An old format stores only the last offset.
+    // The header of magic 0 and 1 stores only the last offset.
     let first = if header.is_v2() {
         header.base_offset
     } else {
@@ -74,8 +77,8 @@ fn offsets_of(header: &BatchHeader) -> Range<Offset> {
     first..header.last_offset.saturating_next()
 }
 
-/// The batch with a queue's first unfinished record. It is measured once for all its offsets, because a consumer that works in
-/// order changes that record with each acknowledgement.
+/// The batch that holds a queue's first unfinished record. It is measured once for all its offsets, because the first unfinished record
+/// changes with each acknowledgement of a consumer that works in order.
 pub(crate) struct Head {
     pub(crate) offsets: Range<Offset>,
     pub(crate) position: u64,
@@ -84,14 +87,14 @@ pub(crate) struct Head {
 }
 
 impl Head {
-    /// About how many of its bytes the records before `offset` take.
+    /// Estimates how many bytes of the batch belong to the records before `offset`.
     pub(crate) fn bytes_before(&self, offset: Offset) -> u64 {
         let passed = self.shares.iter().take_while(|(next, _)| *next <= offset);
         passed.last().map_or(0, |(_, bytes)| *bytes)
     }
 }
 
-/// Reads and rewrites the segments of one queue. The caller of a rewrite excludes other cleaning.
+/// Measures and rewrites the segments of one queue. During a rewrite, the caller must keep other cleaning off the log.
 pub(crate) struct QueueCleaner<'a> {
     log: &'a Log,
     needed: &'a Needed,
@@ -111,7 +114,8 @@ impl<'a> QueueCleaner<'a> {
         }
     }
 
-    /// About how many bytes a rewrite frees in the batches that have `offsets`, among the first `bytes` of a segment.
+    /// Estimates how many bytes a rewrite would free in the batches that overlap `offsets`. Reads only the first `bytes` of the
+    /// segment.
     pub(crate) fn measure(
         &mut self,
         segment: &Arc<Segment>,
@@ -146,7 +150,7 @@ impl<'a> QueueCleaner<'a> {
         Ok(freed)
     }
 
-    /// Reads the batch that has both `offset` and earlier records, if there is one among the first `bytes` of a segment.
+    /// Measures the batch that holds both `offset` and earlier records, if there is one in the first `bytes` of the segment.
     pub(crate) fn head_at(
         &mut self,
         segment: &Arc<Segment>,
@@ -173,7 +177,8 @@ impl<'a> QueueCleaner<'a> {
         }))
     }
 
-    /// Replaces consecutive closed segments, which end at `end`, with one. `confirm` must run the swap that it gets, or fail.
+    /// Replaces consecutive closed segments, which end at the offset `end`, with one segment. Returns the number of bytes written.
+    /// `confirm` receives the swap as a closure, and must either run it or fail.
     pub(crate) fn rewrite(
         &mut self,
         segments: &[Arc<Segment>],

@@ -1,8 +1,9 @@
-//! A batch through the filter: what is kept of it, and the bytes in its place. Implements cleaner.md 6.5-6.9, 6.13,
-//! compatibility.md D82.
+//! Applies the rules of [`super::filter`] to one batch, and produces the bytes that replace it.
 //!
-//! The records are walked once to learn what stays. Most batches then go whole, or stay whole: only one that loses some, or
-//! gets a horizon or another format, is decoded again and written anew.
+//! A first pass over the records decides which ones are kept. Most batches are then dropped or copied whole. A batch is encoded again
+//! only if it loses some records, gets a delete horizon or is converted to magic 2.
+//!
+//! Implements tests/spec/cleaner.md 6.5-6.9, 6.13 and docs/reference/compatibility.md D82.
 
 use super::filter::{self, BatchRule, Fate, Kept, Outcome, RecordFacts, Retention};
 use super::offset_map::{KeyHash, OffsetMap};
@@ -17,14 +18,14 @@ use crate::format::record::{Record, RecordParts};
 use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
 const BATCH_HEADER_BYTES: usize = 61;
-/// What a record takes besides its key, value and headers.
+/// The minimum size of a record, apart from its key, value and headers.
 const RECORD_BYTES_MIN: usize = 7;
 
-/// Filters batches one after the other, in memory that is used again.
+/// Filters one batch after another, and reuses its buffers for each.
 pub(super) struct Rewriter {
     decoder: RecordDecoder,
     builder: BatchBuilder,
-    /// Some records of the batch: all of them, if they are not many.
+    /// The latest chunk of up to [`RECORDS_TOGETHER`] records. For a small batch, that is all its records.
     judged: Vec<Judged>,
     verdicts: Verdicts,
     superseded: Superseded,
@@ -34,7 +35,7 @@ pub(super) struct Rewriter {
 /// The base offset and the last offset delta of a batch.
 type Span = (Offset, i32);
 
-/// Which records of a batch are kept, a bit for each: of a small compressed batch there may be a billion.
+/// One bit for each record of a batch, which is set if the record is kept. A small compressed batch can hold a billion records.
 #[derive(Default)]
 struct Verdicts {
     words: Vec<u64>,
@@ -66,20 +67,20 @@ impl Verdicts {
     }
 }
 
-/// A record of the batch that is filtered.
+/// A record of the batch that is being filtered.
 struct Judged {
-    /// Where its bytes are in the batch, if that is not compressed.
+    /// The location of the record's fields in the batch. It is used only if the batch is uncompressed.
     parts: RecordParts,
     facts: RecordFacts,
-    /// Of its key, if there is one and the offset map has to be asked.
+    /// The hash of the key, if the record has a key and it must be looked up in the offset map.
     hash: Option<KeyHash>,
 }
 
-/// What a batch's fate depends on besides its records.
+/// The decisions about a batch that do not depend on its records.
 pub(super) struct Decided {
     pub(super) rule: BatchRule,
     pub(super) retention: Retention,
-    /// It is the marker of a transaction of which nothing is left.
+    /// Whether the batch is a marker whose transaction has no data left.
     pub(super) starts_horizon: bool,
     pub(super) new_horizon: Option<TimestampMs>,
 }
@@ -106,8 +107,7 @@ impl Rewriter {
         }
     }
 
-    /// The bytes in place of a batch, none if nothing is left; counts what became of its records. `tell` hears each fate
-    /// and what was written.
+    /// Returns the bytes that replace a batch, or `None` if the batch is dropped. Counts the batch and its records in `stats`.
     pub(super) fn filter<'a>(
         &'a mut self,
         batch: &Batch<'a>,
@@ -118,7 +118,7 @@ impl Rewriter {
         let header = *batch.header();
         stats.read_bytes += u64::from(header.size_bytes);
         let kept = if decided.retention == Retention::Delete {
-            // Not even parsed: the header says how many there were.
+            // The records are not parsed, so their number comes from the header.
             let records = u64::try_from(header.record_count).unwrap_or(0);
             let fate = if decided.rule.is_control {
                 Fate::DropMarker
@@ -148,7 +148,7 @@ impl Rewriter {
         Ok(Some(bytes))
     }
 
-    /// Decides on each record; what is kept is remembered in order.
+    /// Decides for each record whether it is kept, and stores the decisions in `verdicts`.
     fn judge(
         &mut self,
         batch: &Batch<'_>,
@@ -159,6 +159,7 @@ impl Rewriter {
         self.verdicts.clear();
         self.decoder.begin(batch)?;
         let mut kept = Kept::default();
+        // If the bitmap of superseded offsets covers the batch, no key has to be hashed.
         let is_known = self.superseded.covers(batch.header());
         loop {
             self.judged.clear();
@@ -192,6 +193,7 @@ impl Rewriter {
             }
             map.warm(self.judged.iter().filter_map(|judged| judged.hash));
             for judged in &self.judged {
+                // The bitmap does not have the later offset, but any larger offset makes `fate_of` drop the record.
                 let latest = || match judged.hash {
                     Some(hash) => map.get(hash),
                     None => self
@@ -215,7 +217,7 @@ impl Rewriter {
         }
     }
 
-    /// Counts the data records of a batch that match, and notes that all others are kept.
+    /// Counts the data records of a batch that match. Marks all other records as kept in `verdicts`.
     pub(super) fn find(
         &mut self,
         batch: &Batch<'_>,
@@ -236,7 +238,7 @@ impl Rewriter {
         Ok(found)
     }
 
-    /// About how many bytes of a batch the records at the matching offsets take.
+    /// Estimates how many bytes of a batch belong to the records whose offsets match.
     pub(super) fn share_of(
         &mut self,
         batch: &Batch<'_>,
@@ -253,7 +255,8 @@ impl Rewriter {
         Ok(stored_share(batch, matching, all))
     }
 
-    /// Pairs of an offset and about how many bytes of a batch the records before it take. Small records share a pair.
+    /// Returns pairs of an offset and the estimated bytes of the batch's records before it. There is at most one pair for each KiB of
+    /// uncompressed records.
     pub(super) fn prefix_shares(&mut self, batch: &Batch<'_>) -> Result<Vec<(Offset, u64)>> {
         const STEP_BYTES: u128 = 1024;
         let mut all = 0;
@@ -271,7 +274,7 @@ impl Rewriter {
         Ok(shares.collect())
     }
 
-    /// The bytes of a batch without the data records that match.
+    /// Returns the bytes of a batch without the data records that match.
     pub(super) fn without<'a>(
         &'a mut self,
         batch: &Batch<'a>,
@@ -281,7 +284,8 @@ impl Rewriter {
         if found == 0 {
             return Ok(batch.bytes());
         }
-        // The new batch covers all offsets of the old one, so that none looks lost. An old format stores only the last one.
+        // The new batch covers all offsets of the old one, so that none appears to be lost. The header of magic 0 and 1 stores only the
+        // last offset, so the first one comes from the first record.
         let mut base = header.base_offset;
         if !header.is_v2() {
             self.decoder.begin(batch)?;
@@ -300,7 +304,7 @@ impl Rewriter {
         )
     }
 
-    /// A batch that says what the old one said, without a record.
+    /// Builds a batch with the same header fields and no records. `span` overrides its offsets.
     fn empty(&mut self, header: &BatchHeader, span: Option<Span>) -> Result<&[u8]> {
         let (base, delta) = span.unwrap_or((header.base_offset, header.last_offset_delta()));
         self.builder.clear();
@@ -312,7 +316,7 @@ impl Rewriter {
         self.builder.finish(&options).map(|bytes| &*bytes)
     }
 
-    /// A batch of magic 2 with the kept records.
+    /// Builds a batch of magic 2 from the kept records. `span` overrides its offsets.
     fn rewrite(
         &mut self,
         batch: &Batch<'_>,
@@ -340,7 +344,7 @@ impl Rewriter {
             ..
         } = self;
         if decoder.is_inflating() || judged.len() < verdicts.len {
-            // What was decompressed is gone: it may be more than fits memory.
+            // Decode the batch again. Its records were not all kept in memory, because they may not fit.
             let mut is_kept = verdicts.iter();
             decoder.begin(batch)?;
             while let Some(record) = decoder.next(batch)? {
@@ -363,7 +367,7 @@ impl Rewriter {
         }
         let base = base.unwrap_or(header.base_offset);
         let options = BatchOptions {
-            // Without a span it ends with its last record.
+            // Without a span, the batch ends at its last record.
             last_offset_delta: span.map(|(_, delta)| delta),
             codec: header.attributes.codec()?,
             ..options_of(header, base)
@@ -372,7 +376,7 @@ impl Rewriter {
     }
 }
 
-/// Adds a record to a batch that begins at `base`, or with the record.
+/// Adds a record to the new batch. If `base` is not set yet, the record's offset becomes the base offset.
 fn push(builder: &mut BatchBuilder, base: &mut Option<Offset>, record: &Record<'_>) -> Result<()> {
     let base = *base.get_or_insert(record.offset);
     let delta = i32::try_from(record.offset - base).map_err(|_| {
@@ -394,7 +398,7 @@ fn push(builder: &mut BatchBuilder, base: &mut Option<Offset>, record: &Record<'
     )
 }
 
-/// What a batch in place of another says besides its records.
+/// Returns the header fields that a new batch inherits from the batch that it replaces.
 fn options_of(header: &BatchHeader, base_offset: Offset) -> BatchOptions {
     let append_time = header.magic > 0 && header.attributes.is_log_append_time();
     let common = BatchOptions {
@@ -421,7 +425,7 @@ fn options_of(header: &BatchHeader, base_offset: Offset) -> BatchOptions {
     }
 }
 
-/// What a batch must say of its producer to be written again (cleaner.md 6.9).
+/// Fails if the producer fields of a batch are inconsistent, because such a batch cannot be rewritten (tests/spec/cleaner.md 6.9).
 fn check_producer(header: &BatchHeader) -> Result<()> {
     let problem = if header.attributes.is_transactional() && !header.has_producer_id() {
         "is transactional and has no producer id"
@@ -442,7 +446,7 @@ fn check_producer(header: &BatchHeader) -> Result<()> {
     .at_offset(header.base_offset))
 }
 
-/// About how many bytes a record takes without compression.
+/// Estimates the uncompressed size of a record.
 fn plain_bytes(record: &Record<'_>) -> u128 {
     let fields = record
         .headers
@@ -451,7 +455,7 @@ fn plain_bytes(record: &Record<'_>) -> u128 {
     (RECORD_BYTES_MIN + fields.chain(content).sum::<usize>()) as u128
 }
 
-/// The stored bytes of a batch that fall to `part` of `all` its plain bytes.
+/// Returns the fraction `part / all` of a batch's stored size, without its header. `part` and `all` are uncompressed sizes.
 fn stored_share(batch: &Batch<'_>, part: u128, all: u128) -> u64 {
     let body = batch.bytes().len().saturating_sub(BATCH_HEADER_BYTES) as u128;
     (body * part / all.max(1)).try_into().unwrap_or(0)

@@ -1,5 +1,7 @@
-//! The batches of a segment as the cleaner reads them: each in its place, or an error that says where. Implements cleaner.md
-//! 5.7, hard-cases.md HC1.
+//! Reads the batches of a segment for the cleaner.
+//!
+//! Every batch must have a valid CRC, and offsets that are in order and within the segment. Any defect is an error that names the file
+//! and the position. Implements tests/spec/cleaner.md 5.7 and tests/spec/hard-cases.md HC1.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -11,17 +13,18 @@ use crate::format::names::SegmentFileKind;
 use crate::segment::{BatchReader, BatchScan, Consumer, Scanned, Segment, Step};
 use crate::types::Offset;
 
-/// The batches of a segment, which must be whole.
+/// A reader of one segment that fails at the first defect.
 pub(super) struct Source {
     pub(super) reader: BatchReader<'static>,
     pub(super) name: SourceName,
     held_bytes_max: Option<usize>,
 }
 
-/// Says in an error where the batch is that it is about.
+/// The path of the segment file, for error messages.
 pub(super) struct SourceName(PathBuf);
 
 impl SourceName {
+    /// Adds the file and the position of a batch to an error.
     pub(super) fn put_on(&self, error: Error, scanned: &Scanned) -> Error {
         error
             .in_file(&self.0)
@@ -35,7 +38,7 @@ impl SourceName {
 }
 
 impl Source {
-    /// The batches between two positions.
+    /// Creates a reader of the batches at `positions`. Their offsets must be below `upper`.
     pub(super) fn new(
         segment: &Arc<Segment>,
         positions: Range<u64>,
@@ -50,7 +53,8 @@ impl Source {
         }
     }
 
-    /// The next batch. Any defect is CORRUPT_MESSAGE: a batch that claims later offsets would replace good records.
+    /// Returns the next batch. Any defect fails with CORRUPT_MESSAGE, because a batch that falsely claims later offsets would supersede
+    /// valid records. A batch above the memory limit fails with TOO_LARGE.
     pub(super) fn next(&mut self) -> Result<Option<Scanned>> {
         let scanned = match self.reader.step().map_err(|e| e.in_file(&self.name.0))? {
             Step::Batch(scanned) => scanned,

@@ -1,4 +1,6 @@
-//! Splits a segment, so that its first records can be deleted or compacted without the others. No batch changes.
+//! Splits a segment, so that its first records can be deleted or compacted without the others.
+//!
+//! The batches are copied unchanged into new segments, and the cleaner's swap replaces the old segment with them.
 
 use std::sync::Arc;
 
@@ -10,10 +12,11 @@ use crate::log::{Log, Shape};
 use crate::segment::Segment;
 use crate::types::{MAX_RELATIVE_OFFSET, Offset};
 
-/// Splits the segment at `base` before the batch that holds `position`, or after it if that is the first one. No part with several
-/// batches exceeds the log's segment size. The caller excludes the cleaner.
+/// Splits the segment at `base` before the batch that holds `position`, or after that batch if it is the first one. Also splits
+/// wherever a part with several batches would exceed the log's segment size. The caller must keep the cleaner off the log.
 pub(crate) fn split(log: &Log, base: Offset, position: u64) -> Result<()> {
     if base == log.ends().0.segment_base {
+        // The active segment cannot be replaced, so roll it first.
         log.roll_for_upkeep()?;
     }
     log.sync_closed_segments()?;
@@ -27,6 +30,7 @@ pub(crate) fn split(log: &Log, base: Offset, position: u64) -> Result<()> {
     }
 }
 
+/// Copies `segment`, whose offsets are below `limit`, into its parts, and swaps them in.
 fn rewrite(
     log: &Log,
     segment: &Arc<Segment>,
@@ -46,7 +50,7 @@ fn rewrite(
         limit,
         &PassOptions::new(log.now(), 0),
     );
-    // In a deleting topic, the batches that cannot fit under the limit stay together.
+    // If the topic deletes its oldest records when it is full, the first batches, which cannot fit under its limit, stay in one part.
     let kept = log
         .budget()
         .filter(|_| log.config().deletes_when_full())
@@ -57,7 +61,8 @@ fn rewrite(
             && (wanted.take_if(|at| *at < scanned.end()).is_some()
                 || scanned.end() - part_start > part_bytes)
         {
-            // A gap in the offsets stays inside a segment, because one between two segments suggests lost records.
+            // The new segment starts right after the previous batch. An offset gap thus stays inside a segment, because a gap between
+            // two segments suggests lost records.
             files.start_segment(next)?;
             part_start = scanned.position;
         }

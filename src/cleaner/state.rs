@@ -1,5 +1,7 @@
-//! Who may clean which log now: the states of cleaner.md 1.1-1.5 and their transitions. A state machine without a lock: its
-//! owner has one, and waits and wakes.
+//! The cleaning state of each log, as in Kafka's `LogCleanerManager`: in progress, aborted or paused.
+//!
+//! At most one task works on a log at a time, and none while the log is paused. This is only the state machine; its owner does the
+//! locking, waiting and waking. Implements tests/spec/cleaner.md 1.1-1.5.
 
 use std::sync::Arc;
 
@@ -8,14 +10,14 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::sorted::SortedMap;
 use crate::types::TopicPartition;
 
-/// What is done with a log; one that is not listed may be cleaned.
+/// The state of one log. A log without a state is free to be cleaned.
 #[derive(Clone, Debug)]
 enum State {
-    /// It is cleaned, or retention works on it for the cleaner.
+    /// A task is cleaning the log, or applying retention to it on the cleaner's behalf.
     InProgress(Arc<Watch>),
-    /// The same, and somebody waits for its end.
+    /// The task was asked to stop, and a caller is waiting for that.
     Aborted(Arc<Watch>),
-    /// Nobody may clean it until as many have resumed as paused.
+    /// The log is paused this many times. It cannot be cleaned until each pause has been resumed.
     Paused(u32),
 }
 
@@ -29,12 +31,12 @@ impl State {
     }
 }
 
-/// How a stretch of work on a log ended, for its state.
+/// How a task on a log ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// Nothing speaks against it being cleaned again.
+    /// The task was not aborted, and the log is free to be cleaned again.
     InOrder,
-    /// Somebody waits: it is paused now. What the work found does not count.
+    /// The task was aborted, and the log is now paused for the waiting caller. The task's result must be ignored.
     Aborted,
 }
 
@@ -43,25 +45,25 @@ pub enum Ended {
 pub struct States(SortedMap<TopicPartition, State>);
 
 impl States {
-    /// Whether a log is neither cleaned nor paused.
+    /// Returns whether a log is neither being cleaned nor paused.
     #[must_use]
     pub fn is_free(&self, partition: &TopicPartition) -> bool {
         !self.0.contains_key(partition)
     }
 
-    /// Whether a log is paused.
+    /// Returns whether a log is paused.
     #[must_use]
     pub fn is_paused(&self, partition: &TopicPartition) -> bool {
         matches!(self.0.get(partition), Some(State::Paused(_)))
     }
 
-    /// Whether work on a log was asked to end, and has not yet.
+    /// Returns whether the task on a log was asked to stop and is still running.
     #[must_use]
     pub fn is_aborted(&self, partition: &TopicPartition) -> bool {
         matches!(self.0.get(partition), Some(State::Aborted(_)))
     }
 
-    /// Whether there is work on any log.
+    /// Returns whether a task is running on any log.
     #[must_use]
     pub fn any_runs(&self) -> bool {
         self.0
@@ -69,7 +71,7 @@ impl States {
             .any(|state| matches!(state, State::InProgress(_) | State::Aborted(_)))
     }
 
-    /// Asks all work to end.
+    /// Asks all running tasks to stop, without changing any state.
     pub fn abort_all(&self) {
         for state in self.0.values() {
             if let State::InProgress(watch) = state {
@@ -78,7 +80,7 @@ impl States {
         }
     }
 
-    /// The pass that runs on a log.
+    /// Returns the watch of the task that is running on a log.
     #[must_use]
     pub fn running(&self, partition: &TopicPartition) -> Option<Arc<Watch>> {
         match self.0.get(partition) {
@@ -87,7 +89,7 @@ impl States {
         }
     }
 
-    /// Begins work on a log; `None` if it is not free.
+    /// Starts a task on a log, and returns its watch. Returns `None` if the log is not free.
     pub fn begin(&mut self, partition: &TopicPartition) -> Option<Arc<Watch>> {
         if !self.is_free(partition) {
             return None;
@@ -98,7 +100,7 @@ impl States {
         Some(watch)
     }
 
-    /// Ends work on a log.
+    /// Ends the task on a log. Fails if there is none.
     pub fn end(&mut self, partition: &TopicPartition) -> Result<Ended> {
         match self.0.get(partition) {
             Some(State::InProgress(_)) => {
@@ -113,7 +115,8 @@ impl States {
         }
     }
 
-    /// Pauses a log; work on it is asked to end. Whether the caller has to wait until [`Self::is_paused`].
+    /// Pauses a log, and asks a running task to stop. Returns true if there is such a task; the caller must then wait until
+    /// [`Self::is_paused`]. Fails if the task has already been aborted.
     pub fn abort_and_pause(&mut self, partition: &TopicPartition) -> Result<bool> {
         match self.0.get_mut(partition) {
             None => {
@@ -139,7 +142,7 @@ impl States {
         }
     }
 
-    /// Takes back one pause.
+    /// Undoes one pause. Fails if the log is not paused.
     pub fn resume(&mut self, partition: &TopicPartition) -> Result<()> {
         match self.0.get_mut(partition) {
             Some(State::Paused(times)) if *times > 1 => {

@@ -1,31 +1,33 @@
-//! What a pass did, in numbers. Implements cleaner.md 11.1, klog.h.
+//! The statistics of a cleaning pass: bytes read and written, and what happened to each record and batch.
+//!
+//! The C API exposes them in klog.h. Implements tests/spec/cleaner.md 11.1.
 
 use std::ops::AddAssign;
 
 use super::filter::{Fate, Outcome, Retention};
 use crate::types::Offset;
 
-/// What was written in place of a batch.
+/// What the cleaner did with a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BatchFate {
-    /// Nothing, and its records were not looked at.
+    /// The batch was deleted without reading its records.
     DeletedUnread,
-    /// Nothing: none of its records stays.
+    /// The batch was deleted, because none of its records was kept.
     Deleted,
-    /// A batch without records, for its producer.
+    /// An empty batch was kept, because it is the last batch of its producer.
     EmptyForProducer,
-    /// A batch without records, as the last one below the high watermark.
+    /// An empty batch was kept, because it is the last batch below the high watermark.
     EmptyAtHighWatermark,
-    /// Its own bytes.
+    /// The batch was copied unchanged.
     Verbatim,
-    /// A new batch.
+    /// The batch was rewritten without a delete horizon.
     Rewritten,
-    /// A new batch that has a delete horizon.
+    /// The batch was rewritten with a delete horizon.
     RewrittenWithHorizon,
 }
 
 impl BatchFate {
-    /// Every fate, in the order of their numbers.
+    /// All variants, in the order of their discriminants.
     pub const ALL: [Self; 7] = [
         Self::DeletedUnread,
         Self::Deleted,
@@ -49,50 +51,50 @@ impl BatchFate {
     }
 }
 
-/// Counts of a pass. Those of the second phase, in which segments are written, are Kafka's own.
+/// The counters of a pass. Those of the copying phase match Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Stats {
-    /// Bytes of the batches that were mapped.
+    /// The bytes of the batches that the mapping phase read.
     pub mapped_bytes: u64,
-    /// Records, and control batches, that were mapped or passed over.
+    /// The records that the mapping phase mapped or skipped. A control batch counts as one.
     pub mapped_records: u64,
-    /// Bytes of all batches that were looked at.
+    /// The bytes of the batches that the copying phase read.
     pub read_bytes: u64,
-    /// Their records, but for those of batches that went unread.
+    /// The records that the copying phase read. This excludes batches that were deleted unread.
     pub read_records: u64,
-    /// Bytes of the batches in their place.
+    /// The bytes of the batches that the copying phase produced.
     pub written_bytes: u64,
-    /// How many slots the offset map has room for.
+    /// The number of slots that fit in the offset map's memory.
     pub map_slots: u64,
-    /// How many of them keys took.
+    /// The number of keys in the offset map.
     pub map_keys: u64,
-    /// How long the pass was held up so that it kept below a rate.
+    /// How long the throttle delayed the pass.
     pub throttled_ms: u64,
     records: [u64; Fate::ALL.len()],
     batches: [u64; BatchFate::ALL.len()],
 }
 
 impl Stats {
-    /// How many records met a fate.
+    /// Returns the number of records with this fate.
     #[must_use]
     pub fn records(&self, fate: Fate) -> u64 {
         self.records.get(fate as usize).copied().unwrap_or(0)
     }
 
-    /// How many batches met a fate.
+    /// Returns the number of batches with this fate.
     #[must_use]
     pub fn batches(&self, fate: BatchFate) -> u64 {
         self.batches.get(fate as usize).copied().unwrap_or(0)
     }
 
-    /// Records that stay.
+    /// Returns the number of records that were kept.
     #[must_use]
     pub fn kept_records(&self) -> u64 {
         let kept = Fate::ALL.into_iter().filter(|fate| fate.keeps());
         kept.map(|fate| self.records(fate)).sum()
     }
 
-    /// Counts what became of so many records.
+    /// Counts `records` records with this fate.
     #[inline]
     pub(super) fn count(&mut self, fate: Fate, records: u64) {
         if let Some(counter) = self.records.get_mut(fate as usize) {
@@ -100,7 +102,7 @@ impl Stats {
         }
     }
 
-    /// Counts what became of a batch.
+    /// Counts one batch with this fate.
     pub(super) fn count_batch(&mut self, fate: BatchFate) {
         if let Some(counter) = self.batches.get_mut(fate as usize) {
             *counter += 1;
@@ -127,11 +129,11 @@ impl AddAssign for Stats {
     }
 }
 
-/// What a pass did to a log, or would do.
+/// The result of a pass or a dry run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cleaned {
-    /// Where the dirty part begins now.
+    /// The new first dirty offset.
     pub end: Offset,
-    /// The counts.
+    /// The counters of the pass.
     pub stats: Stats,
 }

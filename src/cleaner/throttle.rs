@@ -1,7 +1,8 @@
-//! Keeps the cleaner's reads and writes below a rate.
+//! Limits the rate of the cleaner's reads and writes.
 //!
-//! The throttle is a schedule: each byte books the time that it takes at the rate, and its thread sleeps until that time has
-//! passed. No lock is held meanwhile, so each pass can stop on its own. What a stopped pass has booked delays the next one.
+//! The throttle is a shared schedule. A thread books the time that its bytes take at the configured rate, and sleeps until the end of
+//! that booking. It holds no lock while it sleeps, so each pass can be stopped independently. Time that a stopped pass has booked
+//! delays the next pass.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,21 +14,22 @@ use crate::io::{Clock, Stopwatch, thread};
 
 /// A pass that was slower than the rate may catch up by this much, which is Kafka's check interval.
 const CATCH_UP_MAX: Duration = Duration::from_millis(300);
-/// A cancellation is a function that must be polled, so a long pause is divided.
+/// The longest single sleep. Cancellation has to be polled, so a long pause is divided into short sleeps.
 const SLEEP_MAX: Duration = Duration::from_millis(20);
 
 /// Delays threads so that together they stay below a rate.
 #[derive(Debug)]
 pub struct Throttle {
     bytes_per_second: f64,
-    /// The schedule's times count from here.
+    /// All times in the schedule are measured from this instant.
     origin: Stopwatch,
     booked_until: Mutex<Duration>,
     waited: Mutex<Duration>,
 }
 
 impl Throttle {
-    /// Returns `None` for a rate that limits nothing. The rate protects a real disk, so it ignores the manager's clock.
+    /// Returns `None` if the rate means no limit. The throttle protects a real disk, so it uses real time and ignores the manager's
+    /// clock.
     #[must_use]
     pub fn new(bytes_per_second: f64, _clock: &Arc<dyn Clock>) -> Option<Self> {
         // Kafka's default is the largest double.
@@ -40,7 +42,7 @@ impl Throttle {
         })
     }
 
-    /// How long all threads together have waited.
+    /// Returns the total time that all threads have waited.
     #[must_use]
     pub fn waited(&self) -> Duration {
         *self.waited.lock()
@@ -51,7 +53,8 @@ impl Throttle {
         let _ = self.pause(bytes, self.origin.elapsed(), &|| Ok(true));
     }
 
-    /// As [`Self::passed`], for a pass that has run for `age`, and only while `keeps_waiting` says so. Returns the time waited.
+    /// As [`Self::passed`], for a pass that has been running for `age`. Stops waiting when `keeps_waiting` returns false or fails.
+    /// Returns the time waited.
     pub(super) fn pause(
         &self,
         bytes: u64,
@@ -70,7 +73,8 @@ impl Throttle {
         Ok(waited)
     }
 
-    /// Returns when the rate allows these bytes. The time before a pass began earns nothing, or short passes would never wait.
+    /// Books `bytes`, and returns the time at which the rate allows them. Idle time before a pass started earns no credit, because
+    /// short passes would otherwise never wait.
     #[allow(clippy::cast_precision_loss, reason = "bytes are far below 2^52")]
     fn book(&self, bytes: u64, now: Duration, age: Duration) -> Duration {
         let seconds = bytes as f64 / self.bytes_per_second;

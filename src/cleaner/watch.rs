@@ -1,4 +1,7 @@
-//! What others see of a pass while it runs, and how they end it. Implements cleaner.md 3.7, 3.12.
+//! The progress of a running pass, and the means to abort it.
+//!
+//! Other threads use a [`Watch`] to read the progress and to request a stop. The pass uses `Steps` to publish its progress, obey the
+//! throttle and check for such a request. Implements tests/spec/cleaner.md 3.7, 3.12.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
@@ -8,40 +11,40 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::io::Stopwatch;
 use crate::types::{Offset, TimestampMs};
 
-/// What a pass is at.
+/// The phase that a pass is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// Nothing: it has not begun, or is over.
+    /// The pass has not started, or has ended.
     Idle,
-    /// Reads the dirty part to learn the last offset of each key.
+    /// The pass is reading the dirty part to find the latest offset of each key.
     Mapping,
-    /// Writes segments anew.
+    /// The pass is rewriting segments.
     Copying,
-    /// Puts a group of them in the place of the old ones.
+    /// The pass is replacing a group of old segments with the new ones.
     Swapping,
 }
 
-/// A pass as others see it.
+/// The progress of a pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// What it is at.
+    /// The current phase.
     pub phase: Phase,
-    /// Bytes read in this phase.
+    /// The number of bytes that this phase has read.
     pub bytes_done: u64,
-    /// Bytes to read in this phase.
+    /// The number of bytes that this phase has to read in total.
     pub bytes_total: u64,
-    /// Where the dirty part began.
+    /// The first dirty offset at the start of the pass.
     pub first_dirty: Offset,
-    /// Up to where it is cleaned.
+    /// The first uncleanable offset, up to which the pass intends to clean.
     pub end: Offset,
-    /// When it began.
+    /// The time at which the pass started.
     pub started: TimestampMs,
 }
 
-/// Whether the caller wants a pass to end.
+/// A cancellation check that a pass polls. It returns an error to stop the pass.
 pub type CancelCheck<'a> = &'a (dyn Fn() -> Result<()> + Sync);
 
-/// The shared side of a pass.
+/// The state that a pass shares with other threads.
 #[derive(Debug)]
 pub struct Watch {
     is_aborted: AtomicBool,
@@ -70,23 +73,23 @@ impl Default for Watch {
 }
 
 impl Watch {
-    /// Lifts the throttle for the rest of the pass, because a writer waits for its space.
+    /// Lifts the throttle for the rest of the pass, because a writer is waiting for the space that the pass will free.
     pub(crate) fn hurry(&self) {
         self.is_awaited.store(true, Ordering::SeqCst);
     }
 
-    /// Lets the pass end at its next look.
+    /// Asks the pass to stop at its next check.
     pub fn abort(&self) {
         self.is_aborted.store(true, Ordering::SeqCst);
     }
 
-    /// Whether it was asked to end.
+    /// Returns whether the pass was asked to stop.
     #[must_use]
     pub fn is_aborted(&self) -> bool {
         self.is_aborted.load(Ordering::SeqCst)
     }
 
-    /// How far it is.
+    /// Returns the current progress. The fields are read one by one, so they may be from slightly different moments.
     #[must_use]
     pub fn progress(&self) -> Progress {
         Progress {
@@ -110,13 +113,14 @@ impl Watch {
         self.started.store(now.0, Ordering::SeqCst);
     }
 
+    /// Enters a phase that will read `bytes_total` bytes, and resets the byte count.
     pub(super) fn enter(&self, phase: Phase, bytes_total: u64) {
         self.bytes_done.store(0, Ordering::SeqCst);
         self.bytes_total.store(bytes_total, Ordering::SeqCst);
         self.go_on_to(phase);
     }
 
-    /// Another phase that goes on with the same bytes.
+    /// Changes the phase without resetting the byte counts.
     pub(super) fn go_on_to(&self, phase: Phase) {
         let number = match phase {
             Phase::Idle => 0,
@@ -132,7 +136,7 @@ impl Watch {
     }
 }
 
-/// The pass's side: what it tells and asks as it goes.
+/// The pass's side of a [`Watch`]. It publishes progress, applies the throttle and checks for cancellation.
 pub(super) struct Steps<'a> {
     pub(super) watch: &'a Watch,
     pub(super) throttle: Option<&'a Throttle>,
@@ -143,7 +147,7 @@ pub(super) struct Steps<'a> {
     pub(super) waited: Duration,
 }
 
-/// After so many bytes others are heard and told.
+/// A pass publishes its progress and checks for cancellation each time it has read this many bytes.
 const STEP_BYTES: u64 = 256 * 1024;
 
 impl<'a> Steps<'a> {
@@ -162,7 +166,7 @@ impl<'a> Steps<'a> {
         }
     }
 
-    /// So many bytes were read.
+    /// Counts bytes that were read, and calls [`Self::settle`] once they reach [`STEP_BYTES`].
     pub(super) fn read(&mut self, bytes: u64) -> Result<()> {
         self.pending_bytes += bytes;
         if self.pending_bytes < STEP_BYTES {
@@ -171,7 +175,7 @@ impl<'a> Steps<'a> {
         self.settle()
     }
 
-    /// Tells what was read, waits if it was too fast, and asks whether to go on.
+    /// Publishes the bytes that were counted, waits for the throttle, and fails if the pass must stop.
     pub(super) fn settle(&mut self) -> Result<()> {
         let bytes = std::mem::take(&mut self.pending_bytes);
         self.watch.did(bytes);
@@ -192,6 +196,7 @@ impl<'a> Steps<'a> {
         Ok(())
     }
 
+    /// Fails if the pass was aborted or cancelled.
     pub(super) fn check(&self) -> Result<()> {
         if self.watch.is_aborted() {
             return Err(Error::new(
