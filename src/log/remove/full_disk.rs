@@ -1,4 +1,4 @@
-//! The steps by which a log frees space without needing any.
+//! Frees space on a full disk. These steps work without any free space of their own, so they need no new checkpoint file.
 
 use super::{Deleted, Remover};
 use crate::error::Result;
@@ -9,8 +9,8 @@ use crate::segment::remove_files;
 use crate::types::Offset;
 
 impl Remover {
-    /// Frees a few blocks and an inode by spilling an index, or a snapshot that no load would use. Returns whether there
-    /// was such a file.
+    /// Frees a few blocks and an inode by moving one file into memory (see `dir/spill.rs`): an index, or a producer snapshot that no
+    /// load would use. Returns whether there was such a file.
     pub(crate) fn borrow_space(&self) -> Result<bool> {
         let writer = self.writer.lock();
         writer.check_writable()?;
@@ -35,10 +35,11 @@ impl Remover {
         Ok(true)
     }
 
-    /// Removes the oldest segment at once if it ends at or below `limit` and is not the active one.
+    /// Removes the oldest segment without the usual delay, if it is not the active segment and ends at or below both `limit` and the
+    /// high watermark. Returns `None` if there is no such segment.
     ///
-    /// This needs no checkpoint: a log never starts below its first segment. Each removal is durable before the next, so a
-    /// power failure leaves no gap.
+    /// This needs no checkpoint, because a log never starts below its first segment. Each removal is durable before the next one, so
+    /// power loss leaves no gap.
     pub(crate) fn remove_oldest(&self, limit: Offset) -> Result<Option<Deleted>> {
         let (_flush, mut writer) = self.lock_for_deletion(limit)?;
         let (list, dir) = (self.published.segments(), self.local.dir());
@@ -51,10 +52,10 @@ impl Remover {
         let _unlisted = self.unlist(&|base| base < next.base_offset())?;
         let mut remove = || {
             oldest.detach()?;
-            // The next segment may be new, and its name will be the only record of the log end offset.
+            // The next segment may be new. Its file name will be the only record of the log end offset, so it must be durable first.
             self.local.sync_dir()?;
             remove_file_if_exists(self.local.fs(), &oldest.path(SegmentFileKind::Log))?;
-            // Other processes no longer find the segment, even if the sync fails.
+            // Other processes no longer find the segment, so this process drops it too, even if the sync fails.
             let synced = self.local.sync_dir();
             writer.raise_start(next.base_offset());
             self.published.remove_segments_below(next.base_offset());
@@ -64,14 +65,14 @@ impl Remover {
             }
             writer.remove_snapshot(oldest.base_offset())?;
             if next.size_bytes() == 0 {
-                // No load uses a snapshot at the log start offset, and its inode may be the only one that is gained.
+                // No load uses a snapshot at the log start offset. Its inode may be the only one that this removal gains.
                 writer.remove_snapshot(next.base_offset())?;
             }
             Ok(())
         };
         remove().map_err(|e| self.local.record_error(e))?;
         writer.trim_epochs(next.base_offset())?;
-        // No checkpoint has this start offset, so a load would not trim the epochs again.
+        // No checkpoint has the new log start offset, so a load would not trim the epochs again. The new epoch file must be durable.
         self.local
             .sync_dir()
             .map_err(|e| self.local.record_error(e))?;

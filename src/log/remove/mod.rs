@@ -1,7 +1,9 @@
-//! Everything that takes records out of a log: retention, truncation, the cleaner's swap, and deletion on a full disk.
+//! Everything that removes records from a log: retention, truncation, the cleaner's swap, and deletion on a full disk.
 //!
-//! The files of a deleted segment are renamed to `.deleted` at once, and removed after `file.delete.delay.ms` or by the next
-//! load. Readers keep them open meanwhile. Implements log.md 11.5, manager.md 5.9.
+//! A deleted segment is first *retired*: its files are renamed to `.deleted`. They are removed after `file.delete.delay.ms`, or by the
+//! next load. Readers keep them open meanwhile.
+//!
+//! Implements tests/spec/log.md 11.5 and tests/spec/manager.md 5.9.
 
 mod full_disk;
 mod manifest;
@@ -30,16 +32,17 @@ use crate::types::{Offset, TimestampMs};
 pub use replace::Shape;
 pub use retention::{Deleted, Expired, RetentionInput, SegmentAge, expired_segments};
 
-/// Deletes segments, and owns the queue of their files.
+/// Deletes segments, and keeps the queue of `.deleted` files that await removal.
 #[derive(Debug)]
 pub(super) struct Remover {
     local: Arc<LocalLog>,
     published: Arc<Published>,
     writer: Arc<Writer>,
     flusher: Arc<Flusher>,
-    /// The base offset of each `.deleted` segment and its time of removal on the monotonic clock, oldest first.
+    /// The base offset of each retired segment, and when its files are due for removal on the monotonic clock, oldest first.
     retired: Mutex<VecDeque<(Offset, TimestampMs)>>,
-    /// Present while the writer is suspended. Changes only under the flush lock.
+    /// The rest of a swap or truncation that has failed halfway. It is present while the writer is suspended, and changes only under
+    /// the flush lock.
     unfinished: Mutex<Option<Box<resume::Unfinished>>>,
     /// The base offsets that may have `.cleaned` files.
     cleaned: Mutex<SortedSet<Offset>>,
@@ -67,14 +70,15 @@ impl Remover {
         }
     }
 
-    /// Takes the flush lock and the append lock to delete records below `upto`. The log's directory and all segments that have
-    /// rolled so far are durable then, so no flushed record is given up for an unsynced segment.
+    /// Takes the flush lock and the append lock, in order to delete records below `upto`. On return, the log's directory and all
+    /// segments that had rolled before the call are durable. So flushed records are never deleted in favour of an unsynced segment.
     fn lock_for_deletion(&self, upto: Offset) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
         let flush = self.lock_and_resume()?;
         self.local.check_open()?;
-        // If power loss took a new log but not its checkpoint entry, that would hide records in a re-created log.
+        // If power loss removed a new log but kept its checkpointed log start offset, that would hide records in a re-created log.
         flush.sync_new_log()?;
         let mut writer = flush.sync_rolled(self.published.end_offset())?;
+        // More segments may have rolled during those syncs.
         if upto <= writer.end() && !writer.sync_state().unsynced().is_empty() {
             drop(writer);
             writer = flush.sync_rolled(upto)?;
@@ -89,7 +93,8 @@ impl Remover {
         self.retire_snapshot(writer, segment.base_offset())
     }
 
-    /// Queues the segment again if another thread has removed its other files meanwhile.
+    /// Renames the producer snapshot at `base` to `.deleted`. If another thread has removed the segment's other files meanwhile, the
+    /// segment is queued again, so that the snapshot is removed too.
     fn retire_snapshot(&self, writer: &mut WriterGuard<'_>, base: Offset) -> Result<()> {
         writer.retire_snapshot(base)?;
         if !self
@@ -144,7 +149,7 @@ impl Remover {
         }
     }
 
-    /// Removes the files that are due at `now`, and returns when the next ones are. After a failure they stay queued.
+    /// Removes the files that are due at `now`, and returns when the next ones are due. Files that cannot be removed stay queued.
     pub(super) fn remove_due(&self, now: TimestampMs) -> Result<Option<TimestampMs>> {
         self.local.check_changeable()?;
         self.local.health().check()?;
@@ -167,13 +172,15 @@ impl Remover {
         outcome.map(|()| retired.front().map(|(_, due)| *due))
     }
 
-    /// Whether the deletion or replacement of a segment is unfinished, so that its files are still used by name.
+    /// Whether the segment at `base` is renamed to `.deleted`, but still in the segment list. Its deletion or replacement is then
+    /// unfinished, and its files are still opened by name.
     fn is_listed_as_deleted(&self, base: Offset) -> bool {
         let segments = self.published.segments();
         let found = segments.floor(base).filter(|s| s.base_offset() == base);
         found.is_some_and(|segment| segment.state() == FileState::Deleted)
     }
 
+    /// Removes the `.deleted` files of the segment at `base`, including its producer snapshot.
     fn remove_files(&self, base: Offset) -> Result<()> {
         for kind in SegmentFileKind::OF_SEGMENT
             .into_iter()

@@ -1,4 +1,4 @@
-//! The cleaner's swap of new segments for old ones. Implements log.md 11.1-11.3, cleaner.md 8.
+//! The cleaner's swap of new segments for old ones. Implements tests/spec/log.md 11.1-11.3 and tests/spec/cleaner.md 8.
 //!
 //! Power loss leaves the old segments or the new ones, never a misleading mixture:
 //! 1. The new files, complete and synced, are renamed from `.cleaned` to `.swap`, highest base offset first. While one is still
@@ -20,7 +20,8 @@ use crate::segment::{Segment, SegmentWriter, remove_files, rename_files};
 use crate::sorted::SortedSet;
 use crate::types::Offset;
 
-/// Detects a truncation since the segments were listed. Records that it deleted must not return.
+/// The truncation counter at the time when the cleaner listed the segments. A swap fails if it has changed, because the new segments
+/// could bring back truncated records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shape(u64);
 
@@ -34,6 +35,7 @@ pub(super) struct Swap {
 }
 
 impl Remover {
+    /// Returns the segments and the truncation counter, as of one moment.
     pub(crate) fn segments_and_shape(&self) -> (Arc<SegmentList>, Shape) {
         let _writer = self.writer.lock();
         (
@@ -42,6 +44,7 @@ impl Remover {
         )
     }
 
+    /// Creates an empty segment whose files have the suffix `.cleaned`.
     pub(crate) fn create_cleaned(&self, base: Offset) -> Result<SegmentWriter> {
         // After a swap has failed halfway, a `.cleaned` file would make a load discard the only copy of its records.
         self.resume()?;
@@ -66,6 +69,7 @@ impl Remover {
         Ok(())
     }
 
+    /// Replaces the `old` segments with the `new` ones, which are complete, synced and sorted by base offset.
     pub(crate) fn replace_segments(
         &self,
         new: &[Arc<Segment>],
@@ -84,7 +88,7 @@ impl Remover {
         self.finish_swap(swap)
     }
 
-    /// Takes the steps whose failure changes nothing.
+    /// Takes the flush lock, and runs the checks and preparations before step 1. A failure here leaves the log's segments unchanged.
     fn prepare_swap(
         &self,
         new: &[Arc<Segment>],
@@ -124,6 +128,7 @@ impl Remover {
         Ok((flush, unlisted, Swap { new, old, end }))
     }
 
+    /// Fails with CLEAN_ABORTED if the log was truncated since `shape`, or an `old` segment is no longer one of its closed segments.
     fn check_replaceable(
         &self,
         writer: &WriterGuard<'_>,
@@ -148,8 +153,9 @@ impl Remover {
         Err(self.local.error(ErrorKind::CleanAborted, text))
     }
 
+    /// Performs step 1.
     fn swap_in(&self, new: &[Arc<Segment>]) -> Result<()> {
-        // All `.cleaned` files must be durable first, or a load could take a partial set for complete.
+        // All `.cleaned` files must be durable first, or a load could mistake a partial set for a complete one.
         self.local.sync_dir()?;
         for segment in new.iter().rev() {
             segment.rename_to(FileState::Swap)?;
@@ -159,7 +165,8 @@ impl Remover {
         Ok(())
     }
 
-    /// Undoes step 1. A leftover `.swap` file would replace newer data at the next load, so no other change may come first.
+    /// Undoes step 1. A leftover `.swap` file would replace newer data at the next load, so if this fails, the log accepts no other
+    /// change until it has been repeated.
     pub(super) fn undo_swap(&self, swap: Swap) -> Result<()> {
         self.remove_swaps(&swap.new).map_err(|error| {
             self.suspend(Unfinished::Undo(swap));
@@ -167,7 +174,8 @@ impl Remover {
         })
     }
 
-    /// At every step a load finds the set unfinished.
+    /// Removes the new files. The lowest segment is first renamed back to `.cleaned` and removed last, so that a load after a crash at
+    /// any point treats the set as unfinished.
     fn remove_swaps(&self, new: &[Arc<Segment>]) -> Result<()> {
         let remove_all = |state| {
             new.iter().try_for_each(|segment| {
@@ -195,7 +203,7 @@ impl Remover {
         remove_all(FileState::Cleaned)
     }
 
-    /// Takes steps 2 and 3, or what is left of them.
+    /// Performs steps 2 and 3, or the part of them that an earlier attempt has left.
     pub(super) fn finish_swap(&self, swap: Swap) -> Result<()> {
         self.rename_all(&swap).map_err(|error| {
             self.suspend(Unfinished::Swap(swap));
@@ -222,10 +230,10 @@ impl Remover {
             self.local.sync_dir()?;
             self.rename_log_first(segment, FileState::Live)?;
             segment.rename_to(FileState::Live)?;
-            // Closes the file, because errors report the name under which it was opened.
+            // Close the file, because errors report the name under which it was opened.
             segment.file().rest();
         }
-        // Other processes read the new segments from now on, even if the sync fails.
+        // Other processes read the new segments from now on, so this process publishes them too, even if the sync fails.
         let synced = self.local.sync_dir();
         let mut writer = self.writer.lock();
         self.published.rewrite_segments(is_old, new);
@@ -239,7 +247,8 @@ impl Remover {
         Ok(())
     }
 
-    /// Renames the `.log` before its indexes if it has aborted transactions, which would be visible without their index.
+    /// If the segment has aborted transactions, renames its `.log` durably before its other files. A live `.log` without its
+    /// transaction index would make the aborted records visible.
     fn rename_log_first(&self, segment: &Segment, to: FileState) -> Result<()> {
         if segment.state() == to || segment.aborted_txns()?.is_empty() {
             return Ok(());

@@ -1,19 +1,21 @@
-//! Swaps and truncations that a failed call has left halfway.
+//! Completes a segment swap or a truncation that has failed halfway.
 //!
-//! Their files are in a state that a load would complete. The log takes no other change until the remaining steps have run, so
-//! each change first tries them again. Every step may be repeated.
+//! The files are then in a state that a load would complete. The log is *suspended*: it accepts no other change until the remaining
+//! steps have run, so each change first tries them again. Every step is safe to repeat.
 
 use super::replace::Swap;
 use super::truncate::Truncation;
 use super::{FlushGuard, Remover};
 use crate::error::Result;
 
+/// The part of a failed change that remains to be done.
 #[derive(Debug)]
 pub(super) enum Unfinished {
     /// A swap to complete.
     Swap(Swap),
     /// A swap whose new files must be removed.
     Undo(Swap),
+    /// A truncation to complete.
     Truncation(Truncation),
 }
 
@@ -34,6 +36,7 @@ impl Remover {
         }
         self.local.check_open()?;
         self.local.health().check()?;
+        // If the change fails again, its step calls `suspend`, which puts it back.
         let change = self.unfinished.lock().take();
         self.local
             .shared()
@@ -50,7 +53,8 @@ impl Remover {
         Ok(flush)
     }
 
-    /// Keeps the rest of a change for the next change or tick. The caller holds the flush lock.
+    /// Suspends the log, and keeps the rest of a change for the next change or the manager's next tick. The caller holds the flush
+    /// lock.
     pub(super) fn suspend(&self, change: Unfinished) {
         *self.unfinished.lock() = Some(Box::new(change));
         self.writer.set_suspended(true);

@@ -1,8 +1,8 @@
-//! Truncation at the end of a log, and of the whole log. Implements log.md 9, state.md 6.9, 7.6, 8.5.
+//! Truncates the end of a log, or the whole log. Implements tests/spec/log.md 9 and tests/spec/state.md 6.9, 7.6, 8.5.
 //!
-//! Readers see the shorter log first, and the files follow. Whole segments are deleted durably from the last one down, before
-//! the one that holds the offset is truncated. A crash therefore leaves a log that ends at the target or above. The manager
-//! lowers the stored recovery point and log start offset beforehand.
+//! Readers see the shorter log first, and the files change afterwards. Whole segments are deleted durably, starting with the last one,
+//! before the segment that holds the target offset is truncated. A crash therefore leaves a log that ends at the target or above. The
+//! manager lowers the checkpointed recovery point and log start offset beforehand.
 
 use std::sync::Arc;
 
@@ -13,18 +13,21 @@ use crate::log::segments::SegmentList;
 use crate::segment::Segment;
 use crate::types::Offset;
 
-/// What remains of a truncation that readers see already.
+/// The remaining work of a truncation that is already visible to readers.
 #[derive(Debug)]
 pub(super) struct Truncation {
     next: Step,
     first_removed: Offset,
 }
 
+/// The steps of a truncation, in their order. A failed step is repeated.
 #[derive(Debug)]
 enum Step {
-    /// Delete these segments. Then truncate the active one, which keeps this many aborted transactions, or create one.
+    /// Delete these segments. Then truncate the active segment, which keeps this many aborted transactions, or with `None` create one.
     Files(Vec<Arc<Segment>>, Option<usize>),
+    /// Rebuild the producer state.
     Producers,
+    /// Record the removed offsets in the writer history.
     WriterHistory,
 }
 
@@ -38,31 +41,34 @@ fn check_target(target: Offset) -> Result<()> {
 }
 
 impl Remover {
-    /// If no record is at or above `target`, removes the leader epochs without records and returns true.
+    /// Handles a truncation to a `target` at or beyond the log end offset: removes the leader epochs without records, and returns
+    /// true. For a lower `target`, does nothing and returns false.
     pub(crate) fn truncate_beyond_end(&self, target: Offset) -> Result<bool> {
         check_target(target)?;
         if target < self.published.end_offset() {
             return Ok(false);
         }
         let (_flush, mut writer) = self.lock_for_truncation()?;
-        // An append may have passed it meanwhile.
+        // An append may have passed `target` before the lock was taken.
         if target < writer.end() {
             return Ok(false);
         }
         writer.truncate_epochs().map(|()| true)
     }
 
-    /// Returns whether any record was deleted.
+    /// Truncates the log so that it ends at `target`. Returns whether any record was deleted.
     pub(crate) fn truncate_to(&self, target: Offset) -> Result<bool> {
         self.truncate(target, |_| target)
     }
 
-    /// Removes the batches from `target` on, which is below the log start offset. The log is then empty, and keeps its start.
+    /// Removes the batches from `target` on, where `target` is below the log start offset. The log is then empty, and keeps its log
+    /// start offset.
     pub(crate) fn truncate_deleted(&self, target: Offset) -> Result<bool> {
         self.truncate(target, |end| end.min(self.published.start_offset()))
     }
 
-    /// Removes the batches from `target` on. `new_end` returns the new log end offset for the old one.
+    /// Removes the batches from `target` on. `new_end` maps the old log end offset to the new one. Returns whether any record was
+    /// deleted.
     fn truncate(&self, target: Offset, new_end: impl FnOnce(Offset) -> Offset) -> Result<bool> {
         check_target(target)?;
         let (_flush, mut writer) = self.lock_for_truncation()?;
@@ -73,7 +79,7 @@ impl Remover {
         let Some(kept) = segments.floor(target) else {
             return self.restart(&mut writer, end, end).map(|()| true);
         };
-        // Read first, so that an unreadable segment fails the call without a change.
+        // The segment is read first, so that an unreadable segment fails the call before anything has changed.
         let plan = kept.plan_cut(target)?;
         let (aborted, first_removed) = (plan.aborted(), plan.first_removed());
         let _unlisted = self.unlist(&|base| base >= kept.base_offset())?;
@@ -97,6 +103,7 @@ impl Remover {
         .map(|()| true)
     }
 
+    /// Deletes all records. The log continues at `target`, and its log start offset becomes `start`.
     pub(crate) fn truncate_fully(&self, target: Offset, start: Offset) -> Result<()> {
         if target.0 < 0 || start.0 < 0 {
             return Err(Error::invalid_argument(format!(
@@ -107,6 +114,8 @@ impl Remover {
         self.restart(&mut writer, target, start)
     }
 
+    /// Takes the flush lock and the append lock. On return, all rolled segments are durable, there is no roll marker, and no replay of
+    /// the journal can write to the log.
     fn lock_for_truncation(&self) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
         let flush = self.lock_and_resume()?;
         flush.sync_new_log()?;
@@ -118,7 +127,7 @@ impl Remover {
         Ok((flush, writer))
     }
 
-    /// Deletes all segments. Readers see none until the new one exists.
+    /// Replaces all segments with an empty one at `target`. Readers see no segment until the new one exists.
     fn restart(&self, writer: &mut WriterGuard<'_>, target: Offset, start: Offset) -> Result<()> {
         let _unlisted = self.unlist(&|_| true)?;
         let (all, first_removed) = (self.published.segments(), self.published.start_offset());
@@ -136,6 +145,7 @@ impl Remover {
         )
     }
 
+    /// Runs the remaining steps. After a failure the log is suspended until they have been repeated (`resume.rs`).
     pub(super) fn finish_truncation(
         &self,
         writer: &mut WriterGuard<'_>,
@@ -171,7 +181,7 @@ impl Remover {
     ) -> Result<()> {
         for segment in segments.iter().rev() {
             self.retire_segment(writer, segment)?;
-            // Durable before the next one, or power loss could leave a gap.
+            // Each deletion must be durable before the next one, or power loss could leave a gap.
             self.local.sync_dir()?;
         }
         Ok(())
