@@ -1,4 +1,5 @@
-//! Lets the future log of a move catch up with its source. Implements manager.md 9.2.
+//! Copies batches from a log to its future log, during a move to another log directory. The manager repeats [`Log::copy_from`] until
+//! the copy has caught up. Implements tests/spec/manager.md 9.2.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use crate::log::{
 };
 use crate::types::Offset;
 
-/// How much is copied at a time, unless one batch is larger.
+/// How many bytes are copied at a time, unless one batch is larger.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// The result of one step of copying.
@@ -18,9 +19,10 @@ const CHUNK_BYTES: usize = 1 << 20;
 pub enum CopyStep {
     /// This many bytes were copied.
     Appended(u64),
-    /// The source has nothing more.
+    /// The copy has all records of the source.
     CaughtUp,
-    /// The source has deleted the next records, or was truncated fully. The copy must be truncated fully to `first`, and start at `start`.
+    /// The source has deleted the next records, or was truncated fully. The caller must truncate the copy fully to `first`, with the
+    /// log start offset `start`.
     BeginAt {
         /// The base offset of the source's first batch, or its log end offset if it has none.
         first: Offset,
@@ -35,7 +37,8 @@ impl Log {
     pub fn copy_from(&self, source: &Log, buffer: &mut Vec<u8>) -> Result<CopyStep> {
         let (own_first, own_end) = (self.first_readable(), self.end_offset());
         let (readable, start) = (source.first_readable(), source.start_offset());
-        // A truncation of the source has lowered its start, or has left offsets between its start and its first segment.
+        // The copy must start over if a truncation has lowered the source's log start offset, or has left a gap between that offset
+        // and the source's first segment.
         let starts_elsewhere = own_first > readable || own_first < readable && start < readable;
         let from = if starts_elsewhere {
             readable
@@ -46,16 +49,16 @@ impl Log {
         let max_bytes = CHUNK_BYTES.min(config.roll_bytes() as usize);
         let found = match read_at(source, from, max_bytes, buffer) {
             Err(e) if e.kind() == ErrorKind::OffsetOutOfRange && from < source.start_offset() => {
-                // The log start offset has just risen.
+                // The source's log start offset has just risen. The next step starts from there.
                 return Ok(CopyStep::Appended(0));
             }
             other => other?,
         };
         let batches = buffer.get(..found).unwrap_or_default();
-        // The base offset of a compressed message of an old format is inside it, so the first readable offset is used instead.
+        // Before format v2, the base offset of a compressed message is stored inside it, so the first readable offset is used instead.
         let first = BatchHeader::parse(batches).filter(BatchHeader::is_v2);
         let first = first.map_or(readable, |first| first.base_offset.min(readable));
-        // If the source starts inside a batch, the copy takes that batch whole.
+        // If the source's log start offset is inside a batch, the copy begins with that whole batch.
         if starts_elsewhere || own_end <= readable && own_end != first {
             return Ok(CopyStep::BeginAt { first, start });
         }
@@ -67,7 +70,7 @@ impl Log {
             Arc::make_mut(&mut config).segment_bytes = u32::try_from(found).unwrap_or(u32::MAX);
         }
         if config.refuses_above.is_some() {
-            // The limit may have been lowered since the batches were stored.
+            // `retention.bytes` may have been lowered since the batches were stored, and must not reject the copy.
             Arc::make_mut(&mut config).refuses_above = None;
         }
         let options = AppendOptions {
@@ -79,7 +82,8 @@ impl Log {
         Ok(CopyStep::Appended(appended.bytes_appended))
     }
 
-    /// Gives this copy the empty segment that ends `source` after a gap, so that both load with the same log end offset.
+    /// If `source` ends with an empty segment after an offset gap, gives this copy the same segment, so that both logs load with the
+    /// same log end offset.
     pub(crate) fn copy_last_gap(&self, source: &Log) -> Result<()> {
         let base = source.ends().0.segment_base;
         if base <= self.end_offset() {
@@ -89,14 +93,14 @@ impl Log {
         self.roll_for_upkeep().map(drop)
     }
 
-    /// The log start offset, or the base offset of the first segment if a full truncation has left that higher.
+    /// Returns the log start offset, or the base offset of the first segment if a full truncation has left that higher.
     fn first_readable(&self) -> Offset {
-        // In this order, because retention raises the log start offset before it deletes a segment.
+        // The segments are read first, because retention raises the log start offset before it deletes a segment.
         let base = self.segments().first().map(|first| first.base_offset());
         self.start_offset().max(base.unwrap_or(Offset::ZERO))
     }
 
-    /// The offset from which this log, an older copy, differs from `source`. `None` if all its batches match.
+    /// Returns the offset from which this log, an older copy, differs from `source`. Returns `None` if all its batches match.
     #[doc(hidden)]
     pub fn first_difference(&self, source: &Log) -> Result<Option<Offset>> {
         let from = self.first_readable().max(source.first_readable());
@@ -111,12 +115,12 @@ impl Log {
             }
             same_below = next;
         }
-        // A truncation inside a batch leaves the end beyond the last batch, where the source may have records.
+        // A truncation inside a batch leaves the log end offset beyond the last batch. The source may have records in that gap.
         Ok(Some(same_below).filter(|&offset| offset < self.end_offset()))
     }
 }
 
-/// Reads whole batches into `buffer`, which grows if the first one needs it. Returns the number of bytes.
+/// Reads whole batches into `buffer`, which grows if the first batch does not fit. Returns the number of bytes read.
 fn read_at(log: &Log, from: Offset, max_bytes: usize, buffer: &mut Vec<u8>) -> Result<usize> {
     if from >= log.end_offset() {
         return log.check_open().map(|()| 0);
@@ -131,6 +135,7 @@ fn read_at(log: &Log, from: Offset, max_bytes: usize, buffer: &mut Vec<u8>) -> R
     loop {
         match log.read(from, buffer, &options) {
             Err(e) if e.kind() == ErrorKind::BufferTooSmall => {
+                // For this error, the position is the size that the buffer needs.
                 let needed = e.position().and_then(|bytes| usize::try_from(bytes).ok());
                 match needed.filter(|&needed| needed > buffer.len()) {
                     Some(needed) => buffer.resize(needed, 0),

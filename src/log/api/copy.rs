@@ -1,8 +1,8 @@
-//! Copies a log for a broker that adopts it. Implements records.md 11, state.md 6.2, 7.3.
+//! Copies a log into a form that a Kafka broker can adopt. Implements tests/spec/records.md 11 and tests/spec/state.md 6.2, 7.3.
 //!
-//! Records, offsets, indexes and aborted transactions are unchanged. Leader epochs are capped at the broker's, which would
-//! reject later ones. Producers are dropped, because the broker assigns their ids to others, whose first batches would look
-//! like duplicates. The copy is durable, and loads as after a clean shutdown.
+//! Records, offsets, indexes and aborted transactions are unchanged. Leader epochs are capped at the broker's epoch, because the
+//! broker would reject later ones. The producer state is dropped, because the broker assigns the same ids to other producers, whose
+//! first batches would look like duplicates. The copy is durable, and loads as after a clean shutdown.
 
 use std::path::Path;
 
@@ -16,13 +16,14 @@ use crate::log::producer_log::write_snapshot;
 use crate::segment::path_of;
 use crate::types::{LeaderEpoch, Offset};
 
-/// How much is copied at a time.
+/// How many bytes are copied at a time.
 const CHUNK_BYTES: usize = 1 << 20;
 
 impl Log {
     /// Closes the log and copies it into `dir`, an empty directory of `fs`. `latest` is the broker's leader epoch.
-    /// INVALID_TXN_STATE if a transaction is open, because it could never end in the copy. After any other error the log is
-    /// closed.
+    ///
+    /// Fails with INVALID_TXN_STATE, and leaves the log open, if a transaction is open, because it could never end in the copy. After
+    /// any other error the log is closed.
     #[doc(hidden)]
     pub fn close_and_copy(
         &self,
@@ -55,7 +56,8 @@ impl Log {
                 copy_file(self.local.fs(), &from, fs, &path_of(dir, base, kind), cap)?;
             }
         }
-        // The last segment is empty and its snapshot has no producers, so a later recovery starts from there.
+        // End the copy with an empty segment and a snapshot without producers. A later recovery starts from there, and finds no
+        // producers.
         let end = self.end_offset();
         fs.open(&path_of(dir, end, SegmentFileKind::Log), OpenMode::Create)?
             .sync()?;
@@ -69,12 +71,13 @@ impl Log {
         replace_file(fs, &dir.join(epoch_checkpoint::FILE), &content)
     }
 
-    /// Writes the producers as a synced snapshot for the log end offset.
+    /// Writes the producer state at the log end offset to `path`, as a synced snapshot.
     pub(crate) fn write_producer_snapshot(&self, fs: &dyn FileSystem, path: &Path) -> Result<()> {
         let file = write_snapshot(fs, path, self.writer.lock().producers())?;
         file.sync()
     }
 
+    /// Returns the producer id and the first offset of an open transaction, if there is one.
     fn open_transaction(&self) -> Option<(i64, Offset)> {
         let writer = self.writer.lock();
         let mut producers = writer.producers().iter();
@@ -109,7 +112,8 @@ fn copy_file(
     target.sync()
 }
 
-/// The leader epoch is outside the checksum, so nothing else in a batch changes.
+/// Lowers every leader epoch in a `.log` file to at most `latest`. The CRC does not cover the epoch, so nothing else in a batch
+/// changes.
 fn cap_epochs(log: &dyn File, latest: LeaderEpoch) -> Result<()> {
     let len = log.len()?;
     let mut position = 0;

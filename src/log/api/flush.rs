@@ -1,8 +1,10 @@
-//! Flushes, rolls and the close.
+//! The methods that flush, roll and close a log, and that store its `klog.properties`.
 //!
-//! `klog_append_many`, `klog_flush_all` and close start the write-back of all their logs before they sync the first. If the last sync
-//! was slow, the syncs run on threads of their own. klog does not use direct I/O: it would rewrite the flushed records in the last
-//! block from a private copy, and evict the pages that readers need.
+//! `klog_append_many`, `klog_flush_all` and the manager's close start the write-back of all their logs before they sync the first one.
+//! If the last sync was slow, the syncs run in parallel threads.
+//!
+//! klog does not use direct I/O. It would rewrite the flushed records in the last block from a private copy, and evict the pages that
+//! readers need.
 
 use std::sync::Arc;
 
@@ -19,15 +21,15 @@ impl Log {
         self.flusher.flush_all()
     }
 
-    /// Lets the disk work on all of these logs at once, before they are flushed in turn.
+    /// Starts the write-back of all these logs, so that the disk works on them together before they are flushed one by one.
     pub(crate) fn start_flushes<'a>(logs: impl ExactSizeIterator<Item = &'a Arc<Self>>) {
         if logs.len() > 1 {
             logs.for_each(|log| log.flusher.start_flush());
         }
     }
 
-    /// Runs `flush` for each of these logs of one manager, and returns the outcomes in their order. On a slow disk they run on
-    /// threads of their own, so that the syncs overlap.
+    /// Runs `flush` for each log with its index, and returns the results in the same order. The logs belong to one manager. Once the
+    /// disk proves slow, the remaining calls run in parallel threads, so that their syncs overlap.
     pub(crate) fn flush_together<R: Send>(
         logs: &[Arc<Self>],
         flush: impl Fn(usize, &Self) -> R + Sync,
@@ -46,7 +48,7 @@ impl Log {
         outcomes
     }
 
-    /// As [`Self::flush_together`]. Returns the first failure of a log that is not deleted.
+    /// As [`Self::flush_together`], but returns only the first error. Errors of deleted logs are ignored.
     pub(crate) fn flush_each(
         logs: &[Arc<Self>],
         flush: impl Fn(&Self) -> Result<()> + Sync,
@@ -70,7 +72,7 @@ impl Log {
         self.flusher.flush(upto, upto)
     }
 
-    /// Flushes if the last flush was at least `flush.ms` ago: the task `kafka-log-flusher`.
+    /// Flushes if the last flush was at least `flush.ms` ago, like Kafka's task `kafka-log-flusher`.
     #[doc(hidden)]
     pub fn flush_if_due(&self) -> Result<()> {
         self.local.check_changeable()?;
@@ -81,7 +83,8 @@ impl Log {
         }
     }
 
-    /// Makes the records below `upto` durable, and any that follow them, even if the log was closed since.
+    /// Makes the records below `upto` durable, even if the log was closed after their append. The recovery point also covers any later
+    /// records that the sync reaches.
     #[doc(hidden)]
     pub fn flush_appended(&self, upto: Offset) -> Result<()> {
         self.flusher.flush(upto, Offset::MAX)
@@ -92,12 +95,14 @@ impl Log {
         self.flusher.flush_scheduled()
     }
 
+    /// Syncs the segments whose rolls have deferred their sync, or creates a requested roll marker.
     pub(crate) fn sync_deferred_rolls(&self) -> Result<()> {
         self.flusher.sync_deferred_rolls()
     }
 
-    /// Lets recovery and readers in other processes skip the synced part of the active segment, from the next checkpoint on. After
-    /// a failure they scan more; one that may have lost data takes the directory offline.
+    /// Stores the indexes and a producer snapshot of a large active segment. From the next checkpoint on, recovery and readers in
+    /// other processes can skip its synced part. If this fails, they scan more. A failure that may have lost data takes the directory
+    /// offline.
     pub(crate) fn summarize(&self) {
         if self.published.ends().0.position >= crate::log::writer::SUMMARY_BYTES_MIN
             && let Err(error) = self.flusher.summarize()
@@ -106,6 +111,7 @@ impl Log {
         }
     }
 
+    /// Makes the transaction markers in the log durable, before compaction acts on them.
     pub(crate) fn sync_markers(&self) -> Result<()> {
         self.flusher.sync_txn_markers()
     }
@@ -115,7 +121,8 @@ impl Log {
         self.flusher.sync_if_new()
     }
 
-    /// Must precede a report that the log's stored configuration is durable. A killed owner may have replaced it without a sync.
+    /// Call this before reporting that the log's stored configuration is durable. A previous owner may have replaced the file, and
+    /// been killed before it synced the directory.
     pub(crate) fn sync_inherited_dir(&self) -> Result<()> {
         self.flusher.sync_inherited_dir()
     }
@@ -134,8 +141,8 @@ impl Log {
         self.sync_properties()
     }
 
-    /// As [`Self::store_properties`]. If the log is new, its first flush stores the content, which saves two syncs. No other thread
-    /// may move or delete a new log meanwhile.
+    /// As [`Self::store_properties`]. If the log is new, this runs its first flush and stores the content as part of it, which saves
+    /// two syncs. No other thread may move or delete a new log meanwhile.
     pub(crate) fn store_properties_with_first_flush(&self, content: Vec<u8>) -> Result<()> {
         if !self.flusher.amend_new_properties(&content) {
             return self.store_properties(content);
@@ -144,13 +151,13 @@ impl Log {
         self.sync_properties()
     }
 
-    /// Stores a `klog.properties` that waits for the next flush.
+    /// Stores a deferred `klog.properties` now, without waiting for the next flush.
     pub(crate) fn sync_properties(&self) -> Result<()> {
         self.local.health().check()?;
         self.flusher.sync_properties()
     }
 
-    /// Starts a new segment at the log end offset, and returns that.
+    /// Starts a new segment at the log end offset, and returns its base offset.
     pub fn roll(&self) -> Result<Offset> {
         self.free_space_to_roll()?;
         let base = self.roll_for_upkeep()?;
@@ -158,14 +165,14 @@ impl Log {
         Ok(base)
     }
 
-    /// As [`Self::roll`], as a step of retention or compaction: it does not trigger `klog.retention.on.roll`.
+    /// As [`Self::roll`], for retention or compaction. This roll does not trigger `klog.retention.on.roll`.
     pub(crate) fn roll_for_upkeep(&self) -> Result<Offset> {
         self.resume()?;
         self.flusher.roll()
     }
 
-    /// Shuts the log down cleanly: its records, indexes and a producer snapshot become durable. Later calls return CLOSED,
-    /// even if this fails; the next load then recovers. A read-only log writes nothing.
+    /// Shuts the log down cleanly: its records, indexes and a producer snapshot become durable. Later calls on the log fail with
+    /// CLOSED. That is so even if this call fails; the next load then runs recovery. A read-only log writes nothing.
     #[doc(hidden)]
     pub fn close(&self) -> Result<()> {
         if self.local.is_read_only() {
@@ -184,7 +191,7 @@ impl Log {
         Ok(())
     }
 
-    /// Closes without writing anything, as a crash of the process would.
+    /// Closes the log without writing anything, as a crash of the process would.
     #[doc(hidden)]
     pub fn abandon(&self) {
         self.local.mark_closed();

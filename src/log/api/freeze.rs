@@ -1,6 +1,8 @@
-//! Freezing a log, to delete it or to switch it to the files of a copy. Implements manager.md 9.3, 9.4.
+//! Freezes a log, in order to delete it or to switch it to the files of a copy in another directory.
 //!
-//! Changes of a frozen log wait, and reads continue. A move keeps the same [`Log`], so handles stay valid.
+//! While a log is frozen, changes wait and reads continue. A move keeps the same [`Log`], so handles stay valid.
+//!
+//! Implements tests/spec/manager.md 9.3, 9.4.
 
 use std::path::Path;
 
@@ -13,12 +15,13 @@ use crate::log::flush::FlushGuard;
 use crate::log::producer_log::write_snapshot;
 use crate::types::Offset;
 
-/// A log that does not change until this is dropped.
+/// A guard that keeps a log frozen until it is dropped.
 #[derive(Debug)]
 pub struct Frozen<'l> {
     log: &'l Log,
-    /// A flush would sync files that the move is about to abandon.
+    /// Excludes flushes, which would sync files that the move is about to abandon.
     _flush: FlushGuard<'l>,
+    /// Excludes changes to the log's manifest.
     _manifest: parking_lot::MutexGuard<'l, Option<Offset>>,
 }
 
@@ -46,8 +49,8 @@ impl Log {
 }
 
 impl Frozen<'_> {
-    /// Durably writes the leader epochs and producers for a copy that ends at `end`. They cannot be rebuilt from the batches
-    /// once records have been deleted.
+    /// Durably writes the leader epochs and the producer state into `dir`, for a copy whose log end offset is `end`. They cannot be
+    /// rebuilt from the batches once records have been deleted.
     pub fn write_state(&self, fs: &dyn FileSystem, dir: &Path, end: Offset) -> Result<()> {
         let writer = self.log.writer.lock_frozen();
         let epochs = epoch_checkpoint::write(writer.epochs().entries());
@@ -60,7 +63,8 @@ impl Frozen<'_> {
         fs.sync_dir(dir)
     }
 
-    /// Durably gives a loaded copy the log's leader epochs again, because loading drops those without a record.
+    /// Durably replaces the leader epochs of a loaded copy with those of the log. Loading the copy has dropped the epochs without
+    /// records.
     pub fn restore_epochs(&self, copy: &Log) -> Result<()> {
         let own = self.log.writer.lock_frozen().epochs().clone();
         (copy.writer.lock_frozen())
@@ -89,7 +93,7 @@ impl Frozen<'_> {
         self.log.published.wake_all();
     }
 
-    /// Rejects appends until the log is reopened, because its directory may no longer be the current copy.
+    /// Rejects appends until the log is reopened. A failed move calls this if the log's directory may no longer be the current copy.
     pub fn refuse_appends(&self, cause: Error) {
         self.log.writer.lock_frozen().mark_broken(cause);
     }

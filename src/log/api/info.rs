@@ -1,4 +1,8 @@
-//! A log's offsets, high watermark, leader epochs and producers. Implements log.md 1.5-1.7, state.md 7.
+//! The methods that report a log's offsets, leader epochs and producers, and that set its high watermark and leader epochs.
+//!
+//! The high watermark either follows the log end offset, or is *manual*: the application sets it, as a replicating broker does.
+//!
+//! Implements tests/spec/log.md 1.5-1.7 and tests/spec/state.md 7.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -18,44 +22,44 @@ use crate::types::{LeaderEpoch, Offset, ProducerId};
 pub struct LogInfo {
     /// The first offset that can be read.
     pub log_start_offset: Offset,
-    /// Readers of committed data stop here.
+    /// The records below this offset are committed. Readers of committed data stop here.
     pub high_watermark: Offset,
-    /// Readers of committed transactions stop here.
+    /// Read-committed readers, which see only completed transactions, stop here.
     pub last_stable_offset: Offset,
     /// The next offset to be assigned.
     pub log_end_offset: Offset,
-    /// Below this offset everything was flushed.
+    /// The records below this offset have been flushed.
     pub recovery_point: Offset,
     /// The latest leader epoch.
     pub latest_epoch: Option<LeaderEpoch>,
     /// The topic's id.
     pub topic_id: Option<Uuid>,
-    /// How many segments there are.
+    /// The number of segments.
     pub segments: usize,
-    /// Bytes of all `.log` files.
+    /// The total size of the `.log` files.
     pub bytes: u64,
-    /// How many producers are known.
+    /// The number of known producers.
     pub producers: usize,
 }
 
 /// The latest state of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastOfProducer {
-    /// The last offset of its last data batch, if that is known.
+    /// The last offset of the producer's last data batch, if it is known.
     pub data: Option<Offset>,
-    /// Its epoch.
+    /// The producer epoch.
     pub epoch: i16,
 }
 
 /// The latest state of all producers of a log.
 #[derive(Clone, Debug)]
 pub struct LastOfProducers {
-    /// Id, last data offset and epoch, by ascending id. Compact, because there may be a million.
+    /// The id, last data offset and epoch of each producer, by ascending id. This form is compact, because there may be a million.
     by_id: Vec<(ProducerId, Offset, i16)>,
 }
 
 impl LastOfProducers {
-    /// The state of one producer.
+    /// Returns the state of one producer, or `None` if it is unknown.
     #[must_use]
     pub fn get(&self, producer_id: ProducerId) -> Option<LastOfProducer> {
         let at = self.by_id.binary_search_by_key(&producer_id, |of| of.0);
@@ -68,7 +72,7 @@ impl LastOfProducers {
 }
 
 impl Log {
-    /// A consistent snapshot of the log's offsets and sizes.
+    /// Returns a consistent snapshot of the log's offsets and sizes.
     #[must_use]
     pub fn info(&self) -> LogInfo {
         let writer = self.writer.lock();
@@ -88,99 +92,102 @@ impl Log {
         }
     }
 
-    /// The counters since the log was opened.
+    /// Returns the log's metrics, counted since it was opened.
     #[must_use]
     pub fn counts(&self) -> LogCounts {
         self.counters.counts()
     }
 
-    /// The size after the last retention pass, in percent of `retention.bytes`; 0 without a pass or a limit.
+    /// Returns the log's size after the last retention pass, in percent of `retention.bytes`. Returns 0 before the first pass, and if
+    /// there is no limit.
     #[must_use]
     #[doc(hidden)]
     pub fn retention_size_percent(&self) -> u64 {
         self.counters.retention_percent()
     }
 
-    /// The current segments.
+    /// Returns the current segments.
     #[must_use]
     #[doc(hidden)]
     pub fn segments(&self) -> Arc<SegmentList> {
         self.published.segments()
     }
 
-    /// The current segments, by base offset.
+    /// Returns the current segments as a vector, by ascending base offset.
     #[must_use]
     #[doc(hidden)]
     pub fn segment_list(&self) -> Vec<Arc<Segment>> {
         self.segments().iter().cloned().collect()
     }
 
-    /// Bytes of all `.log` files.
+    /// Returns the total size of the `.log` files.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.segments().iter().map(|s| s.size_bytes()).sum()
     }
 
-    /// The first offset that can be read.
+    /// Returns the log start offset: the first offset that can be read.
     #[must_use]
     #[inline]
     pub fn start_offset(&self) -> Offset {
         self.published.start_offset()
     }
 
-    /// The next offset to be assigned.
+    /// Returns the log end offset: the next offset to be assigned.
     #[must_use]
     pub fn end_offset(&self) -> Offset {
         self.published.end_offset()
     }
 
-    /// The log is durable below this offset.
+    /// Returns the recovery point: the log is durable below this offset.
     #[must_use]
     pub fn recovery_point(&self) -> Offset {
         self.published.recovery_point()
     }
 
-    /// The recovery point for the checkpoint. Unlike Kafka's it covers what recovery synced, so that is not read again.
+    /// Returns the recovery point to write to the checkpoint. Unlike Kafka's, it includes what recovery has synced, so that the next
+    /// recovery does not read that again.
     #[must_use]
     #[doc(hidden)]
     pub fn stored_recovery_point(&self) -> Offset {
         self.published.stored_recovery_point()
     }
 
-    /// A counter that changes whenever the log is truncated, moved or reloaded.
+    /// Returns the truncation counter, which changes whenever the log is truncated, moved or reloaded.
     #[must_use]
     #[doc(hidden)]
     pub fn cut_count(&self) -> u64 {
         self.published.truncations()
     }
 
-    /// The log end and the watermarks, as of one moment.
+    /// Returns the log end and the watermarks, as of one moment.
     #[must_use]
     #[inline]
     pub fn ends(&self) -> (LogEnd, Watermarks) {
         self.published.ends()
     }
 
-    /// Readers of committed data stop here.
+    /// Returns the high watermark, at which readers of committed data stop.
     #[must_use]
     pub fn high_watermark(&self) -> Offset {
         self.readable_end(Isolation::HighWatermark)
     }
 
-    /// Readers of committed transactions stop here.
+    /// Returns the last stable offset, at which read-committed readers stop.
     #[must_use]
     pub fn last_stable_offset(&self) -> Offset {
         self.readable_end(Isolation::TxnCommitted)
     }
 
-    /// The offset at which readers with this isolation stop.
+    /// Returns the offset at which readers with this isolation level stop.
     pub(crate) fn readable_end(&self, isolation: Isolation) -> Offset {
         let (end, watermarks) = self.ends();
         isolation.limit(end, watermarks)
     }
 
-    /// Leaves the high watermark to the caller from now on, as a broker needs. It resumes at its last checkpoint, or else at the
-    /// log start offset. It stays at the log end if the log was appended to, or passed to `get_or_create_log` without this.
+    /// Makes the high watermark manual: from now on the caller sets it, as a broker must. It resumes at its last checkpointed value,
+    /// or at the log start offset if there is none. It stays at the log end offset if the log has been appended to since its load, or
+    /// was passed to `get_or_create_log` without a manual high watermark.
     ///
     /// Prefer `CreateOptions::is_watermark_manual`, which is stored with the log.
     pub fn leave_high_watermark_to_caller(&self) -> Result<()> {
@@ -191,7 +198,8 @@ impl Log {
         Ok(())
     }
 
-    /// Makes the high watermark manual until the program says otherwise.
+    /// Makes the high watermark manual provisionally, because it was manual in an earlier run. This *hold* lasts until the application
+    /// opens the log and chooses.
     pub(crate) fn hold_watermark(&self) {
         let mut writer = self.writer.lock();
         self.published
@@ -199,10 +207,11 @@ impl Log {
         writer.make_watermark_manual();
     }
 
-    /// The program has opened the log without asking for a manual high watermark. Returns whether that was held.
+    /// Records that the application has opened the log without asking for a manual high watermark. If [`Self::hold_watermark`] had
+    /// made it manual, it follows the log end offset again. Returns whether that was the case.
     pub(crate) fn release_watermark(&self) -> bool {
         self.published.forget_loaded_watermark();
-        // An ordinary open does not wait for the append lock.
+        // The flag is checked twice, so that an ordinary open does not wait for the append lock.
         if !self.published.is_watermark_held() {
             return false;
         }
@@ -215,13 +224,14 @@ impl Log {
         is_held
     }
 
-    /// Sets the high watermark to `to`, clamped to the log, and returns it. INVALID_ARGUMENT if it follows the log end.
-    /// After a crash it has the value of the last checkpoint.
+    /// Sets the high watermark to `to`, clamped between the log start and end offsets, and returns it. Fails with INVALID_ARGUMENT
+    /// unless the high watermark is manual. After a crash it has the value of the last checkpoint.
     pub fn set_high_watermark(&self, to: Offset) -> Result<Offset> {
         Ok(self.lock_manual_watermark()?.set_high_watermark(to))
     }
 
-    /// Raises the high watermark to at least `to`, and returns it. INVALID_ARGUMENT beyond the log end, or if it follows that.
+    /// Raises the high watermark to at least `to`, and returns it. Fails with INVALID_ARGUMENT if `to` is beyond the log end offset,
+    /// or if the high watermark is not manual.
     pub fn raise_high_watermark(&self, to: Offset) -> Result<Offset> {
         let mut writer = self.lock_manual_watermark()?;
         let (end, partition) = (writer.end(), self.partition());
@@ -247,22 +257,22 @@ impl Log {
         )))
     }
 
-    /// The leader epochs, in ascending order.
+    /// Returns the leader epochs, in ascending order.
     #[must_use]
     pub fn epochs(&self) -> Vec<EpochEntry> {
         self.writer.lock().epochs().entries().to_vec()
     }
 
-    /// The end offset of `epoch`, or of the nearest lower epoch in the log; `None` if it is unknown (state.md 7.5). A follower
-    /// asks its leader for this before it truncates.
+    /// Returns `epoch`, or the nearest lower epoch in the log, with its end offset. Returns `None` if that is unknown
+    /// (tests/spec/state.md 7.5). A follower asks its leader for this before it truncates.
     #[must_use]
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         let writer = self.writer.lock();
         writer.epochs().end_offset_for(epoch, writer.end())
     }
 
-    /// Checks `expected`, if given, against the latest leader epoch (default: 0), as a broker checks a fetch. An older one is
-    /// FENCED_LEADER_EPOCH, and a newer one UNKNOWN_LEADER_EPOCH.
+    /// Checks `expected`, if given, against the latest leader epoch (default: 0), as a broker checks a fetch. Fails with
+    /// FENCED_LEADER_EPOCH if `expected` is older, and with UNKNOWN_LEADER_EPOCH if it is newer.
     pub fn check_leader_epoch(&self, expected: Option<LeaderEpoch>) -> Result<()> {
         let Some(expected) = expected else {
             return Ok(());
@@ -282,8 +292,8 @@ impl Log {
         Err(self.local.error(kind, text))
     }
 
-    /// Records that a leader epoch starts at an offset, and removes the entries that contradict it (state.md 7.2). As in Kafka,
-    /// a restart forgets an epoch without records.
+    /// Records that a leader epoch starts at an offset, and removes the entries that contradict it (tests/spec/state.md 7.2). As in
+    /// Kafka, a restart forgets an epoch without records.
     pub fn assign_epoch(&self, epoch: LeaderEpoch, start_offset: Offset) -> Result<()> {
         if epoch.0 < 0 || start_offset.0 < 0 {
             return Err(Error::invalid_argument(format!(
@@ -304,13 +314,13 @@ impl Log {
         writer_history::load(&self.local)
     }
 
-    /// Every producer, by ascending id.
+    /// Returns every producer, by ascending id.
     #[must_use]
     pub fn producers(&self) -> Vec<(ProducerId, Producer)> {
         self.producers_after(None, usize::MAX)
     }
 
-    /// A page of up to `max` producers whose ids follow `after`.
+    /// Returns up to `max` producers whose ids are above `after`, by ascending id.
     #[must_use]
     pub fn producers_after(
         &self,
@@ -323,7 +333,7 @@ impl Log {
             .collect()
     }
 
-    /// The last data offset and the epoch of each producer.
+    /// Returns the last data offset and the epoch of each producer.
     #[must_use]
     #[doc(hidden)]
     pub fn last_of_producers(&self) -> LastOfProducers {
@@ -342,7 +352,7 @@ impl Log {
         self.writer.lock().set_producer_expiration_ms(expiration_ms);
     }
 
-    /// Removes the producers that have expired and have no open transaction (state.md 4.11), and returns their count.
+    /// Removes the producers that have expired and have no open transaction (tests/spec/state.md 4.11), and returns their number.
     #[doc(hidden)]
     pub fn expire_producers(&self) -> Result<usize> {
         let mut writer = self.writer.lock();

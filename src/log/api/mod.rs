@@ -1,4 +1,7 @@
-//! The methods of [`super::Log`]. They delegate to its parts, repeat attempts, and call the manager with no lock held.
+//! The methods of [`super::Log`], one file per subject.
+//!
+//! They delegate to the parts of the log (the reader, writer, flusher and remover), and repeat an operation that asks to be tried
+//! again. They call back into the manager only with no lock held.
 
 mod append;
 mod atomic;

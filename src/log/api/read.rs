@@ -1,4 +1,5 @@
-//! Reads, which start again after a truncation.
+//! The methods that read a log. `read/mod.rs` does the reading, without a lock. This file repeats a read that a truncation or a
+//! deletion has overlapped, so that every result describes one state of the log.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,12 +11,14 @@ use crate::segment::RecordTime;
 use crate::types::{Offset, TimestampMs};
 
 impl Log {
-    /// Reads whole batches of one segment into `buffer`, from the one that holds `start`, which may be [`Offset::EARLIEST`].
-    /// The result may be empty.
+    /// Reads whole batches of one segment into `buffer`, beginning with the batch that holds `start`. `start` may be
+    /// [`Offset::EARLIEST`]. The result may be empty.
     ///
-    /// Fails with OFFSET_OUT_OF_RANGE outside the log, and with BUFFER_TOO_SMALL, whose position is the size needed, if the first
-    /// batch does not fit. CRCs are left to the decoder, but the batches end before one whose length or offsets are corrupt. A
-    /// read that starts there fails with CORRUPT_MESSAGE and [`Error::resume_offset`].
+    /// Fails with OFFSET_OUT_OF_RANGE if `start` is outside the log. Fails with BUFFER_TOO_SMALL if the first batch does not fit; the
+    /// error's position is then the size needed.
+    ///
+    /// CRCs are left to the decoder, but the result ends before a batch whose length or offsets are corrupt. A read that starts at
+    /// such a batch fails with CORRUPT_MESSAGE, and [`Error::resume_offset`] says where to continue.
     pub fn read(
         &self,
         start: Offset,
@@ -29,7 +32,7 @@ impl Log {
         Ok(read)
     }
 
-    /// As [`Self::read`]. A committed read also returns the aborted transactions of its batches, as of the same moment.
+    /// As [`Self::read`]. A read-committed read also returns the aborted transactions that overlap its batches, as of the same moment.
     pub fn read_with_aborted(
         &self,
         start: Offset,
@@ -45,26 +48,27 @@ impl Log {
         Ok((read, aborted))
     }
 
-    /// Returns the batches that [`Log::read`] would with a buffer of any size, without a copy. For a committed read, call
-    /// [`Log::aborted_txns`] from `start` to [`View::next_offset`].
+    /// Returns the batches that [`Log::read`] would return with an unlimited buffer, without copying them. For a read-committed read,
+    /// also call [`Log::aborted_txns`] from `start` to [`View::next_offset`].
     pub fn view(&self, start: Offset, options: &ReadOptions) -> Result<View> {
         let view = self.read_from(start, |start| self.reader.view(start, options))?;
         self.counters.gave(view.bytes().len());
         Ok(view)
     }
 
-    /// Fails with the corrupt range that holds `offset`, if any. Unlike a read, this checks CRCs.
+    /// Fails if `offset` is in a corrupt range, which the error then describes. Unlike a read, this checks CRCs.
     pub fn check_batch_at(&self, offset: Offset) -> Result<()> {
         self.consistently(|| self.reader.check_batch_at(offset))
     }
 
-    /// The aborted transactions that overlap `[from, upto)`, in index order; see [`ReadResult::aborted_upto`]. Fails with
-    /// OFFSET_OUT_OF_RANGE if the segment that held `from` was deleted, which cannot happen to [`Log::read_with_aborted`].
+    /// Returns the aborted transactions that overlap `[from, upto)`, in index order; see [`ReadResult::aborted_upto`]. Fails with
+    /// OFFSET_OUT_OF_RANGE if the segment that held `from` has been deleted since the read. [`Log::read_with_aborted`] avoids that
+    /// race.
     pub fn aborted_txns(&self, from: Offset, upto: Offset) -> Result<Vec<AbortedTxn>> {
         self.read_from(from, |from| self.reader.aborted_txns(from, upto))
     }
 
-    /// The aborted transactions that overlap `offsets` and are missing from the transaction indexes.
+    /// Returns the aborted transactions that overlap `offsets` and are missing from the transaction indexes.
     pub(crate) fn unindexed_aborts(
         &self,
         segments: &SegmentList,
@@ -73,12 +77,13 @@ impl Log {
         self.reader.unindexed_aborts(segments, offsets)
     }
 
-    /// The first range within `offsets` whose records salvage has dropped.
+    /// Returns the first range within `offsets` whose records were dropped when a corrupt segment was salvaged.
     pub(crate) fn first_salvaged(&self, offsets: &Range<Offset>) -> Result<Option<Range<Offset>>> {
         self.consistently(|| self.reader.find_salvaged(offsets))
     }
 
-    /// The offset for a time, or `None` if no record qualifies. For the ends of the log the timestamp is -1.
+    /// Looks up an offset by time, as ListOffsets does. Returns `None` if no record qualifies. For the targets `Earliest` and
+    /// `Latest`, the returned timestamp is -1.
     pub fn offset_for_timestamp(&self, target: TimeTarget) -> Result<Option<RecordTime>> {
         self.check_open()?;
         let (offset, leader_epoch) = match target {
@@ -117,7 +122,8 @@ impl Log {
         self.start_offset().max(first.unwrap_or_default())
     }
 
-    /// Runs `read` at the resolved `start`, and again if a deletion has moved that meanwhile.
+    /// Runs `read` at the resolved `start`. If `start` is [`Offset::EARLIEST`] and a deletion has passed the resolved offset
+    /// meanwhile, resolves it again and repeats the read.
     fn read_from<T>(&self, start: Offset, mut read: impl FnMut(Offset) -> Result<T>) -> Result<T> {
         loop {
             let resolved = self.resolve_start(start);
@@ -139,8 +145,8 @@ impl Log {
         error.is_not_found() || error.is_corrupt_data() || is_beyond_end
     }
 
-    /// Repeats `read` until no truncation has overlapped it, and no file that it missed was deleted meanwhile. A read-only
-    /// log is refreshed before an offset beyond its end is rejected.
+    /// Runs `read`, and repeats it if a truncation has overlapped it, or if it failed on a segment list that has changed meanwhile. A
+    /// read-only log is refreshed before such a failure is returned, for example for an offset beyond its known end.
     pub(super) fn consistently<T>(&self, mut read: impl FnMut() -> Result<T>) -> Result<T> {
         let mut refreshes = 0;
         loop {

@@ -1,4 +1,8 @@
-//! The refreshes of a read-only log: for its manager, for a waiter, and for a read that met outdated state.
+//! The methods that refresh a read-only log: they apply what its *owner*, the process that writes it, has changed on disk.
+//!
+//! A refresh is started by the log's manager, by a waiter, or by a read that has met outdated state. Where possible the log's files
+//! are *watched*: the file system sends notices of changes, which `io/changes.rs` turns into [`Versions`]. Unchanged versions let a
+//! refresh skip work. `read_only/mod.rs` has the refresh itself.
 
 use std::sync::Arc;
 
@@ -9,8 +13,8 @@ use crate::log::read_only::ATTEMPTS_MAX;
 use crate::log::{Log, LogPlace, OwnerDirs, Refreshed, Stored};
 
 impl Log {
-    /// Applies what the owner of a read-only log has changed, and its checkpoints if `stored` is given. A batch that is still
-    /// being written is left for later. A log that this process owns is always up to date.
+    /// Applies the owner's changes to a read-only log, and also the owner's checkpoints if `stored` is given. A batch that is still
+    /// being written is left for a later refresh. A log that this process owns is always up to date.
     #[doc(hidden)]
     pub fn refresh(&self, stored: Option<&Stored>) -> Result<Refreshed> {
         self.check_open()?;
@@ -23,13 +27,13 @@ impl Log {
         refresher.refresh(stored, before, || self.places())
     }
 
-    /// Where the owner may have put this log.
+    /// Returns the directories to which the owner may have moved this log, each with its checkpoint entries.
     fn places(&self) -> Result<Vec<(LogPlace, Stored)>> {
         let dirs = self.owner_dirs();
         dirs.map_or(Ok(Vec::new()), |dirs| dirs.places(self))
     }
 
-    /// Refreshes a read-only log with its owner's present checkpoints, and closes it if it was deleted.
+    /// Refreshes a read-only log with its owner's current checkpoints, and marks it as deleted if the owner has deleted it.
     pub(crate) fn catch_up_with_owner(&self) -> Result<()> {
         self.catch_up_as_of(AsOf::Now)
     }
@@ -39,6 +43,7 @@ impl Log {
         let Some(refresher) = &self.refresher else {
             return Ok(());
         };
+        // The checkpoints need not be read again if no entry of the log directory or the partition directory has changed.
         let before = refresher.versions(as_of);
         let has_checkpoints = before
             .zip(refresher.settled())
@@ -55,8 +60,8 @@ impl Log {
         Ok(())
     }
 
-    /// Waits for a running refresh, and repeats one that has failed. Halfway through a refresh, a log can have compacted segments
-    /// without the records that superseded theirs.
+    /// Waits for a running refresh, and repeats the last one if it has failed. Halfway through a refresh, a log can have compacted
+    /// segments, but still lack the newer records that superseded the removed ones.
     pub(crate) fn complete_refresh(&self) -> Result<()> {
         match &self.refresher {
             Some(refresher) if refresher.has_failed() => self.catch_up_with_owner(),
@@ -82,7 +87,7 @@ impl Log {
         }
     }
 
-    /// Refreshes a read-only log for a caller that will try again.
+    /// Refreshes a read-only log. Succeeds even if the owner's concurrent changes prevented that, because the caller will poll again.
     pub(crate) fn poll_owner(&self, as_of: AsOf) -> Result<()> {
         match self.catch_up_as_of(as_of) {
             Err(e) if e.is_changed_meanwhile() => Ok(()),
@@ -90,40 +95,42 @@ impl Log {
         }
     }
 
-    /// When a caller that waits for a read-only log must call [`Self::poll_owner`], unless its bell rings earlier.
+    /// Returns when a waiter on a read-only log must call [`Self::poll_owner`], unless [`Self::ring_on_change`] wakes it earlier.
     pub(crate) fn next_poll(&self) -> Deadline {
         self.refresher
             .as_ref()
             .map_or(Deadline::NEVER, |refresher| refresher.next_poll())
     }
 
-    /// Rings `bell` when the file system reports the owner's next change. Returns whether one awaits a refresh already.
+    /// Signals `bell` when the file system reports the owner's next change. Returns whether a reported change already awaits a
+    /// refresh.
     pub(crate) fn ring_on_change(&self, bell: &Arc<Bell>) -> bool {
         self.refresher
             .as_ref()
             .is_some_and(|refresher| refresher.ring_on_change(bell) && refresher.has_notice())
     }
 
-    /// Whether a refresh with these checkpoints is known to change nothing, as of the last check for notices.
+    /// Whether a refresh with these checkpoints is known to change nothing, as of the last check for file system notices.
     pub(crate) fn is_current(&self, stored: &Stored) -> bool {
         self.refresher
             .as_ref()
             .is_some_and(|refresher| refresher.is_current(stored))
     }
 
-    /// The versions of a watched log's files, as of the last check for notices.
+    /// Returns the versions of a watched log's files, as of the last check for file system notices.
     pub(crate) fn known_versions(&self) -> Option<Versions> {
         self.refresher.as_ref()?.watch()?.versions(AsOf::LastCheck)
     }
 
-    /// The versions of a read-only log's files, which are watched from now on if possible.
+    /// Starts to watch the files of a read-only log if possible, and returns their versions.
     pub(crate) fn watch_files(&self, as_of: AsOf) -> Option<Versions> {
         let refresher = self.refresher.as_ref()?;
         refresher.expect_refreshes();
         refresher.versions(as_of)
     }
 
-    /// Refreshes a consumer's log for a cursor at its end. Returns whether there may be more to read.
+    /// Refreshes the log for a cursor that has reached its end, if the manager was opened as a consumer. Returns whether there may be
+    /// more to read.
     #[inline(never)]
     pub(in crate::log) fn refresh_at_end(&self) -> Result<bool> {
         if !self.owner_dirs().is_some_and(OwnerDirs::is_consumer) {
@@ -135,7 +142,8 @@ impl Log {
         self.check_open().map(|()| state() != before)
     }
 
-    /// Refreshes a read-only log whose owner has written new records at known offsets. A cursor calls this after each read.
+    /// Refreshes a read-only log if its owner has replaced records that this process has already seen. A cursor calls this after each
+    /// read.
     #[inline(never)]
     pub(in crate::log) fn refresh_if_overwritten(&self) -> Result<()> {
         match &self.refresher {
@@ -147,8 +155,8 @@ impl Log {
         }
     }
 
-    /// Refreshes a read-only log that lacks what a read needed. Returns whether to read again: after the first refresh, and
-    /// then while each one changes the segments.
+    /// Refreshes a read-only log after a read has failed on outdated state. `refreshes` counts the refreshes for that read. Returns
+    /// whether to read again: always after the first refresh, and then as long as each refresh changes the segments.
     pub(super) fn refresh_for_read(&self, refreshes: &mut usize) -> Result<bool> {
         if self.refresher.is_none() || *refreshes >= ATTEMPTS_MAX {
             return Ok(false);

@@ -1,5 +1,5 @@
-//! Retention, truncation, the cleaner's swap and deletion on a full disk. Programs use the manager's methods, which also
-//! write the checkpoints.
+//! The methods of a log that remove records: retention, truncation, the cleaner's swap and deletion on a full disk. Applications call
+//! the manager's methods instead, which also write the checkpoints.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::segment::{Segment, SegmentWriter};
 use crate::types::{Offset, TimestampMs};
 
 impl Log {
-    /// The segments that retention would delete now.
+    /// Returns the segments that retention would delete now.
     #[doc(hidden)]
     pub fn expired(&self) -> Result<Expired> {
         self.expired_under(&self.config())
@@ -45,21 +45,23 @@ impl Log {
         Ok(expired.segments > 0)
     }
 
-    /// The second step: deletes the segments below the log start offset. [`Log::remove_retired`] removes their files.
+    /// The second step of retention: deletes the segments below the log start offset. [`Log::remove_retired`] later removes their
+    /// files.
     #[doc(hidden)]
     pub fn delete_below_start(&self) -> Result<Deleted> {
         self.remover.delete_below_start()
     }
 
-    /// Updates the metric RetentionSizeInPercent (manager.md 14).
+    /// The last step of retention: updates the metric RetentionSizeInPercent (tests/spec/manager.md 14).
     #[doc(hidden)]
     pub fn end_retention(&self) {
         let percent = retention_percent(self.size_bytes(), self.config().retention_bytes);
         self.counters.set_retention_percent(percent);
     }
 
-    /// Hides the records below `before` (-1: the high watermark), as DeleteRecords does, whatever the cleanup policy is. Returns
-    /// the log start offset, which never falls. OFFSET_OUT_OF_RANGE above the high watermark and below -1.
+    /// Raises the log start offset to `before`, as DeleteRecords does, whatever the cleanup policy is. -1 stands for the high
+    /// watermark. Returns the log start offset, which never falls. Fails with OFFSET_OUT_OF_RANGE if `before` is above the high
+    /// watermark or below -1.
     #[doc(hidden)]
     pub fn delete_records(&self, before: Offset) -> Result<Offset> {
         let before = if before == Offset::NONE {
@@ -72,18 +74,19 @@ impl Log {
     }
 
     /// Makes `target` the log end offset, and caps the high watermark and the log start offset at it. The whole batch that holds
-    /// it is deleted. Returns whether any record was.
+    /// `target` is deleted. Returns whether any record was deleted.
     #[doc(hidden)]
     pub fn truncate_to(&self, target: Offset) -> Result<bool> {
         self.remover.truncate_to(target)
     }
 
-    /// As [`Self::truncate_to`] if that removes no record, and so needs no checkpoint. Otherwise returns false.
+    /// Runs [`Self::truncate_to`] only if it removes no record, and therefore needs no checkpoint. Returns whether that was the case.
     pub(crate) fn truncate_beyond_end(&self, target: Offset) -> Result<bool> {
         self.remover.truncate_beyond_end(target)
     }
 
-    /// Fails if a truncation to `target` would remove records before it, other than deleted ones.
+    /// Fails if `target` is inside a batch, so that a truncation would also remove records before it. Records below the log start
+    /// offset are ignored.
     pub(crate) fn check_batch_boundary(&self, target: Offset) -> Result<()> {
         let first = self.consistently(|| self.reader.start_of_batch(target))?;
         if first >= target {
@@ -100,25 +103,27 @@ impl Log {
             .at_offset(first))
     }
 
-    /// Removes the batches from `target` on, which is below the log start offset. The log is then empty, and keeps its start.
+    /// Removes the batches from `target` on, where `target` is below the log start offset. The log is then empty, and keeps its log
+    /// start offset.
     pub(crate) fn truncate_deleted(&self, target: Offset) -> Result<bool> {
         self.remover.truncate_deleted(target)
     }
 
-    /// Deletes all records. The log continues at `target`, and starts at `start` (default: `target`).
+    /// Deletes all records. The log continues at `target`, and its log start offset becomes `start` (default: `target`).
     #[doc(hidden)]
     pub fn truncate_fully(&self, target: Offset, start: Option<Offset>) -> Result<()> {
         self.remover.truncate_fully(target, start.unwrap_or(target))
     }
 
-    /// Removes the files whose `file.delete.delay.ms` has passed: the task `delete-file`. Returns when the next ones are due.
+    /// Removes the `.deleted` files whose `file.delete.delay.ms` has passed, like Kafka's task `delete-file`. Returns when the next
+    /// ones are due.
     #[doc(hidden)]
     pub fn remove_retired(&self) -> Result<Option<TimestampMs>> {
         let next = self.remove_due(self.local.clock().monotonic())?;
         Ok(next.map(|due| wall_time(self.local.clock(), due)))
     }
 
-    /// As [`Self::remove_retired`], as if it were `now`.
+    /// As [`Self::remove_retired`], as if the wall-clock time were `now`.
     #[doc(hidden)]
     pub fn remove_retired_by(&self, now: TimestampMs) -> Result<Option<TimestampMs>> {
         let clock = self.local.clock();
@@ -131,14 +136,14 @@ impl Log {
         self.remover.remove_due(now)
     }
 
-    /// The segments, and the token that [`Self::replace_segments`] needs.
+    /// Returns the segments, and the token with which [`Self::replace_segments`] detects a truncation since this call.
     #[must_use]
     #[doc(hidden)]
     pub fn segments_and_shape(&self) -> (Arc<SegmentList>, Shape) {
         self.remover.segments_and_shape()
     }
 
-    /// Creates a `.cleaned` segment for [`Self::replace_segments`]. Until then, a load would remove it.
+    /// Creates a `.cleaned` segment to pass to [`Self::replace_segments`]. Until that call, a load would remove it.
     #[doc(hidden)]
     pub fn create_cleaned(&self, base: Offset) -> Result<SegmentWriter> {
         self.remover.create_cleaned(base)
@@ -162,19 +167,20 @@ impl Log {
     ) -> Result<()> {
         self.remover.replace_segments(new, old, shape)?;
         if self.local.health().space().any_budget().is_some() {
-            // The headroom holds one group at a time. A failed removal stays queued.
+            // Under a size limit, the space reserved for compaction fits only one group of segments, so the old files are removed at
+            // once. A failed removal stays queued.
             let _ = self.remove_due(TimestampMs(i64::MAX));
             self.writer.lock().update_demand();
         }
         Ok(())
     }
 
-    /// Adds the new segments to the manifest, if the log has one or is a store's.
+    /// Adds the new segments to the log's manifest, if it has one or belongs to a store.
     pub(crate) fn list_new_segments(&self) {
         self.remover.list_new_segments(false);
     }
 
-    /// The warning about segments that were missing when the owner loaded the log.
+    /// Returns the warning about segments that were missing when the owner loaded the log, if any were.
     pub(crate) fn loss_at_load(&self) -> Option<&str> {
         self.remover.loss_at_load()
     }
@@ -184,7 +190,8 @@ impl Log {
         self.remover.resume()
     }
 
-    /// Returns `error`, unless it came from an unfinished swap or truncation, which is now complete.
+    /// Handles the `error` of a change. If an unfinished swap or truncation caused it, completes that and returns `Ok`, so that the
+    /// caller tries again. Any other error is returned.
     #[cold]
     pub(super) fn retry_if_resumed(&self, error: Error) -> Result<()> {
         if error.kind() == ErrorKind::Busy {
@@ -194,7 +201,8 @@ impl Log {
         }
     }
 
-    /// Runs a deletion, during which derived files that do not fit on the disk are kept in memory.
+    /// Runs the deletion `delete`. Derived files, such as indexes, that do not fit on the disk meanwhile are *spilled*: kept in
+    /// memory.
     pub(crate) fn spilling<T>(&self, delete: impl FnOnce() -> T) -> T {
         self.published.limit_checkpoint();
         spill::allow(delete)
@@ -204,7 +212,7 @@ impl Log {
         self.local.has_spilled_files()
     }
 
-    /// Writes the spilled files if they fit by now.
+    /// Writes the spilled files to the disk. If they still do not fit, they stay in memory and the call succeeds.
     pub(crate) fn try_write_spilled(&self) -> Result<()> {
         if !self.has_spilled_files() {
             return Ok(());
@@ -213,15 +221,17 @@ impl Log {
         written.or_else(|e| if e.is_no_space() { Ok(()) } else { Err(e) })
     }
 
+    /// Frees a little space by spilling one derived file. Returns whether there was such a file.
     pub(crate) fn borrow_space(&self) -> Result<bool> {
         self.remover.borrow_space()
     }
 
+    /// Removes the oldest segment at once, on a full disk, if it is closed and ends at or below `limit`.
     pub(crate) fn remove_oldest(&self, limit: Offset) -> Result<Option<Deleted>> {
         self.count_unread(self.remover.remove_oldest(limit))
     }
 
-    /// Drops the closed segments of a deleted log, whose mapped indexes would stay allocated while a handle is open.
+    /// Drops the closed segments of a deleted log. Their memory-mapped indexes would otherwise stay allocated while a handle is open.
     pub(crate) fn release_segments(&self) {
         if let Some(active) = self.segments().last() {
             self.published.remove_segments_below(active.base_offset());
