@@ -1,7 +1,9 @@
 //! Events about logs and directories, and their delivery to listeners.
 //!
-//! Publishing never blocks: a listener queues the event or counts it as lost. A warning that no listener wants is kept for the
-//! first one that does; other unwanted events are not even created. Only a listener's own lock is taken after the hub's.
+//! Publishing never waits for a listener: the listener queues the event, or counts it as lost. A warning that no listener wants is
+//! kept for the first listener that does. Other unwanted events are not even created.
+//!
+//! The only lock that may be taken while the hub's lock is held is a listener's own.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -14,12 +16,12 @@ use crate::error::{Error, ErrorKind};
 use crate::log::report::{Finding, FindingKind, escape};
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
-/// The most warnings that are kept for a listener that has not subscribed yet.
+/// The maximum number of warnings that are kept for a listener that has not subscribed yet.
 const UNDELIVERED_MAX: usize = 256;
 
 macro_rules! event_kinds {
     ($($(#[$doc:meta])* $variant:ident = $bit:literal, $name:literal;)*) => {
-        /// What kind of event it is. The number is its bit in a mask.
+        /// The kind of an event. Its numeric value is its bit in a mask of kinds.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[repr(u64)]
         #[non_exhaustive]
@@ -29,7 +31,7 @@ macro_rules! event_kinds {
             /// Every kind, in the order of their bits.
             pub const ALL: &'static [EventKind] = &[$(EventKind::$variant,)*];
 
-            /// Its name in a line.
+            /// Returns the name of the kind, as printed in an event's line of text.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(EventKind::$variant => $name,)* }
@@ -39,16 +41,16 @@ macro_rules! event_kinds {
 }
 
 event_kinds! {
-    /// `count` events were dropped here because the stream was full. Delivered whatever the mask is.
+    /// `count` events were dropped at this point, because the stream was full. It is delivered regardless of the mask.
     Lost = 0, "lost";
     /// Unflushed bytes were checked at startup; some may have been truncated.
     Recovered = 1, "recovered";
     /// A derived file was missing or invalid and was rebuilt, or a checkpoint or metadata file was replaced. Also: a
     /// committed offset no longer fits its log, and was lowered to `offset`.
     Repaired = 2, "repaired";
-    /// Something that is not Kafka's was found and left alone.
+    /// A file or directory that is not part of Kafka's format was found, and left unchanged.
     Ignored = 3, "ignored";
-    /// A configuration key was not used, or not as it was written.
+    /// A configuration key was ignored, or its value was not used as written.
     Config = 4, "config";
     /// A log could not be opened.
     LoadFailed = 5, "load-failed";
@@ -73,20 +75,20 @@ event_kinds! {
 }
 
 impl EventKind {
-    /// Its bit in a mask.
+    /// Returns the kind's bit in a mask.
     #[must_use]
     pub const fn bit(self) -> u64 {
         self as u64
     }
 
-    /// The bits of all kinds.
+    /// Returns the mask of all kinds.
     #[must_use]
     pub fn all_bits() -> u64 {
         Self::ALL.iter().fold(0, |bits, kind| bits | kind.bit())
     }
 
-    /// Whether a person should learn of such an event. Warnings are kept until a stream receives them, and remain readable
-    /// after the manager has closed.
+    /// Whether an operator should be told of such an event. Warnings are kept until a stream receives them, and remain readable after
+    /// the manager has closed.
     #[must_use]
     pub const fn is_warning(self) -> bool {
         matches!(
@@ -112,31 +114,31 @@ impl EventKind {
     }
 }
 
-/// Something that happened.
+/// A notification about a log, a log directory or the manager.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// What kind.
+    /// The kind of the event, which determines the meaning of `offset`, `count` and `bytes`.
     pub kind: EventKind,
-    /// The time on the manager's clock. For findings of the load report, the start of the open.
+    /// The time on the manager's clock. For a finding of the load report, this is when the manager started to open.
     pub time: TimestampMs,
-    /// The log directory.
+    /// The log directory, if the event concerns one.
     pub dir: Option<PathBuf>,
-    /// The log, if it concerns one.
+    /// The log, if the event concerns one.
     pub partition: Option<TopicPartition>,
-    /// The status of a failure.
+    /// The kind of error, if the event reports a failure.
     pub status: Option<ErrorKind>,
-    /// An offset: see the kind.
+    /// An offset; see [`EventKind`].
     pub offset: Option<Offset>,
-    /// How many: see the kind.
+    /// A number of items; see [`EventKind`].
     pub count: Option<u64>,
-    /// How many bytes: see the kind.
+    /// A size; see [`EventKind`].
     pub bytes: Option<u64>,
-    /// A description.
+    /// A description for people. It may be empty.
     pub text: String,
 }
 
 impl Event {
-    /// An event with no details.
+    /// Creates an event without details.
     #[must_use]
     pub fn new(kind: EventKind, time: TimestampMs) -> Self {
         Self {
@@ -152,7 +154,7 @@ impl Event {
         }
     }
 
-    /// The event for a finding of the load report.
+    /// Creates the event for a finding of the load report.
     #[must_use]
     pub fn of_finding(finding: &Finding, time: TimestampMs) -> Self {
         Self {
@@ -174,8 +176,8 @@ impl Event {
 }
 
 impl fmt::Display for Event {
-    /// `kind TAB time_ms TAB dir TAB topic-partition TAB status TAB offset TAB count TAB bytes TAB text`, "-" for what there
-    /// is not.
+    /// Writes one line with tab-separated fields: kind, time in ms, directory, topic-partition, status, offset, count, bytes and text.
+    /// An absent field is written as "-".
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fn field(value: Option<impl fmt::Display>) -> String {
             value.map_or_else(|| "-".to_owned(), |value| escape(&value.to_string()))
@@ -196,9 +198,9 @@ impl fmt::Display for Event {
     }
 }
 
-/// Receives events under the hub's lock, so it must not block or publish.
+/// A receiver of events. Its methods run under the hub's lock, so they must not block or publish.
 pub(crate) trait EventListener: Send + Sync + fmt::Debug {
-    /// The kinds that it wants, as bits.
+    /// Returns the mask of the kinds that the listener wants.
     fn wanted(&self) -> u64;
     fn receive(&self, event: &Arc<Event>);
     /// Called after the last event.
@@ -216,11 +218,11 @@ pub(crate) struct EventHub {
 #[derive(Debug, Default)]
 struct HubState {
     listeners: Vec<Weak<dyn EventListener>>,
-    /// Lasting conditions, such as an offline directory, which every new listener receives.
+    /// The events about lasting conditions, such as an offline directory. Every new listener receives them.
     standing: Vec<Arc<Event>>,
     /// Warnings that no listener has received, oldest first.
     undelivered: Vec<Arc<Event>>,
-    /// The count and the time of the last of the warnings that did not fit in `undelivered`.
+    /// How many warnings did not fit in `undelivered`, and the time of the last one.
     dropped: Option<(u64, TimestampMs)>,
     has_ended: bool,
 }
@@ -239,7 +241,7 @@ impl EventHub {
         }
     }
 
-    /// Publishes a lasting condition, which later listeners receive too.
+    /// Publishes an event about a lasting condition. Listeners that subscribe later receive it too.
     pub(crate) fn publish_standing(&self, event: Event) {
         let event = Arc::new(event);
         let mut state = self.state.lock();
@@ -247,7 +249,8 @@ impl EventHub {
         state.standing.push(event);
     }
 
-    /// Subscribes a listener until it is dropped. It first receives `before` and the kept events.
+    /// Subscribes a listener until it is dropped. It first receives the events of `before`, the lasting conditions and the undelivered
+    /// warnings, as far as it wants their kinds.
     pub(crate) fn listen(
         &self,
         listener: &Arc<dyn EventListener>,
@@ -272,15 +275,15 @@ impl EventHub {
         }
     }
 
-    /// Removes dropped listeners. Does nothing if the lock is held, which in a forked child may be forever; the next
-    /// subscription or drop then does it.
+    /// Removes the listeners that were dropped. Does nothing if the lock is held, because in a forked child it may never be released.
+    /// The next subscription or drop then removes them.
     pub(crate) fn tidy(&self) {
         if let Some(mut state) = self.state.try_lock() {
             self.wanted.store(state.wanted(), Ordering::Relaxed);
         }
     }
 
-    /// Ends every listener.
+    /// Tells every listener that no more events follow, and unsubscribes it.
     pub(crate) fn end(&self) {
         let mut state = self.state.lock();
         state.has_ended = true;
@@ -294,7 +297,7 @@ impl EventHub {
 }
 
 impl HubState {
-    /// Returns whether any listener wanted the event.
+    /// Passes the event to each listener that wants it. Returns whether there was one.
     fn deliver(&self, event: &Arc<Event>) -> bool {
         let mut is_delivered = false;
         for listener in self.listeners.iter().filter_map(Weak::upgrade) {
@@ -306,6 +309,7 @@ impl HubState {
         is_delivered
     }
 
+    /// Keeps a warning for a later listener, or counts it as dropped if too many are kept already.
     fn keep(&mut self, warning: Arc<Event>) {
         if self.undelivered.len() < UNDELIVERED_MAX {
             self.undelivered.push(warning);
@@ -315,7 +319,8 @@ impl HubState {
         }
     }
 
-    /// Removes the kept warnings of the `wanted` kinds, followed by a `Lost` event if any were dropped.
+    /// Removes and returns the undelivered warnings of the `wanted` kinds. If there are any, and others were dropped, a `Lost` event
+    /// follows them.
     fn take_undelivered(&mut self, wanted: u64) -> Vec<Arc<Event>> {
         let is_wanted = |event: &mut Arc<Event>| event.kind.bit() & wanted != 0;
         let mut taken: Vec<_> = self.undelivered.extract_if(.., is_wanted).collect();
@@ -328,7 +333,7 @@ impl HubState {
         taken
     }
 
-    /// The union of the remaining listeners' masks.
+    /// Removes the listeners that were dropped, and returns the union of the other listeners' masks.
     fn wanted(&mut self) -> u64 {
         self.listeners
             .retain(|listener| listener.strong_count() > 0);

@@ -1,7 +1,12 @@
-//! Writes the redo journal of a log directory.
+//! Writes the redo journal of a log directory, which makes an atomic write to several logs durable with one sync. `format/journal.rs`
+//! describes the file, and `redo.rs` replays it after a crash.
 //!
-//! The file has two halves. While one fills, the segments that the other refers to are synced a few at a time, and then the
-//! header declares its entries obsolete. A write therefore seldom waits for more than one other sync.
+//! Each entry holds the batches of a write. It is needed until its *targets*, the segments that receive these batches, are synced. The
+//! entry is then made *obsolete*: the header, which names the first sequence number to replay, is advanced past it. A *checkpoint* of
+//! the journal does this for all entries.
+//!
+//! The file has two halves. While one half fills, the targets of the other are synced a few at a time, and then its entries are made
+//! obsolete. A write therefore seldom waits for more than one sync besides its own.
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -20,44 +25,49 @@ use crate::segment::Segment;
 use crate::sorted::SortedMap;
 use crate::types::{Offset, TopicPartition, to_usize};
 
-/// The file doubles until it grows by this much at a time.
+/// The file doubles in size when it grows, but gains at most this many spare bytes at a time.
 const GROWTH_BYTES_MAX: u64 = 512 << 10;
-/// How many segments start their write-back together.
+/// How many segments start their write-back together, so that their syncs overlap.
 const OVERLAPPED_SYNCS: usize = 16;
 
-/// A segment that an entry refers to.
+/// A segment that a journal entry writes to.
 #[derive(Debug)]
 struct Target {
     partition: TopicPartition,
     base: Offset,
-    /// A segment that was dropped needs no sync.
+    /// The reference is weak, because a segment that has been dropped needs no sync.
     segment: Weak<Segment>,
 }
 
-/// An existing journal.
+/// The open journal file of a directory.
 #[derive(Debug)]
 pub(super) struct JournalFile {
     file: Arc<dyn File>,
     len: u64,
+    /// The random value with which each entry of this file starts.
     salt: u64,
     half_bytes: u64,
-    /// The position and the sequence number of the next entry.
+    /// The file position of the next entry.
     position: u64,
+    /// The sequence number of the next entry.
     next: u64,
-    /// Where the current half starts, and its first sequence number.
+    /// The file position at which the current half starts.
     half_at: u64,
+    /// The sequence number of the first entry in the current half.
     half_first: u64,
-    /// The targets of the current half, by address.
+    /// The targets of the current half, keyed by the memory address of the segment.
     current: SortedMap<usize, Target>,
-    /// Those of the other half, until a durable header excludes it, and how many of them are synced.
+    /// The targets of the other half. They are kept until a durable header has made its entries obsolete.
     older: Vec<Target>,
+    /// How many of `older`, from its start, are synced.
     older_synced: usize,
     _lock: Box<dyn FileLock>,
 }
 
-/// The journal of a directory, locked. The lock is taken after the append locks.
+/// Holds the lock of a directory's journal. This lock is taken after the append locks.
 pub(crate) struct Journal<'a> {
     health: &'a DirHealth,
+    /// `None` while there is no file.
     open: MutexGuard<'a, Option<JournalFile>>,
 }
 
@@ -71,7 +81,8 @@ impl DirHealth {
 }
 
 impl Journal<'_> {
-    /// The space for an entry of `bytes`: by how much the file must grow at least, and how much of that [`Self::trim`] returns.
+    /// Returns the space that an entry of `bytes` needs: the least by which the file must grow, and how much of that [`Self::trim`]
+    /// frees again.
     pub(crate) fn request_for(&self, bytes: u64) -> Request {
         let len = self.open.as_ref().map_or(0, |open| open.len);
         let growth = (ENTRIES_AT + bytes).saturating_sub(len);
@@ -84,8 +95,8 @@ impl Journal<'_> {
         }
     }
 
-    /// Makes an entry durable. The caller writes its parts to the `targets` before it releases the lock. After a failure the
-    /// entry is absent, unless the directory has gone offline.
+    /// Writes and syncs an entry. The caller must write the entry's batches to the `targets` before it releases the lock. After a
+    /// failure the entry is not in the journal, unless the directory has gone offline.
     pub(crate) fn commit<'t>(
         &mut self,
         fs: &dyn FileSystem,
@@ -98,7 +109,8 @@ impl Journal<'_> {
             Some(open) => open,
             none => none.insert(JournalFile::create(fs, health).map_err(judge)?),
         };
-        // A power cut frees the space that the segments have taken for the write, and another program may get it first.
+        // Power loss frees the unsynced space that the segments have reserved for the write, and another program may take it before
+        // the replay. So the directory's space reserve must be durable first.
         health.space().sync_reserve().map_err(judge)?;
         let _kept = open.file.keep_open().map_err(judge)?;
         let bytes = entry.len().next_multiple_of(ALIGNMENT) as u64;
@@ -113,6 +125,7 @@ impl Journal<'_> {
             .write_at(entry, open.position)
             .and_then(|()| open.file.sync())
         {
+            // The entry may have reached the disk. Unless its salt can be erased durably, the outcome of the write is unknown.
             let erased = open.file.write_at(&[0; ALIGNMENT], open.position);
             if !error.is_disk_failure() && erased.and_then(|()| open.file.sync()).is_ok() {
                 return Err(judge(error));
@@ -139,21 +152,22 @@ impl Journal<'_> {
         Ok(())
     }
 
+    /// Returns the size of the file, or 0 if there is none.
     pub(crate) fn len(&self) -> u64 {
         self.open.as_ref().map_or(0, |open| open.len)
     }
 
-    /// Returns the space that an entry larger than the journal has taken. After a failure the next call tries again.
+    /// Shrinks the file to its normal capacity, after an oversized entry has grown it. After a failure, the next call tries again.
     pub(crate) fn trim(&mut self) {
         if let Some(capacity) = self.open.as_ref().map(JournalFile::capacity) {
             let _ = self.shrink(capacity);
         }
     }
 
-    /// Gives up the space beyond `len` bytes, which must cover the header. A shorter file is recycled more often.
+    /// Shrinks the file to `len` bytes, which must cover the header. A shorter file needs checkpoints more often.
     pub(crate) fn shrink(&mut self, len: u64) -> Result<()> {
         if let Some(open) = self.open.as_mut().filter(|open| open.len > len) {
-            // An offline directory may have an entry that is missing in its logs.
+            // In an offline directory, an entry may not have reached its logs, so it must stay in the journal.
             self.health.check()?;
             let shrunk = open.checkpoint().and_then(|()| open.file.set_len(len));
             shrunk.map_err(|e| self.health.judge(e))?;
@@ -162,12 +176,12 @@ impl Journal<'_> {
         Ok(())
     }
 
-    /// Ensures that no replay writes to the partition's segments below `base`. Must precede their truncation, replacement or move.
+    /// Ensures that no replay writes to the partition's segments below `base`. Call this before they are truncated, replaced or moved.
     pub(crate) fn release(&mut self, partition: &TopicPartition, base: Offset) -> Result<()> {
         self.checkpoint_if(|target| target.partition == *partition && target.base < base)
     }
 
-    /// Removes the file with its copies of records. The next atomic write creates it again.
+    /// Syncs all targets, and removes the file with the copies of records in it. The next atomic write creates it again.
     pub(crate) fn erase(&mut self, fs: &dyn FileSystem) -> Result<()> {
         self.checkpoint_if(|_| true)?;
         self.remove(fs)
@@ -184,11 +198,12 @@ impl Journal<'_> {
         fs.sync_dir(dir).map_err(judge)
     }
 
-    /// Leaves the file, if it still exists, to the next owner.
+    /// Closes the file without removing it, so that the next owner replays it.
     pub(crate) fn abandon(&mut self) {
         *self.open = None;
     }
 
+    /// Makes all entries obsolete if `is_affected` returns true for any target.
     fn checkpoint_if(&mut self, is_affected: impl Fn(&Target) -> bool) -> Result<()> {
         match &mut *self.open {
             Some(open)
@@ -198,7 +213,7 @@ impl Journal<'_> {
                     .chain(open.current.values())
                     .any(is_affected) =>
             {
-                // An offline directory may have an entry that is missing in its logs.
+                // In an offline directory, an entry may not have reached its logs, so it must stay in the journal.
                 self.health.check()?;
                 open.checkpoint().map_err(|e| self.health.judge(e))
             }
@@ -260,12 +275,13 @@ impl JournalFile {
         ENTRIES_AT + 2 * self.half_bytes
     }
 
-    /// Moves the position to `bytes` that exist and hold no entry that counts.
+    /// Moves `position` to a range of `bytes` that is within the file and holds only obsolete entries. Grows the file if necessary.
     fn make_room(&mut self, bytes: u64, health: &DirHealth) -> Result<()> {
         let half_end = self.half_at + self.half_bytes;
         if bytes > self.half_bytes || self.position > half_end {
             self.checkpoint()?;
         } else if self.position + bytes > half_end {
+            // The current half is full. The other half becomes the current one, once its entries are obsolete.
             self.retire_older(self.half_first)?;
             self.older
                 .extend(std::mem::take(&mut self.current).into_values());
@@ -290,12 +306,12 @@ impl JournalFile {
             Some(grown) => return grown,
             None => {}
         }
-        // Without more space, a shorter file is recycled more often.
+        // There is no space to spare, so the file is reused from its start. It stays shorter, and needs checkpoints more often.
         self.checkpoint()?;
         self.grow(ENTRIES_AT + bytes)
     }
 
-    /// Zeros make later syncs overwrites, which need no metadata.
+    /// Extends the file to `len` with zeros. Later entries then overwrite existing blocks, and their syncs need no metadata update.
     fn grow(&mut self, len: u64) -> Result<()> {
         write_zeros(&*self.file, self.len..len, Pages::Small)
             .inspect_err(|_| drop(self.file.set_len(self.len)))?;
@@ -307,7 +323,9 @@ impl JournalFile {
         (self.half_at, self.position, self.half_first) = (at, at, self.next);
     }
 
-    /// Syncs enough older targets to be done when this half is full. Returns whether the next sync makes the other half obsolete.
+    /// Syncs some of the older targets: enough that all are synced when the current half is full, if further entries also have
+    /// `bytes`. After the last one, it writes a header that makes the other half obsolete, and returns true. The caller's sync makes
+    /// that header durable.
     fn recycle_step(&mut self, bytes: u64) -> Result<bool> {
         if self.older.is_empty() {
             return Ok(false);
@@ -321,6 +339,7 @@ impl JournalFile {
         self.write_header(self.half_first).map(|()| true)
     }
 
+    /// Syncs up to `count` more of the older targets.
     fn sync_older(&mut self, count: usize) -> Result<()> {
         for target in self.older.iter().skip(self.older_synced).take(count) {
             if self.older_synced.is_multiple_of(OVERLAPPED_SYNCS) {
@@ -338,7 +357,7 @@ impl JournalFile {
         Ok(())
     }
 
-    /// Syncs the older targets, and makes the entries below `first` obsolete.
+    /// Syncs the older targets, and durably makes the entries before the sequence number `first` obsolete.
     fn retire_older(&mut self, first: u64) -> Result<()> {
         if self.older.is_empty() && first == self.half_first {
             return Ok(());
@@ -361,7 +380,7 @@ impl JournalFile {
             .write_at(&journal::write_header(self.salt, first), 0)
     }
 
-    /// Makes all entries obsolete.
+    /// Syncs all targets, makes all entries obsolete, and continues at the start of the file.
     fn checkpoint(&mut self) -> Result<()> {
         self.current.values().try_for_each(Target::sync)?;
         self.retire_older(self.next)?;

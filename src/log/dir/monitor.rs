@@ -1,4 +1,6 @@
-//! The events and flush statistics of a manager's logs. Implements manager.md 14 (LogFlushStats).
+//! The events and statistics that all logs of a manager share: flush times, and the bytes that views (zero-copy reads) pin.
+//!
+//! Implements tests/spec/manager.md 14 (LogFlushStats).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,7 +9,7 @@ use super::events::EventHub;
 use crate::io::{Clock, Stopwatch};
 use crate::types::TimestampMs;
 
-/// Shared by the directories and logs of a manager.
+/// The event hub and the statistics of a manager. All its directories and logs share one monitor.
 #[derive(Debug)]
 pub(crate) struct Monitor {
     clock: Arc<dyn Clock>,
@@ -16,21 +18,21 @@ pub(crate) struct Monitor {
     flush_count: AtomicU64,
     flush_ns: AtomicU64,
     last_flush_ns: AtomicU64,
-    /// Shared with the views, which outlive everything else.
+    /// The bytes that views pin. Each view shares this counter, because it can outlive the manager.
     pinned_bytes: Arc<AtomicU64>,
 }
 
-/// Flushes of segments so far.
+/// Statistics of the segment flushes since the manager was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FlushStats {
-    /// How many.
+    /// The number of flushes.
     pub count: u64,
-    /// How long all of them took together, in nanoseconds.
+    /// Their total duration, in nanoseconds.
     pub total_ns: u64,
 }
 
-/// A view's share of the pinned bytes.
+/// A view's share of the pinned bytes: the shared counter, and the amount to subtract from it on drop.
 #[derive(Debug)]
 pub(crate) struct PinCount(Arc<AtomicU64>, u64);
 
@@ -53,31 +55,31 @@ impl Monitor {
         }
     }
 
-    /// When the manager started to open.
+    /// Returns the time at which the manager started to open.
     pub(crate) fn since(&self) -> TimestampMs {
         self.since
     }
 
-    /// The wall time.
+    /// Returns the wall-clock time.
     pub(crate) fn now(&self) -> TimestampMs {
         self.clock.now()
     }
 
-    /// The monotonic time.
+    /// Returns the monotonic time.
     pub(crate) fn monotonic(&self) -> TimestampMs {
         self.clock.monotonic()
     }
 
-    /// Where events are published.
+    /// Returns the hub through which events are published.
     pub(crate) fn events(&self) -> &EventHub {
         &self.events
     }
 
-    /// Runs a flush and counts it, even if it fails.
+    /// Runs a flush and adds it to the statistics, even if it fails.
     pub(crate) fn time_flush<T>(&self, flush: impl FnOnce() -> T) -> T {
         let watch = Stopwatch::start();
         let result = flush();
-        // Relaxed, pairs with nothing: see counters.rs.
+        // `Relaxed` is enough: each statistic is independent, and guards no other memory.
         let took_ns = watch.elapsed_ns();
         self.flush_ns.fetch_add(took_ns, Ordering::Relaxed);
         self.last_flush_ns.store(took_ns, Ordering::Relaxed);
@@ -85,33 +87,33 @@ impl Monitor {
         result
     }
 
-    /// Runs syncs that are no flush, but show as well how slow the disk is.
+    /// Runs syncs that do not count as a flush, and records their duration, because it also shows how slow the disk is.
     pub(crate) fn time_syncs<T>(&self, sync: impl FnOnce() -> T) -> T {
         let watch = Stopwatch::start();
         let result = sync();
-        // Relaxed, pairs with nothing: it is only a hint.
+        // `Relaxed` is enough, because the value is only a hint.
         self.last_flush_ns
             .store(watch.elapsed_ns(), Ordering::Relaxed);
         result
     }
 
-    /// How long the latest flush took, or [`Self::time_syncs`].
+    /// Returns the duration of the latest [`Self::time_flush`] or [`Self::time_syncs`].
     pub(super) fn last_flush_ns(&self) -> u64 {
         self.last_flush_ns.load(Ordering::Relaxed)
     }
 
-    /// Bytes that views hold.
+    /// Returns the number of bytes that views pin.
     pub(crate) fn pinned_bytes(&self) -> u64 {
         self.pinned_bytes.load(Ordering::SeqCst)
     }
 
-    /// Adds the bytes of a view until the result is dropped.
+    /// Counts the bytes of a view as pinned, until the result is dropped.
     pub(crate) fn count_pinned(&self, bytes: u64) -> PinCount {
         self.pinned_bytes.fetch_add(bytes, Ordering::SeqCst);
         PinCount(Arc::clone(&self.pinned_bytes), bytes)
     }
 
-    /// Flushes so far.
+    /// Returns the flush statistics.
     pub(crate) fn flushes(&self) -> FlushStats {
         FlushStats {
             count: self.flush_count.load(Ordering::Relaxed),

@@ -1,15 +1,17 @@
-//! When the `.deleted` files of a manager's logs are due for removal, so that finding them does not visit every log.
+//! Schedules the removal of `.deleted` files for all logs of a manager. The manager asks here which logs have files due, so that it
+//! need not visit every log.
 
 use parking_lot::Mutex;
 
 use crate::sorted::SortedSet;
 use crate::types::{TimestampMs, TopicPartition};
 
-/// Times are monotonic. An entry may outlive its files.
+/// The logs that have `.deleted` files, ordered by the monotonic time at which those are due. An entry may outlive its files.
 #[derive(Debug, Default)]
 pub(crate) struct Removals(Mutex<SortedSet<(TimestampMs, TopicPartition)>>);
 
 impl Removals {
+    /// Records that the log of `partition` has files to remove at `due`.
     pub(crate) fn schedule(&self, partition: &TopicPartition, due: TimestampMs) {
         self.0.lock().insert((due, partition.clone()));
     }
@@ -24,6 +26,7 @@ impl Removals {
         due
     }
 
+    /// Returns when the next files are due.
     pub(crate) fn next_due(&self) -> Option<TimestampMs> {
         self.0.lock().first().map(|(due, _)| *due)
     }

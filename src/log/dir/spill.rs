@@ -5,9 +5,10 @@
 //! from memory until [`SpillFs::write_out`] succeeds.
 //!
 //! Three rules make a crash in between safe:
-//! 1. A log with spilled files accepts no appends, and its stored recovery point does not advance.
+//! 1. A log with spilled files accepts no appends, and its checkpointed recovery point does not advance.
 //! 2. No partial file stays on the disk. The leader epoch file keeps its previous content.
-//! 3. While any index of a segment is spilled, so is its offset index. Both Kafka and klog recover a segment without one.
+//! 3. While any index of a segment is spilled, so is its offset index. Both Kafka and klog run recovery on a segment that has no
+//!    offset index, which rebuilds all its indexes.
 
 use std::cell::Cell;
 use std::os::fd::RawFd;
@@ -29,11 +30,12 @@ use crate::sorted::{OrderBy, SortedMap};
 use crate::types::{TimestampMs, to_usize};
 
 thread_local! {
-    /// `Some` inside [`allow`], with whether a file was spilled. Per thread, because a concurrent append must fail instead.
+    /// `None` outside [`allow`]. Inside it, whether a file has been spilled. The permission is per thread, because a concurrent append
+    /// must fail on a full disk, not spill.
     static SCOPE: Cell<Option<bool>> = const { Cell::new(None) };
 }
 
-/// Runs `work` with the permission to spill files.
+/// Runs `work`, and allows this thread to spill files meanwhile.
 pub(crate) fn allow<T>(work: impl FnOnce() -> T) -> T {
     struct Restore(Option<bool>);
     impl Drop for Restore {
@@ -55,11 +57,13 @@ pub(crate) fn has_spilled() -> bool {
     SCOPE.get() == Some(true)
 }
 
+/// Returns the kind of a live segment file or producer snapshot, and `None` for any other path.
 fn kind_of(path: &Path) -> Option<SegmentFileKind> {
     let file = SegmentFile::parse(path.file_name()?)?;
     (file.state == FileState::Live).then_some(file.kind)
 }
 
+/// Whether the file can be rebuilt from the segments. That includes the temporary copy of the leader epoch file.
 fn is_derived(path: &Path) -> bool {
     match kind_of(path) {
         Some(kind) => kind != SegmentFileKind::Log,
@@ -71,6 +75,7 @@ fn is_derived(path: &Path) -> bool {
 #[derive(Debug, Default)]
 pub(super) struct SpilledFiles {
     files: Mutex<Files>,
+    /// Whether `files` has any entry. The usual case, with none, then needs no lock.
     any: AtomicBool,
 }
 
@@ -100,7 +105,7 @@ impl SpilledFiles {
         self.change(|files| files.remove(path))
     }
 
-    /// The spilled files of a partition directory.
+    /// Returns the paths of the spilled files in a partition directory, in sorted order.
     fn paths_in(&self, dir: &Path) -> Vec<PathBuf> {
         if self.is_empty() {
             return Vec::new();
@@ -115,7 +120,7 @@ impl SpilledFiles {
     }
 }
 
-/// The file system of a log: the disk together with the spilled files.
+/// The file system that a log uses. It shows the spilled files as if they were on the disk.
 #[derive(Clone, Debug)]
 pub(crate) struct SpillFs {
     disk: Arc<dyn FileSystem>,
@@ -124,7 +129,7 @@ pub(crate) struct SpillFs {
 }
 
 impl SpillFs {
-    /// The file system for the log in `dir`. The spilled files of an earlier log there are discarded.
+    /// Creates the file system for the log in `dir`. The spilled files of an earlier log in that directory are discarded.
     pub(crate) fn new(disk: Arc<dyn FileSystem>, health: &DirHealth, dir: &Path) -> Self {
         let spilled = Arc::clone(&health.shared.spilled);
         let spaces = Arc::clone(health.shared.spaces());
@@ -161,7 +166,7 @@ impl SpillFs {
     pub(crate) fn write_out(&self, dir: &Path) -> Result<()> {
         let mut paths = self.spilled.paths_in(dir);
         paths.order_by_key(|path| match kind_of(path) {
-            // A missing snapshot costs the least.
+            // Offset indexes follow the other indexes (rule 3). Snapshots come last, because a missing snapshot costs the least.
             Some(SegmentFileKind::Snapshot) => 2,
             Some(SegmentFileKind::OffsetIndex) => 1,
             _ => 0,
@@ -194,6 +199,7 @@ impl SpillFs {
             kind_of(path),
             Some(SegmentFileKind::TimeIndex | SegmentFileKind::TxnIndex)
         ) {
+            // Rule 3: the offset index leaves the disk first.
             self.spill(&path.with_extension("index"))?;
         }
         let mut content = Vec::new();
@@ -227,7 +233,8 @@ impl FileSystem for SpillFs {
                 let is_new_segment =
                     || kind_of(path) == Some(SegmentFileKind::Log) && self.disk.stat(path).is_err();
                 return match self.disk.open(path, mode) {
-                    // The active segment can be deleted only once it has a successor.
+                    // A new segment may use the reserved space, because the active segment can be deleted only once it has a
+                    // successor.
                     Err(e) if e.is_no_space() && is_new_segment() => {
                         self.spaces.essential(|| self.disk.open(path, mode))
                     }
@@ -283,7 +290,7 @@ impl FileSystem for SpillFs {
                 self.spilled
                     .change(|files| files.insert(to.to_path_buf(), file));
             }
-            // The file of a deleted segment need never be written.
+            // The file is renamed away with its segment, as in a deletion, so it never needs to be written.
             Some(_) => {}
             None => {
                 self.disk.rename(from, to)?;
@@ -392,6 +399,7 @@ impl File for SpillingFile {
     }
 }
 
+/// The content of a spilled file.
 #[derive(Debug)]
 struct MemoryFile(Mutex<Vec<u8>>);
 
@@ -429,7 +437,7 @@ impl File for MemoryFile {
     fn set_len(&self, len: u64) -> Result<()> {
         let mut content = self.0.lock();
         content.resize(to_usize(len), 0);
-        // A killed broker leaves indexes at their preallocated size.
+        // Release the memory after a trim: a killed broker leaves its indexes at their preallocated size.
         content.shrink_to_fit();
         Ok(())
     }

@@ -1,7 +1,8 @@
-//! The syncs that logs leave to a tick or the background thread: deferred rolls and `flush.ms`.
+//! The syncs that logs request from the manager: those of deferred rolls, and flushes for `flush.ms`. The manager runs them in a tick,
+//! which the application or the background thread calls.
 //!
-//! The first unflushed append schedules its log `flush.ms` later. If `log.flush.scheduler.interval.ms` is set, nothing is
-//! scheduled and Kafka's periodic check applies.
+//! The first unflushed append schedules a flush of its log, `flush.ms` later. If `log.flush.scheduler.interval.ms` is set, nothing is
+//! scheduled, and Kafka's periodic check applies instead.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,13 +14,16 @@ use crate::io::Bell;
 use crate::sorted::SortedSet;
 use crate::types::{TimestampMs, TopicPartition};
 
-/// The requests of all logs of a manager. Times are monotonic.
+/// The sync requests of all logs of a manager. Times are on the monotonic clock.
 #[derive(Debug, Default)]
 pub(crate) struct SyncRequests {
     unsynced_segments_max: usize,
+    /// `klog.roll.defer.min.bytes`.
     defer_bytes_min: u64,
+    /// Whether a log has a rolled segment to sync, or needs a roll marker.
     has_rolls: AtomicBool,
     schedules_flushes: bool,
+    /// The scheduled flushes, ordered by the time at which they are due.
     flushes: Mutex<SortedSet<(TimestampMs, TopicPartition)>>,
     /// The shortest `flush.ms` that any log has had.
     shortest_ms: Mutex<Option<i64>>,
@@ -36,37 +40,38 @@ impl SyncRequests {
         }
     }
 
-    /// Rings when there is a new request.
+    /// Returns the signal that wakes the background thread when there is a new request.
     pub(crate) fn wake(&self) -> &Arc<Bell> {
         &self.wake
     }
 
-    /// `klog.roll.max.unsynced.segments`.
+    /// Returns `klog.roll.max.unsynced.segments`.
     pub(crate) fn unsynced_segments_max(&self) -> usize {
         self.unsynced_segments_max
     }
 
-    /// Whether a segment of this size is worth the cost of a roll marker.
+    /// Whether deferring the roll of a segment of this size is worth the cost of creating a roll marker.
     pub(crate) fn is_worth_deferring(&self, segment_bytes: u64) -> bool {
         self.unsynced_segments_max > 0 && segment_bytes >= self.defer_bytes_min
     }
 
-    /// Requests the sync of a rolled segment, or a roll marker.
+    /// Requests the sync of a rolled segment, or the creation of a roll marker.
     pub(crate) fn request_roll_sync(&self) {
         self.keep_roll_request();
         self.wake.ring();
     }
 
-    /// Leaves a request that failed for the next tick.
+    /// Keeps a failed request for the next tick, without waking the background thread.
     pub(crate) fn keep_roll_request(&self) {
         self.has_rolls.store(true, Ordering::SeqCst);
     }
 
+    /// Returns whether a roll sync was requested, and clears the request.
     pub(crate) fn take_roll_request(&self) -> bool {
         self.has_rolls.swap(false, Ordering::SeqCst)
     }
 
-    /// Records the `flush.ms` of a log.
+    /// Records the `flush.ms` of a log, for [`Self::horizon`].
     pub(crate) fn note_flush_interval(&self, flush_ms: i64) {
         if self.schedules_flushes && flush_ms < i64::MAX {
             let mut shortest = self.shortest_ms.lock();
@@ -74,6 +79,7 @@ impl SyncRequests {
         }
     }
 
+    /// Schedules a flush of the log of `partition`. Wakes the background thread if it is due before all others.
     pub(crate) fn schedule_flush(&self, partition: &TopicPartition, due: TimestampMs) {
         if self.schedules_flushes {
             let mut flushes = self.flushes.lock();
@@ -94,12 +100,13 @@ impl SyncRequests {
         due
     }
 
+    /// Returns the scheduled flush that is due first.
     pub(crate) fn first_flush(&self) -> Option<(TimestampMs, TopicPartition)> {
         self.flushes.lock().first().cloned()
     }
 
-    /// The earliest time at which an append after `now` can make a flush due. An append cannot wake a program that calls
-    /// `tick` itself, so that program must return by then.
+    /// Returns the earliest time at which an append after `now` can make a flush due. An append cannot wake an application that calls
+    /// `tick` itself, so that application must call it again by then.
     pub(crate) fn horizon(&self, now: TimestampMs) -> TimestampMs {
         let shortest_ms = self.shortest_ms.lock().unwrap_or(i64::MAX);
         TimestampMs(now.0.saturating_add(shortest_ms.max(1)))
