@@ -1,7 +1,10 @@
-//! What is counted of one log, as Kafka's broker counts it. Implements manager.md 14 (BrokerTopicMetrics).
+//! The metrics of one log, counted as Kafka's broker counts them. Implements tests/spec/manager.md 14 (BrokerTopicMetrics).
 //!
-//! Each log counts by itself, so that appends to different logs share no cache line; topics and the whole are added up when
-//! somebody looks. What the log is about is not read from here: a counter that lags behind is never acted on.
+//! Each log has its own counters, so that appends to different logs share no cache line. The totals of a topic and of the manager are
+//! added up when they are requested.
+//!
+//! All accesses are `Relaxed`. Each counter is independent and guards no other memory, and a reader of several counters may see each
+//! at a different moment. A counter may lag, so no decision about the log is ever based on one.
 
 use std::ops::AddAssign;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,13 +12,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::AppendResult;
 use crate::error::{Error, ErrorKind};
 
-// All are Relaxed and pair with nothing: each is a number of its own, no other memory is reached through it, and who reads
-// several sees each at a moment of its own.
-
-/// Counters of one log, from its opening on.
+/// The counters of one log since it was opened.
 ///
-/// The order keeps `bytes_out` on another cache line than the writer's counters and the other fields of the log. An alignment would
-/// do that too, but wastes 250 bytes of heap for each log.
+/// The field order and the padding keep `bytes_out`, which readers update, on a different cache line from the writer's counters and
+/// the other fields of the log. An alignment attribute would do that too, but wastes 250 bytes of heap for each log.
 #[derive(Debug, Default)]
 #[repr(C)]
 pub(crate) struct LogCounters {
@@ -32,27 +32,27 @@ pub(crate) struct LogCounters {
     _padding: [u64; 7],
 }
 
-/// The counters of a log, or of several, at a moment.
+/// A snapshot of the counters of one log, or the sum for several logs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LogCounts {
-    /// Records that leaders appended.
+    /// The number of records in leader appends.
     pub messages_in: u64,
-    /// Bytes of the batches that leaders appended, as they came.
+    /// The bytes of the batches in leader appends, as the caller passed them.
     pub bytes_in: u64,
-    /// Bytes of batches that were read.
+    /// The bytes of the batches that were read.
     pub bytes_out: u64,
-    /// Bytes of appends that held a batch larger than `max.message.bytes`.
+    /// The bytes of the appends that were rejected for a batch larger than `max.message.bytes`.
     pub bytes_rejected: u64,
-    /// Records without a key for a compacted topic.
+    /// The number of records that a compacted topic rejected because they had no key.
     pub no_key_records: u64,
-    /// Records and batches of another format than what they came in.
+    /// The number of records and batches that were rejected because their magic byte differed from that of their container.
     pub invalid_magic_records: u64,
-    /// Wrong checksums.
+    /// The number of rejections for a wrong checksum.
     pub invalid_checksum_records: u64,
-    /// Batches that claim impossible offsets or sequences.
+    /// The number of batches that were rejected for invalid offsets or sequence numbers.
     pub invalid_offset_or_sequence_records: u64,
-    /// Offsets that were deleted before a group in `klog.retention.groups` had committed past them.
+    /// The number of offsets that were deleted before a group in `klog.retention.groups` had committed past them.
     pub unread_records_deleted: u64,
 }
 
@@ -71,8 +71,8 @@ impl AddAssign for LogCounts {
 }
 
 impl LogCounters {
-    /// An append of a leader succeeded, also one that was recognised as a repetition. Its records are counted by the range of
-    /// their offsets: all as a broker does it.
+    /// Counts a successful leader append. As in a broker, a duplicate counts too, and the number of records is taken from the range of
+    /// offsets.
     pub(super) fn appended(&self, done: &AppendResult, bytes: u64) {
         let records = done.last_offset.next() - done.first_offset;
         let records = u64::try_from(records).unwrap_or(0);
@@ -80,7 +80,7 @@ impl LogCounters {
         self.bytes_in.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// An append of `bytes` was refused.
+    /// Counts an append of `bytes` that was rejected with `error`.
     #[cold]
     pub(super) fn refused(&self, error: &Error, bytes: u64) {
         if error.kind() == ErrorKind::MessageTooLarge {
@@ -97,26 +97,27 @@ impl LogCounters {
         }
     }
 
+    /// Counts offsets that were deleted before a group had consumed them.
     pub(super) fn deleted_unread(&self, offsets: u64) {
         self.unread_deleted.fetch_add(offsets, Ordering::Relaxed);
     }
 
-    /// A read gave bytes.
+    /// Counts the bytes that a read has returned.
     pub(super) fn gave(&self, bytes: usize) {
         self.bytes_out.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// What the last pass of retention left, in percent of `retention.bytes`.
+    /// Sets the log's size after the last retention pass, in percent of `retention.bytes`.
     pub(super) fn set_retention_percent(&self, percent: u64) {
         self.retention_percent.store(percent, Ordering::Relaxed);
     }
 
-    /// See [`Self::set_retention_percent`]; 0 before the first pass.
+    /// Returns the value of [`Self::set_retention_percent`], or 0 before the first retention pass.
     pub(super) fn retention_percent(&self) -> u64 {
         self.retention_percent.load(Ordering::Relaxed)
     }
 
-    /// What was counted so far.
+    /// Returns the current values.
     pub(super) fn counts(&self) -> LogCounts {
         let of = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         LogCounts {
@@ -133,7 +134,7 @@ impl LogCounters {
     }
 }
 
-/// A log's size in percent of `retention.bytes`; 0 where that limits nothing (manager.md 14).
+/// Returns a log's size in percent of `retention.bytes`, or 0 if that is unlimited or zero (tests/spec/manager.md 14).
 pub(super) fn retention_percent(size_bytes: u64, retention_bytes: Option<u64>) -> u64 {
     let Some(limit) = retention_bytes.filter(|&limit| limit > 0) else {
         return 0;

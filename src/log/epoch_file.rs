@@ -1,4 +1,9 @@
-//! The leader epochs of a log with their file. Implements state.md 7, records.md 10, hard-cases.md HC17.
+//! A log's leader epoch cache, together with its `leader-epoch-checkpoint` file.
+//!
+//! The file is always replaced as a whole, by a rename. The `store` methods differ in how much they sync, and change the cache only
+//! after the file has been replaced. A file is *loose* if its content may not be synced yet.
+//!
+//! Implements tests/spec/state.md 7, tests/spec/records.md 10 and tests/spec/hard-cases.md HC17.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,42 +17,42 @@ use crate::io::{
 use crate::state::epochs::EpochCache;
 use crate::types::{LeaderEpoch, Offset};
 
-/// The leader epoch of an append that states none, in a log that has none.
+/// The leader epoch that an append gets if neither the append nor the log has one.
 pub(super) const FIRST_EPOCH: LeaderEpoch = LeaderEpoch(0);
 
-/// The epochs of a new log after such an append.
+/// Returns the epochs of a new log after an append with [`FIRST_EPOCH`].
 fn first_epochs() -> EpochCache {
     let mut epochs = EpochCache::default();
     let _ = epochs.assign(FIRST_EPOCH, Offset::ZERO);
     epochs
 }
 
-/// The epoch cache and where it is stored.
+/// The leader epoch cache and its file.
 #[derive(Debug)]
 pub(super) struct EpochFile {
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
     cache: EpochCache,
-    /// What the file says; `None` if it must be written whatever the cache is.
+    /// The epochs in the file. `None` if they are unknown or invalid, so that the file must be rewritten whatever the cache holds.
     stored: Option<EpochCache>,
-    /// Whether a power cut may take what the file says.
+    /// Whether the file's content may be unsynced, so that power loss could destroy it.
     is_loose: bool,
 }
 
-/// How the file was found.
+/// The state in which a load has found the file.
 #[derive(Debug)]
 pub(super) enum EpochFileState {
-    /// As it should be, or not there.
+    /// The file is valid or missing.
     Readable,
-    /// It does not parse: the epochs must be taken from the log.
+    /// The file cannot be parsed, for the given reason. The epochs must be rebuilt from the log.
     Malformed(String),
 }
 
 impl EpochFile {
-    /// Reads the file; one that is missing is created empty, as Kafka does.
+    /// Reads the file. If it is missing, creates an empty one, as Kafka does.
     pub(super) fn open(fs: &Arc<dyn FileSystem>, dir: &Path) -> Result<(Self, EpochFileState)> {
         let path = dir.join(epoch_checkpoint::FILE);
-        // What a crash left of a replacement means nothing.
+        // A crash during a replacement may have left the temporary file, which is never used.
         remove_file_if_exists(&**fs, &path.with_extension("tmp"))?;
         let mut opened = Self {
             fs: Arc::clone(fs),
@@ -74,24 +79,24 @@ impl EpochFile {
         }
     }
 
-    /// The epochs.
+    /// Returns the cached epochs.
     #[must_use]
     pub(super) fn cache(&self) -> &EpochCache {
         &self.cache
     }
 
-    /// The epochs, to be changed; [`Self::store`] makes the change durable.
+    /// Returns the cached epochs for a change. [`Self::store`] makes the change durable.
     pub(super) fn cache_mut(&mut self) -> &mut EpochCache {
         &mut self.cache
     }
 
-    /// What the file says may be in memory only: the process that wrote it may have been killed before its first flush. A file
-    /// that says nothing cannot lose it, and stays as it is, as with Kafka.
+    /// Marks the file as loose, because the process that wrote it may have been killed before the log's first flush. A file without
+    /// epochs has nothing to lose, and is left as it is, as in Kafka.
     pub(super) fn distrust(&mut self) {
         self.is_loose = !self.cache.is_empty();
     }
 
-    /// Writes the file if it does not say what the cache says, or not durably.
+    /// Writes the file durably, unless it already matches the cache and is synced.
     pub(super) fn store(&mut self) -> Result<()> {
         if self.stored.as_ref() == Some(&self.cache) && !self.is_loose {
             return Ok(());
@@ -99,14 +104,14 @@ impl EpochFile {
         self.store_as(self.cache.clone())
     }
 
-    /// Whether the file says what the cache says, as far as is known.
+    /// Whether the file's content is known. It is not after a failed write, or if the loaded file was invalid.
     #[must_use]
     pub(super) fn is_stored(&self) -> bool {
         self.stored.is_some()
     }
 
-    /// Makes `next` the cache once its file is durable; if that fails the cache stays as it was, and which of the two the
-    /// file has is not known.
+    /// Writes `next` durably, and then makes it the cache. After a failure the cache is unchanged, and the file may hold either
+    /// version.
     pub(super) fn store_as(&mut self, next: EpochCache) -> Result<()> {
         self.store_by(next, replace_file)?;
         self.is_loose = false;
@@ -118,20 +123,20 @@ impl EpochFile {
         self.store_by(next, replace_file_unnamed)
     }
 
-    /// As [`Self::store_as`], but nothing of it is durable until [`Self::settle`].
+    /// As [`Self::store_as`], but syncs nothing. [`Self::settle`] syncs the content later.
     pub(super) fn store_loosely(&mut self, next: EpochCache) -> Result<()> {
-        // What the file says counts as loose from the moment it may be the new one.
+        // The flag is set first, because the unsynced file may be in place even if the call fails.
         self.is_loose = true;
         self.store_by(next, replace_file_loosely)
     }
 
-    /// Stores the epoch of a new log's first append in advance. The log's first flush syncs the file's name.
+    /// Stores the epoch of a new log's first append in advance. The log's first flush syncs the file's directory entry.
     pub(super) fn store_first(&mut self) -> Result<()> {
         self.store_by(first_epochs(), replace_file_unnamed)
     }
 
-    /// Drops what [`Self::store_first`] has stored in a log that is still empty, without a write. Every load drops an epoch without
-    /// records, so the file already has the meaning of an empty one.
+    /// Drops the epoch that [`Self::store_first`] has stored from the cache of a log that is still empty. The file is not rewritten:
+    /// every load drops an epoch without records, so the file is already equivalent to an empty one.
     pub(super) fn forget_first(&mut self) {
         if self.stored == Some(first_epochs()) {
             self.cache = EpochCache::default();
@@ -140,9 +145,8 @@ impl EpochFile {
         }
     }
 
-    /// Makes what was stored loosely durable, but that it is this file and not the one before: that is up to the next sync of
-    /// the directory. It is written anew, since a system may forget that it could not write the pages of a file that was
-    /// closed.
+    /// Makes the content of a loose file durable. Power loss may still restore the previous file until the directory is synced. The
+    /// file is rewritten, not only synced, because the operating system may forget a write-back error of a file that was closed.
     pub(super) fn settle(&mut self) -> Result<()> {
         if !self.is_loose {
             return Ok(());
@@ -152,6 +156,7 @@ impl EpochFile {
         Ok(())
     }
 
+    /// Replaces the file by calling `replace`, and makes `next` the cache if that succeeds.
     fn store_by(
         &mut self,
         next: EpochCache,

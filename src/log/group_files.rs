@@ -1,4 +1,7 @@
-//! Reads and copies the group files of a partition directory, while their consumers may be writing them.
+//! Reads and copies the group files of a partition directory.
+//!
+//! A group file holds the offset that a consumer in another process has committed. It has two *slots*, which commits overwrite in turn
+//! (`format/group_file.rs`). The consumer may be writing a slot while the file is read here.
 
 use std::path::{Path, PathBuf};
 
@@ -9,18 +12,18 @@ use crate::io::{
 };
 use crate::sorted::SortedMap;
 
-/// How often a file is read again because a slot was being written.
+/// The maximum number of times that a file is read again because a slot may have been half written.
 const REREADS_MAX: usize = 100;
 
-/// The latest commit of each group that has a file.
+/// The latest commit of each group that has a file, by group name. `None` if the file holds no commit.
 pub(crate) type Commits = SortedMap<String, Option<Slot>>;
 
-/// The path of a group's file, or `None` if its name is too long to have one.
+/// Returns the path of a group's file, or `None` if the group's name is too long for a file name.
 pub(crate) fn path(dir: &Path, group: &str) -> Option<PathBuf> {
     group_file::name(group).map(|name| dir.join(name))
 }
 
-/// The groups that have a file among these entries.
+/// Returns the groups that have a file among these directory entries.
 pub(crate) fn groups(entries: &[DirEntry]) -> Vec<String> {
     let files = entries.iter().filter(|entry| entry.kind == EntryKind::File);
     files
@@ -28,7 +31,8 @@ pub(crate) fn groups(entries: &[DirEntry]) -> Vec<String> {
         .collect()
 }
 
-/// Reads an open file. A slot counts as corrupt only if two reads agree.
+/// Reads an open file. A slot that is being written looks corrupt, so corruption is reported only if two reads return the same bytes,
+/// or after [`REREADS_MAX`] attempts.
 fn read_open(file: &dyn File, path: &Path) -> Result<Content> {
     let (mut before, mut rereads) = ([0; FILE_BYTES], 0);
     loop {
@@ -43,11 +47,11 @@ fn read_open(file: &dyn File, path: &Path) -> Result<Content> {
     }
 }
 
-/// Returns `None` if the file does not exist, and needs no descriptor for that.
+/// Reads a group file. Returns `None` if it does not exist; finding that out needs no file descriptor.
 pub(crate) fn read(fs: &dyn FileSystem, path: &Path) -> Result<Option<Content>> {
     match fs.stat(path).and_then(|_| fs.open(path, OpenMode::Read)) {
         Err(e) if e.is_not_found() => Ok(None),
-        // Its consumer sets the permissions before the first write.
+        // The consumer sets the permissions before its first write, so an unreadable empty file was just created and has no commit.
         Err(e) if e.os_errno() == Some(libc::EACCES) && fs.stat(path)?.len == 0 => {
             Ok(Some(Content::default()))
         }
@@ -55,6 +59,7 @@ pub(crate) fn read(fs: &dyn FileSystem, path: &Path) -> Result<Option<Content>> 
     }
 }
 
+/// Reads the latest commit of every group that has a file in `dir`.
 pub(crate) fn read_all(fs: &dyn FileSystem, dir: &Path) -> Result<Commits> {
     let mut commits = Commits::new();
     for group in groups(&fs.list(dir)?) {
@@ -67,7 +72,8 @@ pub(crate) fn read_all(fs: &dyn FileSystem, dir: &Path) -> Result<Commits> {
     Ok(commits)
 }
 
-/// Durably replaces the group files of a directory that has these `entries`. Returns the files that it has written.
+/// Durably makes the group files in `dir` match `commits`, and removes those of other groups. `entries` is the listing of `dir`.
+/// Returns the paths of the files that it has written.
 pub(crate) fn store_all(
     fs: &dyn FileSystem,
     dir: &Path,

@@ -1,4 +1,7 @@
-//! Reads what identifies a log's records to committed offsets: its ids and its writer history.
+//! Reads a log's identity: its log id, its topic id and its writer history.
+//!
+//! An offset commit stores a part of the identity. That shows later whether the offset still refers to the same records, or whether
+//! the log has been re-created or truncated since (`format/commit_identity.rs`).
 
 use std::path::Path;
 
@@ -11,7 +14,8 @@ use crate::format::log_properties;
 use crate::format::uuid::Uuid;
 use crate::io::{FileSystem, exists};
 
-/// Returns `None` if the log's directory is offline or gone, so that missing files are not taken for another log.
+/// Reads the identity of an open log. Returns `None` if its directory is offline or no longer exists, because the missing files would
+/// look like the identity of a different log.
 pub(super) fn read(local: &LocalLog) -> Result<Option<LogIdentity>> {
     while local.health().check().is_ok() {
         let dir = local.dir();
@@ -19,7 +23,7 @@ pub(super) fn read(local: &LocalLog) -> Result<Option<LogIdentity>> {
         if exists(local.fs(), &dir)? {
             return Ok(Some(identity));
         }
-        // Unless the log has just moved.
+        // The directory no longer exists. If the log has just moved, try again in its new directory.
         if local.dir() == dir {
             break;
         }
@@ -27,6 +31,7 @@ pub(super) fn read(local: &LocalLog) -> Result<Option<LogIdentity>> {
     Ok(None)
 }
 
+/// Reads the identity of the log in the partition directory `dir`. An invalid `klog.properties` yields the zero log id.
 pub(super) fn read_in(
     fs: &dyn FileSystem,
     dir: &Path,

@@ -1,4 +1,8 @@
-//! The files of a log's key index. They are a cache: never synced, written only into spare space, and removed when records need it.
+//! Manages the files of a log's key index, which are stored in a subdirectory of the partition directory. Each file holds one sorted
+//! *run* of the index.
+//!
+//! The files are only a cache. They are never synced, are written only if the directory has space to spare, and are removed when
+//! records need that space.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,21 +18,23 @@ use crate::io::{DirEntry, EntryKind, File, FileSystem, OpenMode, remove_file_if_
 use crate::sorted::OrderBy;
 use crate::types::TimestampMs;
 
-/// After a lack of space or a failure, no file is written for so long. The index would otherwise be rebuilt again and again.
+/// How long no file is written after a lack of space or a failure. Without this pause, the index would be rebuilt again and again.
 const PAUSE_MS: i64 = 600_000;
-/// The files leave this part of a size limit free. It exceeds the margin that a queue keeps for its consumers.
+/// The files leave the directory's size limit divided by this number free. That exceeds the margin that a queue keeps for its
+/// consumers.
 const LIMIT_PER_SPARE_BYTE: u64 = 5;
 
+/// The key index files of one log.
 #[derive(Debug)]
 pub(crate) struct KeyFiles {
     local: Arc<LocalLog>,
-    /// Whether the directory may exist.
+    /// Whether the index's subdirectory may exist.
     is_present: AtomicBool,
-    /// The version of the log at its load, or the last one that an index has applied to the files.
+    /// The version of the log that the files reflect: the version at the load, or the last one that an index has applied to them.
     updated_for: Mutex<Version>,
-    /// On the monotonic clock.
+    /// No file is written before this time on the monotonic clock.
     paused_until_ms: AtomicI64,
-    /// Held for each change, so that no file appears during a removal of all.
+    /// Held during each change, so that no file is created while all files are being removed.
     changing: Mutex<()>,
 }
 
@@ -47,16 +53,18 @@ impl KeyFiles {
         self.is_present.load(SeqCst)
     }
 
-    /// Whether records were removed up to `version` while no index has maintained the files, which may still have their keys.
+    /// Whether the files may still hold the keys of removed records, because the log has reached `version` without an index updating
+    /// them.
     pub(crate) fn is_outdated(&self, version: Version) -> bool {
         self.is_present() && *self.updated_for.lock() != version
     }
 
+    /// Records that the files reflect `version` of the log.
     pub(crate) fn note_updated(&self, version: Version) {
         *self.updated_for.lock() = version;
     }
 
-    /// The time on the monotonic clock.
+    /// Returns the time on the monotonic clock.
     pub(crate) fn now(&self) -> TimestampMs {
         self.local.clock().monotonic()
     }
@@ -74,9 +82,9 @@ impl KeyFiles {
         self.local.health().check()
     }
 
-    /// A directory that cannot be listed has no files.
+    /// Returns the ids of the existing files, in order. A directory that cannot be listed is treated as empty.
     pub(crate) fn list(&self) -> Vec<RunId> {
-        // The owner of a read-only log may have created it since the load.
+        // A read-only log lists the directory in any case, because its owner may have created it since the load.
         if !self.is_present() && self.local.check_owned().is_ok() {
             return Vec::new();
         }
@@ -93,6 +101,7 @@ impl KeyFiles {
         self.local.fs().open(&self.path(id), OpenMode::Read)
     }
 
+    /// Adds the space that must stay free to a size.
     fn with_margin(&self, bytes: u64) -> u64 {
         bytes + self.local.health().space().limit().unwrap_or(0) / LIMIT_PER_SPARE_BYTE
     }
@@ -109,13 +118,14 @@ impl KeyFiles {
                 .is_some()
     }
 
+    /// Makes [`Self::has_space`] return false for [`PAUSE_MS`].
     pub(crate) fn pause(&self) {
         self.paused_until_ms
             .store(self.now().0.saturating_add(PAUSE_MS), SeqCst);
     }
 
-    /// Writes a part of a file, which position 0 creates. The file is not kept open, because the pool of descriptors syncs a
-    /// written file before it closes that.
+    /// Writes `bytes` at `position` in a file. A write at position 0 creates the file. The file is not kept open, because the pool of
+    /// file descriptors would sync it before closing it.
     pub(crate) fn write(&self, id: RunId, bytes: &[u8], position: u64) -> Result<()> {
         let _changing = self.changing.lock();
         self.check_changeable()?;
@@ -135,7 +145,7 @@ impl KeyFiles {
         written.unwrap_or_else(|| Err(Error::new(ErrorKind::LogFull, "no space is spare")))
     }
 
-    /// The next load of the index removes a file that stays.
+    /// Removes a file. A failure is ignored, because the next load of the index removes a leftover file.
     pub(crate) fn remove(&self, id: RunId) {
         if self.check_changeable().is_ok() {
             let _changing = self.changing.lock();
@@ -143,7 +153,7 @@ impl KeyFiles {
         }
     }
 
-    /// Removes all files, and pauses the writing of new ones. Returns whether it has.
+    /// Removes all files, and pauses the writing of new ones. Returns whether the removal succeeded.
     pub(crate) fn discard(&self) -> bool {
         let _changing = self.changing.lock();
         self.pause();
@@ -175,12 +185,13 @@ pub(crate) fn remove_all(fs: &dyn FileSystem, partition_dir: &Path) -> Result<bo
         |entry: &&DirEntry| entry.kind == EntryKind::File && RunId::of_file(&entry.name).is_some();
     for entry in entries.iter().filter(is_run) {
         let path = dir.join(&entry.name);
-        // An open file would keep its blocks.
+        // Truncate the file first, because it would keep its blocks while a reader has it open.
         drop(fs.open(&path, OpenMode::Truncate));
         remove_file_if_exists(fs, &path)?;
     }
     match fs.remove_dir(&dir) {
-        // It has entries that are not klog's, or is a link. The caller syncs only its parent.
+        // The subdirectory stays, because it has entries that are not klog's or is a symbolic link. The removals must be synced here,
+        // because the caller syncs only the parent.
         Err(e) if matches!(e.os_errno(), Some(libc::ENOTEMPTY | libc::ENOTDIR)) => {
             fs.sync_dir(&dir)?;
         }

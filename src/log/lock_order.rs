@@ -22,7 +22,7 @@ pub(crate) enum Level {
     TopicState,
     /// A log's flush lock, or the refresh lock of a read-only log.
     Flush,
-    /// A log's append lock.
+    /// A log's append lock. An atomic write takes several, which are recorded as one.
     Append,
 }
 

@@ -1,4 +1,7 @@
-//! Reads and writes a log's [`Manifest`], and finds the segments that it has lost.
+//! Reads and writes a log's [`Manifest`], and detects lost segments.
+//!
+//! The manifest lists the segments that must exist. klog *unlists* a segment before it deletes it, so a listed segment that is missing
+//! or empty has been *lost*. The manifest also records these losses, and whether `klog repair` has accepted them.
 
 use std::path::Path;
 
@@ -12,14 +15,15 @@ use crate::io::{
 use crate::sorted::SortedSet;
 use crate::types::Offset;
 
-/// A missing or invalid file lists nothing.
+/// Reads the manifest. A missing or invalid file is treated as an empty manifest.
 pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Manifest> {
     let parse = |content: &[u8]| Ok(Manifest::parse(content));
     let found = read_parsed(fs, &dir.join(FILE), SMALL_FILE_BYTES_MAX, parse)?;
     Ok(found.and_then(Result::ok).flatten().unwrap_or_default())
 }
 
-/// Replaces the file durably. Without space for a second one it is overwritten, which a crash can leave invalid.
+/// Replaces the file durably. If there is no space for a temporary copy, the file is overwritten in place, and a crash can then leave
+/// it invalid.
 pub(crate) fn store(fs: &dyn FileSystem, dir: &Path, manifest: &Manifest) -> Result<()> {
     let (path, content) = (dir.join(FILE), manifest.write());
     match replace_file(fs, &path, &content) {
@@ -34,10 +38,11 @@ pub(crate) fn store(fs: &dyn FileSystem, dir: &Path, manifest: &Manifest) -> Res
     }
 }
 
-/// Must precede the deletion of the segments whose base offsets pass `is_deleted`. It needs no space.
+/// Durably removes the segments for which `is_deleted` returns true from the manifest. Call this before deleting them. It needs no
+/// free space: if the manifest cannot be written, the file is removed.
 ///
-/// `is_synced` says that the last call for this log succeeded. A call that failed or was killed may have unlisted the segments
-/// only in the page cache, and a power cut would list them again.
+/// `is_synced` says that the last call for this log succeeded. A call that failed or was killed may have unlisted the segments only in
+/// the page cache, and power loss would list them again.
 pub(super) fn unlist(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -59,7 +64,7 @@ pub(super) fn unlist(
     fs.sync_dir(dir)
 }
 
-/// The manifest of a log with these `files`, with the losses that it has not stored yet.
+/// Compares `manifest` with the log's `files`, and returns it with the newly found losses added. Nothing is written.
 fn reconciled(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -82,7 +87,8 @@ fn reconciled(
         let last_listed = manifest.segments.last().copied();
         for of_segment in files.chunk_by(|a, b| a.offset == b.offset) {
             let base = of_segment[0].offset;
-            // A power cut can leave the index of a new last segment without its log.
+            // An index without its `.log` shows a lost segment, but only before the last segment: power loss can leave the index of a
+            // new last segment without its `.log`.
             if last_listed < Some(base)
                 && Some(base) < last
                 && manifest.lost.iter().all(|lost| lost.offsets.start != base)
@@ -95,7 +101,7 @@ fn reconciled(
             }
         }
     }
-    // Recovery may empty the last segment.
+    // An empty segment counts as lost, except for the last one, which recovery may have emptied.
     for base in manifest.segments.iter().filter(|base| Some(**base) != last) {
         if has_bytes(fs, dir, *base)? {
             present.insert(*base);
@@ -107,7 +113,8 @@ fn reconciled(
     Ok(manifest)
 }
 
-/// Whether a segment exists, and has not been emptied. While it is replaced, the swap is its only file for a moment.
+/// Whether a segment exists and is not empty. While the cleaner replaces it, only its `.swap` file exists for a moment. That file may
+/// be renamed between two checks, so the live name is tried again.
 fn has_bytes(fs: &dyn FileSystem, dir: &Path, base: Offset) -> Result<bool> {
     for state in [FileState::Live, FileState::Swap, FileState::Live] {
         let file = SegmentFile::live(base, SegmentFileKind::Log).in_state(state);
@@ -119,7 +126,7 @@ fn has_bytes(fs: &dyn FileSystem, dir: &Path, base: Offset) -> Result<bool> {
     Ok(false)
 }
 
-/// Stores the losses of a log that is being loaded and has these `files`, before the load removes the evidence.
+/// Stores the losses of a log that is being loaded and has these `files`, before the load removes the evidence. Returns all losses.
 pub(super) fn record_losses(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -129,7 +136,7 @@ pub(super) fn record_losses(
     let stored = read(fs, dir)?;
     let manifest = reconciled(fs, dir, stored.clone(), files, evidence)?;
     if manifest != stored {
-        // Only an open log can free space. The next load finds the same segments missing.
+        // A full disk must not fail the load, because only an open log can free space. The next load finds the same segments missing.
         store(fs, dir, &manifest).or_else(|e| if e.lacks_space() { Ok(()) } else { Err(e) })?;
     }
     Ok(manifest.lost)
@@ -147,16 +154,16 @@ pub(crate) fn accept_losses(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     store(fs, dir, &manifest)
 }
 
-/// What shows that a log has had a segment.
+/// The evidence from which to conclude that a missing segment once existed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Evidence {
-    /// Only the manifest, which is certain.
+    /// Only the manifest, which is conclusive.
     Manifest,
-    /// Beyond the manifest's last segment, also an offset index that no deletion or swap explains.
+    /// The manifest, and after its last segment also a leftover offset index that no deletion or swap explains.
     LeftoverIndexes,
 }
 
-/// The segments that the log in the partition directory `dir` has lost. Its owner may be running.
+/// Returns the lost segments of the log in the partition directory `dir`. The log's owner may be running.
 pub fn lost_segments(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -164,7 +171,8 @@ pub fn lost_segments(
 ) -> Result<Vec<LostSegment>> {
     let mut lost = read_reconciled(fs, dir, evidence)?.lost;
     if !lost.is_empty() {
-        // The owner unlists a segment before it deletes it, so a second reading does not miss the same one.
+        // The owner may have deleted a segment after the manifest was read. It unlists the segment first, so a second pass does not
+        // report the same one as lost.
         let again = read_reconciled(fs, dir, evidence)?.lost;
         lost.retain(|lost| {
             again
@@ -175,6 +183,7 @@ pub fn lost_segments(
     Ok(lost)
 }
 
+/// Reads the manifest, and adds the losses that the current files show.
 fn read_reconciled(fs: &dyn FileSystem, dir: &Path, evidence: Evidence) -> Result<Manifest> {
     let stored = read(fs, dir)?;
     match list_segment_files(fs, dir) {
@@ -184,7 +193,7 @@ fn read_reconciled(fs: &dyn FileSystem, dir: &Path, evidence: Evidence) -> Resul
     }
 }
 
-/// Describes the losses that no repair has accepted, as a sentence about "it", the log. Returns `None` if there are none.
+/// Describes the losses that no repair has accepted, in a sentence whose subject "it" is the log. Returns `None` if there are none.
 #[must_use]
 pub fn describe_losses(lost: &[LostSegment]) -> Option<String> {
     let mut open = lost.iter().filter(|lost| !lost.is_accepted);

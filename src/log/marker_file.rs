@@ -1,4 +1,7 @@
-//! Reads and writes a log's [`roll_marker`].
+//! Reads and writes a log's [`roll_marker`] file.
+//!
+//! A deferred roll starts a new segment before the old one is synced. The marker holds the base offset of the first segment that may
+//! be unsynced, so that recovery knows where power loss may have removed the end of a segment. `writer/sync_state.rs` has the rules.
 
 use std::path::Path;
 
@@ -7,8 +10,9 @@ use crate::format::roll_marker;
 use crate::io::{FileSystem, OpenMode, read_file, remove_file_if_exists};
 use crate::types::Offset;
 
-/// Returns the base offset from which the segments in `dir` may have lost their tails, or [`Offset::MAX`]. Returns `None`
-/// without a marker. A reader beside the owner must open the segments first, because the owner may compact them.
+/// Returns the base offset of the first segment in `dir` that may have lost its tail. Returns [`Offset::MAX`] if the marker is
+/// incomplete or corrupt, and `None` if there is no marker. A reader in another process must open the segments before it calls this,
+/// because the owner may compact them.
 pub(super) fn unsynced_from(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Offset>> {
     let path = dir.join(roll_marker::FILE);
     let Some(content) = read_file(fs, &path)? else {

@@ -1,8 +1,10 @@
-//! Reads and writes a log's `klog.properties`.
+//! Reads and writes a log's `klog.properties`, which holds the log id and the topic's configuration overrides.
 //!
-//! Creating a log costs no sync: the file is written under a provisional name, and the first flush syncs and renames it
-//! before it syncs any record. Later changes replace the file atomically. While such a change is not durable, an empty file has
-//! the provisional name. That tells the next load to sync the directory, so that power loss cannot undo a configuration in use.
+//! Creating a log costs no sync. The file is written under a provisional name, and the first flush syncs and renames it before it
+//! syncs any record.
+//!
+//! Later changes replace the file atomically. Until such a change is durable, an empty file under the provisional name serves as a
+//! *change marker*. It makes the next load sync the directory, so that power loss cannot undo a configuration that is already in use.
 
 use std::path::Path;
 
@@ -10,10 +12,10 @@ use crate::error::Result;
 use crate::format::log_properties::{FILE, NEW_FILE, parse};
 use crate::io::{DirEntry, FileSystem, OpenMode, read_file, remove_file_if_exists, replace_file};
 
-/// Marks the change of a log that has no file yet, in which the usual marker would be read as one.
+/// The change marker of a log that has no `klog.properties` yet. There, the usual marker would be read as the provisional file.
 const FIRST_CHANGE_MARKER: &str = "klog.properties.new.tmp";
 
-/// The bytes of a `klog.properties`.
+/// The content of a `klog.properties`.
 #[derive(Clone, Debug)]
 pub(crate) struct PropertiesFile {
     pub(crate) content: Vec<u8>,
@@ -22,9 +24,9 @@ pub(crate) struct PropertiesFile {
 }
 
 impl PropertiesFile {
-    /// Reads the file of a partition directory, under either name.
+    /// Reads the file of a partition directory, under its final or its provisional name.
     pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Self>> {
-        // The log's first flush may rename the file between the first two attempts.
+        // The final name is tried twice, because the log's first flush may rename the file between the first two attempts.
         for (name, is_new) in [(FILE, false), (NEW_FILE, true), (FILE, false)] {
             if let Some(content) = read_file(fs, &dir.join(name))? {
                 return Ok(Some(Self { content, is_new }));
@@ -43,7 +45,8 @@ impl PropertiesFile {
         })
     }
 
-    /// Copies the file of one partition directory durably to another. If there is none, `to` loses the id of another log.
+    /// Durably copies the file of the partition directory `from` to `to`. If `from` has none, a file with a log id is removed from
+    /// `to`, because that id belongs to another log.
     pub(crate) fn copy(fs: &dyn FileSystem, from: &Path, to: &Path) -> Result<()> {
         if let Some(file) = Self::read(fs, from)? {
             return replace_file(fs, &to.join(FILE), &file.content);
@@ -63,7 +66,8 @@ impl PropertiesFile {
         fs.sync_dir(to)
     }
 
-    /// Makes a change durable that a killed process has begun in the partition directory with these `entries`.
+    /// Syncs the partition directory and removes the change marker, if a killed process has left one. `entries` is the listing of
+    /// `dir`.
     pub(super) fn finish_change(
         fs: &dyn FileSystem,
         dir: &Path,
@@ -79,7 +83,7 @@ impl PropertiesFile {
         Ok(())
     }
 
-    /// Stores the file. For a new log the caller syncs the directory afterwards.
+    /// Writes and syncs the file under its final name. For a new log, the caller must sync the directory afterwards.
     pub(super) fn store(&self, fs: &dyn FileSystem, dir: &Path) -> Result<()> {
         let (path, provisional) = (dir.join(FILE), dir.join(NEW_FILE));
         if !self.is_new {
@@ -96,8 +100,8 @@ impl PropertiesFile {
             }
             return remove_file_if_exists(fs, &provisional).map(drop);
         }
-        // Written again, because a write-back error of a closed file may never be reported. In place, so that neither
-        // a kill nor a full disk loses it.
+        // The content is written again, because a write-back error of a closed file may never be reported. It is overwritten in place,
+        // so that neither a kill nor a full disk can lose it.
         let opened = fs.open(&provisional, OpenMode::Create)?;
         opened.write_at(&self.content, 0)?;
         opened.sync()?;

@@ -108,7 +108,7 @@ impl WriterGuard<'_> {
         })
     }
 
-    /// Does everything that could fail after the journal entry is durable: stores the leader epoch, syncs a `tail` that the entry does
+    /// Runs the steps that may fail, before the journal entry is written: stores the leader epoch, syncs a `tail` that the entry does
     /// not include, and reserves space for the batches. The result keeps the segment's file descriptor open.
     pub(crate) fn secure(
         &mut self,

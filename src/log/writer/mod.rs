@@ -278,8 +278,8 @@ impl WriterGuard<'_> {
         &mut self.state.sync
     }
 
-    /// Fails unless the log accepts changes. Also writes the checkpoints and spilled files that are waiting for free space, and fails
-    /// if they still do not fit.
+    /// Fails unless the log accepts changes. Unless this thread is freeing space, also writes the checkpoints and spilled files
+    /// (`dir/spill.rs`) that are waiting for free space, and fails if they still do not fit.
     pub(super) fn check_writable(&self) -> Result<()> {
         self.local.check_changeable()?;
         let has_postponed = self.local.check_online()?;
