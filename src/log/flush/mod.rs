@@ -232,7 +232,8 @@ impl Flusher {
         self.local.check_open()?;
         self.local.health().check()?;
         if self.published.recovery_point() < self.published.end_offset() {
-            flush.sync_rolled(flush.sync_active(sync_records)?)?;
+            let end = flush.sync_active(sync_records)?;
+            flush.sync_rolled(end)?;
         }
         Ok(())
     }
@@ -299,17 +300,21 @@ impl Flusher {
             .is_some_and(|file| file.is_new);
         let is_new = is_provisional && self.has_unsynced_entries();
         let mut unsynced = self.unsynced_properties.lock();
-        let file = unsynced
-            .as_mut()
-            .filter(|file| is_new && file.is_new && file.content.len() <= content.len());
-        file.map(|file| content.clone_into(&mut file.content))
-            .is_some()
+        match unsynced.as_mut() {
+            Some(file) if is_new && file.is_new && file.content.len() <= content.len() => {
+                content.clone_into(&mut file.content);
+                true
+            }
+            _ => false,
+        }
     }
 
     /// Stores the deferred `klog.properties`, if there is one.
     pub(super) fn sync_properties(&self) -> Result<()> {
         let mut unsynced = self.unsynced_properties.lock();
-        if let Some(file) = unsynced.as_ref().filter(|_| !self.local.is_deleted()) {
+        if let Some(file) = unsynced.as_ref()
+            && !self.local.is_deleted()
+        {
             let store = || file.store(self.local.fs(), &self.local.dir());
             match self.local.shared().spaces().essential(store) {
                 // This thread is freeing space, as retention does, and must not wait for that space. The file stays deferred.
@@ -422,13 +427,17 @@ impl FlushGuard<'_> {
             .is_inherited()
             .then(|| Arc::clone(writer.active().file()));
         drop(writer);
-        let sync_own_entry = |name| self.local.health().sync_name(self.local.fs(), name);
-        let synced = (snapshot
-            .iter()
-            .chain(&inherited)
-            .try_for_each(|file| file.sync()))
-        .and_then(|()| self.local.sync_dir())
-        .and_then(|()| sync.new_name().map_or(Ok(()), sync_own_entry));
+        let sync_all = || {
+            for file in snapshot.iter().chain(&inherited) {
+                file.sync()?;
+            }
+            self.local.sync_dir()?;
+            match sync.new_name() {
+                Some(name) => self.local.health().sync_name(self.local.fs(), name),
+                None => Ok(()),
+            }
+        };
+        let synced = sync_all();
         self.writer
             .lock()
             .end_entry_sync(sync, &snapshot, synced.is_ok());

@@ -89,12 +89,8 @@ impl Flusher {
     /// Returns the end offset of each unsynced rolled segment, oldest first.
     fn unsynced_ends(&self) -> Vec<Offset> {
         let mut writer = self.writer.lock();
-        writer
-            .sync_state()
-            .unsynced()
-            .iter()
-            .map(|rolled| rolled.end)
-            .collect()
+        let unsynced = writer.sync_state().unsynced();
+        unsynced.iter().map(|rolled| rolled.end).collect()
     }
 }
 
@@ -121,11 +117,8 @@ impl<'a> FlushGuard<'a> {
         if !writer.sync_state().begin_marker() {
             return Ok(());
         }
-        let oldest = writer
-            .sync_state()
-            .unsynced()
-            .front()
-            .map(|oldest| oldest.segment.base_offset());
+        let unsynced = writer.sync_state().unsynced();
+        let oldest = unsynced.front().map(|rolled| rolled.segment.base_offset());
         let base = oldest.unwrap_or(writer.active().base_offset());
         drop(writer);
         marker_file::write(self.local.fs(), &self.local.dir(), base, OpenMode::Create)
@@ -160,11 +153,11 @@ impl<'a> FlushGuard<'a> {
     /// Syncs these segments with their snapshots and directory entries, and then advances the roll marker to `end`.
     fn sync_segments(&self, due: &[RolledSegment], end: Offset) -> Result<()> {
         for rolled in due {
-            self.local
-                .shared()
-                .monitor()
-                .time_flush(|| rolled.segment.sync_all())?;
-            rolled.snapshot.iter().try_for_each(|file| file.sync())?;
+            let monitor = self.local.shared().monitor();
+            monitor.time_flush(|| rolled.segment.sync_all())?;
+            if let Some(snapshot) = &rolled.snapshot {
+                snapshot.sync()?;
+            }
         }
         self.local.sync_dir()?;
         match marker_file::write(self.local.fs(), &self.local.dir(), end, OpenMode::ReadWrite) {

@@ -87,9 +87,12 @@ impl WriterGuard<'_> {
             return Ok(Tail::NeedsSync);
         };
         // Deleting records raises the recovery point to the log start offset without a sync, so only a higher one proves a flush.
-        let flushed = Some(self.published.recovery_point())
-            .filter(|point| *point > self.published.start_offset());
-        let durable = journaled.max(flushed.unwrap_or(Offset::NONE));
+        let recovery_point = self.published.recovery_point();
+        let durable = if recovery_point > self.published.start_offset() {
+            journaled.max(recovery_point)
+        } else {
+            journaled
+        };
         let segment = self.active();
         let size = segment.size_bytes();
         if durable >= self.end() || size == 0 {
@@ -116,7 +119,8 @@ impl WriterGuard<'_> {
         headers: &[BatchHeader],
         tail: &Tail,
     ) -> Result<KeptOpen> {
-        let (config, clock) = (self.local.config(), self.local.clock());
+        let config = self.local.config();
+        let clock = self.local.clock();
         let state = &mut *self.state;
         let mut secure = || {
             if !state.has_epochs_of(headers) {

@@ -61,7 +61,13 @@ impl WriterGuard<'_> {
         let segments = self.published.segments();
         let needs_none =
             (state.producers).needs_no_snapshot(&self.local.config(), segments.as_slice());
-        if !is_only_appended || !needs_none && !state.producers.reuse_snapshot(base)? {
+        let is_snapshot_ready = if is_only_appended {
+            // Without producers, renaming the previous snapshot is enough, and that needs no sync.
+            needs_none || state.producers.reuse_snapshot(base)?
+        } else {
+            false
+        };
+        if !is_snapshot_ready {
             match state.producers.current_snapshot() {
                 // The snapshot exists, but a recovery or a summary (`summary.rs`) may have left it unsynced.
                 Some(path) => sync_if_exists(self.local.fs(), &path)?,

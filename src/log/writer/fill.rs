@@ -40,12 +40,13 @@ pub(super) struct Syncs {
 impl Syncs {
     /// Returns the size of a step at `now`, and records it as the last step.
     fn next_step(&mut self, now: TimestampMs) -> u64 {
-        let step = self.last_step.map_or(0, |(bytes, at)| {
-            (2 * bytes) >> (now.0.saturating_sub(at.0) / STEP_MS).clamp(0, 32)
-        });
-        self.last_step
-            .insert((step.clamp(STEP_BYTES_MIN, STEP_BYTES_MAX), now))
-            .0
+        let mut step = STEP_BYTES_MIN;
+        if let Some((last_bytes, at)) = self.last_step {
+            let periods = (now.0.saturating_sub(at.0) / STEP_MS).clamp(0, 32);
+            step = ((2 * last_bytes) >> periods).clamp(STEP_BYTES_MIN, STEP_BYTES_MAX);
+        }
+        self.last_step = Some((step, now));
+        step
     }
 }
 
@@ -102,10 +103,11 @@ impl State {
         self.syncs.since_fill = 0;
         let space = self.limits.space();
         let end = self.active.segment().size_bytes() + bytes;
-        let step = self.syncs.next_step(clock.monotonic());
-        let step = space.limit().map_or(step, |limit| {
-            step.min(1 << (limit / LIMIT_PARTS).max(1).ilog2())
-        });
+        let mut step = self.syncs.next_step(clock.monotonic());
+        if let Some(limit) = space.limit() {
+            // The cap is rounded down to a power of two.
+            step = step.min(1 << (limit / LIMIT_PARTS).max(1).ilog2());
+        }
         let upto = end.next_multiple_of(step).min(config.roll_bytes().into());
         if upto < end {
             return Ok(());

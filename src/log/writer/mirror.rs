@@ -33,11 +33,8 @@ impl WriterGuard<'_> {
     /// Indexes and publishes batches that have passed through [`Self::replay`].
     pub(crate) fn mirror_append(&mut self, headers: &[BatchHeader]) {
         self.state.active.commit(headers);
-        self.publish_end(
-            headers
-                .last()
-                .map_or(self.state.end, |last| last.last_offset.next()),
-        );
+        let last = headers.last();
+        self.publish_end(last.map_or(self.state.end, |last| last.last_offset.next()));
     }
 
     /// Skips corrupt bytes: the log continues at the file position `position`, with the offset `offset`.
@@ -92,9 +89,11 @@ impl WriterGuard<'_> {
         self.publish();
         drop(truncation);
         self.published.notify();
-        if let offset @ Some(_) = first_removed {
-            self.local
-                .emit(EventKind::Truncated, |event| Event { offset, ..event });
+        if first_removed.is_some() {
+            self.local.emit(EventKind::Truncated, |event| Event {
+                offset: first_removed,
+                ..event
+            });
         }
     }
 }

@@ -109,7 +109,8 @@ pub(super) struct WriterGuard<'a> {
 
 impl State {
     fn new(local: &LocalLog, loaded: Loaded, options: &LoadOptions) -> Self {
-        let (start, end) = (loaded.log_start, loaded.end);
+        let start = loaded.log_start;
+        let end = loaded.end;
         let high_watermark = match options.high_watermark {
             HighWatermark::FollowsEnd => end,
             HighWatermark::SetByCaller(at) => clamped(at.unwrap_or(start), start, end),
@@ -348,10 +349,10 @@ impl WriterGuard<'_> {
     /// stable offset depends on these batches.
     pub(super) fn prepare_start(&mut self, start: Offset) -> Result<()> {
         let state = &mut *self.state;
-        let (producers, offsets) = (state.producers.producers(), start..state.end);
+        let producers = state.producers.producers();
         state
             .partly_deleted
-            .search(producers, self.published, offsets)
+            .search(producers, self.published, start..state.end)
     }
 
     /// Publishes a new log end offset. The high watermark follows it; a manual high watermark is only capped at it
@@ -378,7 +379,8 @@ impl WriterGuard<'_> {
 
     /// Lets the application set the high watermark from now on. It resumes at the value that a checkpoint would store.
     pub(super) fn make_watermark_manual(&mut self) {
-        if !std::mem::replace(&mut self.state.is_watermark_manual, true) {
+        if !self.state.is_watermark_manual {
+            self.state.is_watermark_manual = true;
             self.set_high_watermark(self.published.stored_high_watermark());
             self.published.forget_loaded_watermark();
         }
@@ -458,7 +460,8 @@ impl WriterGuard<'_> {
     pub(super) fn move_to(&mut self, mut copy: WriterGuard<'_>) {
         let truncation = self.published.begin_truncation();
         truncation.move_to(copy.published);
-        let (state, next) = (&mut *self.state, &mut *copy.state);
+        let state = &mut *self.state;
+        let next = &mut *copy.state;
         std::mem::swap(
             state.producers.producers_mut(),
             next.producers.producers_mut(),

@@ -71,8 +71,8 @@ pub(super) fn check(
             ))
             .at_offset(header.base_offset));
         }
-        let assigns = matches!(origin, Origin::Client | Origin::Coordinator);
-        if assigns && header.attributes.is_transactional() {
+        let assigns_offsets = matches!(origin, Origin::Client | Origin::Coordinator);
+        if assigns_offsets && header.attributes.is_transactional() {
             append_rules::check_txn_epoch(producers, header)?;
         }
         let staged = changes.stage(producers, header);
@@ -106,10 +106,7 @@ impl Changes {
             self.staged.push(producers.stage(id));
             self.staged.len() - 1
         });
-        match self.staged.get_mut(at) {
-            Some(staged) => staged,
-            None => unreachable!("it was found or added"),
-        }
+        &mut self.staged[at]
     }
 
     /// Returns the entries that the append adds to the transaction index: one for each transaction that it aborts, with the last

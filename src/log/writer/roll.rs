@@ -93,30 +93,23 @@ pub(crate) enum RollStep {
 #[must_use]
 #[inline]
 pub fn should_roll(input: &RollInput) -> Option<RollReason> {
-    let since = match input.rolling_timestamp {
-        Some(first) if first.is_some() => (input.incoming_max_timestamp, first),
-        _ => (input.now, input.created),
+    // As in Kafka, the age is measured in record time if the first batch has a timestamp, and otherwise on the clock.
+    let age_ms = match input.rolling_timestamp {
+        Some(first) if first.is_some() => input.incoming_max_timestamp.0.wrapping_sub(first.0),
+        _ => input.now.0.wrapping_sub(input.created.0),
     };
-    let waited_ms = since.0.0.wrapping_sub(since.1.0);
-    let is_empty = input.size_bytes == 0;
-    let checks = [
-        (
-            input.size_bytes + input.incoming_bytes > input.max_size_bytes,
-            RollReason::Size,
-        ),
-        (!is_empty && waited_ms > input.max_age_ms, RollReason::Age),
-        (input.is_index_full, RollReason::IndexFull),
-        (
-            input
-                .incoming_last_offset
-                .relative_to(input.base_offset)
-                .is_none(),
-            RollReason::OffsetRange,
-        ),
-    ];
-    checks
-        .into_iter()
-        .find_map(|(rolls, reason)| rolls.then_some(reason))
+    let relative_offset = input.incoming_last_offset.relative_to(input.base_offset);
+    if input.size_bytes + input.incoming_bytes > input.max_size_bytes {
+        Some(RollReason::Size)
+    } else if input.size_bytes > 0 && age_ms > input.max_age_ms {
+        Some(RollReason::Age)
+    } else if input.is_index_full {
+        Some(RollReason::IndexFull)
+    } else if relative_offset.is_none() {
+        Some(RollReason::OffsetRange)
+    } else {
+        None
+    }
 }
 
 /// Draws a random jitter for a new segment, up to `segment.jitter.ms` (tests/spec/log.md 2.3).
@@ -134,9 +127,11 @@ impl WriterGuard<'_> {
     /// `flush.messages` is set.
     #[cold]
     pub(super) fn roll_for_append(&mut self, base: Offset, may_flush: bool) -> Result<RollStep> {
-        let (local, syncs) = (self.local, self.local.shared().syncs());
+        let local = self.local;
+        let syncs = local.shared().syncs();
         let bytes = self.active().size_bytes();
-        let may_defer = syncs.unsynced_segments_max() > 0
+        let unsynced_max = syncs.unsynced_segments_max();
+        let may_defer = unsynced_max > 0
             && bytes > 0
             && self.state.sync.may_defer(!may_flush && syncs.is_worth_deferring(bytes))
             // A recovery point at the new base offset would claim that the indexes of the old segment are durable.
@@ -145,11 +140,7 @@ impl WriterGuard<'_> {
         if !may_defer {
             return self.roll_at(base);
         }
-        if !self
-            .state
-            .sync
-            .is_ready_to_defer(syncs.unsynced_segments_max())
-        {
+        if !self.state.sync.is_ready_to_defer(unsynced_max) {
             return Ok(RollStep::PrepareFirst);
         }
         self.finish_active().map_err(|e| local.record_error(e))?;
@@ -179,7 +170,8 @@ impl WriterGuard<'_> {
     /// Asks the manager's next tick to create the roll marker, once the active segment is likely to need one.
     #[inline]
     pub(super) fn request_marker(&mut self, config: &LogConfig) {
-        let (bytes, syncs) = (self.active().size_bytes(), self.local.shared().syncs());
+        let bytes = self.active().size_bytes();
+        let syncs = self.local.shared().syncs();
         if self.state.sync.lacks_marker()
             && bytes >= MARKER_AT_BYTES.min(u64::from(config.roll_bytes()) / 2)
             && syncs.is_worth_deferring(bytes)
@@ -217,7 +209,9 @@ impl WriterGuard<'_> {
     /// Creates a new active segment at `base`. If the active segment already has that base offset, it is empty and its indexes are
     /// full; it is then recreated (KAFKA-6388).
     fn start_segment(&mut self, base: Offset) -> Result<()> {
-        let (local, config, dir) = (self.local, self.local.config(), self.local.dir());
+        let local = self.local;
+        let config = local.config();
+        let dir = local.dir();
         let is_new = base != self.active().base_offset();
         for kind in SegmentFileKind::OF_SEGMENT {
             // Remove leftover files. A recreated segment keeps its `.log` throughout, and loses only the transaction index that a

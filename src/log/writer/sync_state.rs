@@ -131,7 +131,7 @@ impl SyncState {
         matches!(
             self.entries,
             DirEntrySync::NewSegment | DirEntrySync::Inherited
-        ) || may_flush && (self.is_new_log() || !self.unsynced.is_empty())
+        ) || (may_flush && (self.is_new_log() || !self.unsynced.is_empty()))
     }
 
     pub(super) fn append_rolled_back(&mut self) {
@@ -210,7 +210,7 @@ impl SyncState {
     /// log is inherited.
     pub(super) fn begin_roll(&mut self, end: Offset, in_place: bool) -> bool {
         let is_ready = self.roll == PendingRoll::Ready(end)
-            || in_place && self.unsynced.is_empty() && !self.is_inherited();
+            || (in_place && self.unsynced.is_empty() && !self.is_inherited());
         self.roll = if is_ready {
             PendingRoll::None
         } else {

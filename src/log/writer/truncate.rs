@@ -34,24 +34,18 @@ impl WriterGuard<'_> {
         let active = reopen();
         if let Ok(active) = &active {
             let segment = active.as_ref().map(SegmentWriter::segment);
-            let (segment_base, position) =
-                segment.map_or((offset, 0), |s| (s.base_offset(), s.size_bytes()));
+            let end = LogEnd {
+                offset,
+                segment_base: segment.map_or(offset, |s| s.base_offset()),
+                position: segment.map_or(0, |s| s.size_bytes()),
+            };
             self.state.sync.truncated();
             self.state.end = offset;
             self.state.partly_deleted = PartlyDeleted::new(offset);
             self.state.is_recorded = false;
             self.state.set_high_watermark(high_watermark);
             truncation.record(first_removed.max(self.published.start_offset()), offset);
-            truncation.shorten(
-                segments,
-                start,
-                LogEnd {
-                    offset,
-                    segment_base,
-                    position,
-                },
-                high_watermark,
-            );
+            truncation.shorten(segments, start, end, high_watermark);
         }
         drop(truncation);
         self.published.notify();
@@ -87,8 +81,10 @@ impl WriterGuard<'_> {
 
     /// Creates the only segment of a fully truncated log, and clears the leader epochs and producers.
     pub(crate) fn restart(&mut self) -> Result<()> {
-        let (local, state) = (self.local, &mut *self.state);
-        let (dir, config) = (local.dir(), local.config());
+        let local = self.local;
+        let state = &mut *self.state;
+        let dir = local.dir();
+        let config = local.config();
         for kind in SegmentFileKind::OF_SEGMENT {
             remove_file_if_exists(local.fs(), &path_of(&dir, state.end, kind))?;
         }
@@ -101,7 +97,8 @@ impl WriterGuard<'_> {
         )?;
         state.roll_jitter_ms = draw_jitter_ms(&config);
         self.published.add_segment(state.active.segment());
-        if state.epochs.cache_mut().clear().is_change() || !state.epochs.is_stored() {
+        let cleared = state.epochs.cache_mut().clear();
+        if cleared.is_change() || !state.epochs.is_stored() {
             state.epochs.store()?;
         }
         state.producers.restart_at(state.end)
@@ -112,10 +109,9 @@ impl WriterGuard<'_> {
     /// append rolls instead.
     pub(crate) fn record_gap(&mut self, first_removed: Offset) -> Result<()> {
         let end = self.state.end;
-        let (gap, next) = (
-            first_removed.min(end)..end,
-            self.active().read_next_offset(),
-        );
+        let gap = first_removed.min(end)..end;
+        // The offset after the last remaining batch. If it is below `gap`, the offsets in between had no records either.
+        let next = self.active().read_next_offset();
         self.state.has_unrecorded_gap = false;
         let recorded = match &next {
             Ok(next) if *next < gap.start => add_gap_after_hole(self.local, *next, gap),
@@ -135,8 +131,10 @@ impl WriterGuard<'_> {
 
     /// Rebuilds the producers once the files are truncated.
     pub(crate) fn end_truncation(&mut self) -> Result<()> {
-        let (segments, range) = (self.published.segments(), self.rebuild_range());
-        let (producers, notes) = (&mut self.state.producers, &mut LoadNotes::default());
+        let segments = self.published.segments();
+        let range = self.rebuild_range();
+        let producers = &mut self.state.producers;
+        let notes = &mut LoadNotes::default();
         producers
             .rebuild(segments.as_slice(), range, Shutdown::Unclean, notes)
             // The rebuild is incomplete, so the next attempt must not start from its state.

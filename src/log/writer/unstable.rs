@@ -62,9 +62,11 @@ impl PartlyDeleted {
     ) -> Result<()> {
         let start = offsets.start;
         let mut earlier = std::mem::take(&mut self.searches);
-        if std::mem::replace(&mut self.start, start) > start {
+        if start < self.start {
+            // The earlier searches did not cover the offsets that are part of the log again.
             earlier.clear();
         }
+        self.start = start;
         let mut result = Ok(());
         for txn in producers.transactions.unstable_below(self.limit(start)) {
             let known = earlier.remove(&txn.first_offset);
