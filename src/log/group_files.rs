@@ -34,7 +34,8 @@ pub(crate) fn groups(entries: &[DirEntry]) -> Vec<String> {
 /// Reads an open file. A slot that is being written looks corrupt, so corruption is reported only if two reads return the same bytes,
 /// or after [`REREADS_MAX`] attempts.
 fn read_open(file: &dyn File, path: &Path) -> Result<Content> {
-    let (mut before, mut rereads) = ([0; FILE_BYTES], 0);
+    let mut before = [0; FILE_BYTES];
+    let mut rereads = 0;
     loop {
         let mut bytes = [0; FILE_BYTES];
         file.read_at(&mut bytes, 0)?;
@@ -43,7 +44,8 @@ fn read_open(file: &dyn File, path: &Path) -> Result<Content> {
         if !content.has_corruption || bytes == before || rereads == REREADS_MAX {
             return Ok(content);
         }
-        (before, rereads) = (bytes, rereads + 1);
+        before = bytes;
+        rereads += 1;
     }
 }
 

@@ -25,7 +25,8 @@ pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Manifest> {
 /// Replaces the file durably. If there is no space for a temporary copy, the file is overwritten in place, and a crash can then leave
 /// it invalid.
 pub(crate) fn store(fs: &dyn FileSystem, dir: &Path, manifest: &Manifest) -> Result<()> {
-    let (path, content) = (dir.join(FILE), manifest.write());
+    let path = dir.join(FILE);
+    let content = manifest.write();
     match replace_file(fs, &path, &content) {
         Err(e) if e.lacks_space() => {
             let file = fs.open(&path, OpenMode::Create)?;

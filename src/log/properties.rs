@@ -55,15 +55,15 @@ impl PropertiesFile {
     }
 
     /// Durably removes the file of a partition directory if it has a log id.
-    pub(crate) fn remove_id(fs: &dyn FileSystem, to: &Path) -> Result<()> {
-        let held = Self::read(fs, to)?.and_then(|file| parse(&file.content).ok());
-        if held.is_none_or(|held| held.log_id.is_none()) {
+    pub(crate) fn remove_id(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+        let stored = Self::read(fs, dir)?.and_then(|file| parse(&file.content).ok());
+        if stored.is_none_or(|stored| stored.log_id.is_none()) {
             return Ok(());
         }
         for name in [NEW_FILE, FILE] {
-            remove_file_if_exists(fs, &to.join(name))?;
+            remove_file_if_exists(fs, &dir.join(name))?;
         }
-        fs.sync_dir(to)
+        fs.sync_dir(dir)
     }
 
     /// Syncs the partition directory and removes the change marker, if a killed process has left one. `entries` is the listing of
@@ -85,7 +85,8 @@ impl PropertiesFile {
 
     /// Writes and syncs the file under its final name. For a new log, the caller must sync the directory afterwards.
     pub(super) fn store(&self, fs: &dyn FileSystem, dir: &Path) -> Result<()> {
-        let (path, provisional) = (dir.join(FILE), dir.join(NEW_FILE));
+        let path = dir.join(FILE);
+        let provisional = dir.join(NEW_FILE);
         if !self.is_new {
             let is_first = fs.stat(&path).is_err();
             let marker = dir.join(if is_first {

@@ -56,7 +56,7 @@ struct Inner {
     /// A cache for [`SegmentList::first_reaching`]: entry `i` is the largest timestamp in the segments `0..=i`. It grows as far as
     /// lookups need. It never covers the last segment, which is still appended to, and ends before the first segment without
     /// timestamps.
-    reached: Mutex<Vec<TimestampMs>>,
+    max_timestamps: Mutex<Vec<TimestampMs>>,
 }
 
 impl SegmentList {
@@ -78,7 +78,7 @@ impl SegmentList {
     fn of_sorted(segments: Box<[Arc<Segment>]>) -> Self {
         Self(Arc::new(Inner {
             segments,
-            reached: Mutex::default(),
+            max_timestamps: Mutex::default(),
         }))
     }
 
@@ -120,13 +120,10 @@ impl SegmentList {
     /// Returns the segment that [`Self::floor`] finds, and all later ones. The result is empty if there is no such segment.
     #[must_use]
     pub fn from_floor(&self, offset: Offset) -> &[Arc<Segment>] {
-        match self
-            .0
-            .segments
-            .partition_point(|s| s.base_offset() <= offset)
-        {
+        let segments = self.as_slice();
+        match segments.partition_point(|s| s.base_offset() <= offset) {
             0 => &[],
-            above => self.0.segments.get(above - 1..).unwrap_or_default(),
+            above => segments.get(above - 1..).unwrap_or_default(),
         }
     }
 
@@ -148,12 +145,12 @@ impl SegmentList {
     pub fn first_reaching(&self, target: TimestampMs) -> Result<Option<&Arc<Segment>>> {
         let segments = &self.0.segments;
         let (known, mut largest) = {
-            let reached = self.0.reached.lock();
-            let largest = reached.last().copied().unwrap_or(TimestampMs::NONE);
-            if !reached.is_empty() && largest >= target {
-                return Ok(segments.get(reached.partition_point(|&max| max < target)));
+            let cached = self.0.max_timestamps.lock();
+            let largest = cached.last().copied().unwrap_or(TimestampMs::NONE);
+            if !cached.is_empty() && largest >= target {
+                return Ok(segments.get(cached.partition_point(|&max| max < target)));
             }
-            (reached.len(), largest)
+            (cached.len(), largest)
         };
         let mut more = Vec::new();
         let mut found = None;
@@ -169,10 +166,10 @@ impl SegmentList {
                 break;
             }
         }
-        let mut reached = self.0.reached.lock();
+        let mut cached = self.0.max_timestamps.lock();
         // Another thread may have extended the cache meanwhile.
-        if reached.len() == known {
-            reached.append(&mut more);
+        if cached.len() == known {
+            cached.append(&mut more);
         }
         Ok(found)
     }
@@ -186,14 +183,8 @@ impl SegmentList {
     /// Returns a copy of the list without the segments whose base offset is above `base`.
     #[must_use]
     pub fn without_above(&self, base: Offset) -> Self {
-        Self::of_sorted(
-            self.0
-                .segments
-                .iter()
-                .filter(|s| s.base_offset() <= base)
-                .cloned()
-                .collect(),
-        )
+        let kept = self.iter().filter(|s| s.base_offset() <= base);
+        Self::of_sorted(kept.cloned().collect())
     }
 }
 

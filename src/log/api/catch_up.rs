@@ -35,11 +35,13 @@ impl Log {
     /// Appends the next batches of `source` to this log, its copy. `buffer` is reused by the next step.
     #[doc(hidden)]
     pub fn copy_from(&self, source: &Log, buffer: &mut Vec<u8>) -> Result<CopyStep> {
-        let (own_first, own_end) = (self.first_readable(), self.end_offset());
-        let (readable, start) = (source.first_readable(), source.start_offset());
+        let own_first = self.first_readable();
+        let own_end = self.end_offset();
+        let readable = source.first_readable();
+        let start = source.start_offset();
         // The copy must start over if a truncation has lowered the source's log start offset, or has left a gap between that offset
         // and the source's first segment.
-        let starts_elsewhere = own_first > readable || own_first < readable && start < readable;
+        let starts_elsewhere = own_first > readable || (own_first < readable && start < readable);
         let from = if starts_elsewhere {
             readable
         } else {
@@ -59,7 +61,7 @@ impl Log {
         let first = BatchHeader::parse(batches).filter(BatchHeader::is_v2);
         let first = first.map_or(readable, |first| first.base_offset.min(readable));
         // If the source's log start offset is inside a batch, the copy begins with that whole batch.
-        if starts_elsewhere || own_end <= readable && own_end != first {
+        if starts_elsewhere || (own_end <= readable && own_end != first) {
             return Ok(CopyStep::BeginAt { first, start });
         }
         if batches.is_empty() {
@@ -107,7 +109,8 @@ impl Log {
         if from >= self.end_offset() {
             return Ok(None);
         }
-        let (mut own, mut other) = (Batches::new(self, from), Batches::new(source, from));
+        let mut own = Batches::new(self, from);
+        let mut other = Batches::new(source, from);
         let mut same_below = from;
         while let Some((batch, next)) = own.next()? {
             if other.next()? != Some((batch, next)) {
@@ -116,7 +119,7 @@ impl Log {
             same_below = next;
         }
         // A truncation inside a batch leaves the log end offset beyond the last batch. The source may have records in that gap.
-        Ok(Some(same_below).filter(|&offset| offset < self.end_offset()))
+        Ok((same_below < self.end_offset()).then_some(same_below))
     }
 }
 

@@ -234,7 +234,8 @@ impl Log {
     /// or if the high watermark is not manual.
     pub fn raise_high_watermark(&self, to: Offset) -> Result<Offset> {
         let mut writer = self.lock_manual_watermark()?;
-        let (end, partition) = (writer.end(), self.partition());
+        let end = writer.end();
+        let partition = self.partition();
         if to > end {
             let text =
                 format!("the high watermark {to} is beyond the end {end} of the log {partition}");
@@ -277,12 +278,8 @@ impl Log {
         let Some(expected) = expected else {
             return Ok(());
         };
-        let latest = self
-            .writer
-            .lock()
-            .epochs()
-            .latest()
-            .unwrap_or(LeaderEpoch(0));
+        let latest = self.writer.lock().epochs().latest();
+        let latest = latest.unwrap_or(LeaderEpoch(0));
         let (kind, what) = match expected.cmp(&latest) {
             Ordering::Less => (ErrorKind::FencedLeaderEpoch, "older"),
             Ordering::Greater => (ErrorKind::UnknownLeaderEpoch, "not known yet"),

@@ -48,13 +48,12 @@ impl Log {
         let has_checkpoints = before
             .zip(refresher.settled())
             .is_some_and(|(now, then)| now.parent == then.parent && now.has_entries_of(&then));
-        let stored = self
-            .owner_dirs()
-            .filter(|_| !has_checkpoints)
-            .map(|dirs| dirs.stored(self));
-        if refresher.refresh(stored.transpose()?.as_ref(), before, || self.places())?
-            == Refreshed::Gone
-        {
+        let stored = match self.owner_dirs() {
+            Some(dirs) if !has_checkpoints => Some(dirs.stored(self)?),
+            _ => None,
+        };
+        let refreshed = refresher.refresh(stored.as_ref(), before, || self.places())?;
+        if refreshed == Refreshed::Gone {
             self.mark_deleted();
         }
         Ok(())
@@ -161,7 +160,8 @@ impl Log {
         if self.refresher.is_none() || *refreshes >= ATTEMPTS_MAX {
             return Ok(false);
         }
-        let (segments, truncations) = (self.segments(), self.published.truncations());
+        let segments = self.segments();
+        let truncations = self.published.truncations();
         self.catch_up_with_owner()?;
         *refreshes += 1;
         let is_same =

@@ -324,7 +324,9 @@ impl HubState {
     fn take_undelivered(&mut self, wanted: u64) -> Vec<Arc<Event>> {
         let is_wanted = |event: &mut Arc<Event>| event.kind.bit() & wanted != 0;
         let mut taken: Vec<_> = self.undelivered.extract_if(.., is_wanted).collect();
-        if let Some((count, time)) = self.dropped.take_if(|_| !taken.is_empty()) {
+        if !taken.is_empty()
+            && let Some((count, time)) = self.dropped.take()
+        {
             taken.push(Arc::new(Event {
                 count: Some(count),
                 ..Event::new(EventKind::Lost, time)

@@ -103,7 +103,8 @@ impl Journal<'_> {
         entry: &mut [u8],
         targets: impl Iterator<Item = (&'t TopicPartition, &'t Arc<Segment>)>,
     ) -> Result<()> {
-        let (health, judge) = (self.health, |e| self.health.judge(e));
+        let health = self.health;
+        let judge = |e| health.judge(e);
         health.check()?;
         let open = match &mut *self.open {
             Some(open) => open,
@@ -114,17 +115,14 @@ impl Journal<'_> {
         health.space().sync_reserve().map_err(judge)?;
         let _kept = open.file.keep_open().map_err(judge)?;
         let bytes = entry.len().next_multiple_of(ALIGNMENT) as u64;
-        open.make_room(bytes, health).map_err(judge)?;
+        open.make_space(bytes, health).map_err(judge)?;
         let is_older_obsolete = open.recycle_step(bytes).map_err(judge)?;
         health
             .check_still_owns(&health.path().join(journal::FILE))
             .map_err(|e| health.fail(e))?;
         journal::seal(entry, open.salt, open.next);
-        if let Err(error) = open
-            .file
-            .write_at(entry, open.position)
-            .and_then(|()| open.file.sync())
-        {
+        let written = open.file.write_at(entry, open.position);
+        if let Err(error) = written.and_then(|()| open.file.sync()) {
             // The entry may have reached the disk. Unless its salt can be erased durably, the outcome of the write is unknown.
             let erased = open.file.write_at(&[0; ALIGNMENT], open.position);
             if !error.is_disk_failure() && erased.and_then(|()| open.file.sync()).is_ok() {
@@ -192,7 +190,8 @@ impl Journal<'_> {
         if self.open.is_none() {
             return Ok(());
         }
-        let (dir, judge) = (self.health.path(), |e| self.health.judge(e));
+        let dir = self.health.path();
+        let judge = |e| self.health.judge(e);
         remove_file_if_exists(fs, &dir.join(FILE)).map_err(judge)?;
         *self.open = None;
         fs.sync_dir(dir).map_err(judge)
@@ -205,20 +204,16 @@ impl Journal<'_> {
 
     /// Makes all entries obsolete if `is_affected` returns true for any target.
     fn checkpoint_if(&mut self, is_affected: impl Fn(&Target) -> bool) -> Result<()> {
-        match &mut *self.open {
-            Some(open)
-                if open
-                    .older
-                    .iter()
-                    .chain(open.current.values())
-                    .any(is_affected) =>
-            {
-                // In an offline directory, an entry may not have reached its logs, so it must stay in the journal.
-                self.health.check()?;
-                open.checkpoint().map_err(|e| self.health.judge(e))
-            }
-            _ => Ok(()),
+        let Some(open) = &mut *self.open else {
+            return Ok(());
+        };
+        let mut targets = open.older.iter().chain(open.current.values());
+        if !targets.any(is_affected) {
+            return Ok(());
         }
+        // In an offline directory, an entry may not have reached its logs, so it must stay in the journal.
+        self.health.check()?;
+        open.checkpoint().map_err(|e| self.health.judge(e))
     }
 }
 
@@ -245,10 +240,8 @@ impl JournalFile {
             .last_chunk()
             .map_or(0, |bytes| u64::from_be_bytes(*bytes))
             | 1;
-        let (file, header) = (
-            fs.open(&path, OpenMode::Truncate)?,
-            journal::write_header(salt, 1),
-        );
+        let file = fs.open(&path, OpenMode::Truncate)?;
+        let header = journal::write_header(salt, 1);
         let stored = file.write_at(&header, 0).and_then(|()| file.sync());
         if let Err(error) = stored.and_then(|()| fs.sync_dir(health.path())) {
             drop(file);
@@ -276,7 +269,7 @@ impl JournalFile {
     }
 
     /// Moves `position` to a range of `bytes` that is within the file and holds only obsolete entries. Grows the file if necessary.
-    fn make_room(&mut self, bytes: u64, health: &DirHealth) -> Result<()> {
+    fn make_space(&mut self, bytes: u64, health: &DirHealth) -> Result<()> {
         let half_end = self.half_at + self.half_bytes;
         if bytes > self.half_bytes || self.position > half_end {
             self.checkpoint()?;
@@ -298,10 +291,8 @@ impl JournalFile {
         let wanted = (needed + needed.min(GROWTH_BYTES_MAX))
             .min(self.capacity())
             .max(needed);
-        match health
-            .space()
-            .if_spare(wanted - self.len, || self.grow(wanted))
-        {
+        let space = health.space();
+        match space.if_spare(wanted - self.len, || self.grow(wanted)) {
             Some(Err(e)) if !e.is_disk_failure() => {}
             Some(grown) => return grown,
             None => {}
@@ -320,7 +311,9 @@ impl JournalFile {
     }
 
     fn start_half(&mut self, at: u64) {
-        (self.half_at, self.position, self.half_first) = (at, at, self.next);
+        self.half_at = at;
+        self.position = at;
+        self.half_first = self.next;
     }
 
     /// Syncs some of the older targets: enough that all are synced when the current half is full, if further entries also have
@@ -343,13 +336,12 @@ impl JournalFile {
     fn sync_older(&mut self, count: usize) -> Result<()> {
         for target in self.older.iter().skip(self.older_synced).take(count) {
             if self.older_synced.is_multiple_of(OVERLAPPED_SYNCS) {
-                let next = self
-                    .older
-                    .iter()
-                    .skip(self.older_synced)
-                    .take(OVERLAPPED_SYNCS);
-                next.filter_map(|next| next.segment.upgrade())
-                    .try_for_each(|segment| segment.file().start_sync())?;
+                let unsynced = self.older.iter().skip(self.older_synced);
+                for next in unsynced.take(OVERLAPPED_SYNCS) {
+                    if let Some(segment) = next.segment.upgrade() {
+                        segment.file().start_sync()?;
+                    }
+                }
             }
             target.sync()?;
             self.older_synced += 1;

@@ -32,13 +32,16 @@ pub struct FlushStats {
     pub total_ns: u64,
 }
 
-/// A view's share of the pinned bytes: the shared counter, and the amount to subtract from it on drop.
+/// A view's share of the pinned bytes. Dropping it subtracts `bytes` from `total`.
 #[derive(Debug)]
-pub(crate) struct PinCount(Arc<AtomicU64>, u64);
+pub(crate) struct PinCount {
+    total: Arc<AtomicU64>,
+    bytes: u64,
+}
 
 impl Drop for PinCount {
     fn drop(&mut self) {
-        self.0.fetch_sub(self.1, Ordering::SeqCst);
+        self.total.fetch_sub(self.bytes, Ordering::SeqCst);
     }
 }
 
@@ -110,7 +113,8 @@ impl Monitor {
     /// Counts the bytes of a view as pinned, until the result is dropped.
     pub(crate) fn count_pinned(&self, bytes: u64) -> PinCount {
         self.pinned_bytes.fetch_add(bytes, Ordering::SeqCst);
-        PinCount(Arc::clone(&self.pinned_bytes), bytes)
+        let total = Arc::clone(&self.pinned_bytes);
+        PinCount { total, bytes }
     }
 
     /// Returns the flush statistics.

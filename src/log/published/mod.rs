@@ -52,8 +52,10 @@ pub(crate) struct Published {
     start: AtomicI64,
     /// The offsets that the log start offset has passed since the last [`Self::take_passed`]. Boxed, because it is rarely set.
     passed: Mutex<Option<Box<Range<Offset>>>>,
-    /// The checkpointed and the local log start offset when the log was loaded.
-    starts_at_load: (Offset, Offset),
+    /// The log start offset in the checkpoint when the log was loaded.
+    stored_start_at_load: Offset,
+    /// The local log start offset when the log was loaded.
+    local_start_at_load: Offset,
     recovery_point: AtomicI64,
     /// The journal of atomic writes has made the log durable below this offset.
     journaled_below: AtomicI64,
@@ -92,7 +94,8 @@ impl Published {
             rewrites: Mutex::default(),
             start: AtomicI64::new(loaded.log_start.0),
             passed: Mutex::default(),
-            starts_at_load: (options.log_start, loaded.log_start),
+            stored_start_at_load: options.log_start,
+            local_start_at_load: loaded.log_start,
             recovery_point: AtomicI64::new(loaded.recovery_point.0),
             journaled_below: AtomicI64::new(0),
             recovered_below: AtomicI64::new(loaded.recovered_below.0),
@@ -175,9 +178,11 @@ impl Published {
     /// Returns the log start offset that the checkpoint must keep for a log that may start in remote (tiered) storage. Returns `None`
     /// for other logs, and if the local log start offset `start` has changed since the load.
     pub(crate) fn remote_start(&self, start: Offset) -> Option<Offset> {
-        let ((stored, local), config) = (self.starts_at_load, self.local.config());
+        let stored = self.stored_start_at_load;
+        let local = self.local_start_at_load;
+        let config = self.local.config();
         let is_kept = config.tiered
-            || config.deletion.may_be_tiered && stored > Offset::ZERO && stored < local;
+            || (config.deletion.may_be_tiered && stored > Offset::ZERO && stored < local);
         (is_kept && start == local && stored <= local).then_some(stored)
     }
 
@@ -280,11 +285,10 @@ impl Published {
 
     /// Fails if a read-only log ends early because of corruption.
     pub(crate) fn check_not_blocked(&self) -> Result<()> {
-        let blocked = self
-            .local
-            .is_read_only()
-            .then(|| self.blocked.lock().clone());
-        blocked.flatten().map_or(Ok(()), Err)
+        if !self.local.is_read_only() {
+            return Ok(());
+        }
+        self.blocked.lock().clone().map_or(Ok(()), Err)
     }
 
     #[inline]
@@ -346,14 +350,11 @@ impl Truncation<'_> {
         self.0.recovered_below.fetch_min(end.offset.0, SeqCst);
         self.0.start.store(start.0, SeqCst);
         self.0.segments.store(Arc::new(segments));
-        let first_unstable = Some(start);
-        self.0.end.publish(
-            end,
-            Watermarks {
-                high_watermark,
-                first_unstable,
-            },
-        );
+        let watermarks = Watermarks {
+            high_watermark,
+            first_unstable: Some(start),
+        };
+        self.0.end.publish(end, watermarks);
     }
 
     /// Switches to the files of a copy that has the same records.

@@ -35,7 +35,8 @@ impl Published {
     /// Returns the current version. If a truncation or a rewrite is being published, spins until that is complete.
     pub(in crate::log) fn version(&self) -> Version {
         loop {
-            let (truncations, rewrites) = (self.truncations(), self.rewrite_count.load(SeqCst));
+            let truncations = self.truncations();
+            let rewrites = self.rewrite_count.load(SeqCst);
             let first_base = self
                 .borrow_segments()
                 .first()
@@ -69,9 +70,8 @@ impl Published {
             .rev()
             .take_while(|segment| !is_old(segment))
             .last();
-        rewrites.below = rewrites
-            .below
-            .max(first_kept.map_or(self.end_offset(), |kept| kept.base_offset()));
+        let old_end = first_kept.map_or(self.end_offset(), |kept| kept.base_offset());
+        rewrites.below = rewrites.below.max(old_end);
         self.rewrite_count.fetch_add(1, SeqCst);
         self.replace_segments(is_old, new);
         self.rewrite_count.fetch_add(1, SeqCst);

@@ -26,7 +26,7 @@ pub(super) struct WaitList {
     enlisted: Mutex<Option<Box<Entries>>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Entries {
     next_id: u64,
     /// The waiters by id.
@@ -56,44 +56,23 @@ pub(crate) struct Enlisted {
 
 impl Drop for Enlisted {
     fn drop(&mut self) {
-        let left = {
-            let mut entries = self.list.entries();
-            let left = entries.remove(self.id);
-            self.list
-                .count
-                .store(entries.waiting.len(), Ordering::SeqCst);
-            left
-        };
+        let mut entries = self.list.entries();
+        let removed = entries.remove(self.id);
+        self.list
+            .count
+            .store(entries.waiting.len(), Ordering::SeqCst);
+        drop(entries);
         // The entry is dropped outside the lock, because it may hold the last reference to the waiter.
-        drop(left);
-    }
-}
-
-impl Default for Entries {
-    fn default() -> Self {
-        Self {
-            next_id: 0,
-            waiting: SortedMap::new(),
-            by_offset: <[_; WaitKind::ALL.len()]>::default(),
-            truncations_seen: 0,
-            health: Weak::new(),
-            at_end: Vec::new(),
-        }
+        drop(removed);
     }
 }
 
 impl Entries {
-    fn set_of(&mut self, kind: WaitKind) -> Option<&mut SortedSet<(Offset, u64)>> {
-        self.by_offset.get_mut(kind as usize)
-    }
-
     fn add(&mut self, entry: Entry) -> u64 {
         let id = self.next_id;
         self.next_id += 1;
         let condition = *entry.watch.condition();
-        if let Some(set) = self.set_of(condition.kind) {
-            set.insert((condition.offset, id));
-        }
+        self.by_offset[condition.kind as usize].insert((condition.offset, id));
         self.waiting.insert(id, entry);
         id
     }
@@ -101,9 +80,7 @@ impl Entries {
     fn remove(&mut self, id: u64) -> Option<Entry> {
         let entry = self.waiting.remove(&id)?;
         let condition = *entry.watch.condition();
-        if let Some(set) = self.set_of(condition.kind) {
-            set.remove(&(condition.offset, id));
-        }
+        self.by_offset[condition.kind as usize].remove(&(condition.offset, id));
         Some(entry)
     }
 

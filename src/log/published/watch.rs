@@ -89,7 +89,8 @@ impl Watch {
         if log.truncations() == self.truncations {
             return None;
         }
-        let (offset, history) = (self.condition.offset, log.history.lock());
+        let offset = self.condition.offset;
+        let history = log.history.lock();
         history.lower(offset, self.truncations, |removed| removed.target)
     }
 
@@ -101,8 +102,11 @@ impl Watch {
             return true;
         }
         let truncations = log.truncations();
-        let known = self.from.filter(|place| place.truncations == truncations);
-        let Ok(from) = known.map_or_else(|| Place::of(log, self.condition.offset, end), Ok) else {
+        let from = match self.from {
+            Some(known) if known.truncations == truncations => Ok(known),
+            _ => Place::of(log, self.condition.offset, end),
+        };
+        let Ok(from) = from else {
             return true;
         };
         self.from = Some(from);
@@ -133,7 +137,8 @@ impl Place {
 impl Published {
     /// Begins to watch for a condition.
     pub(crate) fn watch(&self, condition: Condition) -> Watch {
-        let (truncations, end) = (self.truncations(), self.ends().0);
+        let truncations = self.truncations();
+        let (end, _) = self.ends();
         let from = if condition.min_bytes > 1 && condition.offset <= end.offset {
             Place::of(self, condition.offset, end).ok()
         } else {

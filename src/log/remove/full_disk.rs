@@ -24,10 +24,8 @@ impl Remover {
             _ => false,
         };
         let dir = self.local.dir();
-        let Some(file) = list_segment_files(fs.disk(), &dir)?
-            .into_iter()
-            .find(is_spare)
-        else {
+        let files = list_segment_files(fs.disk(), &dir)?;
+        let Some(file) = files.into_iter().find(is_spare) else {
             return Ok(false);
         };
         fs.spill(&dir.join(file.name()))
@@ -42,7 +40,8 @@ impl Remover {
     /// power loss leaves no gap.
     pub(crate) fn remove_oldest(&self, limit: Offset) -> Result<Option<Deleted>> {
         let (_flush, mut writer) = self.lock_for_deletion(limit)?;
-        let (list, dir) = (self.published.segments(), self.local.dir());
+        let list = self.published.segments();
+        let dir = self.local.dir();
         let [oldest, next, ..] = list.as_slice() else {
             return Ok(None);
         };

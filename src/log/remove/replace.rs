@@ -50,13 +50,14 @@ impl Remover {
         self.resume()?;
         self.writer.lock().check_writable()?;
         self.cleaned.lock().insert(base);
-        let (local, config) = (&self.local, self.local.config());
-        let (options, now) = (segment_options(&config), local.clock().now());
+        let local = &self.local;
+        let config = local.config();
+        let now = local.clock().now();
         Segment::create_cleaned(
             local.shared_fs(),
             &local.dir(),
             base,
-            options,
+            segment_options(&config),
             preallocation(&config),
             now,
         )
@@ -77,8 +78,10 @@ impl Remover {
         shape: Shape,
     ) -> Result<()> {
         let (_flush, _unlisted, swap) = self.prepare_swap(new, old, shape).inspect_err(|_| {
-            for segment in new.iter().filter(|_| self.local.check_open().is_ok()) {
-                let _ = self.discard_cleaned(segment.base_offset());
+            for segment in new {
+                if self.local.check_open().is_ok() {
+                    let _ = self.discard_cleaned(segment.base_offset());
+                }
             }
         })?;
         if let Err(error) = self.swap_in(new) {
@@ -114,7 +117,8 @@ impl Remover {
         for segment in old.iter().chain(new) {
             segment.detach().map_err(failed)?;
         }
-        let (mut end, mut leftovers) = (Offset::ZERO, self.cleaned.lock().clone());
+        let mut end = Offset::ZERO;
+        let mut leftovers = self.cleaned.lock().clone();
         for segment in new {
             end = end.max(segment.read_next_offset().map_err(failed)?);
             leftovers.remove(&segment.base_offset());
@@ -124,7 +128,8 @@ impl Remover {
             self.discard_cleaned(base).map_err(failed)?;
         }
         self.cleaned.lock().clear();
-        let (new, old) = (new.to_vec(), old.to_vec());
+        let new = new.to_vec();
+        let old = old.to_vec();
         Ok((flush, unlisted, Swap { new, old, end }))
     }
 
@@ -177,25 +182,15 @@ impl Remover {
     /// Removes the new files. The lowest segment is first renamed back to `.cleaned` and removed last, so that a load after a crash at
     /// any point treats the set as unfinished.
     fn remove_swaps(&self, new: &[Arc<Segment>]) -> Result<()> {
+        let fs = self.local.fs();
+        let dir = self.local.dir();
         let remove_all = |state| {
-            new.iter().try_for_each(|segment| {
-                remove_files(
-                    self.local.fs(),
-                    &self.local.dir(),
-                    segment.base_offset(),
-                    state,
-                )
-            })
+            new.iter()
+                .try_for_each(|segment| remove_files(fs, &dir, segment.base_offset(), state))
         };
         if let Some(lowest) = new.first() {
             let base = lowest.base_offset();
-            rename_files(
-                self.local.fs(),
-                &self.local.dir(),
-                base,
-                FileState::Swap,
-                FileState::Cleaned,
-            )?;
+            rename_files(fs, &dir, base, FileState::Swap, FileState::Cleaned)?;
             self.local.sync_dir()?;
         }
         remove_all(FileState::Swap)?;
@@ -255,11 +250,8 @@ impl Remover {
         }
         let log = SegmentFile::live(segment.base_offset(), SegmentFileKind::Log);
         let renamed = self.local.dir().join(log.in_state(to).name());
-        match self
-            .local
-            .fs()
-            .rename(&segment.path(SegmentFileKind::Log), &renamed)
-        {
+        let current = segment.path(SegmentFileKind::Log);
+        match self.local.fs().rename(&current, &renamed) {
             Err(e) if !e.is_not_found() => Err(e),
             _ => self.local.sync_dir(),
         }

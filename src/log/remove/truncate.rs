@@ -23,8 +23,12 @@ pub(super) struct Truncation {
 /// The steps of a truncation, in their order. A failed step is repeated.
 #[derive(Debug)]
 enum Step {
-    /// Delete these segments. Then truncate the active segment, which keeps this many aborted transactions, or with `None` create one.
-    Files(Vec<Arc<Segment>>, Option<usize>),
+    /// Delete segments, and then truncate the active segment or create a new one.
+    Files {
+        deleted: Vec<Arc<Segment>>,
+        /// How many aborted transactions the active segment keeps. `None` if no segment remains.
+        aborted: Option<usize>,
+    },
     /// Rebuild the producer state.
     Producers,
     /// Record the removed offsets in the writer history.
@@ -75,32 +79,31 @@ impl Remover {
         if target >= writer.end() {
             return writer.truncate_epochs().map(|()| false);
         }
-        let (segments, end) = (self.published.segments(), new_end(writer.end()));
+        let segments = self.published.segments();
+        let end = new_end(writer.end());
         let Some(kept) = segments.floor(target) else {
             return self.restart(&mut writer, end, end).map(|()| true);
         };
         // The segment is read first, so that an unreadable segment fails the call before anything has changed.
         let plan = kept.plan_cut(target)?;
-        let (aborted, first_removed) = (plan.aborted(), plan.first_removed());
+        let aborted = plan.aborted();
+        let first_removed = plan.first_removed();
         let _unlisted = self.unlist(&|base| base >= kept.base_offset())?;
         let list = segments.without_above(kept.base_offset());
         let above = &segments.as_slice()[list.len()..];
-        let (start, high_watermark) = (
-            self.published.start_offset().min(end),
-            writer.high_watermark().min(end),
-        );
+        let start = self.published.start_offset().min(end);
+        let high_watermark = writer.high_watermark().min(end);
         writer.begin_truncation(list, start, high_watermark, end, first_removed, || {
             kept.take_cut(plan, self.local.clock().now()).map(Some)
         })?;
-        let next = Step::Files(above.to_vec(), Some(aborted));
-        self.finish_truncation(
-            &mut writer,
-            Truncation {
-                next,
-                first_removed,
+        let rest = Truncation {
+            next: Step::Files {
+                deleted: above.to_vec(),
+                aborted: Some(aborted),
             },
-        )
-        .map(|()| true)
+            first_removed,
+        };
+        self.finish_truncation(&mut writer, rest).map(|()| true)
     }
 
     /// Deletes all records. The log continues at `target`, and its log start offset becomes `start`.
@@ -130,19 +133,21 @@ impl Remover {
     /// Replaces all segments with an empty one at `target`. Readers see no segment until the new one exists.
     fn restart(&self, writer: &mut WriterGuard<'_>, target: Offset, start: Offset) -> Result<()> {
         let _unlisted = self.unlist(&|_| true)?;
-        let (all, first_removed) = (self.published.segments(), self.published.start_offset());
-        let (none, high_watermark) = (SegmentList::new([]), target.max(start));
+        let all = self.published.segments();
+        let first_removed = self.published.start_offset();
+        let none = SegmentList::new([]);
+        let high_watermark = target.max(start);
         writer.begin_truncation(none, start, high_watermark, target, Offset::ZERO, || {
             Ok(None)
         })?;
-        let next = Step::Files(all.as_slice().to_vec(), None);
-        self.finish_truncation(
-            writer,
-            Truncation {
-                next,
-                first_removed,
+        let rest = Truncation {
+            next: Step::Files {
+                deleted: all.as_slice().to_vec(),
+                aborted: None,
             },
-        )
+            first_removed,
+        };
+        self.finish_truncation(writer, rest)
     }
 
     /// Runs the remaining steps. After a failure the log is suspended until they have been repeated (`resume.rs`).
@@ -159,7 +164,7 @@ impl Remover {
     }
 
     fn take_steps(&self, writer: &mut WriterGuard<'_>, rest: &mut Truncation) -> Result<()> {
-        if let Step::Files(deleted, aborted) = &rest.next {
+        if let Step::Files { deleted, aborted } = &rest.next {
             self.retire_from_last(writer, deleted)?;
             match aborted {
                 Some(count) => writer.truncate_active(*count)?,
