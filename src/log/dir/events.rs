@@ -48,7 +48,7 @@ event_kinds! {
     /// A derived file was missing or invalid and was rebuilt, or a checkpoint or metadata file was replaced. Also: a
     /// committed offset no longer fits its log, and was lowered to `offset`.
     Repaired = 2, "repaired";
-    /// A file or directory that is not part of Kafka's format was found, and left unchanged.
+    /// Something unexpected was found and left unchanged, such as a file that is not part of Kafka's format.
     Ignored = 3, "ignored";
     /// A configuration key was ignored, or its value was not used as written.
     Config = 4, "config";
