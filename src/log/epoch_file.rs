@@ -132,6 +132,10 @@ impl EpochFile {
 
     /// Stores the epoch of a new log's first append in advance. The log's first flush syncs the file's directory entry.
     pub(super) fn store_first(&mut self) -> Result<()> {
+        debug_assert!(
+            self.cache.is_empty(),
+            "the first epoch must not replace other epochs"
+        );
         self.store_by(first_epochs(), replace_file_unnamed)
     }
 

@@ -76,6 +76,10 @@ impl SegmentList {
     }
 
     fn of_sorted(segments: Box<[Arc<Segment>]>) -> Self {
+        debug_assert!(
+            segments.is_sorted_by(|a, b| a.base_offset() < b.base_offset()),
+            "base offsets must be distinct and ascending"
+        );
         Self(Arc::new(Inner {
             segments,
             max_timestamps: Mutex::default(),
@@ -171,6 +175,10 @@ impl SegmentList {
         if cached.len() == known {
             cached.append(&mut more);
         }
+        debug_assert!(
+            cached.is_empty() || cached.len() < segments.len(),
+            "the cache must not cover the active segment"
+        );
         Ok(found)
     }
 

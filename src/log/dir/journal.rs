@@ -116,6 +116,14 @@ impl Journal<'_> {
         let _kept = open.file.keep_open().map_err(judge)?;
         let bytes = entry.len().next_multiple_of(ALIGNMENT) as u64;
         open.make_space(bytes, health).map_err(judge)?;
+        debug_assert!(
+            open.position >= ENTRIES_AT && open.position + bytes <= open.len,
+            "an entry must be after the header and within the file"
+        );
+        debug_assert!(
+            open.position.is_multiple_of(ALIGNMENT as u64),
+            "a replay finds only aligned entries"
+        );
         let is_older_obsolete = open.recycle_step(bytes).map_err(judge)?;
         health
             .check_still_owns(&health.path().join(journal::FILE))
@@ -311,6 +319,10 @@ impl JournalFile {
     }
 
     fn start_half(&mut self, at: u64) {
+        debug_assert!(
+            self.current.is_empty(),
+            "the targets of the previous half must not be left in the new one"
+        );
         self.half_at = at;
         self.position = at;
         self.half_first = self.next;
@@ -363,6 +375,11 @@ impl JournalFile {
     }
 
     fn forget_older(&mut self) {
+        debug_assert_eq!(
+            self.older_synced,
+            self.older.len(),
+            "an entry is obsolete only once its targets are synced"
+        );
         self.older.clear();
         self.older_synced = 0;
     }

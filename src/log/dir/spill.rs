@@ -192,6 +192,10 @@ impl SpillFs {
 
     /// Moves a derived file from the disk into memory. A missing file becomes an empty one.
     pub(crate) fn spill(&self, path: &Path) -> Result<Arc<dyn File>> {
+        debug_assert!(
+            is_derived(path),
+            "only a file that can be rebuilt may be spilled"
+        );
         if let Some(file) = self.spilled.get(path) {
             return Ok(file);
         }
@@ -262,6 +266,7 @@ impl FileSystem for SpillFs {
     fn list(&self, dir: &Path) -> Result<Vec<DirEntry>> {
         let spilled = self.spilled.paths_in(dir);
         let names: Vec<_> = spilled.iter().filter_map(|path| path.file_name()).collect();
+        debug_assert!(names.is_sorted(), "the binary search needs sorted names");
         let mut entries = self.disk.list(dir)?;
         entries.retain(|entry| names.binary_search(&&*entry.name).is_err());
         entries.extend(names.into_iter().map(|name| DirEntry {

@@ -92,6 +92,10 @@ impl Drop for Leader<'_> {
     fn drop(&mut self) {
         let took = Duration::from_nanos(self.began.elapsed_ns());
         let mut state = self.group.state.lock();
+        debug_assert!(
+            state.has_leader && state.size > 0,
+            "only its leader ends the flush of a group"
+        );
         // The size is reset before the waiters wake up, so that they do not count as members of the next group.
         *state = State {
             has_leader: false,

@@ -77,6 +77,10 @@ impl PublishedEnd {
     /// Publishes a log end and its watermarks. The caller holds the append lock, so there is only one writer at a time.
     pub(super) fn publish(&self, end: LogEnd, watermarks: Watermarks) {
         let version = self.version.load(SeqCst);
+        debug_assert!(
+            version.is_multiple_of(2),
+            "two threads are publishing a log end"
+        );
         self.version.store(version + 1, Release);
         self.offset.store(end.offset.0, Release);
         self.segment_base.store(end.segment_base.0, Release);

@@ -26,6 +26,10 @@ pub(super) struct History(Vec<(u64, Removed)>);
 
 impl History {
     pub(super) fn add(&mut self, counter: u64, removed: Removed) {
+        debug_assert!(
+            self.0.last().is_none_or(|(last, _)| *last < counter),
+            "each truncation is recorded once, in order"
+        );
         if self.0.len() == ENTRIES_MAX {
             let (_, oldest) = self.0.remove(0);
             if let Some((_, next)) = self.0.first_mut() {

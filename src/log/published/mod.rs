@@ -172,6 +172,10 @@ impl Published {
 
     /// Sets the log start offset of a read-only log that was just loaded.
     pub(super) fn mirror_start(&self, start: Offset) {
+        debug_assert!(
+            self.local.is_read_only(),
+            "only a read-only log mirrors its log start offset"
+        );
         self.start.store(start.0, SeqCst);
     }
 
@@ -218,6 +222,10 @@ impl Published {
 
     /// Sets the recovery point of a read-only log from its owner's checkpoint.
     pub(super) fn mirror_recovery_point(&self, point: Offset) {
+        debug_assert!(
+            self.local.is_read_only(),
+            "only a read-only log mirrors its recovery point"
+        );
         self.recovery_point.store(point.0, SeqCst);
     }
 
@@ -310,6 +318,10 @@ impl Published {
 
     /// Starts a [`Truncation`]. Until the result is dropped, every read starts again. The caller holds the append lock.
     pub(super) fn begin_truncation(&self) -> Truncation<'_> {
+        debug_assert!(
+            self.truncations().is_multiple_of(2),
+            "another truncation is still running"
+        );
         self.truncations.fetch_add(1, SeqCst);
         Truncation(self)
     }

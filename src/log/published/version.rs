@@ -72,6 +72,10 @@ impl Published {
             .last();
         let old_end = first_kept.map_or(self.end_offset(), |kept| kept.base_offset());
         rewrites.below = rewrites.below.max(old_end);
+        debug_assert!(
+            self.rewrite_count.load(SeqCst).is_multiple_of(2),
+            "another rewrite is still running"
+        );
         self.rewrite_count.fetch_add(1, SeqCst);
         self.replace_segments(is_old, new);
         self.rewrite_count.fetch_add(1, SeqCst);

@@ -74,6 +74,11 @@ impl Entries {
         let condition = *entry.watch.condition();
         self.by_offset[condition.kind as usize].insert((condition.offset, id));
         self.waiting.insert(id, entry);
+        debug_assert_eq!(
+            self.by_offset.iter().map(SortedSet::len).sum::<usize>(),
+            self.waiting.len(),
+            "each waiter must be in exactly one set of offsets"
+        );
         id
     }
 

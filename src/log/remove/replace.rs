@@ -228,6 +228,10 @@ impl Remover {
             // Close the file, because errors report the name under which it was opened.
             segment.file().rest();
         }
+        debug_assert!(
+            new.iter().all(|segment| segment.state() == FileState::Live),
+            "only live segments may be published"
+        );
         // Other processes read the new segments from now on, so this process publishes them too, even if the sync fails.
         let synced = self.local.sync_dir();
         let mut writer = self.writer.lock();

@@ -81,6 +81,10 @@ impl Remover {
         }
         let segments = self.published.segments();
         let end = new_end(writer.end());
+        debug_assert!(
+            end <= writer.end(),
+            "a truncation must not raise the log end offset"
+        );
         let Some(kept) = segments.floor(target) else {
             return self.restart(&mut writer, end, end).map(|()| true);
         };

@@ -108,6 +108,10 @@ impl State {
             // The cap is rounded down to a power of two.
             step = step.min(1 << (limit / LIMIT_PARTS).max(1).ilog2());
         }
+        debug_assert!(
+            step.is_power_of_two(),
+            "a step of {step} bytes is not a power of two"
+        );
         let upto = end.next_multiple_of(step).min(config.roll_bytes().into());
         if upto < end {
             return Ok(());

@@ -32,6 +32,10 @@ impl WriterGuard<'_> {
 
     /// Indexes and publishes batches that have passed through [`Self::replay`].
     pub(crate) fn mirror_append(&mut self, headers: &[BatchHeader]) {
+        debug_assert!(
+            self.local.is_read_only(),
+            "only a read-only log mirrors appends"
+        );
         self.state.active.commit(headers);
         let last = headers.last();
         self.publish_end(last.map_or(self.state.end, |last| last.last_offset.next()));

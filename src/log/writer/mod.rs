@@ -234,6 +234,7 @@ impl Writer {
     pub(super) fn freeze(&self) -> Result<()> {
         let mut state = self.state.lock();
         self.local.check_open()?;
+        debug_assert!(!state.is_frozen, "the flush lock excludes a second freeze");
         state.is_frozen = true;
         Ok(())
     }
@@ -458,6 +459,7 @@ impl WriterGuard<'_> {
 
     /// Switches the log to the files of `copy`, which has the same records and is dropped afterwards. The log must be frozen.
     pub(super) fn move_to(&mut self, mut copy: WriterGuard<'_>) {
+        debug_assert!(self.state.is_frozen, "only a frozen log can move");
         let truncation = self.published.begin_truncation();
         truncation.move_to(copy.published);
         let state = &mut *self.state;

@@ -211,6 +211,10 @@ impl SyncState {
     pub(super) fn begin_roll(&mut self, end: Offset, in_place: bool) -> bool {
         let is_ready = self.roll == PendingRoll::Ready(end)
             || (in_place && self.unsynced.is_empty() && !self.is_inherited());
+        debug_assert!(
+            !is_ready || self.unsynced.is_empty(),
+            "a synchronous roll needs all earlier segments to be durable"
+        );
         self.roll = if is_ready {
             PendingRoll::None
         } else {
@@ -230,6 +234,10 @@ impl SyncState {
 
     /// Records a truncation. It cancels a pending roll, whose flush is now obsolete, and the journal no longer covers any record.
     pub(super) fn truncated(&mut self) {
+        debug_assert!(
+            self.unsynced.is_empty(),
+            "a truncation must first sync all rolled segments"
+        );
         self.journaled = Some(Offset::NONE);
         self.roll = PendingRoll::None;
     }
@@ -254,6 +262,15 @@ impl SyncState {
 
     /// Queues the old segment of a deferred roll. The new segment's directory entries are synced together with it.
     pub(super) fn roll_deferred(&mut self, rolled: RolledSegment) {
+        debug_assert_eq!(
+            self.marker,
+            Marker::Durable,
+            "a deferred roll needs a durable marker"
+        );
+        debug_assert!(
+            !self.is_roll_pending() && !self.has_unsynced_rollback,
+            "a pending roll or an unsynced rollback forbids a deferred roll"
+        );
         self.entries = DirEntrySync::NoSyncDue;
         self.unsynced.push_back(rolled);
     }
@@ -273,6 +290,10 @@ impl SyncState {
     }
 
     pub(super) fn request_marker(&mut self) {
+        debug_assert!(
+            self.lacks_marker(),
+            "a request must not hide a marker file that may exist"
+        );
         self.marker = Marker::Requested;
     }
 
@@ -293,6 +314,7 @@ impl SyncState {
     }
 
     pub(crate) fn marker_created(&mut self) {
+        debug_assert_eq!(self.marker, Marker::Unsure, "begin_marker must come first");
         self.marker = Marker::Durable;
     }
 
@@ -311,6 +333,10 @@ impl SyncState {
     }
 
     pub(crate) fn marker_removed(&mut self) {
+        debug_assert!(
+            self.unsynced.is_empty(),
+            "the marker must outlast all unsynced segments"
+        );
         self.marker = Marker::Absent;
     }
 }
