@@ -77,14 +77,14 @@ impl Corruption {
         if self.is_tail || !self.is_one_batch {
             return Ok(true);
         }
-        let (mut at, mut part) = (self.bytes.start, Vec::new());
+        let mut at = self.bytes.start;
+        let mut part = Vec::new();
         while at < self.bytes.end {
             let sector_end = (at + 1).next_multiple_of(SECTOR_BYTES);
             part.resize(to_usize(sector_end.min(self.bytes.end) - at), 0);
             file.read_at(&mut part, at)?;
-            if part.iter().all(|&byte| byte == 0)
-                || sector_end <= self.bytes.end && part.ends_with(&[0])
-            {
+            let ends_sector_with_zero = sector_end <= self.bytes.end && part.ends_with(&[0]);
+            if ends_sector_with_zero || part.iter().all(|&byte| byte == 0) {
                 return Ok(true);
             }
             at = sector_end;
@@ -110,7 +110,8 @@ impl Corruption {
     /// Returns the first batch of the range, if only zeros follow it. If the CRC matches with one bit of the size field flipped, the
     /// batch is returned with the corrected size.
     fn batch_before_zeros(&self, file: &Arc<dyn File>) -> Result<Option<Scanned>> {
-        let (position, written) = (self.bytes.start, written_end(&**file)?);
+        let position = self.bytes.start;
+        let written = written_end(&**file)?;
         if written <= position || self.bytes.end - position < HEADER_BYTES as u64 {
             return Ok(None);
         }

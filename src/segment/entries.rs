@@ -14,7 +14,7 @@ pub(super) struct Around<T> {
     /// The first entry that fails the predicate.
     pub(super) at: Option<T>,
     /// The entry after `at`.
-    pub(super) behind: Option<T>,
+    pub(super) next: Option<T>,
 }
 
 impl<T: Copy> Around<T> {
@@ -30,12 +30,12 @@ impl<T: Copy> Around<T> {
         is_before: impl Fn(&T) -> bool,
     ) -> Self {
         let last = floor(count, |i| entry(i).is_some_and(|entry| is_before(&entry)));
-        let place = last.map_or(0, |i| i + 1);
-        let entry = |i| entry(i).filter(|_| i < count);
+        let partition_point = last.map_or(0, |i| i + 1);
+        let entry = |i| if i < count { entry(i) } else { None };
         Self {
             before: last.and_then(entry),
-            at: entry(place),
-            behind: entry(place + 1),
+            at: entry(partition_point),
+            next: entry(partition_point + 1),
         }
     }
 
@@ -45,7 +45,7 @@ impl<T: Copy> Around<T> {
         Around {
             before: self.before.as_ref().and_then(&decode),
             at: self.at.as_ref().and_then(&decode),
-            behind: self.behind.as_ref().and_then(&decode),
+            next: self.next.as_ref().and_then(&decode),
         }
     }
 }

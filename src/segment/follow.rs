@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 use super::scan::Scanned;
 use super::write::SegmentWriter;
-use super::{Segment, SegmentOptions};
+use super::{Indexes, Segment, SegmentOptions};
 use crate::error::Result;
 use crate::format::txn_index::AbortedTxn;
 use crate::io::FileSystem;
@@ -27,7 +27,8 @@ impl Segment {
     ) -> Result<SegmentWriter> {
         let segment = Self::open(fs, dir, base_offset, options, now)?;
         segment.size_bytes.store(0, Ordering::SeqCst);
-        segment.indexes.store(Arc::new(segment.empty_indexes()));
+        let indexes = Indexes::Growing(Box::new(segment.empty_indexes()));
+        segment.indexes.store(Arc::new(indexes));
         *segment.aborted.lock() = Some(Arc::default());
         SegmentWriter::new(segment, false)
     }

@@ -73,7 +73,8 @@ impl GrowingIndexes {
         target: Offset,
         view: &IndexView<'_>,
     ) -> Result<Self> {
-        let (mut offsets, mut times) = (view.stored_offsets()?, view.stored_times()?);
+        let mut offsets = view.stored_offsets()?;
+        let mut times = view.stored_times()?;
         offsets.retain(|stored| view.offset(stored).is_some_and(|e| e.offset < target));
         times.retain(|stored| view.time(stored).is_some_and(|e| e.offset < target));
         Ok(Self {
@@ -100,10 +101,10 @@ impl GrowingIndexes {
     /// Adds an offset entry, unless the index is full or the offset is not above the last one. Neither case is an error, because an
     /// append never fails on account of an index (tests/spec/log.md 2.7).
     pub(super) fn add_offset(&self, entry: OffsetEntry) {
-        let rises = self
+        let increases = self
             .last_offset()
             .is_none_or(|last| entry.offset > last.offset);
-        if rises
+        if increases
             && !self.is_offset_index_full()
             && let Some(stored) = entry.encode(self.base_offset)
         {
@@ -112,22 +113,23 @@ impl GrowingIndexes {
     }
 
     /// Adds a time entry if there is a slot for it and its timestamp is above the last one (tests/spec/records.md 7.3).
-    pub(super) fn maybe_add_time(&self, entry: TimeEntry, room: TimeRoom) {
-        let full = match room {
-            TimeRoom::Usual => self.is_time_index_full(),
-            TimeRoom::LastEntry => false,
-        };
-        if !full && let Some(stored) = self.if_due(entry) {
+    pub(super) fn maybe_add_time(&self, entry: TimeEntry, slot: TimeSlot) {
+        let has_slot = slot == TimeSlot::Reserved || !self.is_time_index_full();
+        if has_slot && let Some(stored) = self.encode_if_due(entry) {
             self.times.push(stored);
         }
     }
 
     /// Encodes `entry` if it may follow the last entry: the timestamp must increase, and the offset must not decrease.
-    fn if_due(&self, entry: TimeEntry) -> Option<StoredTime> {
+    fn encode_if_due(&self, entry: TimeEntry) -> Option<StoredTime> {
         let last = self.last_time();
-        let rises = entry.timestamp > last.map_or(TimestampMs::NONE, |last| last.timestamp)
+        let increases = entry.timestamp > last.map_or(TimestampMs::NONE, |last| last.timestamp)
             && last.is_none_or(|last| entry.offset >= last.offset);
-        entry.encode(self.base_offset).filter(|_| rises)
+        if increases {
+            entry.encode(self.base_offset)
+        } else {
+            None
+        }
     }
 
     fn last_offset(&self) -> Option<OffsetEntry> {
@@ -150,7 +152,7 @@ impl GrowingIndexes {
         offsets.extend(self.offsets.iter());
         let mut times = Vec::with_capacity(self.times.count() + 1);
         times.extend(self.times.iter());
-        times.extend(last_time.and_then(|entry| self.if_due(entry)));
+        times.extend(last_time.and_then(|entry| self.encode_if_due(entry)));
         (offsets.into_flattened(), times.into_flattened())
     }
 
@@ -171,15 +173,10 @@ pub(super) struct OffsetSurroundings {
     /// The first entry at or above the target.
     pub(super) ceiling: Option<OffsetEntry>,
     /// The entry after `ceiling`.
-    behind: Option<OffsetEntry>,
+    next: Option<OffsetEntry>,
 }
 
 impl OffsetSurroundings {
-    /// Returns whether there is an entry at or below the target.
-    pub(super) fn is_behind_an_entry(&self) -> bool {
-        self.floor.is_some()
-    }
-
     /// Returns the file positions from `floor`, or the start of the segment, to `ceiling`, or `end`. The range is empty if an entry
     /// matches the target exactly.
     #[inline]
@@ -192,16 +189,16 @@ impl OffsetSurroundings {
     #[inline]
     pub(super) fn above(&self, end: u64) -> Option<Range<u64>> {
         let start = u64::from(self.ceiling?.position);
-        let behind = self.behind.map_or(end, |e| u64::from(e.position));
-        (start < end).then_some(start..behind.min(end))
+        let next = self.next.map_or(end, |e| u64::from(e.position));
+        (start < end).then_some(start..next.min(end))
     }
 }
 
 /// Whether a time entry may use the slot that is reserved for the entry that is added on close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum TimeRoom {
-    Usual,
-    LastEntry,
+pub(super) enum TimeSlot {
+    Regular,
+    Reserved,
 }
 
 /// The index files of a closed segment.
@@ -239,11 +236,11 @@ impl IndexView<'_> {
 
     /// Returns the offset index entries around `target`.
     pub(super) fn around_offset(&self, target: Offset) -> Result<OffsetSurroundings> {
-        let Around { before, at, behind } = self.search_offsets(|e| e.offset < target)?;
+        let Around { before, at, next } = self.search_offsets(|e| e.offset < target)?;
         Ok(OffsetSurroundings {
             floor: at.filter(|e| e.offset == target).or(before),
             ceiling: at,
-            behind,
+            next,
         })
     }
 
@@ -256,10 +253,10 @@ impl IndexView<'_> {
     /// Returns the entry with the smallest position at or above `position`, which Kafka uses to bound the offsets of a read. If the
     /// first entry of the index matches `position` exactly, returns the second one, as Kafka does (tests/spec/records.md 6.6).
     pub fn bound_above(&self, position: u64) -> Result<Option<OffsetEntry>> {
-        let Around { before, at, behind } =
+        let Around { before, at, next } =
             self.search_offsets(|e| u64::from(e.position) < position)?;
         let is_first = before.is_none() && at.is_some_and(|e| u64::from(e.position) == position);
-        Ok(if is_first { behind } else { at })
+        Ok(if is_first { next } else { at })
     }
 
     /// The last entry of the time index.

@@ -4,7 +4,7 @@
 
 use super::index::GrowingIndexes;
 use super::open::EntriesDue;
-use super::{IndexCapacity, Scanned, Segment};
+use super::{Scanned, Segment};
 use crate::error::Result;
 use crate::format::names::SegmentFileKind;
 use crate::io::read_parsed;
@@ -18,9 +18,8 @@ pub(crate) struct IndexCheck {
 impl IndexCheck {
     /// Starts a check of `segment`, or of a copy of it.
     pub(crate) fn new(segment: &Segment) -> Self {
-        let capacity = IndexCapacity::of_bytes(segment.options.index_bytes_max);
         Self {
-            derived: GrowingIndexes::new(segment.base_offset, capacity),
+            derived: segment.empty_indexes(),
             entries: EntriesDue::new(segment.base_offset, segment.options.index_interval_bytes),
         }
     }
@@ -28,7 +27,7 @@ impl IndexCheck {
     /// Adds the next batch of the segment.
     pub(crate) fn add(&mut self, batch: &Scanned) {
         self.entries
-            .batch(&self.derived, &batch.header, batch.position);
+            .add_batch(&self.derived, &batch.header, batch.position);
     }
 
     /// Returns whether the index files of `segment` contain exactly the derived entries.

@@ -125,9 +125,9 @@ impl<const N: usize> Paged<N> {
             count,
             pages: Vec::new(),
         };
-        let mut room = [[0; N]; READ_ENTRIES];
+        let mut buffer = [[0; N]; READ_ENTRIES];
         for number in 0..count.div_ceil(PAGE_ENTRIES) {
-            let entries = paged.read(number, &mut room)?;
+            let entries = paged.read(number, &mut buffer)?;
             if !is_sane(entries.as_flattened()) {
                 return Ok(None);
             }
@@ -141,17 +141,17 @@ impl<const N: usize> Paged<N> {
     }
 
     fn around(&self, is_before: impl Fn(&[u8; N]) -> bool) -> Result<Around<[u8; N]>> {
-        let behind = self.pages.partition_point(|page| is_before(&page.first));
-        let mut room = [[0; N]; READ_ENTRIES];
-        let entries = self.read(behind.saturating_sub(1), &mut room)?;
+        let next_page = self.pages.partition_point(|page| is_before(&page.first));
+        let mut buffer = [[0; N]; READ_ENTRIES];
+        let entries = self.read(next_page.saturating_sub(1), &mut buffer)?;
         Ok(Around::within(entries, is_before))
     }
 
     fn to_vec(&self) -> Result<Vec<[u8; N]>> {
         let mut all = Vec::with_capacity(self.count);
-        let mut room = [[0; N]; READ_ENTRIES];
+        let mut buffer = [[0; N]; READ_ENTRIES];
         for number in 0..self.pages.len() {
-            all.extend(self.read(number, &mut room)?.iter().take(PAGE_ENTRIES));
+            all.extend(self.read(number, &mut buffer)?.iter().take(PAGE_ENTRIES));
         }
         Ok(all)
     }
@@ -160,11 +160,12 @@ impl<const N: usize> Paged<N> {
     fn read<'r>(
         &self,
         number: usize,
-        room: &'r mut [[u8; N]; READ_ENTRIES],
+        buffer: &'r mut [[u8; N]; READ_ENTRIES],
     ) -> Result<&'r [[u8; N]]> {
         let first = number * PAGE_ENTRIES;
-        let entries = &mut room[..READ_ENTRIES.min(self.count - first)];
-        let (bytes, position) = (entries.as_flattened_mut(), (first * N) as u64);
+        let entries = &mut buffer[..READ_ENTRIES.min(self.count - first)];
+        let bytes = entries.as_flattened_mut();
+        let position = (first * N) as u64;
         let is_whole = self.file.read_at(bytes, position)? == bytes.len();
         let known = self.pages.get(number);
         if is_whole && known.is_none_or(|page| page.crc == crc32c(bytes)) {

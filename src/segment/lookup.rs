@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::index::{ClosedIndexes, IndexView, Indexes, OffsetSurroundings};
-use super::reader::DenseWalk;
+use super::reader::DenseScan;
 use super::scan::{BatchScan, HEADERS_CHUNK_BYTES, Scanned};
 use super::{BatchReader, Consumer, Corruption, Segment, Step};
 use crate::error::{Error, ErrorKind, Result};
@@ -75,25 +75,25 @@ impl Run {
 }
 
 impl Segment {
-    /// Runs `look` on the indexes. The indexes of a closed segment are opened and checked on first use. `look` runs a second time if
+    /// Runs `search` on the indexes. The indexes of a closed segment are opened and checked on first use. `search` runs a second time if
     /// another process has changed the files.
-    pub fn with_indexes<T>(&self, look: impl Fn(IndexView<'_>) -> Result<T>) -> Result<T> {
+    pub fn with_indexes<T>(&self, search: impl Fn(IndexView<'_>) -> Result<T>) -> Result<T> {
         let indexes = self.indexes.load();
         let closed = match &**indexes {
-            Indexes::Growing(growing) => return look(IndexView::Growing(growing)),
+            Indexes::Growing(growing) => return search(IndexView::Growing(growing)),
             Indexes::Closed(cell) => cell.get_or_try_init(|| self.open_checked_indexes())?,
         };
-        match look(IndexView::Closed(closed)) {
+        match search(IndexView::Closed(closed)) {
             // Another process has deleted or rewritten the index files. Derive the same entries from the log.
             Err(e) if e.is_changed_meanwhile() => {
                 let (offsets, times) = self.derive_indexes()?.encode();
                 let derived = ClosedIndexes::own(self.base_offset, offsets, times);
-                let answer = look(IndexView::Closed(&derived));
+                let result = search(IndexView::Closed(&derived));
                 let derived = Arc::new(Indexes::Closed(derived.into()));
                 self.indexes.compare_and_swap(&indexes, derived);
-                answer
+                result
             }
-            answer => answer,
+            result => result,
         }
     }
 
@@ -125,7 +125,7 @@ impl Segment {
         ahead: &mut [u8],
     ) -> Result<Option<(BatchPosition, usize)>> {
         let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
-        if let Some(found) = self.read_holding(&around, target, extent, ahead)? {
+        if let Some(found) = self.read_indexed_batch(&around, target, extent, ahead)? {
             return Ok(Some(found));
         }
         let (mut scan, scanned) = match self.find_below(&around, target, extent, Consumer::Read)? {
@@ -185,7 +185,7 @@ impl Segment {
         edge: impl Fn(&Corruption) -> u64,
     ) -> Result<Option<u64>> {
         let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
-        if let Some((batch, _)) = self.read_holding(&around, target, extent, &mut [])? {
+        if let Some((batch, _)) = self.read_indexed_batch(&around, target, extent, &mut [])? {
             return Ok(Some(batch.position));
         }
         let (_, step) = self.find_below(&around, target, extent, Consumer::Lookup)?;
@@ -228,7 +228,7 @@ impl Segment {
         consumer: Consumer,
     ) -> Result<(BatchScan, Step)> {
         let mut scan = self.headers_below(around, extent.bytes);
-        let mut dense = DenseWalk::new(self.base_offset..extent.limit, around.floor);
+        let mut dense = DenseScan::new(self.base_offset..extent.limit, around.floor);
         while let Some(scanned) = dense.next(&mut scan)? {
             if scanned.header.last_offset >= target {
                 return Ok((scan, Step::Batch(scanned)));
@@ -284,21 +284,21 @@ impl Segment {
 
     /// Returns a scan that starts at or before the first batch that reaches `target`, and the index entry at which it starts.
     ///
-    /// If the index points directly at that batch, `wanted_of` receives the distance to the next entry and returns how many bytes to
+    /// If the index points directly at that batch, `first_read_bytes` receives the distance to the next entry and returns how many bytes to
     /// read at once.
-    pub(super) fn walk_to(
+    pub(super) fn scan_to(
         self: &Arc<Self>,
         target: Offset,
         end: u64,
-        wanted_of: impl Fn(u64) -> u64,
+        first_read_bytes: impl Fn(u64) -> u64,
     ) -> Result<(BatchScan, Option<OffsetEntry>)> {
         let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
-        if let Some(above) = self.likely_stretch(&around, end) {
+        if let Some(above) = self.likely_range(&around, end) {
             let scan = BatchScan::headers(Arc::clone(&self.file), above.start..end);
-            let mut scan = scan.expecting(wanted_of(above.end - above.start));
+            let mut scan = scan.expecting(first_read_bytes(above.end - above.start));
             match scan.next_batch() {
                 Ok(Some(first))
-                    if is_plain(&first.header) && first.header.base_offset <= target =>
+                    if has_base_offset(&first.header) && first.header.base_offset <= target =>
                 {
                     scan.move_to(first.position);
                     return Ok((scan, around.ceiling));
@@ -313,24 +313,23 @@ impl Segment {
 
     /// Returns the file positions from the first index entry at or above the target to the next entry, if the batch of that first entry
     /// is likely to hold the target.
-    pub(super) fn likely_stretch(
-        &self,
-        around: &OffsetSurroundings,
-        end: u64,
-    ) -> Option<Range<u64>> {
+    pub(super) fn likely_range(&self, around: &OffsetSurroundings, end: u64) -> Option<Range<u64>> {
         let below = around.below(end);
-        let is_next = below.is_empty() || self.is_of_one_batch(around, &below);
-        around.above(end).filter(|_| is_next)
+        if below.is_empty() || self.is_single_batch(around, &below) {
+            around.above(end)
+        } else {
+            None
+        }
     }
 
     /// Returns whether the range `below`, between two index entries, probably holds only the batch of the first entry.
     ///
     /// While batches are smaller than the index interval, two entries are less than two intervals apart and have many batches between
-    /// them. A larger batch is always followed by an entry. The first batch of a segment has no entry, so the answer is no for it.
-    fn is_of_one_batch(&self, around: &OffsetSurroundings, below: &Range<u64>) -> bool {
+    /// them. A larger batch is always followed by an entry. Returns false at the start of a segment, which has no entry.
+    fn is_single_batch(&self, around: &OffsetSurroundings, below: &Range<u64>) -> bool {
         let interval = self.options.index_interval_bytes;
         let bytes = below.end.saturating_sub(below.start);
-        around.is_behind_an_entry() && bytes > interval.saturating_mul(2)
+        around.floor.is_some() && bytes > interval.saturating_mul(2)
     }
 
     /// Returns a scan of headers that starts at the last index entry at or below the target.
@@ -339,35 +338,35 @@ impl Segment {
         let scan = BatchScan::headers(Arc::clone(&self.file), below.start..end).mapped();
         // One read should cover all headers in the range, and the header at the next entry.
         let bytes = below.end.saturating_sub(below.start) + HEADER_BYTES as u64;
-        if self.is_of_one_batch(around, &below) || bytes > HEADERS_CHUNK_BYTES as u64 {
+        if self.is_single_batch(around, &below) || bytes > HEADERS_CHUNK_BYTES as u64 {
             return scan;
         }
         scan.expecting(bytes)
     }
 
     /// Returns the batch of the next index entry if it holds `target`, and the number of bytes that were read into `ahead`.
-    fn read_holding(
+    fn read_indexed_batch(
         &self,
         around: &OffsetSurroundings,
         target: Offset,
         Extent { bytes: end, limit }: Extent,
         ahead: &mut [u8],
     ) -> Result<Option<(BatchPosition, usize)>> {
-        let (Some(stretch), Some(entry)) = (self.likely_stretch(around, end), around.ceiling)
-        else {
+        let (Some(range), Some(entry)) = (self.likely_range(around, end), around.ceiling) else {
             return Ok(None);
         };
-        let rest = end - stretch.start;
-        let room = to_usize(stretch.end - stretch.start).min(ahead.len());
+        let rest = end - range.start;
+        let wanted = to_usize(range.end - range.start).min(ahead.len());
+        // Read into the caller's buffer if a header fits there. Otherwise read only the header.
         let mut head = [0; HEADER_BYTES];
-        let place = match ahead.get_mut(..room) {
-            Some(place) if room >= HEADER_BYTES => place,
+        let buffer = match ahead.get_mut(..wanted) {
+            Some(buffer) if wanted >= HEADER_BYTES => buffer,
             _ => head
                 .get_mut(..to_usize(rest).min(HEADER_BYTES))
                 .unwrap_or_default(),
         };
-        let read = self.file.read_mapped(place, stretch.start)?;
-        let read_bytes = place.get(..read).unwrap_or_default();
+        let read = self.file.read_mapped(buffer, range.start)?;
+        let read_bytes = buffer.get(..read).unwrap_or_default();
         // Ignore corruption here. The scan from the previous index entry reaches it and reports it.
         let Ok(header) = check::frame(read_bytes, rest) else {
             return Ok(None);
@@ -381,10 +380,10 @@ impl Segment {
         let batch = BatchPosition {
             base_offset: header.base_offset,
             last_offset: header.last_offset,
-            position: stretch.start,
+            position: range.start,
             size_bytes: header.size_bytes,
         };
-        Ok(Some((batch, if room >= HEADER_BYTES { read } else { 0 })))
+        Ok(Some((batch, if wanted >= HEADER_BYTES { read } else { 0 })))
     }
 
     /// Takes whole batches from `first` on, as long as they end at or before the position `limit`, and stops at a corrupt range.
@@ -493,6 +492,6 @@ impl Segment {
 }
 
 /// Returns whether the header contains the base offset. A compressed wrapper of magic 0 or 1 stores it only in its inner messages.
-fn is_plain(header: &BatchHeader) -> bool {
+fn has_base_offset(header: &BatchHeader) -> bool {
     header.is_v2() || !header.attributes.is_compressed()
 }

@@ -27,12 +27,12 @@ mod reader;
 mod recover;
 mod replace;
 mod resync;
-mod room;
 mod scan;
 mod time;
 mod truncate;
 mod txn;
 mod write;
+mod zero_fill;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -238,10 +238,8 @@ pub fn rename_files(
 ) -> Result<()> {
     for kind in SegmentFileKind::OF_SEGMENT {
         let file = SegmentFile::live(base_offset, kind);
-        let (from, to) = (
-            dir.join(file.in_state(from).name()),
-            dir.join(file.in_state(to).name()),
-        );
+        let from = dir.join(file.in_state(from).name());
+        let to = dir.join(file.in_state(to).name());
         match fs.rename(&from, &to) {
             Err(e) if e.is_not_found() => {}
             other => other?,

@@ -14,7 +14,7 @@ use arc_swap::ArcSwap;
 use once_cell::sync::OnceCell;
 use parking_lot::Mutex;
 
-use super::index::{ClosedIndexes, GrowingIndexes, IndexView, Indexes, TimeRoom};
+use super::index::{ClosedIndexes, GrowingIndexes, IndexView, Indexes, TimeSlot};
 use super::index_file::IndexFile;
 use super::scan::BatchScan;
 use super::time::MaxTimestamp;
@@ -25,7 +25,7 @@ use crate::format::batch::BatchHeader;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::offset_index::{self, OffsetEntry};
 use crate::format::time_index::{self, TimeEntry};
-use crate::io::{BorrowingWrites, FileSystem, OpenMode};
+use crate::io::{BorrowingWrites, File, FileSystem, OpenMode};
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, to_usize};
 
 /// Index files up to this size are checked completely when a log is loaded.
@@ -44,7 +44,7 @@ pub enum IndexFiles {
 
 /// How much of the offset index was read for a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Extent {
+pub(super) enum Coverage {
     Whole,
     /// The first and the last entry.
     Ends,
@@ -92,9 +92,10 @@ impl Segment {
         if let Some(bytes) = preallocate_bytes {
             file.set_len(bytes)?;
         }
-        let mut segment = Self::around(fs, dir, base_offset, options, file, 0, now);
+        let mut segment = Self::from_file(fs, dir, base_offset, options, file, 0, now);
         segment.state = AtomicU8::new(state.number());
-        segment.indexes = ArcSwap::from_pointee(segment.empty_indexes());
+        segment.indexes =
+            ArcSwap::from_pointee(Indexes::Growing(Box::new(segment.empty_indexes())));
         let writer = SegmentWriter::new(Arc::new(segment), false)?;
         Ok(writer.preallocated(preallocate_bytes.unwrap_or(0)))
     }
@@ -120,23 +121,16 @@ impl Segment {
             )
             .in_file(&path));
         }
-        Ok(Arc::new(Self::around(
-            fs,
-            dir,
-            base_offset,
-            options,
-            file,
-            size_bytes,
-            now,
-        )))
+        let segment = Self::from_file(fs, dir, base_offset, options, file, size_bytes, now);
+        Ok(Arc::new(segment))
     }
 
-    fn around(
+    fn from_file(
         fs: &Arc<dyn FileSystem>,
         dir: &Arc<Path>,
         base_offset: Offset,
         options: SegmentOptions,
-        file: Arc<dyn crate::io::File>,
+        file: Arc<dyn File>,
         size_bytes: u64,
         created: TimestampMs,
     ) -> Self {
@@ -158,37 +152,38 @@ impl Segment {
     /// Runs the cheap checks of the index files. An invalid transaction index fails with CORRUPT_INDEX.
     pub fn check_index_files(self: &Arc<Self>) -> Result<IndexFiles> {
         self.check_txn_index()?;
-        let offsets = match self
-            .fs
-            .open(&self.path(SegmentFileKind::OffsetIndex), OpenMode::Read)
-        {
-            Ok(file) => file,
-            Err(e) if e.is_not_found() => return Ok(IndexFiles::OffsetIndexMissing),
-            Err(e) => return Err(e),
+        let Some(offsets) = self.open_index_file(SegmentFileKind::OffsetIndex)? else {
+            return Ok(IndexFiles::OffsetIndexMissing);
         };
-        let times = match self
-            .fs
-            .open(&self.path(SegmentFileKind::TimeIndex), OpenMode::Read)
-        {
-            Ok(file) => file,
-            Err(e) if e.is_not_found() => return Ok(IndexFiles::Wrong),
-            Err(e) => return Err(e),
+        let Some(times) = self.open_index_file(SegmentFileKind::TimeIndex)? else {
+            return Ok(IndexFiles::Wrong);
         };
-        let (offset_bytes, time_bytes) = (
-            ends_of(&*offsets, offset_index::ENTRY_BYTES)?,
-            ends_of(&*times, time_index::ENTRY_BYTES)?,
-        );
+        let offset_bytes = read_for_check(&*offsets, offset_index::ENTRY_BYTES)?;
+        let time_bytes = read_for_check(&*times, time_index::ENTRY_BYTES)?;
         let whole = offsets.len()? == offset_bytes.len() as u64;
-        let extent = if whole { Extent::Whole } else { Extent::Ends };
+        let coverage = if whole {
+            Coverage::Whole
+        } else {
+            Coverage::Ends
+        };
         if !self.are_offsets_sane(&offset_bytes) || !self.are_times_sane(&time_bytes) {
             return Ok(IndexFiles::Wrong);
         }
         let read = ClosedIndexes::own(self.base_offset, offset_bytes, time_bytes);
-        Ok(if self.agrees_with(&read, extent)? {
+        Ok(if self.agrees_with(&read, coverage)? {
             IndexFiles::Sane
         } else {
             IndexFiles::Wrong
         })
+    }
+
+    /// Opens an index file for reading. Returns `None` if it is missing.
+    fn open_index_file(&self, kind: SegmentFileKind) -> Result<Option<Arc<dyn File>>> {
+        match self.fs.open(&self.path(kind), OpenMode::Read) {
+            Ok(file) => Ok(Some(file)),
+            Err(e) if e.is_not_found() => Ok(None),
+            Err(e) => Err(e),
+        }
     }
 
     pub(super) fn are_offsets_sane(&self, entries: &[u8]) -> bool {
@@ -203,12 +198,12 @@ impl Segment {
 
     /// Returns whether indexes that are internally consistent also agree with the log. The last entry of each index must lead to its
     /// batch, and the time index may be empty only if the first batch has no timestamp.
-    pub(super) fn agrees_with(&self, indexes: &ClosedIndexes, extent: Extent) -> Result<bool> {
+    pub(super) fn agrees_with(&self, indexes: &ClosedIndexes, coverage: Coverage) -> Result<bool> {
         let indexes = IndexView::Closed(indexes);
         if let Some(last) = indexes.last_offset()? {
-            let from = match extent {
-                Extent::Whole => indexes.search_offsets(|e| e.offset < last.offset)?.before,
-                Extent::Ends => Some(last),
+            let from = match coverage {
+                Coverage::Whole => indexes.search_offsets(|e| e.offset < last.offset)?.before,
+                Coverage::Ends => Some(last),
             };
             if !self.leads_to_its_batch(last, from.map_or(0, |e| u64::from(e.position)))? {
                 return Ok(false);
@@ -219,7 +214,7 @@ impl Segment {
                 .first_batch_timestamp()?
                 .is_some_and(TimestampMs::is_some)),
             // Without the offset entries in between, finding the batch would take a long scan.
-            Some(_) if extent == Extent::Ends => Ok(true),
+            Some(_) if coverage == Coverage::Ends => Ok(true),
             Some(entry) => Ok(self
                 .header_of(&indexes, entry.offset)?
                 .is_some_and(|h| h.max_timestamp == entry.timestamp)),
@@ -257,9 +252,9 @@ impl Segment {
                 }
                 Ok(Some(scanned)) => {
                     let header = &scanned.header;
-                    let is_its =
+                    let is_its_batch =
                         header.last_offset == entry.offset || header.base_offset > entry.offset;
-                    return Ok(scanned.position == position && is_its);
+                    return Ok(scanned.position == position && is_its_batch);
                 }
                 Ok(None) => return Ok(false),
                 Err(e) if e.is_corrupt_data() => return Ok(false),
@@ -270,10 +265,8 @@ impl Segment {
 
     /// Opens the indexes of a closed segment. If they fail the checks, rebuilds them from the log and tries to rewrite the files.
     pub(super) fn open_checked_indexes(&self) -> Result<ClosedIndexes> {
-        let (offset_path, time_path) = (
-            self.path(SegmentFileKind::OffsetIndex),
-            self.path(SegmentFileKind::TimeIndex),
-        );
+        let offset_path = self.path(SegmentFileKind::OffsetIndex);
+        let time_path = self.path(SegmentFileKind::TimeIndex);
         match self.open_sane_indexes(&offset_path, &time_path) {
             Ok(Some(opened)) => return Ok(opened),
             Ok(None) => {}
@@ -301,7 +294,9 @@ impl Segment {
             offsets,
             times,
         };
-        Ok(self.agrees_with(&opened, Extent::Whole)?.then_some(opened))
+        Ok(self
+            .agrees_with(&opened, Coverage::Whole)?
+            .then_some(opened))
     }
 
     /// Rebuilds the offset and time index files from the `.log` file, which is not changed (tests/spec/log.md 8.4).
@@ -322,12 +317,11 @@ impl Segment {
     /// Derives from the batch headers the entries that recovery would write. Batches after a corrupt range are included, because
     /// retention relies on the largest timestamp.
     pub(super) fn derive_indexes(&self) -> Result<GrowingIndexes> {
-        let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
-        let derived = GrowingIndexes::new(self.base_offset, capacity);
+        let derived = self.empty_indexes();
         let mut entries = EntriesDue::new(self.base_offset, self.options.index_interval_bytes);
         let mut reader = self.reader(Offset::MAX, Consumer::Lookup);
         while let Some(scanned) = reader.next_intact()? {
-            entries.batch(&derived, &scanned.header, scanned.position);
+            entries.add_batch(&derived, &scanned.header, scanned.position);
         }
         entries.finish(&derived);
         Ok(derived)
@@ -372,29 +366,19 @@ impl Segment {
         };
         let mut reader = BatchReader::new(scan, first..Offset::MAX, Consumer::Recovery)
             .with_recovery_point(recovery_point);
-        Ok(reader
-            .next_corruption()?
-            .map_or(Ok(()), |lost| Err(lost.to_string())))
+        Ok(match reader.next_corruption()? {
+            Some(lost) => Err(lost.to_string()),
+            None => Ok(()),
+        })
     }
 
     /// Returns the offset after the last batch, according to the headers from the last index entry on. Validates nothing, and does not
     /// load the indexes.
     pub(crate) fn estimate_next_offset(&self) -> Result<Offset> {
         let mut stored = [0; offset_index::ENTRY_BYTES];
-        match self
-            .fs
-            .open(&self.path(SegmentFileKind::OffsetIndex), OpenMode::Read)
-        {
-            Ok(index) => {
-                _ = index.read_at(
-                    &mut stored,
-                    index
-                        .len()?
-                        .saturating_sub(offset_index::ENTRY_BYTES as u64),
-                )?;
-            }
-            Err(e) if e.is_not_found() => {}
-            Err(e) => return Err(e),
+        if let Some(index) = self.open_index_file(SegmentFileKind::OffsetIndex)? {
+            let last_entry_at = index.len()?.saturating_sub(stored.len() as u64);
+            index.read_at(&mut stored, last_entry_at)?;
         }
         let entry = OffsetEntry::decode(&stored, 0, self.base_offset);
         let mut scan = BatchScan::headers(Arc::clone(&self.file), 0..self.size_bytes())
@@ -405,14 +389,15 @@ impl Segment {
         }
         let mut next = self.base_offset;
         while let Ok(scanned) = scan.frame_at(position)? {
-            (position, next) = (scanned.end(), scanned.header.last_offset.saturating_next());
+            position = scanned.end();
+            next = scanned.header.last_offset.saturating_next();
         }
         Ok(next)
     }
 }
 
 /// Reads the part of an index file that is checked at load: all of a small file, or the first and last entries of a large one.
-fn ends_of(file: &dyn crate::io::File, entry_bytes: usize) -> Result<Vec<u8>> {
+fn read_for_check(file: &dyn File, entry_bytes: usize) -> Result<Vec<u8>> {
     let len = file.len()?;
     let mut bytes;
     if len <= CHECKED_WHOLE_BYTES || !len.is_multiple_of(entry_bytes as u64) {
@@ -437,58 +422,52 @@ fn ends_of(file: &dyn crate::io::File, entry_bytes: usize) -> Result<Vec<u8>> {
 pub(super) struct EntriesDue {
     interval: u64,
     /// The position of the last batch that got an entry.
-    last_entry_end: u64,
+    last_entry_position: u64,
     max: MaxTimestamp,
 }
 
 impl EntriesDue {
     pub(super) fn new(base_offset: Offset, interval: u64) -> Self {
-        let max = MaxTimestamp {
-            timestamp: TimestampMs::NONE,
-            offset: base_offset,
-        };
         Self {
             interval,
-            last_entry_end: 0,
-            max,
+            last_entry_position: 0,
+            max: MaxTimestamp::from_last_entry(None, base_offset),
         }
     }
 
     /// Resumes after the batch at `position`, which already has its entries. The second argument is the last time entry.
     pub(super) fn after(self, position: u64, TimeEntry { timestamp, offset }: TimeEntry) -> Self {
         Self {
-            last_entry_end: position,
+            last_entry_position: position,
             max: MaxTimestamp { timestamp, offset },
             ..self
         }
     }
 
     /// Takes the next batch, and adds entries for it to `indexes` if they are due.
-    pub(super) fn batch(&mut self, indexes: &GrowingIndexes, header: &BatchHeader, position: u64) {
-        if header.max_timestamp > self.max.timestamp {
-            self.max = MaxTimestamp {
-                timestamp: header.max_timestamp,
-                offset: header.last_offset,
-            };
-        }
-        if position - self.last_entry_end > self.interval
+    pub(super) fn add_batch(
+        &mut self,
+        indexes: &GrowingIndexes,
+        header: &BatchHeader,
+        position: u64,
+    ) {
+        self.max.update(header);
+        if position - self.last_entry_position > self.interval
             && let Ok(at) = u32::try_from(position)
         {
             indexes.add_offset(OffsetEntry {
                 offset: header.last_offset,
                 position: at,
             });
-            let MaxTimestamp { timestamp, offset } = self.max;
-            indexes.maybe_add_time(TimeEntry { timestamp, offset }, TimeRoom::Usual);
-            self.last_entry_end = position;
+            indexes.maybe_add_time(self.max.to_entry(), TimeSlot::Regular);
+            self.last_entry_position = position;
         }
     }
 
     /// Adds the final time entry of a closed segment, and returns the largest timestamp.
     pub(super) fn finish(self, indexes: &GrowingIndexes) -> MaxTimestamp {
-        let MaxTimestamp { timestamp, offset } = self.max;
-        if timestamp.is_some() {
-            indexes.maybe_add_time(TimeEntry { timestamp, offset }, TimeRoom::LastEntry);
+        if self.max.timestamp.is_some() {
+            indexes.maybe_add_time(self.max.to_entry(), TimeSlot::Reserved);
         }
         self.max
     }

@@ -37,20 +37,24 @@ impl Segment {
         buffer: &mut Vec<u8>,
     ) -> Result<Option<Point>> {
         let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
-        let (mut entry, stretch) = if let Some(above) = self.likely_stretch(&around, extent.bytes) {
+        let (mut entry, range) = if let Some(above) = self.likely_range(&around, extent.bytes) {
             (around.ceiling, above)
         } else {
             let below = around.below(extent.bytes);
             // Estimate the position of the target by interpolating between the two entries, and add a margin.
             let low = around.floor.map_or(self.base_offset, |entry| entry.offset);
             let high = around.ceiling.map_or(extent.limit, |entry| entry.offset);
-            let each = below.end.saturating_sub(below.start) / high.0.abs_diff(low.0).max(1) + 1;
-            let guess = each.saturating_mul(target.0.abs_diff(low.0)) + 2 * batch_bytes as u64;
+            let bytes_per_offset =
+                below.end.saturating_sub(below.start) / high.0.abs_diff(low.0).max(1) + 1;
+            let guess =
+                bytes_per_offset.saturating_mul(target.0.abs_diff(low.0)) + 2 * batch_bytes as u64;
             (around.floor, below.start..below.start + guess + guess / 8)
         };
-        let rest = extent.bytes.saturating_sub(stretch.start);
-        let mut wanted = to_usize(stretch.end.saturating_sub(stretch.start)).max(HEADER_BYTES);
-        let (mut held, mut at, mut next) = (0, 0, self.base_offset);
+        let rest = extent.bytes.saturating_sub(range.start);
+        let mut wanted = to_usize(range.end.saturating_sub(range.start)).max(HEADER_BYTES);
+        let mut held = 0;
+        let mut at = 0;
+        let mut next = self.base_offset;
         loop {
             wanted = wanted.min(to_usize(rest));
             if wanted <= held || wanted > POINT_BYTES_MAX {
@@ -59,7 +63,7 @@ impl Segment {
             buffer.resize(buffer.len().max(wanted), 0);
             held += self
                 .file
-                .read_mapped(&mut buffer[held..wanted], stretch.start + held as u64)?;
+                .read_mapped(&mut buffer[held..wanted], range.start + held as u64)?;
             if held < wanted {
                 return Ok(None);
             }
@@ -78,11 +82,12 @@ impl Segment {
                 }
                 end = at + header.size_bytes as usize;
                 if header.last_offset < target {
-                    (at, next) = (end, header.last_offset.next());
+                    at = end;
+                    next = header.last_offset.next();
                 } else if end <= held {
                     let is_transactional = header.attributes.is_transactional();
                     return Ok(Some(Point {
-                        position: stretch.start,
+                        position: range.start,
                         bytes: at..end,
                         is_transactional,
                     }));

@@ -3,7 +3,7 @@
 //! The index entries for that prefix are checked and loaded, and the scan starts at the batch of the last one.
 
 use super::index::{ClosedIndexes, GrowingIndexes, IndexView};
-use super::open::{EntriesDue, Extent};
+use super::open::{Coverage, EntriesDue};
 use super::{BatchScan, IndexCapacity, Segment};
 use crate::error::Result;
 use crate::format::names::SegmentFileKind;
@@ -29,10 +29,7 @@ impl Segment {
     /// Returns the prefix for a scan of the whole segment.
     pub(crate) fn empty_prefix(&self) -> Prefix {
         Prefix {
-            indexes: GrowingIndexes::new(
-                self.base_offset,
-                IndexCapacity::of_bytes(self.options.index_bytes_max),
-            ),
+            indexes: self.empty_indexes(),
             entries: EntriesDue::new(self.base_offset, self.options.index_interval_bytes),
             position: 0,
             offset: self.base_offset,
@@ -61,7 +58,7 @@ impl Segment {
         )?;
         let is_sane = self.are_offsets_sane(&offsets) && self.are_times_sane(&times);
         let stored = ClosedIndexes::own(base, offsets, times);
-        if !is_sane || !self.agrees_with(&stored, Extent::Whole)? {
+        if !is_sane || !self.agrees_with(&stored, Coverage::Whole)? {
             return Ok(None);
         }
         let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
@@ -69,11 +66,14 @@ impl Segment {
         let position = u64::from(last.position);
         let batch = BatchScan::headers(self.file.clone(), position..self.size_bytes())
             .intact_at(position)?;
+        let (Some(batch), Some(time)) = (batch, indexes.last_time()) else {
+            return Ok(None);
+        };
         // If the batch has a later timestamp than the last time entry, the time index is incomplete.
-        let found = batch.zip(indexes.last_time()).filter(|(batch, time)| {
-            batch.header.is_v2() && batch.header.max_timestamp <= time.timestamp
-        });
-        Ok(found.map(|(batch, time)| Prefix {
+        if !batch.header.is_v2() || batch.header.max_timestamp > time.timestamp {
+            return Ok(None);
+        }
+        Ok(Some(Prefix {
             indexes,
             entries: self.empty_prefix().entries.after(position, time),
             position,
@@ -101,7 +101,8 @@ impl Segment {
         is_wanted: impl Fn(&[u8]) -> bool,
     ) -> Result<Vec<u8>> {
         let file = self.fs.open(&self.path(kind), OpenMode::Read)?;
-        let (mut entries, mut chunk) = (Vec::new(), vec![0; ENTRIES_AT_ONCE * entry_bytes]);
+        let mut entries = Vec::new();
+        let mut chunk = vec![0; ENTRIES_AT_ONCE * entry_bytes];
         while (entries.len() as u64) < self.size_bytes() {
             let read = file.read_at(&mut chunk, entries.len() as u64)?;
             let stored = chunk[..read].chunks_exact(entry_bytes);

@@ -33,7 +33,7 @@ pub(crate) struct BatchReader<'s> {
     scan: BatchScan,
     consumer: Consumer,
     /// The offsets that the remaining batches may have. Ends at [`Offset::MAX`] if the end is unknown.
-    room: Range<Offset>,
+    allowed: Range<Offset>,
     /// An offset at which a batch is known to end.
     recovery_point: Offset,
     /// The segment, if its index file may be used to find the next batch after a defect.
@@ -50,12 +50,12 @@ pub(crate) struct BatchReader<'s> {
 }
 
 impl<'s> BatchReader<'s> {
-    /// Creates a reader that starts at the position of `scan`. The offsets of the batches must be within `room`.
-    pub(crate) fn new(scan: BatchScan, room: Range<Offset>, consumer: Consumer) -> Self {
+    /// Creates a reader that starts at the position of `scan`. The offsets of the batches must be within `allowed`.
+    pub(crate) fn new(scan: BatchScan, allowed: Range<Offset>, consumer: Consumer) -> Self {
         Self {
             scan,
             consumer,
-            room,
+            allowed,
             recovery_point: Offset::NONE,
             segment: None,
             indexed: None,
@@ -70,14 +70,14 @@ impl<'s> BatchReader<'s> {
     pub(crate) fn of_file(
         file: &Arc<dyn File>,
         len: u64,
-        room: Range<Offset>,
+        allowed: Range<Offset>,
         consumer: Consumer,
     ) -> Self {
         let scan = match consumer.action(Defect::Crc(0)) {
             Action::Report => BatchScan::new(Arc::clone(file), 0..len),
             _ => BatchScan::headers(Arc::clone(file), 0..len),
         };
-        Self::new(scan, room, consumer)
+        Self::new(scan, allowed, consumer)
     }
 
     /// Also checks base offsets against the offset index of `segment`.
@@ -95,7 +95,7 @@ impl<'s> BatchReader<'s> {
 
     /// Returns the offset after the last valid batch.
     pub(crate) fn next_offset(&self) -> Offset {
-        self.room.start
+        self.allowed.start
     }
 
     /// Returns the bytes of the batch that was returned last.
@@ -105,9 +105,10 @@ impl<'s> BatchReader<'s> {
 
     /// Returns the bytes of the batch that was returned last, if it may be a transaction marker.
     pub(crate) fn marker_of(&mut self, scanned: &Scanned) -> Result<Option<Batch<'_>>> {
-        control::is_marker(&scanned.header)
-            .then(|| self.scan.bytes_of(scanned))
-            .transpose()
+        if !control::is_marker(&scanned.header) {
+            return Ok(None);
+        }
+        self.scan.bytes_of(scanned).map(Some)
     }
 
     /// Checks the batch that was returned last, for a consumer that otherwise reads only headers.
@@ -129,7 +130,7 @@ impl<'s> BatchReader<'s> {
         Ok(match self.examine(position, is_in_doubt)? {
             Ok(scanned) => {
                 self.scan.move_to(scanned.end());
-                self.room.start = scanned.header.last_offset.next();
+                self.allowed.start = scanned.header.last_offset.next();
                 Step::Batch(scanned)
             }
             Err(defect) => Step::Corrupt(Box::new(self.skip(position, defect)?)),
@@ -180,7 +181,7 @@ impl<'s> BatchReader<'s> {
             Err(defect) => return Ok(Err(defect)),
         };
         let header = &scanned.header;
-        let misplaced = check::placement(header, &self.room);
+        let misplaced = check::placement(header, &self.allowed);
         let crc = Defect::Crc(header.crc);
         let needs_crc = self.consumer.action(crc) == Action::Report
             || is_in_doubt
@@ -189,7 +190,7 @@ impl<'s> BatchReader<'s> {
         if needs_crc && !self.scan.has_valid_crc(&scanned)? {
             return Ok(Err(crc));
         }
-        let has_gap = header.base_offset > self.room.start;
+        let has_gap = header.base_offset > self.allowed.start;
         if self.disputed == Some(position)
             || (has_gap && self.is_displaced(&scanned, is_in_doubt)?)
         {
@@ -208,7 +209,7 @@ impl<'s> BatchReader<'s> {
         let next = self
             .scan
             .offset_field_at(scanned.end())?
-            .unwrap_or(self.room.end);
+            .unwrap_or(self.allowed.end);
         Ok(header.is_v2()
             && !control::resembles_marker(header)
             && next == header.last_offset.next())
@@ -217,18 +218,18 @@ impl<'s> BatchReader<'s> {
     /// Decides whether a gap before a batch comes from a corrupt base offset. Compaction and replication leave legal gaps.
     fn is_displaced(&mut self, scanned: &Scanned, follows_corruption: bool) -> Result<bool> {
         let header = &scanned.header;
-        let from = self.room.start;
+        let from = self.allowed.start;
         // The index gives this batch a lower last offset, and the batch would fit there.
-        if self.indexed_offset(scanned.position)?.is_some_and(|last| {
-            header.is_v2()
-                && last < header.base_offset
-                && check::slack(header, &(from..last.next())) >= 0
-        }) {
+        if let Some(last) = self.indexed_offset(scanned.position)?
+            && header.is_v2()
+            && last < header.base_offset
+            && check::slack(header, &(from..last.next())) >= 0
+        {
             return Ok(true);
         }
         // The gap is legal if the next batch starts after this one.
         let following = self.scan.offset_field_at(scanned.end())?;
-        let is_inside = check::placement(header, &self.room).is_none();
+        let is_inside = check::placement(header, &self.allowed).is_none();
         if is_inside && following.is_some_and(|next| next > header.last_offset) {
             return Ok(false);
         }
@@ -243,7 +244,7 @@ impl<'s> BatchReader<'s> {
         // The two batches overlap, and this one would fit before the next. The next one is suspect too if it would fit after this one.
         let bound = probe
             .intact_at(next.end())?
-            .map_or(self.room.end, |third| third.header.base_offset);
+            .map_or(self.allowed.end, |third| third.header.base_offset);
         let fits_after =
             check::slack(&next.header, &(header.last_offset.saturating_next()..bound)) >= 0;
         if fits_after && (slack > 0 || bound < Offset::MAX) {
@@ -254,15 +255,16 @@ impl<'s> BatchReader<'s> {
 
     /// As [`Self::is_displaced`], for a batch that no intact batch follows.
     fn is_last_displaced(&self, header: &BatchHeader, follows_corruption: bool) -> bool {
-        if self.room.end < Offset::MAX {
-            return header.last_offset >= self.room.end && check::slack(header, &self.room) >= 0;
+        if self.allowed.end < Offset::MAX {
+            return header.last_offset >= self.allowed.end
+                && check::slack(header, &self.allowed) >= 0;
         }
         // The base offset is corrupt if the batch would end at the recovery point without the gap, and one flipped bit explains the
         // gap. If a corrupt range precedes the batch, that is the better explanation.
         !follows_corruption
             && header.is_v2()
-            && check::slack(header, &(self.room.start..self.recovery_point)) == 0
-            && (header.base_offset.0 ^ self.room.start.0).count_ones() == 1
+            && check::slack(header, &(self.allowed.start..self.recovery_point)) == 0
+            && (header.base_offset.0 ^ self.allowed.start.0).count_ones() == 1
     }
 
     /// Returns the offset of the index entry for `position`, if there is one.
@@ -276,7 +278,9 @@ impl<'s> BatchReader<'s> {
             self.next_entry = segment
                 .with_indexes(|view| view.search_offsets(is_before))?
                 .at;
-            self.indexed = self.next_entry.map(|_| segment);
+            if self.next_entry.is_none() {
+                self.indexed = None;
+            }
         }
         Ok(self
             .next_entry
@@ -296,11 +300,11 @@ impl<'s> BatchReader<'s> {
         let is_indexed = |batch: &Scanned| {
             segment.is_some_and(|segment| segment.has_stored_entry(batch).unwrap_or(false))
         };
-        let from = self.room.start;
+        let from = self.allowed.start;
         let mut at = start;
         let mut is_one_batch;
         let next = loop {
-            let (boundary, is_batch_end) = resync.next_boundary(at, &self.room, &is_indexed)?;
+            let (boundary, is_batch_end) = resync.next_boundary(at, &self.allowed, &is_indexed)?;
             is_one_batch = is_batch_end && at == start;
             at = boundary;
             self.scan.move_to(at);
@@ -308,16 +312,18 @@ impl<'s> BatchReader<'s> {
                 break None;
             }
             // If the next header confirms the offsets of the corrupt batch, report that batch on its own.
-            if let Some(first) = first.filter(|first| self.consumer.delivers() && first.end() == at)
-                && check::placement(&first.header, &self.room).is_none()
+            if let Some(first) = first
+                && self.consumer.delivers()
+                && first.end() == at
+                && check::placement(&first.header, &self.allowed).is_none()
                 && self.is_confirmed(&first)?
                 && self
                     .scan
                     .frame_at(at)?
                     .is_ok_and(|next| next.header.magic == 2)
             {
-                self.room.start = first.header.last_offset.next();
-                break Some(self.room.start);
+                self.allowed.start = first.header.last_offset.next();
+                break Some(self.allowed.start);
             }
             if let Ok(next) = self.examine(at, true)? {
                 let base = self.scan.base_offset_of(&next);
@@ -325,12 +331,12 @@ impl<'s> BatchReader<'s> {
                 break Some(base.unwrap_or(next.header.base_offset));
             }
         };
-        let has_intact_bytes = resync.take_passed_intact();
+        let has_intact_bytes = resync.take_skipped_intact();
         self.resync = Some(resync);
         Ok(Corruption {
             defect,
             bytes: start..at,
-            offsets: from..next.unwrap_or(self.room.end).max(self.room.start),
+            offsets: from..next.unwrap_or(self.allowed.end).max(self.allowed.start),
             header: first
                 .filter(|first| first.end() == at)
                 .map(|first| first.header),
@@ -343,15 +349,15 @@ impl<'s> BatchReader<'s> {
 
 /// The fast path of lookups: a scan that stops at the first batch that is not dense ([`check::is_dense`]). The caller then switches to
 /// a [`BatchReader`].
-pub(super) struct DenseWalk {
-    room: Range<Offset>,
+pub(super) struct DenseScan {
+    allowed: Range<Offset>,
     /// The index entry of the first batch, unless the scan starts at the start of the segment.
     entry: Option<OffsetEntry>,
 }
 
-impl DenseWalk {
-    pub(super) fn new(room: Range<Offset>, entry: Option<OffsetEntry>) -> Self {
-        Self { room, entry }
+impl DenseScan {
+    pub(super) fn new(allowed: Range<Offset>, entry: Option<OffsetEntry>) -> Self {
+        Self { allowed, entry }
     }
 
     #[inline]
@@ -360,19 +366,19 @@ impl DenseWalk {
             return Ok(None);
         };
         if let Some(entry) = self.entry.take() {
-            self.room.start = entry.offset + -i64::from(scanned.header.last_offset_delta());
+            self.allowed.start = entry.offset + -i64::from(scanned.header.last_offset_delta());
         }
-        if !check::is_dense(&scanned.header, &self.room) {
+        if !check::is_dense(&scanned.header, &self.allowed) {
             return Ok(None);
         }
-        self.room.start = scanned.header.last_offset.next();
+        self.allowed.start = scanned.header.last_offset.next();
         scan.move_to(scanned.end());
         Ok(Some(scanned))
     }
 
     /// Returns whether the scan has reached the end of the segment, both in bytes and in offsets.
     pub(super) fn is_complete(&self, scan: &BatchScan) -> bool {
-        scan.rest_bytes() == 0 && (self.room.is_empty() || self.room.end == Offset::MAX)
+        scan.rest_bytes() == 0 && (self.allowed.is_empty() || self.allowed.end == Offset::MAX)
     }
 }
 
@@ -397,7 +403,8 @@ impl Segment {
             .open(&self.path(SegmentFileKind::OffsetIndex), OpenMode::Read)?;
         let mut slots = 0..file.len()? / ENTRY_BYTES as u64;
         while !slots.is_empty() {
-            let (slot, mut stored) = (slots.start.midpoint(slots.end), [0; ENTRY_BYTES]);
+            let slot = slots.start.midpoint(slots.end);
+            let mut stored = [0; ENTRY_BYTES];
             file.read_at(&mut stored, slot * ENTRY_BYTES as u64)?;
             match OffsetEntry::decode(&stored, 0, self.base_offset)
                 .map(|e| (u64::from(e.position), e.offset))

@@ -73,13 +73,13 @@ impl Segment {
         self.accept(verified, &aborted)
     }
 
-    /// Checks every batch and builds the index entries in memory. Calls `tell` for each valid batch in order, with its bytes if it is a
+    /// Checks every batch and builds the index entries in memory. Calls `on_batch` for each valid batch in order, with its bytes if it is a
     /// producer's control batch. Any thread may call this while nothing is appended.
     pub fn verify(
         &self,
-        tell: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
+        on_batch: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
-        self.verify_within(Offset::MAX, Offset::NONE, tell)
+        self.verify_within(Offset::MAX, Offset::NONE, on_batch)
     }
 
     /// As [`Self::verify`], with the base offset of the next segment and the recovery point as further evidence.
@@ -87,9 +87,9 @@ impl Segment {
         &self,
         limit: Offset,
         recovery_point: Offset,
-        tell: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
+        on_batch: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
-        self.verify_after(self.empty_prefix(), limit, recovery_point, None, tell)
+        self.verify_after(self.empty_prefix(), limit, recovery_point, None, on_batch)
     }
 
     /// As [`Self::verify_within`], for the batches after `prefix`.
@@ -102,19 +102,22 @@ impl Segment {
         limit: Offset,
         recovery_point: Offset,
         mut synced_below: Option<Offset>,
-        mut tell: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
+        mut on_batch: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
         // If any bytes follow the prefix here, they are unsynced, so reading them before the sync would be wasted.
         if synced_below.is_some_and(|synced| synced <= prefix.offset) {
             let mut head = [0; HEADER_BYTES];
             self.file.read_at(&mut head, prefix.position)?;
-            synced_below = synced_below.filter(|_| head == [0; HEADER_BYTES]);
+            if head != [0; HEADER_BYTES] {
+                synced_below = None;
+            }
         }
         // After a failed sync the page cache may hold batches that the disk lacks.
         if synced_below.is_none() {
             self.file.drop_cache()?;
         }
-        let (growing, mut entries) = (&prefix.indexes, prefix.entries);
+        let growing = &prefix.indexes;
+        let mut entries = prefix.entries;
         let reader_of = |bytes, first: Offset| {
             let scan = BatchScan::new(Arc::clone(&self.file), bytes);
             BatchReader::new(scan, first..limit, Consumer::Recovery)
@@ -122,7 +125,8 @@ impl Segment {
                 .with_recovery_point(recovery_point)
         };
         let mut reader = reader_of(prefix.position..self.size_bytes(), prefix.offset);
-        let (mut valid_bytes, mut resumed) = (prefix.position, None);
+        let mut valid_bytes = prefix.position;
+        let mut retried = None;
         let corruption = loop {
             let next_offset = reader.next_offset();
             let step = reader.step();
@@ -136,38 +140,34 @@ impl Segment {
                 continue;
             }
             // A running owner may have changed the end of the last segment. Retry, but only once for the same range.
-            if !matches!(step, Ok(Step::Batch(_)))
-                && limit == Offset::MAX
-                && self.has_tail_changed(&step, valid_bytes)?
-                && resumed != Some(valid_bytes..self.size_bytes())
-            {
-                let rest = resumed.insert(valid_bytes..self.size_bytes());
-                reader = reader_of(rest.clone(), next_offset);
-                continue;
+            let has_stopped = !matches!(step, Ok(Step::Batch(_)));
+            if has_stopped && limit == Offset::MAX && self.adopt_changed_tail(&step, valid_bytes)? {
+                let rest = valid_bytes..self.size_bytes();
+                if retried.as_ref() != Some(&rest) {
+                    retried = Some(rest.clone());
+                    reader = reader_of(rest, next_offset);
+                    continue;
+                }
             }
             let scanned = match step? {
                 Step::Batch(scanned) => scanned,
                 Step::Corrupt(lost) => break Some(lost),
                 Step::End => break None,
             };
-            if scanned
-                .header
-                .last_offset
-                .relative_to(self.base_offset)
-                .is_none()
-            {
+            let last_offset = scanned.header.last_offset;
+            if last_offset.relative_to(self.base_offset).is_none() {
                 return Err(Error::new(
                     ErrorKind::SegmentOverflow,
                     format!(
                         "segment {} holds the offset {}, which is too far from its base",
-                        self.base_offset, scanned.header.last_offset
+                        self.base_offset, last_offset
                     ),
                 )
-                .at_offset(scanned.header.last_offset)
+                .at_offset(last_offset)
                 .at_position(scanned.position));
             }
-            entries.batch(growing, &scanned.header, scanned.position);
-            tell(&scanned.header, reader.marker_of(&scanned)?.as_ref())?;
+            entries.add_batch(growing, &scanned.header, scanned.position);
+            on_batch(&scanned.header, reader.marker_of(&scanned)?.as_ref())?;
             valid_bytes = scanned.end();
         };
         let max_timestamp = entries.finish(growing);
@@ -194,7 +194,7 @@ impl Segment {
     /// Returns whether `step` failed at `position` because a running owner has trimmed or overwritten the zeros after its last batch.
     /// If the file was trimmed, adopts its new length.
     #[cold]
-    fn has_tail_changed(&self, step: &Result<Step>, position: u64) -> Result<bool> {
+    fn adopt_changed_tail(&self, step: &Result<Step>, position: u64) -> Result<bool> {
         let rest = position..self.size_bytes();
         match step {
             Err(e) if e.is_changed_meanwhile() => {

@@ -28,8 +28,8 @@ pub(super) struct Resync {
     probe: BatchScan,
     /// The number of bytes that may still be checksummed. Without a bound, a crafted file would take quadratic time.
     budget: u64,
-    /// See [`Self::take_passed_intact`].
-    passed_intact: bool,
+    /// See [`Self::take_skipped_intact`].
+    skipped_intact: bool,
 }
 
 impl Resync {
@@ -37,23 +37,23 @@ impl Resync {
         Self {
             probe: scan.probe(),
             budget: 2 * scan.rest_bytes() + 4 * LONG_RUN_BYTES,
-            passed_intact: false,
+            skipped_intact: false,
         }
     }
 
     /// Returns whether the bytes skipped since the last call may contain a batch with a matching CRC.
-    pub(super) fn take_passed_intact(&mut self) -> bool {
-        std::mem::take(&mut self.passed_intact)
+    pub(super) fn take_skipped_intact(&mut self) -> bool {
+        std::mem::take(&mut self.skipped_intact)
     }
 
     /// Returns the first position after `start` at which a batch starts, or the end of the file. Also returns whether that position is
     /// known to be the end of the batch at `start`.
     ///
-    /// `room` holds the offsets that later batches may have. `is_indexed` returns whether the offset index has an entry for a batch.
+    /// `allowed` holds the offsets that later batches may have. `is_indexed` returns whether the offset index has an entry for a batch.
     pub(super) fn next_boundary(
         &mut self,
         start: u64,
-        room: &Range<Offset>,
+        allowed: &Range<Offset>,
         is_indexed: &dyn Fn(&Scanned) -> bool,
     ) -> Result<(u64, bool)> {
         let mut head = [0; HEADER_BYTES];
@@ -64,26 +64,26 @@ impl Resync {
         // Evidence 1: the CRC matches at the stated length, or with one bit of it flipped.
         for flipped in std::iter::once(0).chain((0..32).map(|bit| 1 << bit)) {
             if let Some(batch) = self.resized(head, start, size ^ flipped)
-                && (flipped == 0 || self.is_boundary(batch.end(), room)?)
+                && (flipped == 0 || self.is_boundary(batch.end(), allowed)?)
                 && self.is_intact(&batch)?
             {
-                self.passed_intact = true;
+                self.skipped_intact = true;
                 return Ok((batch.end(), true));
             }
         }
         // A torn write leaves a plausible header. Within the length that it states, only the batch's own CRC proves a boundary.
-        let believed =
-            BatchHeader::parse(&head).filter(|h| h.magic == 2 && h.base_offset == room.start);
-        let extent_end = believed.map_or(start, |h| start + u64::from(h.size_bytes));
+        let plausible =
+            BatchHeader::parse(&head).filter(|h| h.magic == 2 && h.base_offset == allowed.start);
+        let extent_end = plausible.map_or(start, |h| start + u64::from(h.size_bytes));
         // Evidence 2: a batch starts at the stated length.
         if let Some(stated) = stated
-            && self.is_boundary(stated.end(), room)?
+            && self.is_boundary(stated.end(), allowed)?
         {
             return Ok((stated.end(), true));
         }
         // Evidence 3: search for an intact batch.
         let mut from = start + 1;
-        while let Some(found) = self.next_candidate(from, room)? {
+        while let Some(found) = self.next_candidate(from, allowed)? {
             from = found.position + 1;
             if !self.is_intact(&found)? {
                 continue;
@@ -94,14 +94,14 @@ impl Resync {
                 && found.header.base_offset == batch.header.last_offset.saturating_next()
                 && self.is_intact(&batch)?
             {
-                self.passed_intact = true;
+                self.skipped_intact = true;
                 return Ok((found.position, true));
             }
-            let (run_end, is_top_level) = self.follow_run(start, found, room.end, is_indexed)?;
+            let (run_end, is_top_level) = self.follow_run(start, found, allowed.end, is_indexed)?;
             if is_top_level && run_end > extent_end {
                 return Ok((found.position, false));
             }
-            self.passed_intact = true;
+            self.skipped_intact = true;
             from = run_end;
         }
         Ok((self.probe.end(), false))
@@ -122,28 +122,32 @@ impl Resync {
         self.budget = self
             .budget
             .saturating_sub(u64::from(batch.header.size_bytes));
-        self.passed_intact |= self.budget == 0;
+        self.skipped_intact |= self.budget == 0;
         Ok(self.budget > 0 && self.probe.has_valid_crc(batch)?)
     }
 
     /// Returns whether the file ends at `position` or a plausible batch starts there.
-    fn is_boundary(&mut self, position: u64, room: &Range<Offset>) -> Result<bool> {
+    fn is_boundary(&mut self, position: u64, allowed: &Range<Offset>) -> Result<bool> {
         if position == self.probe.end() {
             return Ok(true);
         }
         match self.probe.frame_at(position)? {
             Ok(next)
-                if next.header.magic == 2 && check::placement(&next.header, room).is_none() =>
+                if next.header.magic == 2 && check::placement(&next.header, allowed).is_none() =>
             {
                 Ok(true)
             }
-            Ok(next) if is_plausible(&next.header, room) => self.is_intact(&next),
+            Ok(next) if is_plausible(&next.header, allowed) => self.is_intact(&next),
             _ => Ok(false),
         }
     }
 
     /// Searches byte by byte for a plausible header.
-    fn next_candidate(&mut self, mut from: u64, room: &Range<Offset>) -> Result<Option<Scanned>> {
+    fn next_candidate(
+        &mut self,
+        mut from: u64,
+        allowed: &Range<Offset>,
+    ) -> Result<Option<Scanned>> {
         static ZEROS: [u8; WINDOW_BYTES] = [0; WINDOW_BYTES];
         let end = self.probe.end();
         while from < end && self.budget > 0 {
@@ -151,11 +155,12 @@ impl Resync {
             let is_last = from + window.len() as u64 == end || window.len() <= HEADER_BYTES;
             let starts = window.len() - if is_last { 0 } else { HEADER_BYTES };
             let is_zero = window == &ZEROS[..window.len()];
-            for i in (0..starts).take_while(|_| !is_zero) {
+            let candidates = if is_zero { 0 } else { starts };
+            for i in 0..candidates {
                 let position = from + i as u64;
                 if window.get(i + MAGIC_AT).is_some_and(|magic| *magic <= 2)
                     && let Ok(header) = check::frame(&window[i..], end - position)
-                    && is_plausible(&header, room)
+                    && is_plausible(&header, allowed)
                     && (header.is_v2() || has_legacy_lengths(&header, &window[i..]))
                 {
                     return Ok(Some(Scanned { position, header }));
@@ -216,13 +221,15 @@ impl Resync {
                 next => {
                     // A value is followed by the rest of its record. Stored batches stop only at further corruption.
                     let rest = self.probe.window_at(last.end(), SECTOR_BYTES)?;
-                    let is_corruption = (rest.len() > 1
-                        && rest.iter().skip(7).all(|byte| *byte == 0))
-                        || rest.starts_with(&expected.0.to_be_bytes())
-                        || !self.is_intact(&last)?
-                        || next.map_or(Ok(false), |next| self.is_intact(&next))?
+                    let is_zeroed = rest.len() > 1 && rest.iter().skip(7).all(|byte| *byte == 0);
+                    if is_zeroed || rest.starts_with(&expected.0.to_be_bytes()) {
+                        return Ok((last.end(), true));
+                    }
+                    // The remaining checks use up the budget, so each runs only if the previous ones have found nothing.
+                    let is_top_level = !self.is_intact(&last)?
+                        || matches!(next, Ok(next) if self.is_intact(&next)?)
                         || self.follows_records(start, first.position)?;
-                    return Ok((last.end(), is_corruption));
+                    return Ok((last.end(), is_top_level));
                 }
             }
         }
@@ -232,9 +239,9 @@ impl Resync {
 
 /// Returns whether a header is plausible enough to check its CRC. No batch is more than 2^32 offsets away from the previous one in its
 /// segment.
-fn is_plausible(header: &BatchHeader, room: &Range<Offset>) -> bool {
-    check::placement(header, room).is_none()
-        && header.last_offset - room.start < 1 << 32
+fn is_plausible(header: &BatchHeader, allowed: &Range<Offset>) -> bool {
+    check::placement(header, allowed).is_none()
+        && header.last_offset - allowed.start < 1 << 32
         && header.attributes.codec().is_ok()
         && (!header.is_v2() || (0..=check::width(header)).contains(&i64::from(header.record_count)))
 }

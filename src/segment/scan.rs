@@ -353,8 +353,8 @@ impl BatchScan {
         }
         self.buffer_at = position;
         self.held = kept;
-        let room = to_usize(self.end.saturating_sub(position));
-        let target = len.max(self.chunk_bytes).min(room);
+        let rest = to_usize(self.end.saturating_sub(position));
+        let target = len.max(self.chunk_bytes).min(rest);
         if target <= kept {
             return Ok(());
         }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use super::entries::Around;
-use super::reader::DenseWalk;
+use super::reader::DenseScan;
 use super::scan::BatchScan;
 use super::{Consumer, Extent, Segment, Step};
 use crate::error::Result;
@@ -22,6 +22,34 @@ pub struct MaxTimestamp {
     pub timestamp: TimestampMs,
     /// The last offset of the batch, or the segment's base offset if it has no timestamp.
     pub offset: Offset,
+}
+
+impl MaxTimestamp {
+    /// Returns the largest timestamp according to the last entry of the time index, if there is one.
+    pub(super) fn from_last_entry(last: Option<TimeEntry>, base_offset: Offset) -> Self {
+        match last {
+            Some(TimeEntry { timestamp, offset }) => Self { timestamp, offset },
+            None => Self {
+                timestamp: TimestampMs::NONE,
+                offset: base_offset,
+            },
+        }
+    }
+
+    /// Takes the timestamp of a batch if it is larger. Of equal timestamps, the first is kept.
+    #[inline]
+    pub(super) fn update(&mut self, header: &BatchHeader) {
+        if header.max_timestamp > self.timestamp {
+            self.timestamp = header.max_timestamp;
+            self.offset = header.last_offset;
+        }
+    }
+
+    #[inline]
+    pub(super) fn to_entry(self) -> TimeEntry {
+        let Self { timestamp, offset } = self;
+        TimeEntry { timestamp, offset }
+    }
 }
 
 /// A record that was found by its timestamp.
@@ -49,16 +77,7 @@ impl Segment {
             return Ok(max);
         }
         let last = self.with_indexes(|indexes| indexes.last_time())?;
-        let max = last.map_or(
-            MaxTimestamp {
-                timestamp: TimestampMs::NONE,
-                offset: self.base_offset,
-            },
-            |e| MaxTimestamp {
-                timestamp: e.timestamp,
-                offset: e.offset,
-            },
-        );
+        let max = MaxTimestamp::from_last_entry(last, self.base_offset);
         *known = Some(max);
         Ok(max)
     }
@@ -105,8 +124,8 @@ impl Segment {
         });
         let from = from.max(start);
         let (mut scan, entry) =
-            self.walk_to(from, end, |bytes| likely_bytes(&around, target, bytes))?;
-        let mut dense = DenseWalk::new(self.base_offset..limit, entry);
+            self.scan_to(from, end, |bytes| likely_bytes(&around, target, bytes))?;
+        let mut dense = DenseScan::new(self.base_offset..limit, entry);
         while let Some(scanned) = dense.next(&mut scan)? {
             if scanned.header.max_timestamp < target {
                 continue;
@@ -114,21 +133,21 @@ impl Segment {
             // First search the part of the batch that is already buffered. After an error, no match, or a match in the last record,
             // read the whole batch instead.
             let header = &scanned.header;
-            let front = scan.held_from(scanned.position);
-            if is_skimmed(header)
-                && front.len() < header.size_bytes as usize
-                && let Some(records) = front.get(HEADER_BYTES..)
+            let buffered = scan.held_from(scanned.position);
+            if can_skim(header)
+                && buffered.len() < header.size_bytes as usize
+                && let Some(records) = buffered.get(HEADER_BYTES..)
                 && let Ok(Some((timestamp, offset))) = skim_to(header, records, target, start)
                 && offset < header.last_offset
             {
-                return Ok(Some(found(header, timestamp, offset)));
+                return Ok(Some(record_time(header, timestamp, offset)));
             }
             scan = scan.without_reading_ahead();
             let batch = scan.bytes_of(&scanned)?;
             if let Some((timestamp, offset)) =
                 first_reaching(&batch, target, start, max_body_bytes)?
             {
-                return Ok(Some(found(&scanned.header, timestamp, offset)));
+                return Ok(Some(record_time(&scanned.header, timestamp, offset)));
             }
         }
         if dense.is_complete(&scan) {
@@ -143,7 +162,7 @@ impl Segment {
                     let hit =
                         first_reaching(&reader.bytes_of(&scanned)?, target, start, max_body_bytes)?;
                     if let Some((timestamp, offset)) = hit {
-                        return Ok(Some(found(&scanned.header, timestamp, offset)));
+                        return Ok(Some(record_time(&scanned.header, timestamp, offset)));
                     }
                 }
                 Step::Corrupt(lost) => return Err(self.error_of(&lost)),
@@ -184,7 +203,11 @@ impl Segment {
         decoder.begin(&batch)?;
         while let Some(record) = decoder.next(&batch)? {
             if record.timestamp == max.timestamp {
-                return Ok(Some(found(&first.header, record.timestamp, record.offset)));
+                return Ok(Some(record_time(
+                    &first.header,
+                    record.timestamp,
+                    record.offset,
+                )));
             }
         }
         Ok(None)
@@ -197,9 +220,11 @@ impl Segment {
 
     /// Returns whether the segment can be split. An unreadable segment returns true, so that the split reports the error.
     pub(crate) fn has_several_batches(&self) -> bool {
-        let is_followed = |first: BatchHeader| u64::from(first.size_bytes) < self.size_bytes();
-        self.first_header()
-            .map_or(true, |first| first.is_some_and(is_followed))
+        match self.first_header() {
+            Ok(Some(first)) => u64::from(first.size_bytes) < self.size_bytes(),
+            Ok(None) => false,
+            Err(_) => true,
+        }
     }
 
     fn first_header(&self) -> Result<Option<BatchHeader>> {
@@ -221,7 +246,7 @@ fn first_reaching(
     max_body_bytes: usize,
 ) -> Result<Option<(TimestampMs, Offset)>> {
     let header = batch.header();
-    if is_skimmed(header) {
+    if can_skim(header) {
         return skim_to(header, batch.records_bytes(), target, start);
     }
     let mut decoder = RecordDecoder::new();
@@ -236,7 +261,7 @@ fn first_reaching(
 }
 
 /// Returns whether the timestamps and offsets of the records can be read without a full decode.
-fn is_skimmed(header: &BatchHeader) -> bool {
+fn can_skim(header: &BatchHeader) -> bool {
     header.is_v2() && !header.attributes.is_compressed()
 }
 
@@ -249,7 +274,8 @@ fn skim_to(
 ) -> Result<Option<(TimestampMs, Offset)>> {
     let mut hit = None;
     skim(records, header.record_count, |brief| {
-        let (timestamp, offset) = (brief.timestamp(header), brief.offset(header));
+        let timestamp = brief.timestamp(header);
+        let offset = brief.offset(header);
         if timestamp >= target && offset >= start {
             hit = Some((timestamp, offset));
         }
@@ -275,7 +301,7 @@ fn likely_bytes(around: &Around<TimeEntry>, target: TimestampMs, bytes: u64) -> 
     }
 }
 
-fn found(header: &BatchHeader, timestamp: TimestampMs, offset: Offset) -> RecordTime {
+fn record_time(header: &BatchHeader, timestamp: TimestampMs, offset: Offset) -> RecordTime {
     let leader_epoch = Some(header.leader_epoch).filter(|epoch| epoch.0 >= 0);
     RecordTime {
         timestamp,

@@ -91,27 +91,13 @@ impl Segment {
 
     /// Returns the largest timestamp in the first `end` bytes: that of the last time entry, unless a later batch has a larger one.
     fn max_timestamp_below(&self, end: u64, indexes: &GrowingIndexes) -> Result<MaxTimestamp> {
-        let mut max = indexes.last_time().map_or(
-            MaxTimestamp {
-                timestamp: TimestampMs::NONE,
-                offset: self.base_offset,
-            },
-            |entry| MaxTimestamp {
-                timestamp: entry.timestamp,
-                offset: entry.offset,
-            },
-        );
+        let mut max = MaxTimestamp::from_last_entry(indexes.last_time(), self.base_offset);
         let position = IndexView::Growing(indexes)
             .floor_offset(max.offset)?
             .map_or(0, |entry| u64::from(entry.position));
         let mut scan = BatchScan::headers(Arc::clone(&self.file), position..end);
         while let Some(scanned) = scan.next_batch()? {
-            if scanned.header.max_timestamp > max.timestamp {
-                max = MaxTimestamp {
-                    timestamp: scanned.header.max_timestamp,
-                    offset: scanned.header.last_offset,
-                };
-            }
+            max.update(&scanned.header);
         }
         Ok(max)
     }

@@ -12,26 +12,26 @@ use crate::io::{OpenMode, open_bounded};
 use crate::types::{Offset, to_usize};
 
 /// An index may have this size however small its segment is, because it can be written before its `.log` file.
-const FEW_BYTES: u64 = 1 << 20;
+const ALWAYS_ALLOWED_BYTES: u64 = 1 << 20;
 /// The number of bytes that are read at a time. It is a multiple of the entry size.
 const PIECE_BYTES: usize = 4096 * ENTRY_BYTES;
 
 impl Segment {
     /// Returns the transactions whose abort markers are in this segment. The first call reads the file.
     pub fn aborted_txns(&self) -> Result<Arc<Vec<AbortedTxn>>> {
-        let mut known = self.aborted.lock();
-        if let Some(entries) = &*known {
+        let mut cached = self.aborted.lock();
+        if let Some(entries) = &*cached {
             return Ok(Arc::clone(entries));
         }
         let entries = Arc::new(self.read_aborted()?);
-        *known = Some(Arc::clone(&entries));
+        *cached = Some(Arc::clone(&entries));
         Ok(entries)
     }
 
     fn read_aborted(&self) -> Result<Vec<AbortedTxn>> {
         let path = self.path(SegmentFileKind::TxnIndex);
         // Each entry stands for a marker, which is larger than the entry. A valid index is thus smaller than its segment.
-        let bytes_max = self.size_bytes().max(FEW_BYTES);
+        let bytes_max = self.size_bytes().max(ALWAYS_ALLOWED_BYTES);
         // CORRUPT_INDEX tells the code that loads the segment to rebuild the index.
         let corrupt = |e: Error| Error::new(ErrorKind::CorruptIndex, e.to_string()).in_file(&path);
         let (file, len) = match open_bounded(&*self.fs, &path, bytes_max)? {
@@ -83,8 +83,8 @@ impl Segment {
             return Ok(());
         }
         // The lock is held during the write, so that no reader sees half an entry or caches the old contents.
-        let mut known = self.aborted.lock();
-        *known = None;
+        let mut cached = self.aborted.lock();
+        *cached = None;
         let file = self
             .fs
             .open(&self.path(SegmentFileKind::TxnIndex), OpenMode::Create)?;
@@ -106,8 +106,8 @@ impl Segment {
     /// Truncates the index to its first `count` entries, and syncs it. Does nothing if the file is missing or has no more than that.
     pub fn keep_aborted(&self, count: usize) -> Result<()> {
         let bytes = (count * ENTRY_BYTES) as u64;
-        let mut known = self.aborted.lock();
-        *known = None;
+        let mut cached = self.aborted.lock();
+        *cached = None;
         let path = self.path(SegmentFileKind::TxnIndex);
         // Use stat before open: an append that failed for lack of file descriptors must be undone without one.
         match self.fs.stat(&path) {

@@ -11,15 +11,15 @@ use std::sync::atomic::Ordering;
 
 use once_cell::sync::OnceCell;
 
-use super::index::{GrowingIndexes, Indexes, TimeRoom};
-use super::room::Room;
+use super::index::{GrowingIndexes, Indexes, TimeSlot};
 use super::time::MaxTimestamp;
+use super::zero_fill::ZeroFill;
 use super::{IndexCapacity, Segment};
 use crate::error::Result;
 use crate::format::batch::{BatchHeader, LEADER_EPOCH_AT, SIZE_AT};
 use crate::format::names::SegmentFileKind;
 use crate::format::offset_index::OffsetEntry;
-use crate::format::time_index::TimeEntry;
+
 use crate::io::{File, FileSystem, OpenMode, Pages};
 use crate::types::{TimestampMs, to_usize};
 
@@ -39,7 +39,7 @@ pub struct SegmentWriter {
     changes: FileChanges,
     /// A prepared copy that replaces the `.log` file at the next truncation; see [`Segment::prefix_if_pinned`].
     prefix: Option<Arc<dyn File>>,
-    room: Room,
+    zero_fill: ZeroFill,
 }
 
 /// What a writer has done to the files of its segment, apart from appending batches.
@@ -78,7 +78,7 @@ impl SegmentWriter {
             rolling_timestamp: None,
             files_are_current,
             prefix: None,
-            room: Room::default(),
+            zero_fill: ZeroFill::default(),
         })
     }
 
@@ -101,7 +101,7 @@ impl SegmentWriter {
 
     /// Records that the file was preallocated with this length.
     pub(super) fn preallocated(mut self, bytes: u64) -> Self {
-        self.room = Room::of_bytes(bytes);
+        self.zero_fill = ZeroFill::preallocated(bytes);
         self
     }
 
@@ -140,8 +140,10 @@ impl SegmentWriter {
     /// Writes whole batches after the end of the segment. They are not part of it until [`Self::commit`]. After an error some bytes may
     /// have been written, and the caller must truncate them with [`Self::cut_back`].
     pub fn store(&mut self, bytes: &[u8]) -> Result<()> {
-        let (file, end) = (&*self.segment.file, self.segment.size_bytes());
-        self.room.prepare(file, &(end..end + bytes.len() as u64));
+        let file = &*self.segment.file;
+        let end = self.segment.size_bytes();
+        self.zero_fill
+            .prepare(file, &(end..end + bytes.len() as u64));
         file.write_at(bytes, end)
     }
 
@@ -156,24 +158,27 @@ impl SegmentWriter {
 
     /// Returns whether the next `bytes` bytes would overwrite only zeros that this writer has written.
     pub(crate) fn has_zeros_for(&self, bytes: u64) -> bool {
-        self.segment.size_bytes() + bytes <= self.room.filled()
+        self.segment.size_bytes() + bytes <= self.zero_fill.filled()
     }
 
     /// Returns the number of written zeros after the last batch.
     pub(crate) fn zero_bytes(&self) -> u64 {
-        self.room.filled().saturating_sub(self.segment.size_bytes())
+        self.zero_fill
+            .filled()
+            .saturating_sub(self.segment.size_bytes())
     }
 
     /// Writes zeros up to a position, unless there is no space for them.
     pub(crate) fn try_fill(&mut self, upto: u64, pages: Pages) -> Result<()> {
         let end = self.segment.size_bytes();
-        self.room.try_fill(&*self.segment.file, end..upto, pages)
+        self.zero_fill
+            .try_fill(&*self.segment.file, end..upto, pages)
     }
 
     /// Writes zeros after the end, so that storing `bytes` cannot find the disk full.
     pub(crate) fn reserve(&mut self, bytes: u64) -> Result<()> {
         let end = self.segment.size_bytes();
-        self.room
+        self.zero_fill
             .fill(&*self.segment.file, end..end + bytes, Pages::Small)
     }
 
@@ -182,12 +187,7 @@ impl SegmentWriter {
         let mut position = self.segment.size_bytes();
         let before = self.max_timestamp;
         for header in headers {
-            if header.max_timestamp > self.max_timestamp.timestamp {
-                self.max_timestamp = MaxTimestamp {
-                    timestamp: header.max_timestamp,
-                    offset: header.last_offset,
-                };
-            }
+            self.max_timestamp.update(header);
             if self.bytes_since_entry > self.segment.options.index_interval_bytes {
                 self.add_entries(header, position);
                 self.bytes_since_entry = 0;
@@ -217,8 +217,7 @@ impl SegmentWriter {
             offset: header.last_offset,
             position,
         });
-        let MaxTimestamp { timestamp, offset } = self.max_timestamp;
-        growing.maybe_add_time(TimeEntry { timestamp, offset }, TimeRoom::Usual);
+        growing.maybe_add_time(self.max_timestamp.to_entry(), TimeSlot::Regular);
     }
 
     /// Truncates the `.log` file to the segment's size, after a failed append or a truncation of the log.
@@ -226,12 +225,12 @@ impl SegmentWriter {
     /// If the bytes to remove are pinned ([`crate::io::File::pin`]), the file is instead durably replaced by its prefix.
     /// [`Self::segment`] then returns a new segment. The old one can still be read up to the truncation point.
     pub fn cut_back(&mut self) -> Result<()> {
-        self.room = Room::default();
+        self.zero_fill = ZeroFill::default();
         self.changes.has_truncated = true;
         let segment = &self.segment;
         let prefix = match self.prefix.clone() {
             None => segment.prefix_if_pinned(segment.size_bytes())?,
-            made => made,
+            prepared => prepared,
         };
         match prefix {
             None => segment.file.set_len(segment.size_bytes()),
@@ -250,7 +249,7 @@ impl SegmentWriter {
     /// The indexes in memory do not change, so appends may continue. This must then be called again.
     pub fn finish(&mut self) -> Result<()> {
         // The truncation also ends the write mapping, so it is needed even if appends have used up all zeros.
-        if self.room.filled() > 0 || self.segment.file.len()? != self.segment.size_bytes() {
+        if self.zero_fill.filled() > 0 || self.segment.file.len()? != self.segment.size_bytes() {
             self.cut_back()?;
         }
         self.finish_indexes()
@@ -261,15 +260,15 @@ impl SegmentWriter {
         if let Some(growing) = self.indexes()
             && !self.files_are_current
         {
-            let MaxTimestamp { timestamp, offset } = self.max_timestamp;
-            let last_time = Some(TimeEntry { timestamp, offset }).filter(|_| timestamp.is_some());
+            let max = self.max_timestamp;
+            let last_time = max.timestamp.is_some().then_some(max.to_entry());
             let (offsets, times) = growing.encode_finished(last_time);
             // The entry for `last_time` does not count as stored, because a later entry may overwrite it.
-            let lasting_bytes = growing.encoded_bytes();
+            let stable_bytes = growing.encoded_bytes();
             for (at, content) in [offsets, times].iter().enumerate() {
                 self.write_index(at, content)?;
             }
-            self.stored_index_bytes = lasting_bytes;
+            self.stored_index_bytes = stable_bytes;
             self.files_are_current = true;
         }
         Ok(())
@@ -281,8 +280,8 @@ impl SegmentWriter {
         let file = self.segment.fs.open(&path, OpenMode::Create)?;
         let len = to_usize(file.len()?);
         // Write the whole file if it is shorter than expected. It may have been deleted to free space on a full disk.
-        let stored = Some(self.stored_index_bytes[at]).filter(|stored| *stored <= len);
-        let from = stored.unwrap_or(0);
+        let stored = self.stored_index_bytes[at];
+        let from = if stored <= len { stored } else { 0 };
         self.changes.has_written_index[at] |= from < content.len().max(len);
         if from < content.len() {
             file.write_at(&content[from..], from as u64)?;
@@ -317,8 +316,8 @@ pub(super) fn overwrite(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Res
 
 impl Segment {
     /// Returns empty in-memory indexes for this segment.
-    pub(super) fn empty_indexes(&self) -> Indexes {
+    pub(super) fn empty_indexes(&self) -> GrowingIndexes {
         let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
-        Indexes::Growing(Box::new(GrowingIndexes::new(self.base_offset, capacity)))
+        GrowingIndexes::new(self.base_offset, capacity)
     }
 }

@@ -15,7 +15,7 @@ const BUSY_BYTES: u64 = 16 * 1024;
 
 /// Tracks how far a segment file has been filled with zeros.
 #[derive(Debug, Default)]
-pub(super) struct Room {
+pub(super) struct ZeroFill {
     /// The file length that `preallocate` has set, or 0 if the hole is not to be filled.
     preallocated: u64,
     /// The position at which the written zeros end.
@@ -24,8 +24,8 @@ pub(super) struct Room {
     refused: u64,
 }
 
-impl Room {
-    pub(super) fn of_bytes(preallocated: u64) -> Self {
+impl ZeroFill {
+    pub(super) fn preallocated(preallocated: u64) -> Self {
         Self {
             preallocated,
             ..Self::default()
@@ -55,7 +55,8 @@ impl Room {
         }
         match self.fill(file, zeros.clone(), pages) {
             Err(e) if e.is_no_space() => {
-                (self.refused, self.preallocated) = (zeros.end, 0);
+                self.refused = zeros.end;
+                self.preallocated = 0;
                 file.set_len(zeros.start.max(self.filled))
             }
             filled => filled,
@@ -95,11 +96,11 @@ mod tests {
     use crate::io::{FileSystem, OpenMode, SimFs, read_file};
     use crate::types::to_usize;
 
-    fn preallocated(bytes: u64) -> (SimFs, Arc<dyn File>, Room) {
+    fn preallocated(bytes: u64) -> (SimFs, Arc<dyn File>, ZeroFill) {
         let disk = SimFs::new();
         let file = disk.open(Path::new("/f"), OpenMode::Create).unwrap();
         file.set_len(bytes).unwrap();
-        (disk, file, Room::of_bytes(bytes))
+        (disk, file, ZeroFill::preallocated(bytes))
     }
 
     proptest! {
@@ -108,11 +109,11 @@ mod tests {
             len in prop_oneof![Just(0), 0..4 * STEP_BYTES],
             sizes in proptest::collection::vec(prop_oneof![9 => 1u64..30_000, 1 => 1..2 * STEP_BYTES], 1..50),
         ) {
-            let (disk, file, mut room) = preallocated(len);
+            let (disk, file, mut zero_fill) = preallocated(len);
             let (mut end, mut fills) = (0, 0);
             for size in sizes {
                 let before = disk.counts().writes;
-                room.prepare(&*file, &(end..end + size));
+                zero_fill.prepare(&*file, &(end..end + size));
                 fills += disk.counts().writes - before;
                 file.write_at(&vec![7; to_usize(size)], end).unwrap();
                 end += size;
@@ -126,11 +127,11 @@ mod tests {
 
     #[test]
     fn a_disk_that_is_too_full_for_zeros_is_not_asked_again() {
-        let (disk, file, mut room) = preallocated(4 * STEP_BYTES);
+        let (disk, file, mut zero_fill) = preallocated(4 * STEP_BYTES);
         disk.inject(Fault::once(OpKind::Write, "/f", libc::ENOSPC));
-        room.prepare(&*file, &(BUSY_BYTES..BUSY_BYTES + 1));
+        zero_fill.prepare(&*file, &(BUSY_BYTES..BUSY_BYTES + 1));
         let writes = disk.counts().writes;
-        room.prepare(&*file, &(STEP_BYTES..STEP_BYTES + 1));
+        zero_fill.prepare(&*file, &(STEP_BYTES..STEP_BYTES + 1));
         assert_eq!(disk.counts().writes, writes);
     }
 }
