@@ -196,8 +196,8 @@ impl Cleanable {
     /// (tests/spec/cleaner.md 2.6).
     #[must_use]
     pub fn is_candidate(&self, min_ratio: f64) -> bool {
-        let must = self.delay_ms > 0 && self.cleanable_bytes > 0;
-        self.total_bytes() > 0 && (must || self.ratio() > min_ratio)
+        let is_overdue = self.delay_ms > 0 && self.cleanable_bytes > 0;
+        self.total_bytes() > 0 && (is_overdue || self.ratio() > min_ratio)
     }
 }
 
@@ -320,8 +320,8 @@ mod tests {
         assert_eq!([1500, 1501].map(delay), [0, 1]);
         assert_eq!(compaction_delay_ms([TimestampMs(-1)], 1, TimestampMs(9)), 0);
         let list = segments(&[(0, 70, 1), (1, 70, 1)]);
-        let must = Cleanable::new(&list, Offset(0), Offset(1), 1);
-        assert!(must.is_candidate(1.0));
+        let overdue = Cleanable::new(&list, Offset(0), Offset(1), 1);
+        assert!(overdue.is_candidate(1.0));
         let nothing = Cleanable::new(&list, Offset(1), Offset(1), 1);
         assert!(!nothing.is_candidate(1.0));
     }

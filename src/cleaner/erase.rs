@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::output::Files;
+use super::output::{Files, aborted_by};
 use super::pass::PassOptions;
 use super::rewrite::Rewriter;
 use super::source::Source;
@@ -63,17 +63,17 @@ impl<'a> Eraser<'a> {
     pub(crate) fn erase(&mut self) -> Result<Erased> {
         self.log.resume()?;
         let (_, shape) = self.log.segments_and_shape();
-        let (found, holders) = self.find()?;
+        let (found, affected) = self.find()?;
         // The key index may still contain a key after its records were deleted.
         self.log.key_files().erase()?;
-        if let Some(last) = holders.last() {
+        if let Some(last) = affected.last() {
             // The active segment cannot be replaced, so roll it first.
             if last.base_offset() == self.log.ends().0.segment_base {
                 self.log.roll_for_upkeep()?;
             }
             self.log.flush()?;
         }
-        for segment in holders {
+        for segment in affected {
             let rewritten = self.rewrite(&segment, shape);
             self.log.published().note_erasure();
             rewritten?;
@@ -88,7 +88,8 @@ impl<'a> Eraser<'a> {
 
     /// Counts the chosen records, and returns the segments that hold them.
     fn find(&mut self) -> Result<(Erased, Vec<Arc<Segment>>)> {
-        let (mut records, mut holders) = (0, Vec::new());
+        let mut records = 0;
+        let mut affected = Vec::new();
         let segments = self.log.segments();
         for (segment, limit) in with_limits(segments.as_slice(), Offset::MAX) {
             let before = records;
@@ -97,14 +98,14 @@ impl<'a> Eraser<'a> {
                 let batch = source.reader.bytes_of(&scanned);
                 records += batch
                     .and_then(|batch| self.rewriter.find(&batch, self.is_erased))
-                    .map_err(|e| source.name.put_on(e, &scanned))?;
+                    .map_err(|e| source.name.locate(e, &scanned))?;
             }
             if records > before {
-                holders.push(Arc::clone(segment));
+                affected.push(Arc::clone(segment));
             }
         }
-        let segments = holders.len();
-        Ok((Erased { records, segments }, holders))
+        let segments = affected.len();
+        Ok((Erased { records, segments }, affected))
     }
 
     /// Replaces a segment with a copy that lacks the chosen records.
@@ -119,15 +120,13 @@ impl<'a> Eraser<'a> {
         )?;
         let mut source = Source::new(segment, 0..segment.size_bytes(), Offset::MAX, &self.options);
         while let Some(scanned) = source.next()? {
-            let locate = |e| source.name.put_on(e, &scanned);
+            let locate = |e| source.name.locate(e, &scanned);
             let batch = source.reader.bytes_of(&scanned).map_err(locate)?;
             let bytes = self
                 .rewriter
                 .without(&batch, self.is_erased)
                 .map_err(locate)?;
-            let marker =
-                aborted.binary_search_by_key(&scanned.header.last_offset, |txn| txn.last_offset);
-            files.add(bytes, marker.ok().and_then(|at| aborted.get(at)).copied())?;
+            files.add(bytes, aborted_by(&aborted, &scanned.header))?;
         }
         files.finish()?;
         self.log

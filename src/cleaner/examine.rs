@@ -99,9 +99,9 @@ pub fn examine(
     } else {
         let mut times = Vec::new();
         for dirty in non_active(&segments, dirty.offset) {
-            let segment = list.floor(dirty.base);
-            let time = segment.map(|segment| segment.first_batch_timestamp());
-            times.extend(time.transpose()?.flatten());
+            if let Some(segment) = list.floor(dirty.base) {
+                times.extend(segment.first_batch_timestamp()?);
+            }
         }
         compaction_delay_ms(times, max_lag_ms, now)
     };

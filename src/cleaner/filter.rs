@@ -259,15 +259,15 @@ pub fn outcome(
             Outcome::Nothing
         };
     }
-    let own = header.delete_horizon();
-    let sets_horizon = (kept.has_tombstone || starts_horizon) && own.is_none();
+    let current_horizon = header.delete_horizon();
+    let sets_horizon = (kept.has_tombstone || starts_horizon) && current_horizon.is_none();
     if sets_horizon {
         return Outcome::Rewritten(new_horizon);
     }
     if kept.records == kept.of && header.is_v2() {
         return Outcome::Verbatim;
     }
-    Outcome::Rewritten(own.filter(|horizon| horizon.0 >= 0))
+    Outcome::Rewritten(current_horizon.filter(|horizon| horizon.0 >= 0))
 }
 
 /// Returns the delete horizon for tombstones that are kept for the first time. As in Kafka, the sum wraps on overflow, and a negative

@@ -45,11 +45,11 @@ pub fn group_segments(
         time_index_bytes: 0,
     };
     for (i, segment) in segments.iter().enumerate() {
-        let behind = segments
+        let next_base = segments
             .get(i + 1)
             .map_or(first_uncleanable, |next| next.base);
         match groups.last_mut() {
-            Some(group) if fits(&sum, segment, behind, limits) => {
+            Some(group) if fits(&sum, segment, next_base, limits) => {
                 group.end = i + 1;
                 sum.log_bytes += segment.log_bytes;
                 sum.offset_index_bytes += segment.offset_index_bytes;
@@ -64,10 +64,10 @@ pub fn group_segments(
     groups
 }
 
-/// Returns whether a segment may join the group whose totals are `sum`. `behind` is the base offset of the following segment. An empty
+/// Returns whether a segment may join the group whose totals are `sum`. `next_base` is the base offset of the following segment. An empty
 /// segment may join regardless of its offsets (KAFKA-12889).
-fn fits(sum: &SegmentSize, segment: &SegmentSize, behind: Offset, limits: GroupLimits) -> bool {
-    let span = behind.0.wrapping_sub(1).wrapping_sub(sum.base.0);
+fn fits(sum: &SegmentSize, segment: &SegmentSize, next_base: Offset, limits: GroupLimits) -> bool {
+    let span = next_base.0.wrapping_sub(1).wrapping_sub(sum.base.0);
     sum.log_bytes + segment.log_bytes <= limits.log_bytes
         && sum.offset_index_bytes + segment.offset_index_bytes <= limits.index_bytes
         && sum.time_index_bytes + segment.time_index_bytes <= limits.index_bytes

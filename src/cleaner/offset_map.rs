@@ -266,12 +266,8 @@ impl OffsetMap {
 
     /// Inserts a slot at `at`, after shifting the slots from there up to the next free one by one place.
     fn insert_before(&mut self, at: usize, slot: Slot) -> Result<()> {
-        let behind = self.slots.get(at..).unwrap_or_default();
-        let free = at
-            + behind
-                .iter()
-                .position(Slot::is_free)
-                .unwrap_or(behind.len());
+        let rest = self.slots.get(at..).unwrap_or_default();
+        let free = at + rest.iter().position(Slot::is_free).unwrap_or(rest.len());
         if free >= self.slots.len() {
             self.extend()?;
         }
@@ -315,8 +311,9 @@ impl OffsetMap {
     /// All keys first move to the end of the table, in order. Each key then moves to its new slot. That slot is never after the one it
     /// comes from, so no key is overwritten.
     fn resize(&mut self, homes: usize) -> Result<()> {
-        let had = self.slots.len();
+        let old_len = self.slots.len();
         self.homes = homes;
+        // Find the length that the keys need with their new homes, including overflow slots.
         let mut needed = 0;
         for slot in self.slots.iter().filter(|slot| !slot.is_free()) {
             needed = needed.max(self.home_of(slot.high)) + 1;
@@ -324,7 +321,7 @@ impl OffsetMap {
         let len = homes.max(needed);
         self.set_len(len)?;
         let mut first = len;
-        for at in (0..had).rev() {
+        for at in (0..old_len).rev() {
             if let Some(slot) = self.slots.get(at).copied().filter(|slot| !slot.is_free()) {
                 first -= 1;
                 self.store(at, Slot::EMPTY);

@@ -40,7 +40,7 @@ pub(super) struct Files<'l> {
     headers: Vec<BatchHeader>,
     /// The transaction index entries of the current segment.
     aborted: Vec<AbortedTxn>,
-    are_wanted: bool,
+    is_handed_over: bool,
 }
 
 impl<'l> Files<'l> {
@@ -60,7 +60,7 @@ impl<'l> Files<'l> {
             buffer: Vec::new(),
             headers: Vec::new(),
             aborted: Vec::new(),
-            are_wanted: false,
+            is_handed_over: false,
         })
     }
 
@@ -95,7 +95,7 @@ impl<'l> Files<'l> {
 
     /// Completes the current segment, and starts a new one at `base`. Returns the number of bytes that this call wrote.
     pub(super) fn start_segment(&mut self, base: Offset) -> Result<u64> {
-        let written = self.finish_segment()?;
+        let written = self.finish()?;
         self.writer = Some(self.log.create_cleaned(base)?);
         Ok(written)
     }
@@ -114,7 +114,7 @@ impl<'l> Files<'l> {
     }
 
     /// Completes the current segment and syncs it. Returns the number of bytes that this call wrote.
-    fn finish_segment(&mut self) -> Result<u64> {
+    pub(super) fn finish(&mut self) -> Result<u64> {
         let written = self.write()?;
         let Some(mut writer) = self.writer.take() else {
             return Ok(written);
@@ -137,21 +137,22 @@ impl<'l> Files<'l> {
         Ok(written)
     }
 
-    /// Completes the last segment. Returns the number of bytes that this call wrote.
-    pub(super) fn finish(&mut self) -> Result<u64> {
-        self.finish_segment()
-    }
-
     /// Returns the new segments for the swap. From now on the log is responsible for their files.
     pub(super) fn hand_over(&mut self) -> &[Arc<Segment>] {
-        self.are_wanted = true;
+        self.is_handed_over = true;
         &self.done
     }
 }
 
+/// Returns the transaction index entry whose abort marker is the batch with this header, if there is one.
+pub(super) fn aborted_by(aborted: &[AbortedTxn], header: &BatchHeader) -> Option<AbortedTxn> {
+    let found = aborted.binary_search_by_key(&header.last_offset, |txn| txn.last_offset);
+    found.ok().map(|at| aborted[at])
+}
+
 impl Drop for Files<'_> {
     fn drop(&mut self) {
-        if self.are_wanted {
+        if self.is_handed_over {
             return;
         }
         let open = self.writer.as_ref().map(SegmentWriter::segment);

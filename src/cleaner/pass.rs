@@ -21,13 +21,13 @@ use super::filter::{self, BatchRule, LastOfProducer, LegacyTombstones};
 use super::grouping::{GroupLimits, SegmentSize, group_segments};
 use super::offset_map::{KeyHash, OffsetMap};
 use super::output::{Files, Output};
-use super::rewrite::{Decided, Rewriter};
+use super::rewrite::{BatchDecision, Rewriter};
 use super::source::Source;
 use super::stats::{Cleaned, Stats};
 use super::superseded::Superseded;
 use super::throttle::Throttle;
 use super::transactions::{CleanedTransactions, Marker};
-use super::watch::{CancelCheck, Phase, Steps, Watch};
+use super::watch::{CancelCheck, Phase, Reporter, Watch};
 use crate::config::LogConfig;
 use crate::error::Result;
 use crate::format::decoder::{InnerRule, RecordDecoder};
@@ -67,7 +67,7 @@ pub struct PassOptions {
 }
 
 /// The number of records whose keys are prefetched and looked up in the offset map together.
-pub(super) const RECORDS_TOGETHER: usize = 8192;
+pub(super) const CHUNK_RECORDS: usize = 8192;
 
 /// The default read size. Smaller reads make a pass slow.
 pub const READ_BYTES_MIN: usize = 1 << 20;
@@ -156,7 +156,7 @@ pub(crate) fn clean_and_release(
         options,
         map: OffsetMap::new(options.map_bytes, options.load_factor)?,
         stats: Stats::default(),
-        steps: Steps::new(
+        reporter: Reporter::new(
             surroundings.watch,
             surroundings.throttle,
             surroundings.cancel,
@@ -167,7 +167,7 @@ pub(crate) fn clean_and_release(
         .watch
         .begin(dirty.first_dirty, dirty.first_uncleanable, options.now);
     let done = pass.run();
-    pass.stats.throttled_ms = u64::try_from(pass.steps.waited.as_millis()).unwrap_or(u64::MAX);
+    pass.stats.throttled_ms = u64::try_from(pass.reporter.waited.as_millis()).unwrap_or(u64::MAX);
     surroundings.watch.enter(Phase::Idle, 0);
     done.map(|end| Cleaned {
         end,
@@ -190,7 +190,7 @@ struct Pass<'a> {
     options: &'a PassOptions,
     map: OffsetMap,
     stats: Stats,
-    steps: Steps<'a>,
+    reporter: Reporter<'a>,
     config: Arc<LogConfig>,
 }
 
@@ -198,7 +198,7 @@ impl Pass<'_> {
     /// Runs both phases, and returns the new first dirty offset.
     fn run(&mut self) -> Result<Offset> {
         // First wait for the throttle time that a stopped pass has booked. Otherwise each new attempt would add to that debt.
-        self.steps.throttled(0)?;
+        self.reporter.throttled(0)?;
         // Add the aborted transactions that are missing from the indexes. An aborted record that was mistaken for a committed one would
         // replace the last committed value of its key.
         let unindexed = self
@@ -228,7 +228,7 @@ impl Pass<'_> {
 
         let sources = segments_between(&self.segments, Offset::ZERO, end).to_vec();
         let bytes = sources.iter().map(|segment| self.bytes_of(segment)).sum();
-        self.steps.watch.enter(Phase::Copying, bytes);
+        self.reporter.watch.enter(Phase::Copying, bytes);
         let mut copy = Copying {
             transactions: CleanedTransactions::bounded(self.options.held_bytes_max),
             rewriter: Rewriter::new(
@@ -238,13 +238,10 @@ impl Pass<'_> {
             ),
             legacy_horizon,
         };
-        let own = |group| sources.get(group).unwrap_or_default();
-        let groups: Vec<Vec<_>> = self
-            .groups(&sources)?
-            .into_iter()
-            .map(own)
-            .map(<[_]>::to_vec)
-            .collect();
+        let mut groups = Vec::new();
+        for range in self.groups(&sources)? {
+            groups.push(sources.get(range).unwrap_or_default().to_vec());
+        }
         // Only `groups` may hold the segments from here on, so that each group is released after its swap.
         drop(sources);
         self.segments = Arc::default();
@@ -292,7 +289,7 @@ impl Pass<'_> {
     }
 
     /// Returns the exclusive upper bound of a segment's offsets: the next base offset, or the log end offset.
-    fn upper_of(&self, segment: &Segment) -> Offset {
+    fn upper_bound(&self, segment: &Segment) -> Offset {
         let next = self
             .bases
             .partition_point(|base| *base <= segment.base_offset());
@@ -337,7 +334,7 @@ impl Pass<'_> {
         } = self.dirty;
         let dirty = segments_between(&self.segments, first_dirty, first_uncleanable).to_vec();
         let bytes = dirty.iter().map(|segment| self.bytes_of(segment)).sum();
-        self.steps.watch.enter(Phase::Mapping, bytes);
+        self.reporter.watch.enter(Phase::Mapping, bytes);
         let mut mapping = Mapping {
             transactions: CleanedTransactions::bounded(self.options.held_bytes_max),
             decoder: RecordDecoder::new(),
@@ -355,8 +352,8 @@ impl Pass<'_> {
         }
         mapping.decoder.set_inner_rule(InnerRule::AsCleaner);
         for (i, segment) in dirty.iter().enumerate() {
-            self.steps.check()?;
-            if self.map_segment(segment, &mut mapping)? == Room::Full {
+            self.reporter.check()?;
+            if self.map_segment(segment, &mut mapping)? == MapSpace::Full {
                 break;
             }
             let next = dirty
@@ -369,34 +366,34 @@ impl Pass<'_> {
         if mapping.has_txns && self.options.purpose == Purpose::Clean {
             self.log.sync_markers()?;
         }
-        self.steps.settle().map(|()| mapping.superseded)
+        self.reporter.report()?;
+        Ok(mapping.superseded)
     }
 
     /// Adds the keys of one segment, from the first dirty offset on, to the offset map.
-    fn map_segment(&mut self, segment: &Arc<Segment>, mapping: &mut Mapping) -> Result<Room> {
+    fn map_segment(&mut self, segment: &Arc<Segment>, mapping: &mut Mapping) -> Result<MapSpace> {
         let start = self.dirty.first_dirty;
-        let (upper, bytes) = (self.upper_of(segment), self.bytes_of(segment));
+        let upper = self.upper_bound(segment);
+        let bytes = self.bytes_of(segment);
         let positions = segment.position_near(start, bytes)?..bytes;
         let mut source = Source::new(segment, positions, upper, self.options);
         while let Some(scanned) = source.next()? {
             let header = scanned.header;
-            let batch = source
-                .reader
-                .bytes_of(&scanned)
-                .map_err(|e| source.name.put_on(e, &scanned))?;
+            let locate = |e| source.name.locate(e, &scanned);
+            let batch = source.reader.bytes_of(&scanned).map_err(locate)?;
             self.stats.mapped_bytes += u64::from(header.size_bytes);
             let mapped = map_batch(&batch, start, &mut self.map, mapping, &mut self.stats)
-                .map_err(|e| source.name.put_on(e, &scanned))?;
-            if mapped == Room::Full {
-                return Ok(Room::Full);
+                .map_err(locate)?;
+            if mapped == MapSpace::Full {
+                return Ok(MapSpace::Full);
             }
             mapping.superseded.note_batch_end(&header);
             if header.last_offset >= start {
                 self.map.set_latest_offset(header.last_offset);
             }
-            self.steps.read(u64::from(header.size_bytes))?;
+            self.reporter.read(u64::from(header.size_bytes))?;
         }
-        Ok(Room::Left)
+        Ok(MapSpace::Available)
     }
 
     /// Rewrites a group of segments, and swaps the result in. A dry run only counts.
@@ -425,11 +422,11 @@ impl Pass<'_> {
         }
         if let Output::Files(files) = &mut output {
             let written = files.finish()?;
-            self.steps.throttled(written)?;
+            self.reporter.throttled(written)?;
             let new = files.hand_over();
-            self.steps.watch.go_on_to(Phase::Swapping);
+            self.reporter.watch.set_phase(Phase::Swapping);
             self.log.replace_segments(new, group, self.shape)?;
-            self.steps.watch.go_on_to(Phase::Copying);
+            self.reporter.watch.set_phase(Phase::Copying);
         }
         Ok(())
     }
@@ -442,7 +439,7 @@ impl Pass<'_> {
         producers: &LastOfProducers,
         output: &mut Output<'_>,
     ) -> Result<()> {
-        self.steps.check()?;
+        self.reporter.check()?;
         let legacy_tombstones = if segment.modified()? > copy.legacy_horizon {
             LegacyTombstones::Keep
         } else {
@@ -451,20 +448,16 @@ impl Pass<'_> {
         let high_watermark = self.log.high_watermark();
         let now = self.options.now;
         let new_horizon = filter::new_horizon(now, self.config.delete_retention_ms);
-        let upper = self.upper_of(segment);
+        let upper = self.upper_bound(segment);
         let positions = 0..self.bytes_of(segment);
         let mut source = Source::new(segment, positions, upper, self.options);
         while let Some(scanned) = source.next()? {
             let header = scanned.header;
-            let batch = source
-                .reader
-                .bytes_of(&scanned)
-                .map_err(|e| source.name.put_on(e, &scanned))?;
+            let locate = |e| source.name.locate(e, &scanned);
+            let batch = source.reader.bytes_of(&scanned).map_err(locate)?;
             let is_control = header.attributes.is_control();
             let marker = if is_control {
-                copy.transactions
-                    .on_control(&batch)
-                    .map_err(|e| source.name.put_on(e, &scanned))?
+                copy.transactions.on_control(&batch).map_err(locate)?
             } else {
                 Marker {
                     can_discard: copy.transactions.on_data(&header),
@@ -482,7 +475,7 @@ impl Pass<'_> {
             } else {
                 None
             };
-            let decided = Decided {
+            let decision = BatchDecision {
                 rule: BatchRule {
                     discards_records,
                     is_control,
@@ -503,15 +496,15 @@ impl Pass<'_> {
             };
             let written = copy
                 .rewriter
-                .filter(&batch, &decided, &self.map, &mut self.stats)
-                .map_err(|e| source.name.put_on(e, &scanned))?;
+                .filter(&batch, &decision, &self.map, &mut self.stats)
+                .map_err(locate)?;
             if let (Output::Files(files), Some(bytes)) = (&mut *output, written) {
                 let written = files.add(bytes, marker.aborted)?;
-                self.steps.throttled(written)?;
+                self.reporter.throttled(written)?;
             }
-            self.steps.read(u64::from(header.size_bytes))?;
+            self.reporter.read(u64::from(header.size_bytes))?;
         }
-        self.steps.settle()
+        self.reporter.report()
     }
 }
 
@@ -535,8 +528,8 @@ struct Mapping {
 
 /// Whether the offset map has space for another key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Room {
-    Left,
+enum MapSpace {
+    Available,
     Full,
 }
 
@@ -547,7 +540,7 @@ fn map_batch(
     map: &mut OffsetMap,
     mapping: &mut Mapping,
     stats: &mut Stats,
-) -> Result<Room> {
+) -> Result<MapSpace> {
     let Mapping {
         transactions,
         decoder,
@@ -560,39 +553,42 @@ fn map_batch(
     if header.attributes.is_control() {
         transactions.on_control(batch)?;
         stats.mapped_records += 1;
-        return Ok(Room::Left);
+        return Ok(MapSpace::Available);
     }
     if transactions.on_data(header) {
         stats.mapped_records += u64::try_from(header.record_count).unwrap_or(0);
-        return Ok(Room::Left);
+        return Ok(MapSpace::Available);
     }
     decoder.begin(batch)?;
     loop {
         keys.clear();
         // Take the fast path for as many uncompressed records as possible. The general decoder handles the rest.
         if !decoder.is_inflating() {
-            decoder.give_usual(batch, RECORDS_TOGETHER, |parts| {
-                let key = parts
-                    .key
-                    .of(batch.bytes())
-                    .filter(|_| parts.offset >= start);
-                keys.push((parts.offset, key.map(|key| map.hash(key))));
+            decoder.give_usual(batch, CHUNK_RECORDS, |parts| {
+                let hash = match parts.key.of(batch.bytes()) {
+                    Some(key) if parts.offset >= start => Some(map.hash(key)),
+                    _ => None,
+                };
+                keys.push((parts.offset, hash));
             });
         }
-        while keys.len() < RECORDS_TOGETHER
+        while keys.len() < CHUNK_RECORDS
             && let Some(record) = decoder.next(batch)?
         {
-            let key = record.key.filter(|_| record.offset >= start);
-            keys.push((record.offset, key.map(|key| map.hash(key))));
+            let hash = match record.key {
+                Some(key) if record.offset >= start => Some(map.hash(key)),
+                _ => None,
+            };
+            keys.push((record.offset, hash));
         }
         if keys.is_empty() {
-            return Ok(Room::Left);
+            return Ok(MapSpace::Available);
         }
         map.warm(keys.iter().filter_map(|(_, hash)| *hash));
         for &(offset, hash) in keys.iter() {
             if let Some(hash) = hash {
                 if map.is_full() {
-                    return Ok(Room::Full);
+                    return Ok(MapSpace::Full);
                 }
                 superseded.note(offset, map.replace(hash, offset)?);
             }

@@ -7,7 +7,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::output::Files;
+use super::output::{Files, aborted_by};
 use super::pass::PassOptions;
 use super::rewrite::Rewriter;
 use super::source::Source;
@@ -127,15 +127,15 @@ impl<'a> QueueCleaner<'a> {
         let mut freed = 0;
         while let Some(scanned) = source.next()? {
             let header = &scanned.header;
-            let own = offsets_of(header);
-            if own.start >= offsets.end {
+            let batch_offsets = offsets_of(header);
+            if batch_offsets.start >= offsets.end {
                 break;
             }
             let size = u64::from(header.size_bytes);
-            let needed = self.needed.count(&own);
+            let needed = self.needed.count(&batch_offsets);
             if header.record_count == 0
                 || header.attributes.is_control()
-                || needed == own.end - own.start
+                || needed == batch_offsets.end - batch_offsets.start
             {
                 continue;
             }
@@ -202,18 +202,17 @@ impl<'a> QueueCleaner<'a> {
             while let Some(scanned) = source.next()? {
                 let header = &scanned.header;
                 let is_last = Arc::ptr_eq(segment, last) && scanned.end() == segment.size_bytes();
-                let stays = is_last || header.has_producer_id() || header.attributes.is_control();
-                if !stays && self.needed.count(&offsets_of(header)) == 0 {
+                let must_keep =
+                    is_last || header.has_producer_id() || header.attributes.is_control();
+                if !must_keep && self.needed.count(&offsets_of(header)) == 0 {
                     continue;
                 }
-                let locate = |e| source.name.put_on(e, &scanned);
+                let locate = |e| source.name.locate(e, &scanned);
                 let batch = source.reader.bytes_of(&scanned).map_err(locate)?;
                 let bytes = self
                     .rewriter
                     .without(&batch, |record| !self.needed.contains(record.offset));
-                let marker =
-                    aborted.binary_search_by_key(&header.last_offset, |txn| txn.last_offset);
-                written += files.add(bytes.map_err(locate)?, marker.ok().map(|at| aborted[at]))?;
+                written += files.add(bytes.map_err(locate)?, aborted_by(&aborted, header))?;
             }
         }
         written += files.finish()?;

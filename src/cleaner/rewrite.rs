@@ -7,17 +7,16 @@
 
 use super::filter::{self, BatchRule, Fate, Kept, Outcome, RecordFacts, Retention};
 use super::offset_map::{KeyHash, OffsetMap};
-use super::pass::RECORDS_TOGETHER;
+use super::pass::CHUNK_RECORDS;
 use super::stats::{BatchFate, Stats};
 use super::superseded::Superseded;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::batch::{Batch, BatchHeader};
+use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
 use crate::format::builder::{BatchBuilder, BatchOptions};
 use crate::format::decoder::{InnerRule, RecordDecoder};
 use crate::format::record::{Record, RecordParts};
 use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
-const BATCH_HEADER_BYTES: usize = 61;
 /// The minimum size of a record, apart from its key, value and headers.
 const RECORD_BYTES_MIN: usize = 7;
 
@@ -25,7 +24,7 @@ const RECORD_BYTES_MIN: usize = 7;
 pub(super) struct Rewriter {
     decoder: RecordDecoder,
     builder: BatchBuilder,
-    /// The latest chunk of up to [`RECORDS_TOGETHER`] records. For a small batch, that is all its records.
+    /// The latest chunk of up to [`CHUNK_RECORDS`] records. For a small batch, that is all its records.
     judged: Vec<Judged>,
     verdicts: Verdicts,
     superseded: Superseded,
@@ -77,7 +76,7 @@ struct Judged {
 }
 
 /// The decisions about a batch that do not depend on its records.
-pub(super) struct Decided {
+pub(super) struct BatchDecision {
     pub(super) rule: BatchRule,
     pub(super) retention: Retention,
     /// Whether the batch is a marker whose transaction has no data left.
@@ -111,16 +110,16 @@ impl Rewriter {
     pub(super) fn filter<'a>(
         &'a mut self,
         batch: &Batch<'a>,
-        decided: &Decided,
+        decision: &BatchDecision,
         map: &OffsetMap,
         stats: &mut Stats,
     ) -> Result<Option<&'a [u8]>> {
         let header = *batch.header();
         stats.read_bytes += u64::from(header.size_bytes);
-        let kept = if decided.retention == Retention::Delete {
+        let kept = if decision.retention == Retention::Delete {
             // The records are not parsed, so their number comes from the header.
             let records = u64::try_from(header.record_count).unwrap_or(0);
-            let fate = if decided.rule.is_control {
+            let fate = if decision.rule.is_control {
                 Fate::DropMarker
             } else {
                 Fate::DropAborted
@@ -128,16 +127,16 @@ impl Rewriter {
             stats.count(fate, records);
             Kept::default()
         } else {
-            self.judge(batch, decided, map, stats)?
+            self.judge(batch, decision, map, stats)?
         };
         let outcome = filter::outcome(
             &header,
-            decided.retention,
+            decision.retention,
             kept,
-            decided.starts_horizon,
-            decided.new_horizon,
+            decision.starts_horizon,
+            decision.new_horizon,
         );
-        stats.count_batch(BatchFate::of(outcome, decided.retention));
+        stats.count_batch(BatchFate::of(outcome, decision.retention));
         let bytes = match outcome {
             Outcome::Nothing => return Ok(None),
             Outcome::Verbatim => batch.bytes(),
@@ -152,7 +151,7 @@ impl Rewriter {
     fn judge(
         &mut self,
         batch: &Batch<'_>,
-        decided: &Decided,
+        decision: &BatchDecision,
         map: &OffsetMap,
         stats: &mut Stats,
     ) -> Result<Kept> {
@@ -160,11 +159,11 @@ impl Rewriter {
         self.decoder.begin(batch)?;
         let mut kept = Kept::default();
         // If the bitmap of superseded offsets covers the batch, no key has to be hashed.
-        let is_known = self.superseded.covers(batch.header());
+        let uses_bitmap = self.superseded.covers(batch.header());
         loop {
             self.judged.clear();
-            if is_known && !self.decoder.is_inflating() {
-                self.decoder.give_usual(batch, RECORDS_TOGETHER, |parts| {
+            if uses_bitmap && !self.decoder.is_inflating() {
+                self.decoder.give_usual(batch, CHUNK_RECORDS, |parts| {
                     let facts = RecordFacts {
                         offset: parts.offset,
                         has_key: parts.key.of(batch.bytes()).is_some(),
@@ -177,7 +176,7 @@ impl Rewriter {
                     });
                 });
             }
-            while self.judged.len() < RECORDS_TOGETHER
+            while self.judged.len() < CHUNK_RECORDS
                 && let Some(parts) = self.decoder.advance(batch)?
             {
                 let record = self.decoder.view(batch, &parts);
@@ -187,7 +186,10 @@ impl Rewriter {
                         has_key: record.key.is_some(),
                         has_value: record.value.is_some(),
                     },
-                    hash: record.key.filter(|_| !is_known).map(|key| map.hash(key)),
+                    hash: match record.key {
+                        Some(key) if !uses_bitmap => Some(map.hash(key)),
+                        _ => None,
+                    },
                     parts,
                 });
             }
@@ -201,7 +203,7 @@ impl Rewriter {
                         .contains(judged.facts.offset)
                         .then_some(Offset::MAX),
                 };
-                let fate = filter::fate_of(&decided.rule, &judged.facts, latest);
+                let fate = filter::fate_of(&decision.rule, &judged.facts, latest);
                 stats.count(fate, 1);
                 kept.of += 1;
                 if fate.keeps() {
@@ -210,7 +212,7 @@ impl Rewriter {
                 }
                 self.verdicts.push(fate.keeps());
             }
-            if self.judged.len() < RECORDS_TOGETHER {
+            if self.judged.len() < CHUNK_RECORDS {
                 stats.read_records += kept.of;
                 return Ok(kept);
             }
@@ -247,7 +249,7 @@ impl Rewriter {
         let mut all = 0;
         let mut matching = 0;
         self.find(batch, |record| {
-            let bytes = plain_bytes(record);
+            let bytes = uncompressed_bytes(record);
             all += bytes;
             matching += if matches(record.offset) { bytes } else { 0 };
             false
@@ -262,7 +264,7 @@ impl Rewriter {
         let mut all = 0;
         let mut steps: Vec<(Offset, u128)> = Vec::new();
         self.find(batch, |record| {
-            all += plain_bytes(record);
+            all += uncompressed_bytes(record);
             if all >= steps.last().map_or(0, |(_, bytes)| *bytes) + STEP_BYTES {
                 steps.push((record.offset.saturating_next(), all));
             }
@@ -280,7 +282,8 @@ impl Rewriter {
         batch: &Batch<'a>,
         matches: impl FnMut(&Record<'_>) -> bool,
     ) -> Result<&'a [u8]> {
-        let (header, found) = (batch.header(), self.find(batch, matches)?);
+        let header = batch.header();
+        let found = self.find(batch, matches)?;
         if found == 0 {
             return Ok(batch.bytes());
         }
@@ -321,7 +324,7 @@ impl Rewriter {
         &mut self,
         batch: &Batch<'_>,
         horizon: Option<TimestampMs>,
-        span: Option<Span>,
+        mut span: Option<Span>,
     ) -> Result<&[u8]> {
         let header = batch.header();
         check_producer(header)?;
@@ -329,11 +332,9 @@ impl Rewriter {
         if let Some(horizon) = horizon {
             self.builder.set_delete_horizon(horizon);
         }
-        let span = span.or_else(|| {
-            header
-                .is_v2()
-                .then(|| (header.base_offset, header.last_offset_delta()))
-        });
+        if span.is_none() && header.is_v2() {
+            span = Some((header.base_offset, header.last_offset_delta()));
+        }
         let mut base = span.map(|(base, _)| base);
         let Self {
             decoder,
@@ -447,7 +448,7 @@ fn check_producer(header: &BatchHeader) -> Result<()> {
 }
 
 /// Estimates the uncompressed size of a record.
-fn plain_bytes(record: &Record<'_>) -> u128 {
+fn uncompressed_bytes(record: &Record<'_>) -> u128 {
     let fields = record
         .headers
         .map(|header| header.key.len() + header.value.map_or(0, <[u8]>::len));
@@ -457,6 +458,6 @@ fn plain_bytes(record: &Record<'_>) -> u128 {
 
 /// Returns the fraction `part / all` of a batch's stored size, without its header. `part` and `all` are uncompressed sizes.
 fn stored_share(batch: &Batch<'_>, part: u128, all: u128) -> u64 {
-    let body = batch.bytes().len().saturating_sub(BATCH_HEADER_BYTES) as u128;
+    let body = batch.bytes().len().saturating_sub(HEADER_BYTES) as u128;
     (body * part / all.max(1)).try_into().unwrap_or(0)
 }

@@ -25,7 +25,7 @@ pub(super) struct SourceName(PathBuf);
 
 impl SourceName {
     /// Adds the file and the position of a batch to an error.
-    pub(super) fn put_on(&self, error: Error, scanned: &Scanned) -> Error {
+    pub(super) fn locate(&self, error: Error, scanned: &Scanned) -> Error {
         error
             .in_file(&self.0)
             .at_position(scanned.position)
@@ -62,11 +62,13 @@ impl Source {
             Step::End => return Ok(None),
         };
         let size = scanned.header.size_bytes;
-        if let Some(max) = self.held_bytes_max.filter(|max| size as usize > *max) {
+        if let Some(max) = self.held_bytes_max
+            && size as usize > max
+        {
             let what = format!("a batch of {size} bytes, above the limit of {max}");
             return Err(self
                 .name
-                .put_on(Error::new(ErrorKind::TooLarge, what), &scanned));
+                .locate(Error::new(ErrorKind::TooLarge, what), &scanned));
         }
         Ok(Some(scanned))
     }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::output::Files;
+use super::output::{Files, aborted_by};
 use super::pass::PassOptions;
 use super::source::Source;
 use crate::error::Result;
@@ -38,11 +38,11 @@ fn rewrite(
     position: u64,
     shape: Shape,
 ) -> Result<()> {
-    let (aborted, part_bytes) = (
-        segment.aborted_txns()?,
-        u64::from(log.config().roll_bytes()),
-    );
-    let (mut next, mut part_start, mut wanted) = (segment.base_offset(), 0, Some(position));
+    let aborted = segment.aborted_txns()?;
+    let part_bytes_max = u64::from(log.config().roll_bytes());
+    let mut next = segment.base_offset();
+    let mut part_start = 0;
+    let mut is_split_pending = true;
     let mut files = Files::begin(log, next, segment.modified()?, MAX_RELATIVE_OFFSET.into())?;
     let mut source = Source::new(
         segment,
@@ -51,16 +51,18 @@ fn rewrite(
         &PassOptions::new(log.now(), 0),
     );
     // If the topic deletes its oldest records when it is full, the first batches, which cannot fit under its limit, stay in one part.
-    let kept = log
-        .budget()
-        .filter(|_| log.config().deletes_when_full())
-        .map_or(u64::MAX, |budget| budget.limit);
+    let retained_bytes_max = match log.budget() {
+        Some(budget) if log.config().deletes_when_full() => budget.limit,
+        _ => u64::MAX,
+    };
     while let Some(scanned) = source.next()? {
-        if scanned.position > 0
-            && segment.size_bytes() - scanned.end() < kept
-            && (wanted.take_if(|at| *at < scanned.end()).is_some()
-                || scanned.end() - part_start > part_bytes)
-        {
+        let may_split =
+            scanned.position > 0 && segment.size_bytes() - scanned.end() < retained_bytes_max;
+        let is_requested = is_split_pending && position < scanned.end();
+        if may_split && (is_requested || scanned.end() - part_start > part_bytes_max) {
+            if is_requested {
+                is_split_pending = false;
+            }
             // The new segment starts right after the previous batch. An offset gap thus stays inside a segment, because a gap between
             // two segments suggests lost records.
             files.start_segment(next)?;
@@ -69,11 +71,9 @@ fn rewrite(
         let batch = source
             .reader
             .bytes_of(&scanned)
-            .map_err(|e| source.name.put_on(e, &scanned))?;
-        let last = scanned.header.last_offset;
-        let marker = aborted.binary_search_by_key(&last, |txn| txn.last_offset);
-        files.add(batch.bytes(), marker.ok().map(|at| aborted[at]))?;
-        next = last.next();
+            .map_err(|e| source.name.locate(e, &scanned))?;
+        files.add(batch.bytes(), aborted_by(&aborted, &scanned.header))?;
+        next = scanned.header.last_offset.next();
     }
     files.finish()?;
     log.replace_segments(files.hand_over(), std::slice::from_ref(segment), shape)

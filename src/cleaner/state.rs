@@ -111,7 +111,7 @@ impl States {
                 self.0.insert(partition.clone(), State::Paused(1));
                 Ok(Ended::Aborted)
             }
-            other => Err(wrong(partition, "its work ends", other)),
+            other => Err(invalid_transition(partition, "its work ends", other)),
         }
     }
 
@@ -134,7 +134,7 @@ impl States {
                 }
                 Ok(true)
             }
-            Some(State::Aborted(_)) => Err(wrong(
+            Some(State::Aborted(_)) => Err(invalid_transition(
                 partition,
                 "cannot be aborted and paused",
                 self.0.get(partition),
@@ -153,13 +153,17 @@ impl States {
                 self.0.remove(partition);
                 Ok(())
             }
-            other => Err(wrong(partition, "cannot be resumed", other.as_deref())),
+            other => Err(invalid_transition(
+                partition,
+                "cannot be resumed",
+                other.as_deref(),
+            )),
         }
     }
 }
 
 #[cold]
-fn wrong(partition: &TopicPartition, what: &str, state: Option<&State>) -> Error {
+fn invalid_transition(partition: &TopicPartition, what: &str, state: Option<&State>) -> Error {
     let state = state.map_or("neither cleaned nor paused", State::name);
     Error::new(
         ErrorKind::InvalidArgument,

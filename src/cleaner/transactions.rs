@@ -21,8 +21,8 @@ use crate::types::{Offset, ProducerId};
 pub struct CleanedTransactions {
     /// The aborted transactions that have not started yet, as a first offset and an index into `entries`. The index also distinguishes
     /// equal offsets.
-    to_come: BinaryHeap<Reverse<(Offset, usize)>>,
-    /// The entries that `to_come` refers to.
+    pending: BinaryHeap<Reverse<(Offset, usize)>>,
+    /// The entries that `pending` refers to.
     entries: Vec<AbortedTxn>,
     /// The aborted transactions that have started, and whose marker has not been seen yet.
     aborted: HashMap<ProducerId, Ongoing>,
@@ -61,7 +61,7 @@ impl CleanedTransactions {
     /// Adds entries from the transaction indexes. The same entry may be added more than once.
     pub fn add(&mut self, entries: &[AbortedTxn]) {
         for entry in entries {
-            self.to_come
+            self.pending
                 .push(Reverse((entry.first_offset, self.entries.len())));
             self.entries.push(*entry);
         }
@@ -86,15 +86,16 @@ impl CleanedTransactions {
         let header = batch.header();
         self.begin_up_to(header.last_offset);
         self.decoder.begin(batch)?;
-        let Some(record) = self.decoder.next(batch)? else {
-            return Ok(Marker {
-                can_discard: true,
-                aborted: None,
-            });
-        };
         let kept = Marker {
             can_discard: false,
             aborted: None,
+        };
+        let discarded = Marker {
+            can_discard: true,
+            aborted: None,
+        };
+        let Some(record) = self.decoder.next(batch)? else {
+            return Ok(discarded);
         };
         let Ok(key) = control::parse_key(record.key) else {
             return Ok(kept);
@@ -105,10 +106,7 @@ impl CleanedTransactions {
                     can_discard: false,
                     aborted: Some(ongoing.entry),
                 },
-                _ => Marker {
-                    can_discard: true,
-                    aborted: None,
-                },
+                _ => discarded,
             },
             COMMIT => Marker {
                 can_discard: !self.committed.remove(&header.producer_id),
@@ -120,19 +118,19 @@ impl CleanedTransactions {
 
     /// Starts the aborted transactions whose first offset is at or below `offset`.
     fn begin_up_to(&mut self, offset: Offset) {
-        while let Some(Reverse((first, number))) = self.to_come.peek().copied() {
+        while let Some(Reverse((first, index))) = self.pending.peek().copied() {
             if first > offset {
                 break;
             }
-            self.to_come.pop();
-            if let Some(&entry) = self.entries.get(number) {
+            self.pending.pop();
+            if let Some(&entry) = self.entries.get(index) {
                 self.aborted.entry(entry.producer_id).or_insert(Ongoing {
                     entry,
                     has_data: false,
                 });
             }
         }
-        if self.to_come.is_empty() {
+        if self.pending.is_empty() {
             self.entries.clear();
         }
     }

@@ -1,6 +1,6 @@
 //! The progress of a running pass, and the means to abort it.
 //!
-//! Other threads use a [`Watch`] to read the progress and to request a stop. The pass uses `Steps` to publish its progress, obey the
+//! Other threads use a [`Watch`] to read the progress and to request a stop. The pass uses `Reporter` to publish its progress, obey the
 //! throttle and check for such a request. Implements tests/spec/cleaner.md 3.7, 3.12.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
@@ -48,7 +48,7 @@ pub type CancelCheck<'a> = &'a (dyn Fn() -> Result<()> + Sync);
 #[derive(Debug)]
 pub struct Watch {
     is_aborted: AtomicBool,
-    is_awaited: AtomicBool,
+    is_hurried: AtomicBool,
     phase: AtomicU8,
     bytes_done: AtomicU64,
     bytes_total: AtomicU64,
@@ -61,7 +61,7 @@ impl Default for Watch {
     fn default() -> Self {
         Self {
             is_aborted: AtomicBool::new(false),
-            is_awaited: AtomicBool::new(false),
+            is_hurried: AtomicBool::new(false),
             phase: AtomicU8::new(0),
             bytes_done: AtomicU64::new(0),
             bytes_total: AtomicU64::new(0),
@@ -75,7 +75,7 @@ impl Default for Watch {
 impl Watch {
     /// Lifts the throttle for the rest of the pass, because a writer is waiting for the space that the pass will free.
     pub(crate) fn hurry(&self) {
-        self.is_awaited.store(true, Ordering::SeqCst);
+        self.is_hurried.store(true, Ordering::SeqCst);
     }
 
     /// Asks the pass to stop at its next check.
@@ -117,11 +117,11 @@ impl Watch {
     pub(super) fn enter(&self, phase: Phase, bytes_total: u64) {
         self.bytes_done.store(0, Ordering::SeqCst);
         self.bytes_total.store(bytes_total, Ordering::SeqCst);
-        self.go_on_to(phase);
+        self.set_phase(phase);
     }
 
     /// Changes the phase without resetting the byte counts.
-    pub(super) fn go_on_to(&self, phase: Phase) {
+    pub(super) fn set_phase(&self, phase: Phase) {
         let number = match phase {
             Phase::Idle => 0,
             Phase::Mapping => 1,
@@ -130,14 +130,10 @@ impl Watch {
         };
         self.phase.store(number, Ordering::SeqCst);
     }
-
-    fn did(&self, bytes: u64) {
-        self.bytes_done.fetch_add(bytes, Ordering::SeqCst);
-    }
 }
 
 /// The pass's side of a [`Watch`]. It publishes progress, applies the throttle and checks for cancellation.
-pub(super) struct Steps<'a> {
+pub(super) struct Reporter<'a> {
     pub(super) watch: &'a Watch,
     pub(super) throttle: Option<&'a Throttle>,
     pub(super) cancel: Option<CancelCheck<'a>>,
@@ -150,7 +146,7 @@ pub(super) struct Steps<'a> {
 /// A pass publishes its progress and checks for cancellation each time it has read this many bytes.
 const STEP_BYTES: u64 = 256 * 1024;
 
-impl<'a> Steps<'a> {
+impl<'a> Reporter<'a> {
     pub(super) fn new(
         watch: &'a Watch,
         throttle: Option<&'a Throttle>,
@@ -166,30 +162,30 @@ impl<'a> Steps<'a> {
         }
     }
 
-    /// Counts bytes that were read, and calls [`Self::settle`] once they reach [`STEP_BYTES`].
+    /// Counts bytes that were read, and calls [`Self::report`] once they reach [`STEP_BYTES`].
     pub(super) fn read(&mut self, bytes: u64) -> Result<()> {
         self.pending_bytes += bytes;
         if self.pending_bytes < STEP_BYTES {
             return Ok(());
         }
-        self.settle()
+        self.report()
     }
 
     /// Publishes the bytes that were counted, waits for the throttle, and fails if the pass must stop.
-    pub(super) fn settle(&mut self) -> Result<()> {
+    pub(super) fn report(&mut self) -> Result<()> {
         let bytes = std::mem::take(&mut self.pending_bytes);
-        self.watch.did(bytes);
+        self.watch.bytes_done.fetch_add(bytes, Ordering::SeqCst);
         self.throttled(bytes)?;
         self.check()
     }
 
     /// Waits until the rate allows these bytes, or the pass is stopped or hurried.
     pub(super) fn throttled(&mut self, bytes: u64) -> Result<()> {
-        let is_awaited = || self.watch.is_awaited.load(Ordering::SeqCst);
+        let is_hurried = || self.watch.is_hurried.load(Ordering::SeqCst);
         if let Some(throttle) = self.throttle
-            && !is_awaited()
+            && !is_hurried()
         {
-            let keeps_waiting = || self.check().map(|()| !is_awaited());
+            let keeps_waiting = || self.check().map(|()| !is_hurried());
             let waited = throttle.pause(bytes, self.age.elapsed(), &keeps_waiting)?;
             self.waited += waited;
         }
