@@ -100,6 +100,10 @@ impl Corruption {
             && let Some(batch) = self.batch_before_zeros(file)?
             && end - self.offsets.start <= check::width(&batch.header).max(1)
         {
+            debug_assert!(
+                batch.end() <= self.bytes.end,
+                "narrowing must not extend the range"
+            );
             self.bytes.end = batch.end();
             self.header = Some(batch.header);
             self.is_one_batch = true;

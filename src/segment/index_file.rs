@@ -163,6 +163,7 @@ impl<const N: usize> Paged<N> {
         buffer: &'r mut [[u8; N]; READ_ENTRIES],
     ) -> Result<&'r [[u8; N]]> {
         let first = number * PAGE_ENTRIES;
+        debug_assert!(first < self.count, "the page must be within the file");
         let entries = &mut buffer[..READ_ENTRIES.min(self.count - first)];
         let bytes = entries.as_flattened_mut();
         let position = (first * N) as u64;

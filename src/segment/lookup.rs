@@ -67,6 +67,10 @@ pub(crate) struct Run {
 impl Run {
     #[inline]
     fn add(&mut self, header: &BatchHeader) {
+        debug_assert!(
+            header.base_offset >= self.next_offset,
+            "the offsets of a run must increase"
+        );
         self.end += u64::from(header.size_bytes);
         self.batches += 1;
         self.next_offset = header.last_offset.next();

@@ -451,6 +451,10 @@ impl EntriesDue {
         header: &BatchHeader,
         position: u64,
     ) {
+        debug_assert!(
+            position >= self.last_entry_position,
+            "batches must be added in file order"
+        );
         self.max.update(header);
         if position - self.last_entry_position > self.interval
             && let Ok(at) = u32::try_from(position)

@@ -85,6 +85,10 @@ impl Segment {
                     at = end;
                     next = header.last_offset.next();
                 } else if end <= held {
+                    debug_assert!(
+                        header.base_offset <= target,
+                        "the batch must hold the target"
+                    );
                     let is_transactional = header.attributes.is_transactional();
                     return Ok(Some(Point {
                         position: range.start,

@@ -129,6 +129,14 @@ impl<'s> BatchReader<'s> {
         let is_in_doubt = self.resumed == Some(position);
         Ok(match self.examine(position, is_in_doubt)? {
             Ok(scanned) => {
+                debug_assert!(
+                    scanned.header.follows(self.allowed.start),
+                    "no consumer accepts offsets that are out of order"
+                );
+                debug_assert!(
+                    scanned.end() <= self.scan.end(),
+                    "a valid batch must end within the scan"
+                );
                 self.scan.move_to(scanned.end());
                 self.allowed.start = scanned.header.last_offset.next();
                 Step::Batch(scanned)
@@ -305,6 +313,10 @@ impl<'s> BatchReader<'s> {
         let mut is_one_batch;
         let next = loop {
             let (boundary, is_batch_end) = resync.next_boundary(at, &self.allowed, &is_indexed)?;
+            debug_assert!(
+                at < boundary && boundary <= self.scan.end(),
+                "the search must advance, and stay within the scan"
+            );
             is_one_batch = is_batch_end && at == start;
             at = boundary;
             self.scan.move_to(at);

@@ -218,6 +218,10 @@ impl Segment {
         verified: Verified,
         aborted: &[AbortedTxn],
     ) -> Result<(SegmentWriter, Recovery)> {
+        debug_assert!(
+            verified.valid_bytes <= self.size_bytes(),
+            "the segment must not shrink between its check and this call"
+        );
         let truncated_bytes = self.size_bytes() - verified.valid_bytes;
         self.size_bytes
             .store(verified.valid_bytes, Ordering::SeqCst);

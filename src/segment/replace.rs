@@ -23,6 +23,10 @@ const STEP_BYTES: u64 = 1024 * 1024;
 impl Segment {
     /// If bytes after the first `len` are pinned, returns a synced copy of the first `len` bytes that can replace the `.log` file.
     pub(super) fn prefix_if_pinned(&self, len: u64) -> Result<Option<Arc<dyn File>>> {
+        debug_assert!(
+            len <= self.size_bytes(),
+            "the prefix must be part of the segment"
+        );
         if !self.file.is_pinned_behind(len)? {
             return Ok(None);
         }

@@ -332,6 +332,10 @@ impl BatchScan {
 
     /// Refills the buffer so that it starts at `position`. Bytes that are already buffered are not read again.
     fn fill(&mut self, position: u64, len: usize) -> Result<()> {
+        debug_assert!(
+            self.held <= self.buffer.len(),
+            "the held bytes must be in the buffer"
+        );
         let kept_from = position
             .checked_sub(self.buffer_at)
             .map(to_usize)

@@ -105,6 +105,10 @@ impl Segment {
     /// Applies a plan in memory, and opens the segment for appending. The caller truncates the files with [`SegmentWriter::cut_back`]
     /// and [`Segment::keep_aborted`], once no reader can be directed beyond the new end.
     pub fn take_cut(self: &Arc<Self>, cut: SegmentCut, now: TimestampMs) -> Result<SegmentWriter> {
+        debug_assert!(
+            cut.size_bytes <= self.size_bytes(),
+            "a truncation must not extend the segment"
+        );
         self.size_bytes.store(cut.size_bytes, Ordering::SeqCst);
         self.indexes
             .store(Arc::new(Indexes::Growing(Box::new(cut.indexes))));

@@ -150,6 +150,10 @@ impl SegmentWriter {
     /// As [`Self::store`], but writes one batch through a mapping. [`Self::has_zeros_for`] must be true for it. The length field is
     /// stored last, so that another process never mistakes a partial batch for a whole one.
     pub(crate) fn store_mapped(&self, batch: &[u8]) -> Result<()> {
+        debug_assert!(
+            self.has_zeros_for(batch.len() as u64),
+            "a mapped write must only overwrite zeros that were written"
+        );
         let end = self.segment.size_bytes();
         self.segment
             .file
@@ -205,6 +209,10 @@ impl SegmentWriter {
 
     /// Makes the corrupt bytes up to `position` part of the segment, so that readers meet and report them.
     pub(crate) fn skip_to(&mut self, position: u64) {
+        debug_assert!(
+            position >= self.segment.size_bytes(),
+            "skipping corrupt bytes must not shrink the segment"
+        );
         self.bytes_since_entry += position - self.segment.size_bytes();
         self.segment.size_bytes.store(position, Ordering::SeqCst);
     }

@@ -77,6 +77,7 @@ impl ZeroFill {
             .end
             .next_multiple_of(STEP_BYTES)
             .min(self.preallocated);
+        debug_assert!(end >= write.end, "the zeros must cover the write");
         if self.fill(file, write.start..end, Pages::Large).is_err() {
             // A disk that is too full for the zeros may still have space for the append. If not, the append's own write fails.
             self.preallocated = 0;
