@@ -61,6 +61,11 @@ pub fn group_segments(
             }
         }
     }
+    debug_assert_eq!(
+        groups.iter().map(Range::len).sum::<usize>(),
+        segments.len(),
+        "each segment must be in one group"
+    );
     groups
 }
 

@@ -239,6 +239,10 @@ impl OffsetMap {
             Place::Before(at) => self.insert_before(at, slot)?,
         }
         self.keys += 1;
+        debug_assert!(
+            self.keys <= self.keys_max,
+            "the map must not exceed its load factor"
+        );
         Ok(())
     }
 
@@ -324,6 +328,10 @@ impl OffsetMap {
         for at in (0..old_len).rev() {
             if let Some(slot) = self.slots.get(at).copied().filter(|slot| !slot.is_free()) {
                 first -= 1;
+                debug_assert!(
+                    first >= at,
+                    "packing must not overwrite a key that has not moved yet"
+                );
                 self.store(at, Slot::EMPTY);
                 self.store(first, slot);
             }
@@ -332,6 +340,10 @@ impl OffsetMap {
         for at in first..len {
             if let Some(slot) = self.slots.get(at).copied() {
                 let place = next.max(self.home_of(slot.high));
+                debug_assert!(
+                    place <= at,
+                    "spreading must not overwrite a key that has not moved yet"
+                );
                 self.store(at, Slot::EMPTY);
                 self.store(place, slot);
                 next = place + 1;
@@ -341,6 +353,10 @@ impl OffsetMap {
     }
 
     fn store(&mut self, at: usize, slot: Slot) {
+        debug_assert!(
+            at < self.slots.len(),
+            "a slot outside the table would lose its key"
+        );
         if let Some(place) = self.slots.get_mut(at) {
             *place = slot;
         }

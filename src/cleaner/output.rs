@@ -67,6 +67,10 @@ impl<'l> Files<'l> {
     /// Adds a batch, with its transaction index entry if it is an abort marker. Returns the number of bytes that this call wrote to
     /// disk, which is often 0 because batches are buffered.
     pub(super) fn add(&mut self, bytes: &[u8], aborted: Option<AbortedTxn>) -> Result<u64> {
+        debug_assert!(
+            self.writer.is_some(),
+            "a batch that is added after the last segment is finished would be lost"
+        );
         let header = BatchHeader::parse(bytes)
             .ok_or_else(|| Error::corrupt("a batch is too short for its format"))?;
         let mut written = 0;
@@ -139,6 +143,10 @@ impl<'l> Files<'l> {
 
     /// Returns the new segments for the swap. From now on the log is responsible for their files.
     pub(super) fn hand_over(&mut self) -> &[Arc<Segment>] {
+        debug_assert!(
+            self.writer.is_none() && self.buffer.is_empty(),
+            "the segments must be finished before the swap"
+        );
         self.is_handed_over = true;
         &self.done
     }

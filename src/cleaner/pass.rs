@@ -398,6 +398,10 @@ impl Pass<'_> {
 
     /// Rewrites a group of segments, and swaps the result in. A dry run only counts.
     fn clean_group(&mut self, group: &[Arc<Segment>], copy: &mut Copying) -> Result<()> {
+        debug_assert!(
+            self.segments.is_empty(),
+            "the segment list would keep replaced files open"
+        );
         let (Some(first), Some(last)) = (group.first(), group.last()) else {
             return Ok(());
         };

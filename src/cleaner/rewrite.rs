@@ -194,6 +194,10 @@ impl Rewriter {
                 });
             }
             map.warm(self.judged.iter().filter_map(|judged| judged.hash));
+            debug_assert!(
+                self.judged.len() <= CHUNK_RECORDS,
+                "the chunk size bounds the memory for a batch"
+            );
             for judged in &self.judged {
                 // The bitmap does not have the later offset, but any larger offset makes `fate_of` drop the record.
                 let latest = || match judged.hash {
@@ -213,6 +217,10 @@ impl Rewriter {
                 self.verdicts.push(fate.keeps());
             }
             if self.judged.len() < CHUNK_RECORDS {
+                debug_assert_eq!(
+                    self.verdicts.len as u64, kept.of,
+                    "each record must have one verdict"
+                );
                 stats.read_records += kept.of;
                 return Ok(kept);
             }
@@ -361,6 +369,11 @@ impl Rewriter {
                 }
             }
         } else {
+            debug_assert_eq!(
+                judged.len(),
+                verdicts.len,
+                "all records of the batch must be in memory"
+            );
             for (judged, _) in judged.iter().zip(verdicts.iter()).filter(|(_, keep)| *keep) {
                 let record = judged.parts.of(batch.bytes(), decoder.facts());
                 push(builder, &mut base, &record)?;
@@ -458,6 +471,7 @@ fn uncompressed_bytes(record: &Record<'_>) -> u128 {
 
 /// Returns the fraction `part / all` of a batch's stored size, without its header. `part` and `all` are uncompressed sizes.
 fn stored_share(batch: &Batch<'_>, part: u128, all: u128) -> u64 {
+    debug_assert!(part <= all, "a share must not exceed the whole batch");
     let body = batch.bytes().len().saturating_sub(HEADER_BYTES) as u128;
     (body * part / all.max(1)).try_into().unwrap_or(0)
 }

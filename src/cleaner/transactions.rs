@@ -123,6 +123,10 @@ impl CleanedTransactions {
                 break;
             }
             self.pending.pop();
+            debug_assert!(
+                index < self.entries.len(),
+                "an entry must be kept while it is pending"
+            );
             if let Some(&entry) = self.entries.get(index) {
                 self.aborted.entry(entry.producer_id).or_insert(Ongoing {
                     entry,

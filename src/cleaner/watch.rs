@@ -164,6 +164,10 @@ impl<'a> Reporter<'a> {
 
     /// Counts bytes that were read, and calls [`Self::report`] once they reach [`STEP_BYTES`].
     pub(super) fn read(&mut self, bytes: u64) -> Result<()> {
+        debug_assert!(
+            self.pending_bytes < STEP_BYTES,
+            "a full step must have been reported"
+        );
         self.pending_bytes += bytes;
         if self.pending_bytes < STEP_BYTES {
             return Ok(());
