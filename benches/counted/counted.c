@@ -1,7 +1,7 @@
 /*
  * One path, so many times: for a count of its instructions (tests/run/counted). The work is the same in every run.
  *
- * Usage: counted DIR append|append_one|limited|encode|scan|read|time|time_many|clean|recover|open TIMES
+ * Usage: counted DIR append|append_one|limited|encode|scan|read|time|time_many|clean|recover|open|job TIMES
  *
  * With the prefix event_, records have 600 bytes and three headers.
  */
@@ -190,6 +190,26 @@ static klog_log prepare(const char *what) {
     return log;
 }
 
+/* A queue in a store that this process owns: each job is sent, received by a worker and acknowledged. */
+static void run_jobs(int times) {
+    klog_subscribe_options options = KLOG_INIT(klog_subscribe_options);
+    klog_store store;
+    klog_subscription worker;
+    klog_message job;
+
+    options.flags = KLOG_SUBSCRIBE_WORK;
+    must(klog_store_open(dir, KLOG_NTS, NULL, NULL, &store, &err));
+    must(klog_store_declare(store, "jobs", KLOG_NTS, KLOG_TOPIC_QUEUE, NULL, NULL, &err));
+    must(klog_store_subscribe(store, "jobs", KLOG_NTS, "workers", KLOG_NTS, &options, NULL, &worker, &err));
+    for (int i = 0; i < times; i++) {
+        must(klog_store_send(store, "jobs", KLOG_NTS, &records[i % LOT], 1, NULL, NULL, &err));
+        must(klog_subscription_receive(worker, NULL, &job, 1, NULL, &err));
+        must(klog_store_ack(store, &job.delivery, NULL, &err));
+    }
+    must(klog_subscription_close(worker));
+    must(klog_store_close(store, &err));
+}
+
 int main(int argc, char **argv) {
     klog_log log;
 
@@ -202,6 +222,10 @@ int main(int argc, char **argv) {
     if (strncmp(argv[2], "event_", 6) == 0) {
         make_events();
         argv[2] += 6;
+    }
+    if (strcmp(argv[2], "job") == 0) {
+        run_jobs((int)strtol(argv[3], NULL, 10));
+        return 0;
     }
     open_manager();
     log = prepare(argv[2]);
