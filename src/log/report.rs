@@ -1,4 +1,6 @@
-//! What loading found and did: one finding a line (klog.h).
+//! The findings of the load report: what loading has found, and what it has done about it.
+//!
+//! A finding is printed as one line of tab-separated fields. klog.h documents this format.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -6,14 +8,14 @@ use std::path::PathBuf;
 use crate::error::ErrorKind;
 use crate::types::TopicPartition;
 
-/// What kind of finding it is.
+/// The kind of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FindingKind {
-    /// Bytes that were not known to be good were read again; some may have been cut off.
+    /// Data that was not known to be valid was scanned again, and may have been truncated.
     Recovered,
-    /// A derived file was missing or wrong and was made anew, or a small file was replaced.
+    /// A missing or invalid derived file, such as an index, was rebuilt, or a checkpoint or metadata file was replaced.
     Repaired,
-    /// Something that is not Kafka's was left alone.
+    /// Something unexpected was found and left unchanged, such as a file that is not Kafka's.
     Ignored,
     /// A configuration key was not used.
     Config,
@@ -22,7 +24,7 @@ pub enum FindingKind {
 }
 
 impl FindingKind {
-    /// The word in the report.
+    /// Returns the name of the kind, as the report prints it.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -35,23 +37,23 @@ impl FindingKind {
     }
 }
 
-/// One finding.
+/// One line of the report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// What kind.
+    /// The kind of the finding.
     pub kind: FindingKind,
     /// The log directory.
     pub dir: PathBuf,
-    /// The log, if it concerns one.
+    /// The partition, if the finding concerns a single log.
     pub partition: Option<TopicPartition>,
-    /// The status of a failure.
+    /// The error kind, if the finding reports a failure.
     pub status: Option<ErrorKind>,
     /// What was found and done.
     pub text: String,
 }
 
 impl fmt::Display for Finding {
-    /// `kind TAB dir TAB topic-partition or "-" TAB status name or "-" TAB text`.
+    /// Writes five tab-separated fields: kind, directory, topic-partition, status name and text. A missing field is `-`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let partition = self
             .partition
@@ -69,7 +71,7 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Text for a field of a line: tab, line feed and backslash are written as escapes.
+/// Escapes tabs, line feeds and backslashes, so that `text` can be one field of a report line.
 #[must_use]
 pub fn escape(text: &str) -> String {
     text.replace('\\', "\\\\")
@@ -77,26 +79,26 @@ pub fn escape(text: &str) -> String {
         .replace('\n', "\\n")
 }
 
-/// Findings of one log, gathered while it loads.
+/// Collects the findings and counters of one log while it is loaded.
 #[derive(Debug, Default)]
 pub struct LoadNotes {
-    /// What was found, in order.
+    /// The kind and text of each finding, in order.
     pub notes: Vec<(FindingKind, String)>,
-    /// Segments that were recovered.
+    /// The number of recovered segments.
     pub segments_recovered: u64,
-    /// Bytes that were cut off.
+    /// The number of truncated bytes.
     pub bytes_truncated: u64,
-    /// Segments whose indexes were made anew, those of recovered segments not counted.
+    /// The number of segments whose indexes were rebuilt, excluding recovered segments.
     pub indexes_rebuilt: u64,
-    /// How many findings were of things left alone.
+    /// The number of [`FindingKind::Ignored`] findings, including those that are not listed.
     ignored: u64,
 }
 
-/// Of things left alone so many are told: each batch of a log may be one.
+/// The most [`FindingKind::Ignored`] findings that are listed for one log. Every batch of a log could cause one.
 const IGNORED_TOLD_MAX: u64 = 1000;
 
 impl LoadNotes {
-    /// Adds a finding.
+    /// Adds a finding. After 1,000 of the kind [`FindingKind::Ignored`], one more says that the rest of that kind are not listed.
     pub fn note(&mut self, kind: FindingKind, text: impl Into<String>) {
         self.ignored += u64::from(kind == FindingKind::Ignored);
         if kind != FindingKind::Ignored || self.ignored <= IGNORED_TOLD_MAX {

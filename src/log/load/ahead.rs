@@ -1,7 +1,8 @@
-//! Looking at segments ahead of their turn, in threads of their own, so that one large log is recovered by several.
+//! Scans segments in helper threads before recovery reaches them, so that several threads share the recovery of one large log.
 //!
-//! What a thread finds changes nothing: the recovery takes it over in the order of the segments, and drops it where the log is
-//! cut before. A thread waits when it is too far ahead, so that memory is bounded. Implements durability.md, manager.md 2.3.
+//! A helper thread changes nothing. It sends its results through a channel, and recovery applies them in segment order. If recovery
+//! truncates the log in an earlier segment, it discards them. A helper blocks when it is too far ahead, which bounds the memory.
+//! See docs/reference/durability.md and tests/spec/manager.md 2.3.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,32 +19,34 @@ use crate::segment::{Segment, Verified};
 use crate::sorted::SortedMap;
 use crate::types::{LeaderEpoch, Offset, to_usize};
 
-/// How many batches may wait for the recovery. One takes about 150 bytes, a control batch its own bytes too.
+/// The most batches of one segment that may wait for recovery. Each takes about 150 bytes, and a control batch also its own bytes.
 const WAITING_MAX: usize = 8192;
-/// How many segments may wait for the recovery: small ones are looked at faster than they are recovered.
+/// The most segments that may wait for recovery. Small segments are scanned faster than they are recovered.
 const SEGMENTS_MAX: usize = 32;
 
-/// What a thread tells of a segment, in order.
+/// A message from a helper thread about its segment. Batches arrive in log order.
 enum Told {
-    /// A batch that producers, transactions or leader epochs depend on.
+    /// A batch that affects producers, transactions or leader epochs. A transaction marker comes with its bytes.
     Batch(BatchHeader, Option<Box<[u8]>>),
-    /// That was all.
+    /// The result of the scan. This is the last message.
     Done(Result<Verified>),
 }
 
-/// A segment that a thread looks at, or has looked at.
+/// Receives the results for one segment from the helper thread that scans it.
 pub(super) struct Ahead {
     told: Receiver<Told>,
-    /// Rings after each message and after the sender is dropped. A blocking receive would [park](thread::join_all).
+    /// Signaled after each message, and after the sender is dropped. Recovery waits on this, because a blocking receive would park
+    /// its thread, which [`thread::join_all`] explains must be avoided.
     bell: Arc<Bell>,
 }
 
-/// The sending side of an [`Ahead`]. Its fields are dropped in this order.
+/// The sending side of an [`Ahead`]. The order of the fields matters: the channel is closed before the last signal.
 struct Teller {
     sender: SyncSender<Told>,
     bell: RingOnDrop,
 }
 
+/// Wakes the receiver when the helper thread ends, even if it ends early.
 struct RingOnDrop(Arc<Bell>);
 
 impl Drop for RingOnDrop {
@@ -53,7 +56,7 @@ impl Drop for RingOnDrop {
 }
 
 impl Teller {
-    /// Returns whether the recovery still listens.
+    /// Sends a message and wakes the receiver. Returns false if recovery has dropped the receiver.
     fn send(&self, told: Told) -> bool {
         let is_sent = self.sender.send(told).is_ok();
         self.bell.0.ring();
@@ -71,7 +74,8 @@ impl Ahead {
         (teller, Self { told, bell })
     }
 
-    /// As [`Segment::verify`].
+    /// Replaces [`Segment::verify`]: calls `tell` for each batch that the helper thread sends, and returns the result of its scan.
+    /// Blocks until that scan has ended.
     pub(super) fn verify(
         self,
         segment: &Segment,
@@ -100,21 +104,22 @@ impl Ahead {
     }
 }
 
-/// The segments that threads look at.
+/// The helper threads of one recovery. Dropping this stops and joins them.
 pub(super) struct ReadAhead<'scope, 'env> {
     scope: &'scope Scope<'scope, 'env>,
     spare: &'env SpareThreads,
     progress: Option<&'env dyn RecoveryProgress>,
+    /// The scans that recovery has not taken yet, by the base offset of their segment.
     ahead: SortedMap<Offset, Ahead>,
     threads: Vec<ScopedJoinHandle<'scope, ()>>,
-    /// Whether the recovery has ended, so that nobody needs to look any more.
+    /// Set when recovery has ended, which cancels the remaining scans.
     is_over: Arc<AtomicBool>,
 }
 
 impl Drop for ReadAhead<'_, '_> {
     fn drop(&mut self) {
         self.is_over.store(true, Ordering::SeqCst);
-        // This ends the wait of a thread that is too far ahead.
+        // Dropping the receivers unblocks the threads that wait on a full channel.
         self.ahead.clear();
         thread::join_all(self.threads.drain(..));
     }
@@ -136,12 +141,12 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
         }
     }
 
-    /// What is known of a segment whose turn it is.
+    /// Takes the scan of the segment at `base`. Returns `None` if no helper thread was started for it.
     pub(super) fn take(&mut self, base: Offset) -> Option<Ahead> {
         self.ahead.remove(&base)
     }
 
-    /// Lets the threads that are free look at the next of these segments.
+    /// Starts a helper thread for each of the `next` segments, in order, as long as spare threads are available.
     pub(super) fn look_at(&mut self, next: &[Arc<Segment>]) {
         // A thread keeps its stack until it is joined.
         thread::join_all(self.threads.extract_if(.., |thread| thread.is_finished()));
@@ -155,7 +160,7 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
             let Some(spare) = self.spare.take() else {
                 return;
             };
-            // The places are made beforehand: no more than there can be batches, and the end.
+            // The channel allocates its capacity at once, so limit it to the most batches that fit in the segment, plus the last message.
             let batches = to_usize(segment.size_bytes()) / HEADER_BYTES + 1;
             let (tell, told) = Ahead::new(batches.min(WAITING_MAX));
             let progress = self.progress;
@@ -173,7 +178,8 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
     }
 }
 
-/// Looks at a segment and tells what counts. Ends early if nobody wants to know any more.
+/// The body of a helper thread: scans a segment and sends the batches that recovery needs. Stops early if recovery has ended or has
+/// dropped the receiver.
 fn look(
     segment: &Segment,
     limit: Offset,
@@ -192,9 +198,10 @@ fn look(
             progress.has_read(u64::from(header.size_bytes));
         }
         if !header.is_v2() {
-            // Nothing follows from batches of old formats.
+            // Batches of magic 0 and 1 have no producer and no leader epoch.
             return Ok(());
         }
+        // A batch without a producer or a new leader epoch matters only if it is the last one.
         if epoch == Some(header.leader_epoch) && !header.has_producer_id() {
             last = Some(*header);
             return Ok(());
@@ -206,7 +213,7 @@ fn look(
             .then_some(())
             .ok_or_else(gone)
     });
-    // The last batch that counts says how far the state of the producers goes.
+    // Recovery needs the last batch of magic 2, because it sets the offset up to which the producer state is complete.
     let is_wanted = last.is_none_or(|header| tell.send(Told::Batch(header, None)));
     if is_wanted {
         tell.send(Told::Done(verified));
@@ -300,7 +307,7 @@ mod tests {
                 let (writer, recovery) = Arc::clone(segment).accept(verified, &[]).unwrap();
                 assert_eq!(recovery.truncated_bytes, 0);
                 assert_eq!(writer.segment().size_bytes(), segment.size_bytes());
-                // The first one, for its epoch, and the last one.
+                // Only two batches are sent: the first, for its leader epoch, and the last.
                 assert_eq!(sink.0, [base, Offset(base.0 + 4)]);
             }
         });

@@ -1,4 +1,7 @@
-//! What loading does about a corrupt range: `klog.on.corruption` and `klog.verify.on.open`.
+//! Applies `klog.on.corruption` and `klog.verify.on.open` while a log is loaded.
+//!
+//! Invalid bytes count as corruption if they had been flushed, or if intact data follows them. Otherwise they are the torn write of
+//! a crash. The policy is applied before anything is truncated, and an owner saves flushed bytes in the quarantine first.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,18 +18,19 @@ use crate::log::{Custody, FindingKind, LoadNotes, Shutdown, read_writer_history}
 use crate::segment::{Consumer, Corruption, Segment};
 use crate::types::Offset;
 
-/// A truncation that may go ahead.
+/// A truncation that the corruption policy has allowed.
 pub(super) struct Truncation {
-    /// Whether the bytes had been flushed.
+    /// Whether the truncated bytes had been flushed.
     pub(super) is_flushed: bool,
-    /// Whether they are zeros that no batch is known to have reached.
+    /// Whether the truncated bytes are only unused space: zeros, where no batch is known to have been written.
     pub(super) is_unused: bool,
     /// The text for the load report.
     pub(super) text: String,
 }
 
 impl Loader<'_> {
-    /// Applies the policy to a segment that recovery would truncate, and saves the bytes. An error leaves the log unchanged.
+    /// Decides whether recovery may truncate `segment` at the invalid range `lost`, and saves the bytes in the quarantine if
+    /// needed. An error leaves the log unchanged.
     pub(super) fn allow_truncation(
         &mut self,
         segment: &Segment,
@@ -38,7 +42,7 @@ impl Loader<'_> {
             .iter()
             .rev()
             .take_while(|s| s.base_offset() > segment.base_offset());
-        // After a deferred roll, later segments do not prove that this tail ever reached the disk.
+        // If a roll has deferred the sync of this segment, later segments do not prove that its tail ever reached the disk.
         let was_synced = segment.base_offset() < self.unsynced_from;
         let has_intact = !lost.is_tail || was_synced && later.any(|s| s.size_bytes() > 0);
         let history = read_writer_history(&**self.fs, self.dir)?;
@@ -50,6 +54,7 @@ impl Loader<'_> {
         // Anything else is the torn write of a crash.
         let is_corruption = is_flushed || has_intact;
         let is_strict = self.rules.is_strict(&**self.fs, self.dir)?;
+        // An empty arm allows the truncation.
         match (self.rules.policy, &self.rules.custody) {
             (_, Custody::Repair) => {}
             _ if is_corruption && self.rules.is_spared => {
@@ -116,7 +121,7 @@ impl Loader<'_> {
         })
     }
 
-    /// Takes a segment that follows a truncation out of the log.
+    /// Removes a segment that follows a truncation from the log. An owner saves it in the quarantine first.
     pub(super) fn retire_after_truncation(&mut self, segment: &Arc<Segment>) -> Result<()> {
         let cause = if segment.base_offset() > self.unsynced_from {
             "lost records"
@@ -142,7 +147,7 @@ impl Loader<'_> {
         self.retire(segment)
     }
 
-    /// Reports every corrupt range of a loaded log that ends at `end`.
+    /// Adds a finding for every corrupt range of the loaded log, whose log end offset is `end`.
     pub(super) fn verify_all(&mut self, end: Offset) -> Result<()> {
         for (segment, limit) in with_limits(&self.segments, end) {
             let mut reader = segment.reader(limit, Consumer::Inspection);
@@ -159,7 +164,8 @@ impl Loader<'_> {
     }
 }
 
-/// Salvages the log in `dir`.
+/// Rewrites the corrupt segments of the log in `dir` without their corrupt batches. Except in a dry run, the dropped bytes are
+/// saved in the quarantine first.
 pub(super) fn salvage(
     fs: &Arc<dyn FileSystem>,
     dir: &Path,

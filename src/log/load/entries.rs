@@ -1,5 +1,7 @@
-//! The entries of a log's directory that are no batches: which files are Kafka's, and the topic id. Implements log.md 8.1,
-//! manager.md 1.7, compatibility.md D38, D54.
+//! Classifies the entries of a partition directory, and reads its topic id.
+//!
+//! Only names in Kafka's format are segment files. Unknown entries are reported and never changed. Implements
+//! tests/spec/log.md 8.1, tests/spec/manager.md 1.7, and docs/reference/compatibility.md D38 and D54.
 
 use std::path::Path;
 
@@ -13,7 +15,7 @@ use crate::format::{
 use crate::io::{DirEntry, EntryKind, FileSystem, SMALL_FILE_BYTES_MAX, read_parsed};
 use crate::sorted::OrderBy;
 
-/// The files of a directory whose names are Kafka's, by offset and kind.
+/// Lists the segment files in `dir`, including indexes and producer snapshots, sorted by offset and kind.
 pub(in crate::log) fn list_segment_files(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -21,7 +23,7 @@ pub(in crate::log) fn list_segment_files(
     Ok(segment_files(&fs.list(dir)?))
 }
 
-/// Those of a directory's entries, by offset and kind.
+/// Returns the segment files among `entries`, sorted by offset and kind.
 pub(super) fn segment_files(entries: &[DirEntry]) -> Vec<SegmentFile> {
     let mut files: Vec<SegmentFile> = entries
         .iter()
@@ -32,7 +34,7 @@ pub(super) fn segment_files(entries: &[DirEntry]) -> Vec<SegmentFile> {
     files
 }
 
-/// Names what is in the directory and not Kafka's; it is left alone (hard-cases.md HC21).
+/// Adds a finding for each entry that belongs neither to Kafka nor to klog. Loading ignores these (tests/spec/hard-cases.md HC21).
 pub(super) fn note_foreign_entries(entries: &[DirEntry], notes: &mut LoadNotes) {
     let mut names: Vec<_> = entries.iter().collect();
     names.order_by(|a, b| a.name.cmp(&b.name));
@@ -48,6 +50,7 @@ pub(super) fn note_foreign_entries(entries: &[DirEntry], notes: &mut LoadNotes) 
     }
 }
 
+/// Whether `name` is one of the checkpoint and metadata files of a partition, or the temporary file of one.
 fn is_fixed_name(name: &std::ffi::OsStr) -> bool {
     let name = name.to_string_lossy();
     let plain = name.strip_suffix(".tmp").unwrap_or(&name);
@@ -62,7 +65,8 @@ fn is_fixed_name(name: &std::ffi::OsStr) -> bool {
         || name == partition_metadata::CORRUPT_FILE
 }
 
-/// The topic id; a file that does not parse is put aside (compatibility.md D54).
+/// Reads the topic id from `partition.metadata`. A malformed file is renamed to `.corrupt`, and the log then has no topic id
+/// (docs/reference/compatibility.md D54).
 pub(super) fn read_topic_id(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -91,7 +95,7 @@ pub(super) fn read_topic_id(
     }
 }
 
-/// Fails if a segment file is a link to nothing. Loading would take its records for deleted and could reuse their offsets.
+/// Fails if a `.log` file is a dangling symbolic link. Loading would treat its records as deleted, and could reuse their offsets.
 pub(super) fn check_links(fs: &dyn FileSystem, dir: &Path, entries: &[DirEntry]) -> Result<()> {
     let is_segment = |entry: &&DirEntry| {
         SegmentFile::parse(&entry.name)

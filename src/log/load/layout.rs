@@ -1,4 +1,6 @@
-//! Checks the names of segments against their content, before loading changes anything.
+//! Checks that the base offsets in the names of segments agree with their batches, before loading repairs or recovers any segment.
+//!
+//! A segment that was renamed, or copied from another log, makes the load fail. The checks only read.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,7 +14,7 @@ use crate::log::segments::with_limits;
 use crate::segment::{BatchScan, Consumer, Segment, SegmentOptions, Step};
 use crate::types::{Offset, TimestampMs};
 
-/// Opens the segments in `dir` as they are, for reading their batches in order.
+/// Opens the segments in `dir` without checking or recovering them, for a sequential read of their batches.
 pub(crate) fn open_all(fs: &Arc<dyn FileSystem>, dir: &Arc<Path>) -> Result<Vec<Arc<Segment>>> {
     let options = SegmentOptions {
         index_interval_bytes: 0,
@@ -25,12 +27,14 @@ pub(crate) fn open_all(fs: &Arc<dyn FileSystem>, dir: &Arc<Path>) -> Result<Vec<
         .collect()
 }
 
-/// Fails if a segment was renamed to a higher base offset, or hides offsets of an earlier one. Returns the base offsets of
-/// empty segments inside the range of an earlier one, which a failed roll leaves and which can be deleted.
+/// Fails if a segment was renamed to a higher base offset, or if it hides offsets of an earlier segment.
+///
+/// Returns the base offsets of the empty segments that start inside the offset range of an earlier segment. A failed roll leaves
+/// such segments, and the caller can delete them.
 pub(crate) fn check_layout(segments: &[Arc<Segment>]) -> Result<Vec<Offset>> {
     let mut shadowed = Vec::new();
-    // The segment that reaches furthest so far, and the offset after it. In one `Option`, the compiler would compare that offset
-    // before it is set, which valgrind reports in users' programs.
+    // The segment with the highest end offset so far, and that offset. They are not one `Option`, because the compiler would then
+    // compare the offset before it is initialized, which valgrind reports in users' programs.
     let mut furthest: Option<&Arc<Segment>> = None;
     let mut reach = Offset(i64::MIN);
     for (segment, limit) in with_limits(segments, Offset::MAX) {
@@ -65,13 +69,14 @@ pub(crate) fn check_layout(segments: &[Arc<Segment>]) -> Result<Vec<Offset>> {
     Ok(shadowed)
 }
 
-/// Returns the offset at which recovery would end the segment.
+/// Returns the offset after the last valid batch, where recovery would end the segment.
 fn valid_end(segment: &Segment, limit: Offset) -> Result<Offset> {
     let mut reader = segment.reader(limit, Consumer::Recovery);
     while let Step::Batch(_) = reader.step()? {}
     Ok(reader.next_offset())
 }
 
+/// Fails if the first batch is intact and starts below the base offset in the file name, which means that the file was renamed.
 fn check_name(segment: &Segment, limit: Offset) -> Result<()> {
     let base = segment.base_offset();
     if base == Offset::ZERO {
@@ -85,7 +90,8 @@ fn check_name(segment: &Segment, limit: Offset) -> Result<()> {
     if !(Offset::ZERO..base).contains(&offset) || !scan.has_valid_crc(&first)? {
         return Ok(());
     }
-    // If the batch fits between the name and its successor, then its own base offset is corrupt.
+    // The CRC does not cover a batch's base offset. If the batch fits between the offset in the file name and the next batch, then
+    // its own base offset is corrupt, and the name is right.
     let next = scan.offset_field_at(first.end())?.unwrap_or(limit);
     if next < Offset::MAX && check::slack(&first.header, &(base..next)) >= 0 {
         return Ok(());

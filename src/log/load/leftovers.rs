@@ -1,8 +1,12 @@
-//! What an interrupted replacement or deletion of segments left: finished if the new segments are complete, undone if not.
-//! Implements log.md 8.1-8.3, W9, hard-cases.md HC15, HC16.
+//! Cleans up after an interrupted replacement or deletion of segments. A replacement (a swap) is completed if its new segments are
+//! complete, and is undone otherwise.
 //!
-//! A crash may come here too, and the next load has only the names to go by: what proves that a set is not to be used
-//! goes last, and what a set replaces goes before the set gets its names. A directory sync stands between.
+//! A crash can interrupt this cleanup too, and the next load has only the file names to decide by. So the order matters, and a
+//! directory sync separates the steps:
+//! - The file that proves a set of `.swap` files to be unusable is deleted after the rest of the set.
+//! - The old segments are deleted before the `.swap` files that replace them get their final names.
+//!
+//! Implements tests/spec/log.md 8.1-8.3 and W9, and tests/spec/hard-cases.md HC15 and HC16.
 
 use std::path::Path;
 
@@ -14,25 +18,27 @@ use crate::segment::BatchScan;
 use crate::sorted::SortedSet;
 use crate::types::Offset;
 
-/// The offsets that a complete set of `.swap` files replaces: everything from `first` on and below `end`.
+/// The offsets `first..end` that a complete set of `.swap` files replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Replaced {
     first: Offset,
     end: Offset,
 }
 
-/// Completes or undoes an interrupted swap in `dir`, and removes its deleted files, as a load does first.
+/// Completes or undoes an interrupted swap in `dir` and removes its `.deleted` files, like the first step of a load.
 pub(crate) fn settle_swaps(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     let files = super::list_segment_files(fs, dir)?;
     settle(fs, dir, files, &mut LoadNotes::default()).map(drop)
 }
 
-/// The empty file that makes a swap drop its lowest segment, at `base`, when it completes. Kafka never swaps a snapshot.
+/// Names the start marker: an empty `.snapshot.swap` file that makes a swap drop its lowest segment, at `base`, when it completes.
+/// Kafka never swaps a snapshot, so the name has no other meaning.
 pub(crate) fn start_marker(base: Offset) -> SegmentFile {
     SegmentFile::live(base, SegmentFileKind::Snapshot).in_state(FileState::Swap)
 }
 
-/// Puts the directory in order, which has these files. Whether it changed.
+/// Removes or renames all `.cleaned`, `.swap` and `.deleted` files. `files` lists the segment files of `dir`, sorted by offset.
+/// Returns whether the directory has changed.
 pub(super) fn settle(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -40,8 +46,8 @@ pub(super) fn settle(
     notes: &mut LoadNotes,
 ) -> Result<bool> {
     let mut changed = false;
-    // Files are renamed from .cleaned to .swap from the highest base down, so a .cleaned file proves that the .swap
-    // files at its base and above are not all there (KAFKA-6264).
+    // Files are renamed from `.cleaned` to `.swap`, highest base offset first. So a `.cleaned` file proves that the `.swap` files
+    // at its base offset and above are an incomplete set (KAFKA-6264).
     let unfinished = files
         .iter()
         .filter(|f| f.state == FileState::Cleaned)
@@ -82,6 +88,7 @@ pub(super) fn settle(
             );
             let originals = originals_of(&files);
             changed |= take_back(fs, dir, &originals, notes)?;
+            // The broken file is deleted last. Without it, the next load would take the rest for a complete set.
             let swaps = files.iter().filter(|f| f.state == FileState::Swap);
             changed |= remove_all(fs, dir, swaps.filter(|&f| *f != broken))?;
             changed |= remove_all(fs, dir, [&broken])?;
@@ -95,7 +102,7 @@ pub(super) fn settle(
                     range.first, range.end
                 ),
             );
-            // Nothing of a segment with the base of a new one stays, though that may be empty and cover no offset.
+            // An old segment with the base offset of a new one is always deleted, even if the new one is empty and covers no offset.
             let has_new = |old: &SegmentFile| {
                 old.kind != SegmentFileKind::Snapshot
                     && files.contains(&SegmentFile {
@@ -110,7 +117,7 @@ pub(super) fn settle(
             changed |= remove_all(fs, dir, old)?;
         }
     }
-    // Not before it is known that nothing of it is wanted back.
+    // The `.deleted` files are removed only now, because undoing a broken swap restores some of them.
     changed |= remove_all(
         fs,
         dir,
@@ -120,7 +127,8 @@ pub(super) fn settle(
     let mut previous = None;
     for swap in files.iter().filter(|f| f.state == FileState::Swap) {
         changed = true;
-        // The next load would delete a renamed segment that lies between two remaining `.swap` files.
+        // Sync between segments, so that the renames are durable in order. The next load would delete a segment that has its final
+        // name but is between two remaining `.swap` files.
         if previous
             .replace(swap.offset)
             .is_some_and(|base| base != swap.offset)
@@ -138,8 +146,8 @@ pub(super) fn settle(
     Ok(changed)
 }
 
-/// Removes a [`start_marker`] and its empty segment, which has only made the swap cover deleted segments. The log then
-/// starts after them. Returns whether there was one.
+/// Removes a [`start_marker`] and its empty segment, whose only purpose was to extend the swap over segments that are to be
+/// deleted. The log then starts after those. Returns whether there was a marker.
 fn apply_start_marker(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -160,8 +168,8 @@ fn apply_start_marker(
     Ok(true)
 }
 
-/// The files that a replacement had already put out of use, if its new segments turn out to be no good: those from the first
-/// new one up to the next segment that is still there. Others that wait for their removal do not come back.
+/// Returns the `.deleted` files to restore when a set of `.swap` files is broken: those from the first new segment up to the next
+/// live segment. Other `.deleted` files do not belong to this swap, and stay deleted.
 fn originals_of(files: &[SegmentFile]) -> Vec<SegmentFile> {
     let bases = |state, kind| {
         files
@@ -188,8 +196,8 @@ fn originals_of(files: &[SegmentFile]) -> Vec<SegmentFile> {
         .collect()
 }
 
-/// Gives those files their names again, from the highest base down: what a crash leaves of that is what
-/// [`originals_of`] goes on with. Whether there were any.
+/// Renames the `originals` back to their live names, highest base offset first. In this order, [`originals_of`] finds the remaining
+/// ones after a crash. Returns whether there were any.
 fn take_back(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -213,7 +221,7 @@ fn take_back(
     Ok(!bases.is_empty())
 }
 
-/// Removes files, so that whatever is done next is done after it on the disk too. Whether there were any.
+/// Deletes `files` and syncs the directory, so that no later step can become durable before this one. Returns whether there were any.
 fn remove_all<'f>(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -234,16 +242,17 @@ fn is_replaced(file: &SegmentFile, range: Replaced) -> bool {
     range.first <= file.offset && file.offset < range.end
 }
 
+/// The state of the `.log.swap` files in a directory.
 enum Swaps {
-    /// No log is being replaced.
+    /// There are no such files.
     None,
-    /// All of them are whole.
+    /// All of them are valid.
     Complete(Replaced),
-    /// One is not: which, and what is wrong.
+    /// This file is invalid, for this reason.
     Broken(SegmentFile, String),
 }
 
-/// Reads every `.log.swap` whole before anything is replaced: a torn one must not cost the originals.
+/// Validates every `.log.swap` file in full. This precedes any replacement, so that a torn file never replaces intact segments.
 fn replaced_by(fs: &dyn FileSystem, dir: &Path, files: &[SegmentFile]) -> Result<Swaps> {
     let mut range: Option<Replaced> = None;
     for swap in files
@@ -268,8 +277,8 @@ fn replaced_by(fs: &dyn FileSystem, dir: &Path, files: &[SegmentFile]) -> Result
     Ok(range.map_or(Swaps::None, Swaps::Complete))
 }
 
-/// The offset behind the last batch of a file that holds nothing but good batches with rising offsets from `base` on;
-/// else what is wrong.
+/// Checks that a file holds only valid batches, with increasing offsets from `base` on. The inner result is the offset after the
+/// last batch, or a description of the problem. The outer error is an I/O error.
 fn whole_segment_end(
     fs: &dyn FileSystem,
     path: &Path,

@@ -1,8 +1,9 @@
-//! Repairs the producer snapshots of a log whose log start offset is lost.
+//! Repairs the producer snapshots of a log whose log start offset was lost with its checkpoint file.
 //!
-//! A snapshot that was rebuilt from the log start offset lacks the transactions that were open before it. Once their records are
-//! readable again, a committed read would return them. Every other snapshot stays, because it may be the only record of a producer
-//! whose segments are deleted. A rebuilt one has forgotten those producers already, so its removal loses nothing.
+//! A snapshot that was rebuilt from the log start offset lacks the transactions that were open before that offset. Once their
+//! records are readable again, a committed read would return them. So such a snapshot is deleted. That loses nothing, because it
+//! has already forgotten the producers of deleted segments. Every other snapshot is kept, because it may be the only record of such
+//! a producer.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -33,7 +34,7 @@ pub(super) fn remove_incomplete_snapshots(
     remove(fs, dir, incomplete)
 }
 
-/// The offsets of the snapshots that lack a transaction which the segments show to be open there.
+/// Returns the offsets of the snapshots that lack a transaction which, according to the segments, was open at their offset.
 pub(crate) fn incomplete_snapshots(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -42,7 +43,7 @@ pub(crate) fn incomplete_snapshots(
     let mut unchecked = snapshot_offsets(fs, dir)?;
     let mut incomplete = Vec::new();
     let mut open = OpenTransactions::new();
-    // Returns whether there are later snapshots.
+    // Checks the snapshots up to the offset `end` against the `open` transactions. Returns whether later snapshots remain.
     let mut check_until = |end: Offset, open: &OpenTransactions| -> Result<bool> {
         while let Some(&offset) = unchecked.first()
             && offset <= end
@@ -89,7 +90,7 @@ pub(crate) fn incomplete_snapshots(
     Ok(incomplete)
 }
 
-/// Durably removes all snapshots, of a copy that gets those of its source instead.
+/// Durably removes all snapshots in `dir`. This is for a copy of a log, which gets the snapshots of its source instead.
 pub(crate) fn remove_snapshots(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     remove(fs, dir, snapshot_offsets(fs, dir)?)
 }
@@ -112,7 +113,8 @@ fn snapshot_offsets(fs: &dyn FileSystem, dir: &Path) -> Result<SortedSet<Offset>
     Ok(snapshots.map(|file| file.offset).collect())
 }
 
-/// Whether a snapshot omits one of these transactions, or its first records. A corrupt snapshot is left for the load to report.
+/// Whether the snapshot at `path` omits one of the `open` transactions, or has it start too late. Returns false for a corrupt
+/// snapshot, which the load reports later.
 fn lacks_any(fs: &dyn FileSystem, path: &Path, open: &OpenTransactions) -> Result<bool> {
     if open.is_empty() {
         return Ok(false);

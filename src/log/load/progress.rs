@@ -1,20 +1,24 @@
-//! Who watches the load of a log. Implements compatibility.md D90, manager.md 14 (remainingSegmentsToRecover).
+//! The callbacks through which the load of one log reports its progress.
+//!
+//! The manager uses them to checkpoint a running recovery (docs/reference/compatibility.md D90), and for metrics such as Kafka's
+//! `remainingSegmentsToRecover` (tests/spec/manager.md 14).
 
 use crate::error::Result;
 use crate::types::Offset;
 
-/// Hears how far a recovery has come, so that one that is interrupted need not begin again (compatibility.md D90).
+/// Receives the progress of a log's recovery, so that an interrupted recovery can resume instead of starting again.
 pub trait RecoveryProgress: std::fmt::Debug + Send + Sync {
-    /// Everything of the log below `offset` was recovered and is durable, with the state beside it. An error ends the load.
+    /// Reports that the records below `offset` are recovered and durable, together with their indexes, producer state and leader
+    /// epochs. Returning an error fails the load.
     fn recovered_below(&self, offset: Offset) -> Result<()>;
-    /// The log is loaded from now on; again, if it was split meanwhile.
+    /// Reports that the load starts. It is called again if the load restarts, for example after splitting a segment.
     fn begins(&self) {}
-    /// So many segments, of so many bytes together, are to be read again.
+    /// Reports that this many more segments, with this total size in bytes, will be scanned.
     fn expects(&self, _segments: u64, _bytes: u64) {}
-    /// So many bytes of them were read.
+    /// Reports that this many more bytes of those segments were scanned. Helper threads may call it concurrently.
     fn has_read(&self, _bytes: u64) {}
-    /// One of them is done, or went for damage in one before it.
+    /// Reports that one of those segments is finished, or was removed because the log was truncated in an earlier segment.
     fn segment_done(&self) {}
-    /// The log is loaded, or failed to be.
+    /// Reports that the load has ended, successfully or not.
     fn ends(&self) {}
 }

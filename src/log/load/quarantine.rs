@@ -1,4 +1,6 @@
-//! Keeps the bytes that loading removes from a log, in a subdirectory of the partition. A broker ignores it.
+//! The quarantine: a subdirectory of the partition that keeps the bytes which loading removes from a log. A Kafka broker ignores it.
+//!
+//! Each file is named `<segment file>.from-<position>`, with a further number if that name is taken. Saved bytes are never overwritten.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -11,6 +13,7 @@ use crate::io::{
 };
 use crate::segment::Segment;
 
+/// The quarantine of one partition. Its directory is created at the first use.
 pub(super) struct Quarantine<'a> {
     fs: &'a dyn FileSystem,
     pub(super) dir: PathBuf,
@@ -31,7 +34,7 @@ impl<'a> Quarantine<'a> {
             let saved = match self.fs.open(&path, OpenMode::ReadWrite) {
                 Ok(saved) => saved,
                 Err(e) if e.is_not_found() => break,
-                // The operator may have protected it.
+                // The operator may have made the copy read-only. Try the next name.
                 Err(e) if e.os_errno() == Some(libc::EACCES) => continue,
                 Err(e) => return Err(e),
             };
@@ -49,7 +52,7 @@ impl<'a> Quarantine<'a> {
         })
     }
 
-    /// The names for the copies of a segment's bytes from `position` on, in the order of their use.
+    /// Returns the candidate paths for a copy of a segment's bytes from `position` on, in the order in which they are tried.
     fn paths(&self, segment: &Segment, position: u64) -> impl Iterator<Item = PathBuf> {
         let name = SegmentFile::live(segment.base_offset(), SegmentFileKind::Log).name();
         (1..=u64::MAX).map(move |number| match number {
@@ -58,8 +61,10 @@ impl<'a> Quarantine<'a> {
         })
     }
 
-    /// Saves a whole segment file, after `earlier_bytes` of the same log. A copy is preferred, because not every file system
-    /// renames between directories atomically across a power cut. A long log is moved, so that it does not fill the disk.
+    /// Saves a whole segment file. `earlier_bytes` is how much this load has already removed from the log.
+    ///
+    /// A copy is preferred, because on some file systems a rename between directories is not atomic across a power loss. The file
+    /// is moved instead if much was removed already or the disk is full, so that the copies of a long log do not fill the disk.
     pub(super) fn take(&self, segment: &Segment, earlier_bytes: u64) -> Result<()> {
         const COPIED_BYTES_MAX: u64 = 1 << 30;
         if earlier_bytes < COPIED_BYTES_MAX {
@@ -73,6 +78,7 @@ impl<'a> Quarantine<'a> {
         })
     }
 
+    /// Calls `write` to create a file at the first unused path, then syncs the quarantine directory.
     fn add(
         &self,
         segment: &Segment,
@@ -91,13 +97,14 @@ impl<'a> Quarantine<'a> {
     }
 }
 
-/// Copies the quarantine of a partition that is moving, if it has one. The old directory is deleted after the move.
+/// Copies the quarantine, if there is one, of a partition that moves to another log directory. Otherwise it would be deleted with
+/// the old directory after the move.
 pub(crate) fn copy_quarantine(fs: &dyn FileSystem, from: &Path, to: &Path) -> Result<()> {
     let (from, to, future) = (from.join(QUARANTINE_DIR), to.join(QUARANTINE_DIR), to);
     if !exists(fs, &from)? {
         return Ok(());
     }
-    // The future log may have been deleted meanwhile, and must not come back.
+    // This does not create parent directories: the future log may have been deleted meanwhile, and must not be re-created.
     fs.create_dir(&to)?;
     fs.sync_dir(future)?;
     for entry in fs

@@ -1,4 +1,8 @@
-//! Recovers the segments of a log that is being loaded.
+//! Recovers the segments of a log that is being loaded: validates their batches, rebuilds their indexes and producer state, and
+//! truncates the log at the first invalid batch if the corruption policy allows it.
+//!
+//! Segments are recovered in offset order. The segments after a truncation are durably removed before the invalid bytes are.
+//! Progress is reported only for records that are durable.
 
 use std::sync::Arc;
 
@@ -18,17 +22,20 @@ use crate::types::Offset;
 
 /// What is known about a segment before recovery scans it.
 struct ScanStart {
-    /// The producers and the aborted transactions cover the records below this offset.
+    /// The stored producer state and `aborted` cover the records below this offset, so the scan does not replay them.
     known_below: Offset,
-    /// The log start offset for rebuilding the producers.
+    /// The log start offset to use for rebuilding the producer state.
     log_start: Offset,
+    /// The start of the segment that the scan skips, with its index entries. It may be empty.
     prefix: Prefix,
     aborted: Vec<AbortedTxn>,
 }
 
 impl Loader<'_> {
-    /// Recovers one segment with a state of producers made for it from the segments below (log.md 8.5). The bytes to be cut
-    /// by [`finish_recovered`], until which its files are as they were.
+    /// Recovers one segment, starting from the producer state after the earlier segments (tests/spec/log.md 8.5). `limit` is the
+    /// base offset of the next segment, `why` is the reason for the load report, and `ahead` is a helper thread's scan, if any.
+    ///
+    /// Returns the writer and the number of bytes to truncate. The segment's files are unchanged until [`finish_recovered`].
     pub(super) fn recover_segment(
         &mut self,
         segment: Arc<Segment>,
@@ -63,7 +70,7 @@ impl Loader<'_> {
             producers: &mut producers,
             epochs: self.epochs.cache_mut(),
             notes: &mut self.notes,
-            // Who looked ahead has told how much it read.
+            // A helper thread has already reported the bytes that it read.
             progress: progress.filter(|_| ahead.is_none()),
         };
 
@@ -86,7 +93,8 @@ impl Loader<'_> {
         let truncation = lost
             .map(|lost| self.allow_truncation(&segment, lost))
             .transpose()?;
-        // Snapshots of segments that are recovered next stay until then: salvage may need them, and a failure must not cost them.
+        // Delete the outdated snapshots, but keep those of later segments until these are recovered. Salvage may need them, and a
+        // failed load must not lose them.
         let continues = truncation.is_none()
             && self
                 .segments
@@ -100,6 +108,7 @@ impl Loader<'_> {
             producers.remove(offset)?;
             self.outdated.pop_first();
         }
+        // If the log ends exactly where a sync is known to have reached, and has no producer state, recovery needs no syncs.
         if verified.is_synced
             && producers.producers().is_empty()
             && aborted.is_empty()
@@ -126,6 +135,7 @@ impl Loader<'_> {
         Ok((writer, recovery.truncated_bytes))
     }
 
+    /// Chooses where the scan starts: after the `synced` part if there is one, otherwise at the start of the segment.
     fn scan_start(
         &self,
         segment: &Segment,
@@ -136,7 +146,7 @@ impl Loader<'_> {
         if let Some(synced) = synced {
             return ScanStart {
                 known_below: synced.end,
-                // The snapshot counts even if the log start offset has passed it.
+                // The snapshot is used even if the log start offset has passed it.
                 log_start: log_start.min(synced.end + -1),
                 prefix: synced.prefix,
                 aborted: synced.aborted,
@@ -187,7 +197,8 @@ impl Loader<'_> {
         self.notes.note(FindingKind::Recovered, text);
     }
 
-    /// The writer of the last segment if that was recovered.
+    /// After an unclean shutdown, recovers the segment that holds the recovery point and all later ones. Returns the writer of the
+    /// last segment, if that segment was recovered. Sets `changed` if a segment was removed.
     pub(super) fn recover_unflushed(
         &mut self,
         changed: &mut bool,
@@ -210,7 +221,7 @@ impl Loader<'_> {
         })
     }
 
-    /// Recovers one segment after the other, with what others have looked at ahead.
+    /// Recovers the `unflushed` segments in order, while helper threads scan the later ones.
     fn recover_in_turn(
         &mut self,
         unflushed: Vec<Arc<Segment>>,
@@ -233,8 +244,8 @@ impl Loader<'_> {
                 return writer.finish().map(|()| Some(writer));
             }
             if truncated > 0 || self.has_lost_tail(writer.segment(), limit)? {
-                // What comes behind a gap can never be reached in order. It goes before the bytes do: after a crash in
-                // between nothing would tell the gap.
+                // The segments after a gap cannot be reached by reading in order, so they are removed. That precedes the
+                // truncation: after a crash between the two steps, nothing else would reveal the gap.
                 for behind in queue.by_ref() {
                     self.retire_after_truncation(&behind)?;
                     if let Some(progress) = &self.options.progress {
@@ -260,7 +271,7 @@ impl Loader<'_> {
         Ok(active)
     }
 
-    /// Whether a segment with a deferred sync ends before `limit`, the base offset of the next one.
+    /// Whether a segment whose sync was deferred at a roll ends before `limit`, the base offset of the next one. If so, adds a finding.
     fn has_lost_tail(&mut self, segment: &Arc<Segment>, limit: Offset) -> Result<bool> {
         let base = segment.base_offset();
         if base < self.unsynced_from || limit == Offset::MAX {
@@ -276,7 +287,8 @@ impl Loader<'_> {
         Ok(end < limit)
     }
 
-    /// All in front of `next` is durable: so must be the leader epochs that were found there, before anybody relies on it.
+    /// Reports that all records before the segment `next` are durable. Their leader epochs are stored first, because a resumed
+    /// recovery relies on them and does not scan these records again.
     fn tell_progress(&mut self, next: Option<&Arc<Segment>>) -> Result<()> {
         let (Some(progress), Some(next)) = (&self.options.progress, next) else {
             return Ok(());
@@ -287,6 +299,7 @@ impl Loader<'_> {
         Ok(())
     }
 
+    /// After a clean shutdown, recovers the last segment if a check finds it invalid. Returns its writer if it was recovered.
     pub(super) fn recover_bad_tail(&mut self) -> Result<Option<SegmentWriter>> {
         let Some(last) = self.segments.last().cloned() else {
             return Ok(None);

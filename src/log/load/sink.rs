@@ -1,5 +1,5 @@
-//! What the batches of a segment that is recovered mean to its log: leader epochs, producers, aborted transactions.
-//! Implements log.md 2.15.
+//! Applies the batches of a segment under recovery to the log's leader epochs and producer state, and finds the aborted
+//! transactions for the segment's transaction index. Implements tests/spec/log.md 2.15.
 
 use super::super::producer_log::ProducerLog;
 use super::super::report::LoadNotes;
@@ -11,11 +11,12 @@ use crate::segment::RecoverySink;
 use crate::state::epochs::EpochCache;
 use crate::types::Offset;
 
-/// What recovery tells the log.
+/// The state of the log that recovery updates with each valid batch.
 pub(super) struct Sink<'a> {
     pub(super) producers: &'a mut ProducerLog,
     pub(super) epochs: &'a mut EpochCache,
     pub(super) notes: &'a mut LoadNotes,
+    /// Receives the size of each batch. `None` if there is no listener, or if a helper thread has already reported the sizes.
     pub(super) progress: Option<&'a dyn RecoveryProgress>,
 }
 
@@ -32,7 +33,8 @@ impl RecoverySink for Sink<'_> {
             .producers
             .apply(self.epochs, header, control, self.notes);
         if control.is_some() {
-            // This state is made for a snapshot, which has no transactions that ended: a segment may hold millions.
+            // Forget completed transactions at once, because a segment may hold millions. This state is only used to write a
+            // producer snapshot, which does not store them.
             let transactions = &mut self.producers.producers_mut().transactions;
             transactions.on_high_watermark(Offset::MAX);
         }

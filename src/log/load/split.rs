@@ -1,8 +1,8 @@
-//! Splitting a segment that holds offsets too far from its base, which old versions of Kafka could write. Implements log.md
-//! 8.6, 11.1, 11.4.
+//! Splits a segment whose offsets are too far from its base offset for the 32-bit entries of an index. Old versions of Kafka could
+//! write such segments. Implements tests/spec/log.md 8.6, 11.1 and 11.4.
 //!
-//! The new files take the place of the old ones in the steps of any replacement of segments, so that a crash leaves the one
-//! or the others ([`super::leftovers`]). They have no indexes yet: the load that asked for the split recovers them.
+//! The new files replace the old segment like in any other swap, so a crash leaves either the old segment or all new ones
+//! ([`super::leftovers`]). The new segments have no indexes yet. The load that requested the split starts again and recovers them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::io::{Audience, FileSystem, copy_to_file};
 use crate::segment::{BatchScan, Segment, SegmentOptions, rename_files};
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs};
 
-/// A stretch of the old file that becomes a segment.
+/// The bytes `start..end` of the old file, which become the segment with the base offset `base`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Part {
     base: Offset,
@@ -21,7 +21,7 @@ struct Part {
     end: u64,
 }
 
-/// Splits the segment at `base`. The bases of what it became.
+/// Splits the segment at `base`. Returns the base offsets of the new segments.
 pub(super) fn split(
     fs: &Arc<dyn FileSystem>,
     dir: &Arc<Path>,
@@ -54,7 +54,7 @@ pub(super) fn split(
         fs.set_modified(&cleaned, modified)?;
     }
     fs.sync_dir(dir)?;
-    // From the highest on: one that is still unfinished tells that those above it are not all there are.
+    // Highest base offset first: after a crash, a remaining `.cleaned` file shows that the `.swap` files above it are incomplete.
     for part in parts.iter().rev() {
         fs.rename(
             &path(part.base, FileState::Cleaned),
@@ -74,8 +74,8 @@ pub(super) fn split(
     Ok(parts.iter().map(|part| part.base).collect())
 }
 
-/// As much as fits a base, then from the next batch on as much as fits its offset. What is no whole batch at the end stays
-/// with the last part, for recovery to judge.
+/// Divides a segment into parts. Each part takes batches as long as their offsets fit relative to its base offset. Invalid bytes at
+/// the end of the file stay with the last part, where recovery handles them.
 fn parts_of(segment: &Arc<Segment>) -> Result<Vec<Part>> {
     let size_bytes = segment.size_bytes();
     let mut scan = BatchScan::headers(Arc::clone(segment.file()), 0..size_bytes);

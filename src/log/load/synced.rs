@@ -1,10 +1,11 @@
-//! Lets recovery, and a reader beside a running owner, skip the synced part of the active segment, as every load does after a
-//! clean shutdown.
+//! Decides when a load may skip the synced part of the active segment, although the log was not shut down cleanly. After a clean
+//! shutdown, every load skips it.
 //!
-//! Beside a running owner, a read-only load starts its scan at the newest producer snapshot below the recovery point, and takes the
-//! earlier index entries from their files. Recovery does the same for a log without producers. So that these files exist, a
-//! checkpoint writes them and flushes the log, once another 4 MiB of the active segment are durable (`writer/summary.rs`). A store
-//! asks for a checkpoint after every 12 MiB.
+//! While the owner is running, a read-only load starts its scan at the newest producer snapshot below the recovery point, and takes
+//! the earlier index entries from the index files. Recovery does the same for a log without producers.
+//!
+//! The owner provides these files: once another 4 MiB of the active segment are durable, a checkpoint writes them and flushes the
+//! log (`writer/summary.rs`). A store requests a checkpoint after every 12 MiB.
 
 use super::Loader;
 use crate::error::{ErrorKind, Result};
@@ -15,20 +16,24 @@ use crate::log::{Custody, Shutdown};
 use crate::segment::{Prefix, Segment};
 use crate::types::Offset;
 
-/// A smaller segment is scanned whole.
+/// A read-only load scans a segment in full if it is smaller than this.
 const SEGMENT_BYTES_MIN: u64 = 1 << 20;
-/// The same for recovery.
+/// Recovery scans a segment in full if it is smaller than this.
 const RECOVERED_BYTES_MIN: u64 = 4 << 20;
 
-/// What the owner has stored about the records below `end`, where it has taken a producer snapshot.
+/// What the owner has stored about the synced part of a segment, so that the load need not scan it.
 pub(super) struct Synced {
+    /// The offset of the producer snapshot at which the synced part ends.
     pub(super) end: Offset,
+    /// The bytes that the scan skips, with their index entries.
     pub(super) prefix: Prefix,
+    /// The entries of the transaction index below `end`.
     pub(super) aborted: Vec<AbortedTxn>,
 }
 
 impl Loader<'_> {
-    /// Returns `None` if the whole segment must be scanned. An inspection without an owner scans it too.
+    /// Returns the part of `segment` that the scan may skip, or `None` if the whole segment must be scanned. An inspection of a
+    /// directory without a running owner scans all of it too.
     pub(super) fn synced_part(
         &self,
         segment: &Segment,
@@ -51,7 +56,8 @@ impl Loader<'_> {
             {
                 Ok(end)
             }
-            // Power loss may have shortened the indexes. That would go unnoticed in the transaction index.
+            // Power loss may have shortened the indexes. In the transaction index that would go unnoticed, so the log must have no
+            // producers. The other indexes are trusted up to the last entry of the time index.
             _ if may_skip
                 && segment.size_bytes() >= RECOVERED_BYTES_MIN
                 && producers.is_snapshot_empty(end)? =>
@@ -76,21 +82,23 @@ impl Loader<'_> {
         }
     }
 
-    /// The offset below which the checkpoint proves that the last segment is durable. If the log ends there, recovery syncs nothing.
+    /// Returns the offset below which the recovery point checkpoint proves the last segment to be durable, if it proves that. If
+    /// the log ends at this offset, recovery syncs nothing.
     pub(super) fn synced_below(&self, segment: &Segment) -> Option<Offset> {
         let (point, base) = (self.options.recovery_point, segment.base_offset());
         let is_only_unflushed = point >= base && self.unsynced_from == Offset::MAX;
         let is_owner = matches!(self.rules.custody, Custody::Quarantine);
         // Deleting records raises the recovery point to the log start offset without a sync.
         let is_flushed = point > self.options.log_start || point == base;
-        // A truncation lowers the checkpoint and removes the index before it shortens the segment.
+        // A truncation lowers the checkpoint too, but removes the offset index before it shortens the segment. So the checkpoint is
+        // a proof only if the index exists.
         let is_proof = is_flushed && self.last_indexed == Some(base);
         let is_inherited =
             self.options.shutdown == Shutdown::Unclean && self.options.new_name.is_none();
         (is_inherited && is_owner && is_only_unflushed && is_proof).then_some(point)
     }
 
-    /// Whether the recovery point rises over the records that recovery has synced. In Kafka it waits for the next flush.
+    /// Whether the load advances the recovery point past the records that recovery has synced. In Kafka only the next flush does.
     pub(super) fn trusts_recovered(&self) -> bool {
         matches!(self.rules.strict, StrictRecovery::Always)
             && matches!(self.rules.custody, Custody::Quarantine)

@@ -1,19 +1,19 @@
-//! Threads that a load may use beside the one that runs it.
+//! Counts the idle recovery threads, so that the load of one log can start helper threads in their place (`ahead.rs`).
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// How many threads are free to help; shared by the loads of a manager, so that together they are never more than
-/// `num.recovery.threads.per.data.dir` allows.
+/// The number of helper threads that may be started. The loads of a manager share it, so that together they never run more threads
+/// than `num.recovery.threads.per.data.dir` allows.
 #[derive(Debug, Default)]
 pub struct SpareThreads(AtomicUsize);
 
 impl SpareThreads {
-    /// So many more are free.
+    /// Allows `n` more helper threads.
     pub fn add(&self, n: usize) {
         self.0.fetch_add(n, Ordering::SeqCst);
     }
 
-    /// Takes one, until the answer is dropped; `None` if none is free.
+    /// Reserves one thread until the returned guard is dropped. Returns `None` if none is available.
     pub(super) fn take(&self) -> Option<Taken<'_>> {
         self.0
             .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |free| {
@@ -24,7 +24,7 @@ impl SpareThreads {
     }
 }
 
-/// A thread that is in use.
+/// The reservation of one helper thread. Dropping it makes the thread available again.
 pub(super) struct Taken<'s>(&'s SpareThreads);
 
 impl Drop for Taken<'_> {
