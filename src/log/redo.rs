@@ -1,11 +1,12 @@
-//! Replays the journal that a crashed owner has left, before its logs are loaded.
+//! Replays the journal of atomic writes that a crashed owner has left in a log directory. This runs before the logs are loaded.
 //!
-//! Each part of an entry is written to its position in its segment, and the usual recovery does the rest. The owner has made
-//! entries obsolete before it truncated, compacted, moved or deleted a log. Other programs have not, so an entry is skipped
-//! as a whole if one of its logs lacks it and shows that another program has been there.
+//! A journal *entry* is one atomic write. It consists of *parts*, each with the batches for one log and their position in a
+//! segment. The replay writes each part to its position, and ordinary recovery does the rest.
 //!
-//! The traces of another program are a clean-shutdown marker, a producer snapshot between two entries, another log id or writer, and
-//! another intact batch at the position.
+//! The owner makes entries obsolete before it truncates, compacts, moves or deletes a log. Other programs, such as a Kafka broker,
+//! do not. So a whole entry is skipped if one of its logs lacks its part and shows that another program has used it since the
+//! crash. The signs of that are a clean-shutdown marker, a producer snapshot between two entries, a different log id or writer, and
+//! a different intact batch at the part's position.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -27,43 +28,45 @@ use crate::segment::{BatchReader, Consumer, path_of};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Offset;
 
-/// What a journal says about its log directory.
+/// The plan for replaying the journal of one log directory. Creating it changes no file.
 #[derive(Default)]
 pub(crate) struct Redo {
-    /// The bytes of the entries that count, by segment file, and whether the file lacks any of them.
+    /// The accepted parts, by the path of their segment file.
     files: SortedMap<PathBuf, (Vec<Patch>, bool)>,
-    /// What is completed and what is ignored.
+    /// The findings about completed and ignored entries.
     findings: Vec<Finding>,
 }
 
-/// Whether a log has a part.
+/// Whether a log contains a part of an entry.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Presence {
+    /// The segment has exactly these bytes at the part's position.
     Present,
+    /// The segment lacks the part, and the replay may write it.
     Missing,
-    /// The log or the segment was deleted since.
+    /// The log or the segment was deleted after the entry was written.
     Deleted,
-    /// It is missing, and must not be added.
+    /// The log lacks the part, but has changed in such a way that the replay must not write it.
     Conflict,
 }
 
-/// A partition directory as it was found.
+/// The state of one partition directory that the journal refers to.
 struct Found {
     identity: LogIdentity,
     segments: SortedSet<Offset>,
     snapshots: SortedSet<Offset>,
-    /// The first offset that the journal has for it.
+    /// The first offset that the journal has for this log.
     first: Offset,
-    /// The segment and the end position of its last accepted part.
+    /// The base offset of the segment, and the end position in it, of the last accepted part.
     accepted: (Offset, u64),
-    /// The ranges of intact batches in those segments that had to be scanned.
+    /// The byte ranges of intact batches, by base offset, for the segments that had to be scanned.
     intact: SortedMap<Offset, Vec<Range<u64>>>,
-    /// Whether it lacks an entry that was skipped.
+    /// Whether the log lacks a part of a skipped entry. No later missing part may then be written to it.
     is_blocked: bool,
 }
 
 impl Redo {
-    /// Reads the journal of a directory that has no running owner. Returns `None` if there is none.
+    /// Reads the journal of a directory that has no running owner, and plans its replay. Returns `None` if there is no journal.
     pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Self>> {
         let (path, mut redo) = (dir.join(FILE), Self::default());
         let plan = |file: &[u8]| Content::parse(file).map(|content| redo.plan(fs, dir, &content));
@@ -78,8 +81,9 @@ impl Redo {
         Ok(Some(redo))
     }
 
+    /// Decides for each entry whether it is replayed or skipped, and records the findings.
     fn plan(&mut self, fs: &dyn FileSystem, dir: &Path, content: &Content<'_>) -> Result<()> {
-        // The journal is removed before the marker is written.
+        // An owner removes its journal before it writes the clean-shutdown marker, so a marker comes from another program.
         let mut had_other_owner = exists(fs, &dir.join(marker::FILE))?;
         let mut logs = SortedMap::<&str, Option<Found>>::new();
         for part in content.run(content.first).flatten() {
@@ -146,6 +150,7 @@ impl Redo {
         Ok(())
     }
 
+    /// Adds a part to the bytes to write, and merges it with the previous part if they are adjacent.
     fn accept(&mut self, dir: &Path, part: &Part<'_>, is_missing: bool) {
         let path = path_of(&dir.join(part.dir), part.segment, SegmentFileKind::Log);
         let (patches, lacks_any) = self.files.entry(path).or_default();
@@ -169,6 +174,7 @@ impl Redo {
         });
     }
 
+    /// Adds a finding about entries that are not replayed.
     fn reject(&mut self, dir: &Path, part: Option<&Part<'_>>, what: &str) {
         let text = format!(
             "{what}; the logs may lack these writes or parts of them, and recovery keeps the journal as {REJECTED_FILE}"
@@ -176,7 +182,7 @@ impl Redo {
         self.note(FindingKind::Ignored, dir, part, text);
     }
 
-    /// Adds the remedy to the error of a replay on a full disk.
+    /// Adds a remedy to `error` if the replay has failed because the disk is full.
     fn explain(&self, error: Error) -> Error {
         if !error.is_no_space() {
             return error;
@@ -188,18 +194,19 @@ impl Redo {
         ))
     }
 
-    /// Whether a log lacks records that a replay adds.
+    /// Whether the replay would add records to any log.
     pub(crate) fn adds_records(&self) -> bool {
         self.files.values().any(|(_, lacks_any)| *lacks_any)
     }
 
-    /// The reasons for which acknowledged writes may be lost.
+    /// Returns the findings that mean that acknowledged writes may be lost.
     pub(crate) fn rejections(&self) -> impl Iterator<Item = &Finding> {
         self.findings.iter().filter(|found| found.status.is_some())
     }
 }
 
 impl Found {
+    /// Reads the state of the partition directory `dir`. Returns `None` if the log was deleted.
     fn read(fs: &dyn FileSystem, dir: &Path, first: Offset) -> Result<Option<Self>> {
         let files = match list_segment_files(fs, dir) {
             Err(e) if e.is_not_found() => return check_not_dangling(fs, dir).map(|()| None),
@@ -229,13 +236,14 @@ impl Found {
         }))
     }
 
-    /// Every recovery and truncation, Kafka's too, leaves a snapshot at the log end offset. The owner leaves none between two
-    /// parts in one segment.
+    /// Whether a producer snapshot shows that another program has recovered or truncated the log before `part`. Every recovery and
+    /// truncation, Kafka's too, leaves a snapshot at the log end offset. The owner leaves none between two parts in one segment.
     fn was_loaded_without(&self, part: &Part<'_>) -> bool {
         let snapshot = self.snapshots.range(..part.offsets.end).next_back();
         snapshot.is_some_and(|at| *at > self.first.max(part.segment))
     }
 
+    /// Compares `part` with the bytes at its position in the log.
     fn presence(&mut self, fs: &dyn FileSystem, dir: &Path, part: &Part<'_>) -> Result<Presence> {
         let end = part.offsets.end;
         match self.segments.range(..end).next_back() {
@@ -270,6 +278,7 @@ impl Found {
         )
     }
 
+    /// Whether `position` is inside an intact batch of the segment at `base`. Each segment is scanned at most once.
     fn is_intact_at(&mut self, file: &Arc<dyn File>, base: Offset, position: u64) -> Result<bool> {
         if !self.intact.contains_key(&base) {
             let ranges = self.intact.entry(base).or_default();
@@ -288,8 +297,8 @@ impl Found {
     }
 }
 
-/// The first position at which `held` differs from the `batches`, apart from their base offsets. The checksum does not cover those, so a
-/// batch that has lost only its base offset to a torn write still looks intact.
+/// Returns the first position at which `held` differs from `batches`, ignoring the base offsets of the batches. The checksum does
+/// not cover those, so a batch that has lost only its base offset to a torn write still looks intact.
 fn first_difference(held: &[u8], batches: &[u8]) -> Option<usize> {
     let mut start = 0;
     while start < batches.len() {
@@ -303,7 +312,7 @@ fn first_difference(held: &[u8], batches: &[u8]) -> Option<usize> {
     None
 }
 
-/// A link to a volume that is not mounted is not a deleted log.
+/// Fails if `path` is a dangling symbolic link. A link to a volume that is not mounted must not be mistaken for a deleted log.
 fn check_not_dangling(fs: &dyn FileSystem, path: &Path) -> Result<()> {
     let dir = path.parent().unwrap_or(path);
     let entries = fs.list(dir)?;
@@ -311,8 +320,9 @@ fn check_not_dangling(fs: &dyn FileSystem, path: &Path) -> Result<()> {
     named.try_for_each(|entry| super::check_link(fs, dir, entry))
 }
 
-/// Completes the atomic writes in a directory that the caller has locked, and removes the journal. If `is_strict`, fails
-/// without a change where writes may be lost. An interrupted call can be repeated.
+/// Completes the atomic writes in a directory that the caller has locked, and removes the journal. If acknowledged writes may be
+/// lost, the journal is kept under another name, or with `is_strict` the call fails without a change. An interrupted call can be
+/// repeated.
 pub(crate) fn complete_writes(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -322,7 +332,7 @@ pub(crate) fn complete_writes(
     if !exists(fs, &path)? {
         return Ok(Vec::new());
     }
-    // An entry that a killed process has not synced must be durable before its first part is.
+    // A killed process may not have synced its last entry. The entry must be durable before any of its parts is.
     fs.open(&path, OpenMode::ReadWrite)?.drop_cache()?;
     let redo = Redo::read(fs, dir)?.unwrap_or_default();
     let rejection = redo.rejections().next();
@@ -332,7 +342,7 @@ pub(crate) fn complete_writes(
         );
         return Err(Error::new(ErrorKind::CorruptState, text).in_file(&path));
     }
-    // Also the bytes that are present: after a failed sync only the page cache may have them.
+    // Parts that are present are written too: after a failed sync, only the page cache may have them.
     for (segment, (patches, _)) in &redo.files {
         let file = fs.open(segment, OpenMode::ReadWrite)?;
         let write = |patch: &Patch| file.write_at(&patch.bytes, patch.position);
@@ -352,7 +362,8 @@ pub(crate) fn complete_writes(
     Ok(redo.findings)
 }
 
-/// Returns a file system for reading in which the atomic writes of crashed owners are complete, and what a replay would report.
+/// Returns a file system for reading in which the atomic writes of crashed owners appear complete, although nothing is written.
+/// Also returns the findings that a replay would report.
 pub(crate) fn with_writes_completed(
     fs: &Arc<dyn FileSystem>,
     dirs: &[PathBuf],
@@ -384,7 +395,8 @@ pub(crate) fn with_writes_completed(
     ))
 }
 
-/// Reads a journal, unless its writer is running or it is replayed meanwhile.
+/// Reads the journal in `dir`, and returns its plan and the file's metadata. Returns `None` if there is no journal, if its owner is
+/// running, or if another process replays it meanwhile.
 pub(crate) fn read_if_idle(
     fs: &dyn FileSystem,
     dir: &Path,

@@ -1,4 +1,6 @@
 //! Replays stored batches into producer state and aborted transactions, for recovery, refresh, verify and salvage.
+//!
+//! A replay never rejects a batch, because the batch is already in the log. An irregular batch is reported as a finding.
 
 use std::collections::HashMap;
 
@@ -12,7 +14,8 @@ use crate::state::producers::Producers;
 use crate::state::transactions::CompletedTxn;
 use crate::types::{Offset, ProducerId, TimestampMs};
 
-/// Replays one batch; a marker comes with its bytes. Returns the index entry of a transaction that it aborts.
+/// Replays one batch into `producers`. For a transaction marker, `marker` is the whole batch. If the batch aborts a transaction,
+/// returns the entry for the transaction index.
 pub(super) fn apply(
     producers: &mut Producers,
     header: &BatchHeader,
@@ -35,7 +38,7 @@ pub(super) fn apply(
         })
 }
 
-/// A transaction without a marker yet.
+/// A transaction that has no commit or abort marker yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OpenTxn {
     pub(super) producer_id: ProducerId,
@@ -57,16 +60,16 @@ pub(super) fn open_txns(producers: &Producers) -> impl Iterator<Item = OpenTxn> 
     })
 }
 
-/// A replay of transactions alone. Its memory is proportional to the number of open ones.
+/// A replay that tracks only transactions. Its memory is proportional to the number of open ones.
 #[derive(Default)]
 pub(crate) struct TxnReplay {
     producers: Producers,
-    /// The number of producers after idle ones were last dropped.
+    /// The number of producers that remained when idle producers were last dropped.
     kept: usize,
 }
 
 impl TxnReplay {
-    /// As [`apply`].
+    /// Like [`apply`], but skips batches that are not part of a transaction, and discards the findings.
     pub(crate) fn batch(
         &mut self,
         header: &BatchHeader,
@@ -81,6 +84,7 @@ impl TxnReplay {
             marker,
             &mut LoadNotes::default(),
         );
+        // To bound the memory, forget completed transactions at once, and idle producers whenever their number has doubled.
         self.producers.transactions.on_high_watermark(Offset::MAX);
         if self.producers() > 2 * self.kept + 1024 {
             self.producers.expire(TimestampMs(i64::MAX / 2), 0);
@@ -89,7 +93,7 @@ impl TxnReplay {
         aborted
     }
 
-    /// Returns how many producers are held.
+    /// Returns the number of producers in memory.
     pub(crate) fn producers(&self) -> usize {
         self.producers.len()
     }
@@ -104,7 +108,7 @@ impl TxnReplay {
     }
 }
 
-/// Changes of producers by the batches of one stretch of the log, merged at its end.
+/// The changes that a sequence of batches makes to producer state. They are staged here until [`Self::merge_into`] applies them.
 #[derive(Default)]
 pub(super) struct Replay {
     staged: HashMap<ProducerId, StagedProducer>,
@@ -113,6 +117,7 @@ pub(super) struct Replay {
 }
 
 impl Replay {
+    /// Returns the staged state of a producer, which starts as a copy of its state in `producers`.
     fn of(&mut self, producers: &Producers, producer_id: ProducerId) -> &mut StagedProducer {
         self.staged
             .entry(producer_id)
@@ -130,6 +135,7 @@ impl Replay {
             && !is_open(header.producer_id)
     }
 
+    /// Stages one batch. For a transaction marker, `control` is the whole batch. Returns the transaction that it completes, if any.
     pub(super) fn batch(
         &mut self,
         producers: &Producers,
@@ -165,7 +171,7 @@ impl Replay {
             batch,
             self.decoder.get_or_insert_with(control::marker_decoder),
         ) {
-            // Its producer is known from now on, all the same.
+            // An empty control batch ends no transaction, but its producer is known from now on.
             Ok(ControlBatch::Empty) => {
                 self.of(producers, header.producer_id);
                 None
@@ -178,7 +184,8 @@ impl Replay {
                 completed
             }
             Err(e) => {
-                // A good checksum around something that is no marker: kept, without effect (records.md 3.6, D51).
+                // The checksum is valid, but the content is not a marker. The batch is kept and has no effect
+                // (tests/spec/records.md 3.6, docs/reference/compatibility.md D51).
                 notes.note(
                     FindingKind::Ignored,
                     format!(

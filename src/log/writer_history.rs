@@ -1,24 +1,28 @@
-//! Reads and writes a log's `klog.writers`.
+//! Reads and writes a log's writer history, the file `klog.writers`.
 //!
-//! A writer's entry is durable before its first record is written, so no crash leaves a record with another writer's id. That takes
-//! two syncs, of the file and of its directory, after each load. The invariant is that an offset and its writer never stand for two
-//! different records, and no shortcut keeps it:
+//! A *writer* is a random id with the offset at which it started to append. A log gets a new writer after each load or truncation.
+//! The invariant is that an offset and its writer never identify two different records. So a commit, a push or the key index can
+//! detect that a truncation, a crash or a restore has replaced the record that it refers to.
 //!
-//! | Shortcut | What it would break |
-//! |---|---|
-//! | Sync the entry with the first flush | The kernel may write the record back first. After power loss it would count as the previous writer's, and a commit, a push or the key index would take it for a record that a truncation, a crash or a restore has removed |
-//! | Rename the file before its sync | Power loss could take the whole history |
-//! | Keep the entry in memory until the flush | A kill would lose it, but not the records. A store would report stored sends as lost, and readers in other processes would see offsets change their writer |
-//! | Continue the writer after a clean shutdown, or store the next one then | A restored copy of the directory would use the same id as the original |
-//! | One file for all logs | klog 0.5.0 and a copy of one partition would not see it |
+//! A writer's entry is durable before its first record is written, so no crash leaves a record with another writer's id. That costs
+//! two syncs after each load, of the file and of its directory. Each way to avoid them would break something:
 //!
-//! So these syncs can only run earlier. A store's handle that defers its syncs runs them for all partitions when it declares or opens
-//! a topic. On a slow disk they overlap. A failure to write the file is left to the first send, because the handle may only consume.
-//! A failed sync of the directory starts a recovery, as it always does.
+//! - Syncing the entry with the first flush: the kernel may write the record back first. After power loss it would be attributed to
+//!   the previous writer, and be mistaken for a removed record that had the same offset.
+//! - Renaming the file before its sync: power loss could destroy the whole history.
+//! - Keeping the entry in memory until the flush: killing the process would lose the entry, but not the records. A store would
+//!   report stored sends as lost, and readers in other processes would see the writer of an offset change.
+//! - Continuing the writer after a clean shutdown, or storing the next writer at that shutdown: a restored copy of the directory
+//!   would use the same id as the original.
+//! - One file for all logs: klog 0.5.0 and a copy of one partition would not see it.
 //!
-//! A new log needs no entry, because its id names its creator. A store writes its first leader epoch before the flush that creates
-//! it. Each load of an empty log drops its epoch, so the declaration stores it again, with two more syncs. A retention pass that
-//! empties a store's log also syncs the new segment's name.
+//! So these syncs cannot be avoided, only run earlier. A store handle that defers its syncs runs them for all partitions when it
+//! declares or opens a topic. On a slow disk they overlap. If the file cannot be written then, the error is left to the first send,
+//! because the handle may be used only for consuming. A failed sync of the directory starts a recovery, as it always does.
+//!
+//! A new log needs no entry, because its log id identifies its first writer. A store writes the first leader epoch of a log before
+//! the flush that creates the log. Each load of an empty log drops that epoch, so declaring the topic stores it again, with two
+//! more syncs. A retention pass that empties a store's log also syncs the directory entry of the new segment.
 
 use std::ops::Range;
 use std::path::Path;
@@ -34,6 +38,7 @@ use crate::io::{
 };
 use crate::types::Offset;
 
+/// Reads the history in the partition directory `dir`. A missing file is an empty history, and an invalid file a lost one.
 pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<WriterHistory> {
     let path = dir.join(FILE);
     let found = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, WriterHistory::parse)?;
@@ -42,7 +47,7 @@ pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<WriterHistory> {
     }))
 }
 
-/// Gives the partition directory `to` the history of `from`, durably.
+/// Durably copies the history of the partition directory `from` to the partition directory `to`.
 pub(crate) fn copy_writer_history(fs: &dyn FileSystem, from: &Path, to: &Path) -> Result<()> {
     let history = read(fs, from)?;
     if history == read(fs, to)? {
@@ -55,7 +60,8 @@ pub(crate) fn copy_writer_history(fs: &dyn FileSystem, from: &Path, to: &Path) -
     }
 }
 
-/// The offsets topic has no history. A commit must not need a new file: retention on a full disk may be waiting for it.
+/// Whether the log keeps a history. The offsets topic does not, because a commit must not need a new file: on a full disk,
+/// retention may be waiting for that commit.
 pub(super) fn is_kept(local: &LocalLog) -> bool {
     *local.partition().topic != *OFFSETS_TOPIC
 }
@@ -68,7 +74,7 @@ pub(super) fn load(local: &LocalLog) -> Result<WriterHistory> {
     }
 }
 
-/// Replaces a corrupt file by a valid one that says so. The caller holds the append lock.
+/// Replaces a corrupt file with a valid one, which records that the history was lost. The caller holds the append lock.
 pub(super) fn replace_if_corrupt(local: &LocalLog) -> Result<()> {
     let path = local.dir().join(FILE);
     match read_parsed(
@@ -77,7 +83,7 @@ pub(super) fn replace_if_corrupt(local: &LocalLog) -> Result<()> {
         SMALL_FILE_BYTES_MAX,
         WriterHistory::parse,
     )? {
-        // The file of a later release is left as it is.
+        // A file in the format of a later klog release is left unchanged.
         Some(Err(e)) if e.kind() != ErrorKind::Unsupported => {
             replace_file(local.fs(), &path, &WriterHistory::lost().write())
         }
@@ -91,19 +97,20 @@ pub(super) fn add_writer(local: &LocalLog, end: Offset) -> Result<()> {
     add(local, &[end])
 }
 
-/// Stores a new writer that skips the offsets of `gap`, so that they are not taken for lost or consumed records.
+/// Stores a new writer that skips the offsets of `gap`, so that they are not mistaken for lost or consumed records.
 #[cold]
 pub(super) fn add_gap(local: &LocalLog, gap: Range<Offset>) -> Result<()> {
     add(local, &[gap.start, gap.end])
 }
 
-/// As [`add_gap`], where the offsets from `hole` to the gap had no records either.
+/// Like [`add_gap`], for a gap that is preceded by more offsets without records, from `hole` to `gap.start`.
 #[cold]
 pub(super) fn add_gap_after_hole(local: &LocalLog, hole: Offset, gap: Range<Offset>) -> Result<()> {
     add(local, &[hole, gap.start, gap.end])
 }
 
-/// As [`add_writer`], before an append needs it. A failure of the temporary file has changed nothing, so the directory stays online.
+/// Like [`add_writer`], but called before an append needs the writer. A failure to write the temporary file has changed nothing, so
+/// it does not take the log directory offline.
 #[cold]
 pub(super) fn add_writer_early(local: &LocalLog, end: Offset) -> Result<()> {
     if !is_kept(local) {
@@ -126,7 +133,7 @@ fn add(local: &LocalLog, starts: &[Offset]) -> Result<()> {
     stored.map_err(|e| local.record_error(e))
 }
 
-/// The content of the file after one more writer, which has an entry at each of the `starts`.
+/// Returns the content of the file with one new writer added, which has an entry at each of the `starts`.
 fn with_new_writer(local: &LocalLog, starts: &[Offset]) -> Result<Vec<u8>> {
     let mut history = load(local)?;
     let id = Uuid::random()?;
