@@ -1,4 +1,8 @@
-//! Distinguishes corruption from a write in progress, and lets a read-only log stop at it or continue after it.
+//! Handles invalid bytes that a refresh finds in the active segment of a read-only log.
+//!
+//! They may be a write in progress, which a later refresh reads again. They are corruption only if the owner is known to have
+//! written past them. The log then ends there with an error, or with `klog.on.corruption=salvage` continues after them. No file is
+//! changed.
 
 use std::sync::Arc;
 
@@ -15,13 +19,14 @@ use crate::segment::{BatchReader, BatchScan, Consumer, Corruption, Segment, Step
 use crate::types::Offset;
 
 impl Refresher {
-    /// The offset below which the owner has flushed records, for a tail that is invalid from the offset `from` on.
+    /// Returns the offset below which the owner is known to have flushed records, given that the tail of the log is invalid from
+    /// the offset `from` on. A result above `from` means that the tail is corrupt.
     pub(super) fn flushed_below(&self, seen: &Seen, from: Offset) -> Result<Offset> {
         let point = seen.stored.recovery_point;
         if point <= from {
             return Ok(point);
         }
-        // A truncation may have lowered the recovery point since it was read, or left it after a gap.
+        // A truncation may have lowered the recovery point since it was read. It may also have left it after a gap without records.
         let (fs, dir) = (self.local.fs(), self.local.dir());
         let point = self.confirmed(&dir, checkpoint::RECOVERY_POINT_FILE, point)?;
         let history = read_writer_history(fs, &dir)?;
@@ -34,8 +39,8 @@ impl Refresher {
         )
     }
 
-    /// Handles invalid bytes at the known end of the active segment. The owner has written the offsets below `written`.
-    /// Returns whether the log continues after the bytes.
+    /// Handles the invalid bytes `lost` at the known end of the active segment. The owner has written the offsets below `written`.
+    /// Returns whether the log continues after these bytes.
     pub(super) fn pass_corruption(
         &self,
         segment: &Segment,
@@ -43,11 +48,12 @@ impl Refresher {
         written: Offset,
     ) -> Result<bool> {
         if lost.is_tail && lost.offsets.start >= written {
-            // An earlier refresh may have used a recovery point from before a truncation.
+            // This is not corruption. Clear the error of an earlier refresh, which may have used a recovery point from before a
+            // truncation.
             self.published.set_blocked(None);
             return Ok(false);
         }
-        // The owner may have been writing the batch. It has written later ones, so a second read is final.
+        // The owner may have been writing the batch during the first read. It has written later batches, so a second read is conclusive.
         let again = BatchScan::headers(
             Arc::clone(segment.file()),
             lost.bytes.start..segment.file().len()?,
@@ -66,7 +72,7 @@ impl Refresher {
             self.published.set_blocked(Some(error.context(advice)));
             return Ok(false);
         }
-        // The owner's next appends overwrite the zeros.
+        // Do not skip trailing zeros, because the owner's next appends overwrite them.
         let end = lost.offsets.end;
         let lost = lost.without_zeros(segment.file(), end)?;
         let markers = LostMarkers::of(segment, &lost)?;
@@ -74,7 +80,7 @@ impl Refresher {
         let markers = match markers {
             LostMarkers::None => Vec::new(),
             LostMarkers::Restored(marker) => vec![marker],
-            // The producer's next COMMIT must not commit them.
+            // Abort the open transactions in memory, so that a producer's next COMMIT does not commit their records.
             LostMarkers::Unknown => open_txns(writer.producers())
                 .map(|txn| end_marker(&txn, false, lost.offsets.start))
                 .collect::<Result<_>>()?,

@@ -1,15 +1,16 @@
-//! Decides whether a directory still holds the same log, and from which offset on its records were replaced.
+//! Decides whether a directory still holds the same log as a read-only reader knows, and from which offset its records were replaced.
 //!
-//! klog records each reuse of offsets in the writer history, and a broker in the leader epochs.
+//! klog records each reuse of offsets in the writer history. A Kafka broker records it in the leader epochs.
 //!
-//! | Question | Evidence |
-//! |---|---|
-//! | Is it the same log, after a move or a restore? | The log id and the topic id. Without either, the writer history, or else a `klog.properties` without an id. Otherwise it counts as deleted |
-//! | From which offset were records replaced? | The lowest of: the first offset with another writer, the first with another leader epoch, and the new log end offset |
-//! | Did anything else replace records? | The last known batch. If it differs and nothing says from where, the truncation point is the log start offset |
+//! - After a move or a restore, the log id and the topic id decide whether it is the same log. Without either, the writer history
+//!   decides, or else a `klog.properties` without an id. If nothing matches, the log is treated as deleted.
+//! - The first replaced offset is the lowest of: the first offset with a different writer, the first with a different leader epoch,
+//!   and the new log end offset.
+//! - The last known batch reveals any other replacement. If it differs and nothing shows where the change begins, the log is
+//!   treated as truncated to its log start offset.
 //!
-//! A log that was truncated or moved is loaded again in place. Between refreshes the owner may overwrite bytes that the log still
-//! indexes, so after each read a cursor checks whether the writer history or the leader epoch checkpoint has changed.
+//! A log that was truncated or moved is loaded again in place. Between refreshes, the owner may overwrite bytes that the log still
+//! indexes. So after each read, a cursor checks whether the writer history or the leader epoch checkpoint has changed.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -32,11 +33,12 @@ use crate::segment::{BatchScan, Scanned, path_of};
 use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TimestampMs};
 
-/// Identifies one version of a file that its owner replaces as a whole, or its absence.
+/// Identifies one version of a file that its owner replaces as a whole, by identity, modification time and length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FileVersion(FileIdentity, TimestampMs, u64);
 
 impl FileVersion {
+    /// The version of a file that does not exist.
     pub(crate) const MISSING: Self = Self(
         FileIdentity {
             device: 0,
@@ -56,7 +58,7 @@ impl FileVersion {
     }
 }
 
-/// The ids of a log. Each may be stored only after the log was created.
+/// The log id and the topic id of a log. Either may be missing, because the owner may store it only after creating the log.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ids {
     pub(super) log: Option<Uuid>,
@@ -64,7 +66,7 @@ pub(super) struct Ids {
 }
 
 impl Ids {
-    /// An invalid file has no id: its owner may be writing it.
+    /// Reads the ids in `dir`. An invalid file yields no id instead of an error, because its owner may be writing it.
     pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Self> {
         let properties = PropertiesFile::read(fs, dir)?;
         let (path, parse) = (
@@ -77,7 +79,7 @@ impl Ids {
         })
     }
 
-    /// Whether both belong to the same log. Returns `None` if they have no kind of id in common.
+    /// Whether both sets of ids belong to the same log. Returns `None` if they have no kind of id in common.
     pub(super) fn matches(&self, other: &Self) -> Option<bool> {
         let topics = self.topic.filter(|id| *id != Uuid::ZERO).zip(other.topic);
         let pairs = [self.log.zip(other.log), topics].into_iter().flatten();
@@ -99,7 +101,7 @@ impl Writers {
         Ok(Self { version, history })
     }
 
-    /// Whether `dir` holds the log without an id that had these writers, and ended at `end`.
+    /// Whether `dir` holds the log that had this history and the log end offset `end`. This is used when no ids can be compared.
     pub(super) fn continues_in(
         &self,
         fs: &dyn FileSystem,
@@ -112,7 +114,7 @@ impl Writers {
                 .start_of(self.history.writer_of(Offset::MAX))
                 .is_some());
         }
-        // A power cut can take the id of a new log. A log that was created since would have one.
+        // Power loss can destroy the id of a new log. A different log that was created since would have an id.
         let properties = PropertiesFile::read(fs, dir)?
             .and_then(|file| log_properties::parse(&file.content).ok());
         Ok(properties.is_some_and(|stored| stored.log_id.is_none())
@@ -126,11 +128,12 @@ impl Writers {
         self.history.first_id().is_none()
     }
 
+    /// Whether the file in `dir` is still the version that was read.
     pub(super) fn is_current(&self, fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
         Ok(FileVersion::of(fs, &dir.join(writer_history::FILE))? == self.version)
     }
 
-    /// The first offset below `end` that has another writer in `newer`.
+    /// Returns the first offset below `end` that has a different writer in `newer`.
     fn first_reused(&self, newer: &Self, end: Offset) -> Option<Offset> {
         let first = self.history.first_difference(&newer.history);
         first.filter(|first| *first < end)
@@ -138,7 +141,7 @@ impl Writers {
 }
 
 impl Refresher {
-    /// What identifies the records that the last refresh saw.
+    /// Returns the ids and the writer history that identify the records as of the last refresh.
     pub(crate) fn identity(&self) -> LogIdentity {
         let _order = Held::enter(Level::Flush);
         let seen = self.seen.lock();
@@ -157,7 +160,7 @@ impl Refresher {
             if seen.writers.first_reused(&now, end).is_some() {
                 return Ok(false);
             }
-            // The file is also missing once the directory has moved away.
+            // Keep the known history if the file is missing, which it also is after the directory has been moved.
             if now.version != FileVersion::MISSING {
                 seen.writers = now;
             }
@@ -166,7 +169,7 @@ impl Refresher {
     }
 
     /// Whether the owner may have reused known offsets since the last refresh, so that a read may have returned the new records.
-    /// Usually takes one check of the watch, or else three `stat` calls.
+    /// This usually costs one check of the directory watch, or else three `stat` calls.
     pub(crate) fn is_overwritten(
         &self,
         places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
@@ -200,7 +203,8 @@ impl Refresher {
         if first_of_newer_epoch(self.writer.lock().epochs(), &stored).is_some_and(|at| at < end) {
             return Ok(true);
         }
-        // A restore takes the history of a truncation with it, while the open files keep the records that followed.
+        // Restoring a backup erases the history of a truncation, while the open files still have the records written after it. So
+        // check whether the active segment's name now belongs to another file.
         if seen.listing.log(base).is_some_and(|known| known != active) {
             if self.stat_dir(&seen)?.is_none() {
                 seen.was_read_deleted = self.find(&seen, places)?.is_none();
@@ -214,7 +218,8 @@ impl Refresher {
         Ok(false)
     }
 
-    /// Whether the active segment was truncated before it lost its name. A file that is no longer open cannot be read either.
+    /// Whether the active segment was truncated before its file was deleted. Returns false if the file is no longer open, because
+    /// then it cannot be read either.
     fn has_other_bytes(&self, seen: &Seen) -> Result<bool> {
         match self.was_truncated(seen.last.as_ref()) {
             Err(e) if e.is_changed_meanwhile() => Ok(false),
@@ -222,7 +227,8 @@ impl Refresher {
         }
     }
 
-    /// The first known offset whose record `loaded` lacks or has replaced, apart from retention and compaction.
+    /// Returns the first known offset whose record is missing or different in the reloaded log `loaded`, whose history is
+    /// `writers`. Records that retention or compaction removed are ignored.
     pub(super) fn first_removed(
         &self,
         seen: &Seen,
@@ -244,7 +250,7 @@ impl Refresher {
         let reused = reused.into_iter().chain(by_epoch).filter(|at| *at < end);
         let first = match reused.min() {
             Some(reused) => self.start_of_gap(seen, loaded, reused)?,
-            // Nothing says where the change begins.
+            // Nothing shows where the change begins, so assume that all records were replaced.
             None if is_replaced => start,
             None => end,
         };
@@ -268,10 +274,11 @@ impl Refresher {
         }))
     }
 
-    /// A truncation to an offset inside a batch removes the whole batch, and leaves a gap before the offset `reused`. Returns
-    /// where that gap starts. The gaps of compaction and of earlier truncations do not count.
+    /// Returns the offset at which the gap before the offset `reused` starts, or `reused` if there is no gap. A truncation to an
+    /// offset inside a batch leaves such a gap, because it removes the whole batch. Gaps from compaction and from earlier
+    /// truncations are ignored.
     fn start_of_gap(&self, seen: &Seen, loaded: &Loaded, reused: Offset) -> Result<Offset> {
-        // The manager applies a new cleanup policy only after this refresh.
+        // Also check the stored cleanup policy, because the manager applies a new one only after this refresh.
         let may_be_compacted =
             self.local.config().cleanup_policy.compact || self.stores_compaction()?;
         if may_be_compacted || reused <= loaded.log_start {
@@ -284,14 +291,14 @@ impl Refresher {
     }
 }
 
-/// Where the first epoch of `now` starts that is newer than all `known` ones.
+/// Returns the start offset of the first epoch in `now` that is newer than all `known` epochs.
 fn first_of_newer_epoch(known: &EpochCache, now: &EpochCache) -> Option<Offset> {
     let latest = known.latest()?;
     let newer = now.entries().iter().find(|entry| entry.epoch > latest);
     newer.map(|entry| entry.start_offset)
 }
 
-/// The first offset that has a different epoch in the two caches.
+/// Returns the first offset that has a different leader epoch in the two caches.
 fn first_of_other_epoch(known: &EpochCache, now: &EpochCache) -> Option<Offset> {
     let entries = known.entries().iter().chain(now.entries());
     let differs = |at: &Offset| {
@@ -311,7 +318,7 @@ fn replaces(found: &BatchHeader, known: &BatchHeader) -> bool {
     known.is_v2() && found.last_offset >= known.base_offset && found != known && !is_cleaned
 }
 
-/// Whether another batch has the offsets of the `known` one. A batch that has become corrupt is not another.
+/// Whether a different batch now has the offsets of the `known` batch. A batch that has become corrupt is not a replacement.
 fn is_replaced_in(segments: &SegmentList, known: &BatchHeader) -> Result<bool> {
     match last_batch_below(segments, known.last_offset.next())? {
         Some((mut scan, found)) if replaces(&found.header, known) => scan.has_valid_crc(&found),
@@ -319,7 +326,7 @@ fn is_replaced_in(segments: &SegmentList, known: &BatchHeader) -> Result<bool> {
     }
 }
 
-/// The last batch that starts below `offset`, up to any corruption, and the scan that has found it.
+/// Returns the last batch that starts below `offset`, and the scan that has found it. The scan of a segment stops at corruption.
 fn last_batch_below(
     segments: &SegmentList,
     offset: Offset,

@@ -14,7 +14,7 @@ use crate::log::segments::SegmentList;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Offset;
 
-/// The most listings of a directory that keeps changing.
+/// The most times that a directory is listed in search of two listings that agree.
 const LISTINGS_MAX: usize = 10;
 
 /// The segment files of a directory.
@@ -22,14 +22,14 @@ const LISTINGS_MAX: usize = 10;
 pub(super) struct Listing {
     /// The identity of each `.log` file.
     logs: SortedMap<Offset, FileIdentity>,
-    /// All files of segments that are in use or about to be.
+    /// The `.log` and index files that are in use, and the `.swap` files that are about to be.
     files: SortedSet<SegmentFile>,
 }
 
-/// How the segments up to the active one have changed.
+/// How the segments up to and including the active one differ between two listings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Below {
-    /// Not at all.
+    /// They are the same.
     Unchanged,
     /// Closed segments were deleted or replaced.
     Changed,
@@ -76,8 +76,9 @@ impl Listing {
         Ok(Some(taken))
     }
 
-    /// Lists a directory until its closed segments are stable. Returns `None` if they keep changing.
-    /// The `known` files need no `stat` unless `watch` has reported their names.
+    /// Lists a directory until two listings in a row agree on the closed segments. Returns `None` if those keep changing.
+    ///
+    /// `known` caches the identities of `.log` files. A cached file needs no `stat` unless `watch` has reported its name.
     pub(super) fn settled(
         fs: &dyn FileSystem,
         dir: &Path,
@@ -98,7 +99,7 @@ impl Listing {
         Ok(None)
     }
 
-    /// Whether the segments that are missing from the later listing `now` were really deleted, and not just being renamed.
+    /// Whether the closed segments that are missing from the later listing `now` were really deleted, and are not just being renamed.
     pub(super) fn are_gone_since(
         &self,
         now: &Self,
@@ -112,7 +113,7 @@ impl Listing {
         {
             let live = SegmentFile::live(base, SegmentFileKind::Log);
             let swap = live.in_state(FileState::Swap);
-            // One of the two names exists throughout a swap, so they are checked alternately.
+            // One of the two names exists at every moment of a swap, but a rename can fall between two checks. So check both repeatedly.
             for file in [live, swap, live, swap, live] {
                 let is_known = now.files.contains(&file);
                 if !is_known && exists(fs, &dir.join(file.name()))? {
@@ -142,7 +143,7 @@ impl Listing {
             .eq(own.filter(|&base| base < active))
     }
 
-    /// The identity of the `.log` file with this base offset.
+    /// Returns the identity of the `.log` file with this base offset.
     pub(super) fn log(&self, base: Offset) -> Option<FileIdentity> {
         self.logs.get(&base).copied()
     }
@@ -151,6 +152,7 @@ impl Listing {
         self.logs.range(..active).map(|(&base, _)| base)
     }
 
+    /// Returns the base offset of the first segment after the one at `active`.
     pub(super) fn base_above(&self, active: Offset) -> Option<Offset> {
         self.logs
             .range(active.next()..)
@@ -163,6 +165,7 @@ impl Listing {
         self.files.iter().any(|file| file.state == FileState::Swap)
     }
 
+    /// Whether both listings have the same files below the base offset `active`.
     fn agrees_below(&self, other: &Self, active: Offset) -> bool {
         let files = |listing: &Self| -> Vec<SegmentFile> {
             let below = |file: &&SegmentFile| file.offset < active;
@@ -216,7 +219,7 @@ mod tests {
         let before = listing(&[(0, 1), (10, 2), (20, 3)], &[]);
         let become_of =
             |logs: &[(i64, u64)], swaps: &[i64]| before.below(&listing(logs, swaps), Offset(20));
-        // Appended to, rolled.
+        // The owner has appended, then rolled.
         assert_eq!(
             become_of(&[(0, 1), (10, 2), (20, 3)], &[]),
             Below::Unchanged
@@ -225,11 +228,11 @@ mod tests {
             become_of(&[(0, 1), (10, 2), (20, 3), (30, 4)], &[]),
             Below::Unchanged
         );
-        // Retention, the cleaner.
+        // Retention has deleted a segment, the cleaner has replaced two, and a swap is in progress.
         assert_eq!(become_of(&[(10, 2), (20, 3)], &[]), Below::Changed);
         assert_eq!(become_of(&[(0, 9), (20, 3)], &[]), Below::Changed);
         assert_eq!(become_of(&[(10, 2), (20, 3)], &[0]), Below::Unknown);
-        // Cut below the active segment, begun anew at its base.
+        // A truncation has removed the active segment, then a new file has its base offset.
         assert_eq!(become_of(&[(0, 1), (10, 2)], &[]), Below::Unknown);
         assert_eq!(become_of(&[(0, 1), (10, 2), (20, 7)], &[]), Below::Unknown);
     }

@@ -1,12 +1,14 @@
-//! Refreshes a read-only log, whose directory another process may own.
+//! Refreshes a read-only log, whose directory another process (the *owner*) may be writing.
 //!
-//! Nothing is written, and the directory is not locked. The log is loaded on an overlay, so it shows what recovery would leave.
-//! A refresh reads only what the owner has changed since: appended batches ([`replay`]), new, deleted and replaced segments,
-//! and the log start offset. After a truncation, or if the active segment was replaced, the log is loaded again ([`reload`]),
-//! and its cursors learn which records were removed ([`lineage`]).
+//! A read-only log writes nothing and does not lock the directory. It is loaded on an overlay file system, which keeps changes in
+//! memory, so it shows what recovery would leave.
 //!
-//! Readers continue in a deleted file while it is open. One that was closed meanwhile is never mistaken for another of its
-//! name; the reader refreshes the log and tries again.
+//! A refresh reads only what the owner has changed since the last one: appended batches ([`replay`]), new, deleted and replaced
+//! segments, and the log start offset. After a truncation, or if the active segment was replaced, the log is loaded again
+//! ([`reload`]), and its cursors learn which records were removed ([`lineage`]).
+//!
+//! Readers can continue in a deleted file as long as it is open. A file that was closed meanwhile is never mistaken for a new file
+//! with the same name: the reader refreshes the log and tries again.
 
 mod corruption;
 mod lineage;
@@ -47,12 +49,12 @@ use listing::{Below, Listing};
 use replay::Progress;
 use watch::Watching;
 
-/// How often one call starts again because files changed meanwhile.
+/// The most times that one refresh or load starts again because the owner has changed files meanwhile.
 pub(super) const ATTEMPTS_MAX: usize = 20;
-/// A directory can change twice within one tick of the file system's clock. Its modification time is trusted only after a
-/// second listing this much later.
+/// The tick of a file system's clock, if it stores whole seconds. A directory can change twice within one tick, so its modification
+/// time is trusted only after a second listing this much later.
 const TICK_MS: i64 = 2000;
-/// The same for a file system that stores fractions of a second.
+/// Replaces [`TICK_MS`] on a file system that stores fractions of a second.
 const FINE_TICK_MS: i64 = 50;
 
 /// A log's entries in its owner's checkpoint files.
@@ -69,7 +71,7 @@ pub struct Stored {
 /// The result of a refresh.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refreshed {
-    /// It is up to date.
+    /// The log is up to date.
     UpToDate,
     /// The log was deleted, replaced by another one, or moved out of the manager's directories.
     Gone,
@@ -84,15 +86,15 @@ pub(super) struct Refresher {
     producer_expiration_ms: i64,
     /// Held during a refresh. In the lock order it takes the place of the flush lock.
     seen: Mutex<Seen>,
-    /// Versions of the writer history and the leader epoch checkpoint that reuse no known offset, and the file that had the
-    /// name of the active segment then. A leaf lock.
+    /// Caches the last check of `is_overwritten` that found no reused offset: the versions of the writer history and the leader
+    /// epoch checkpoint, and the file that had the active segment's name then. No other lock is taken while this one is held.
     harmless: Mutex<Option<([FileVersion; 2], FileIdentity)>>,
     /// Whether `klog.properties` may have changed since the manager read it.
     has_new_properties: AtomicBool,
     watching: Mutex<Watching>,
 }
 
-/// What the last refresh saw.
+/// The state of the log's files as of the last refresh.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Seen {
@@ -102,7 +104,7 @@ pub(super) struct Seen {
     writers: Writers,
     listed: Listed,
     listing: Listing,
-    /// The `.log` files for which the watch has reported no change since their last `stat`.
+    /// The identities of the `.log` files for which the watch has reported no change since their last `stat`.
     identities: SortedMap<Offset, FileIdentity>,
     /// Whether the active segment has bytes after its last batch, such as zeros.
     has_tail: bool,
@@ -110,31 +112,33 @@ pub(super) struct Seen {
     overlay: Arc<OverlayFs>,
     /// The result of the last refresh; `None` if it has failed.
     outcome: Option<Refreshed>,
-    /// Whether the log was loaded and not refreshed since. It may lack changes made during the load.
+    /// Whether the log has not been refreshed since it was loaded. It may lack changes that the owner made during the load.
     is_new: bool,
-    /// Whether the checkpointed log start offset has fallen, which a truncation causes.
+    /// Whether the checkpointed log start offset has decreased, which a truncation can cause.
     has_start_fallen: bool,
-    /// Whether a cursor has read the log after its deletion. No history covers those records, so a restored copy is another log.
+    /// Whether a cursor has read the log after its deletion. No writer history covers those records, so a restored copy must be
+    /// treated as a different log.
     was_read_deleted: bool,
-    /// The last batch of the active segment. If it differs now, the log was truncated.
+    /// The last known batch of the active segment. If the file has a different header there now, the log was truncated.
     last: Option<Scanned>,
     stored: Stored,
 }
 
-/// When a directory was listed.
+/// When the directory was listed. This decides whether its modification time can prove that it is unchanged.
 #[derive(Clone, Copy, Debug)]
 struct Listed {
-    /// Its modification time then.
+    /// The modification time of the directory at the last listing.
     modified: TimestampMs,
-    /// The first and the last listing with this modification time.
+    /// The monotonic times of the first and the last listing with this modification time.
     first: TimestampMs,
     last: TimestampMs,
-    /// The wall time before the last one.
+    /// The wall-clock time just before the last listing.
     wall: TimestampMs,
 }
 
 impl Listed {
-    /// Never current. With an `Option`, the optimiser compares the unset fields of `None`, which valgrind reports.
+    /// A value that is never current. With an `Option` instead, the optimizer compares the uninitialized fields of `None`, which
+    /// valgrind reports.
     const NEVER: Self = Self {
         modified: TimestampMs::NONE,
         first: TimestampMs::NONE,
@@ -142,7 +146,7 @@ impl Listed {
         wall: TimestampMs::NONE,
     };
 
-    /// Adds a listing that starts now.
+    /// Returns the state after one more listing, which starts now.
     fn again(before: Option<Self>, modified: TimestampMs) -> Self {
         Self::again_at(before, modified, SystemClock.monotonic())
     }
@@ -157,7 +161,8 @@ impl Listed {
         }
     }
 
-    /// Whether the modification time proves that the listing is still valid. Only a local file system shares the wall clock.
+    /// Whether the directory's present modification time proves that the last listing is still valid. That listing must have
+    /// started at least one tick after the change. The wall clock can show this only on a local file system, which shares it.
     fn is_current(&self, modified: TimestampMs, is_local: bool) -> bool {
         let apart = self.last.0.saturating_sub(self.first.0);
         let age = if is_local {
@@ -176,16 +181,17 @@ impl Listed {
 
 /// The result of one attempt to refresh.
 enum Attempt {
+    /// The log is up to date.
     Done,
-    /// The listing is out of date.
+    /// The listing is out of date, so another attempt is needed.
     Again,
     /// The log must be loaded again. It is known to be valid below this offset.
     Reload(Offset),
-    /// The directory holds another log.
+    /// The log no longer exists, or its directory holds a different log.
     Gone,
 }
 
-/// Loads a log without changing it.
+/// Loads a log without changing its files. Also returns the initial state for its [`Refresher`].
 pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Seen)> {
     let (identity, options) = (source.fs.stat(source.dir)?.identity, source.options);
     let reload::Load {
@@ -242,10 +248,11 @@ impl Refresher {
         }
     }
 
-    /// Applies the owner's changes since the last refresh, with its checkpoints if they were read again. If the log's
-    /// directory has disappeared, the log is searched in `places`.
+    /// Applies the owner's changes since the last refresh. `stored` has the owner's checkpoints, if the caller has read them again.
+    /// If the log's directory has disappeared, the log is searched for in `places`.
     ///
-    /// `before` has the versions of the files. That of the parent directory is 0 unless `stored` was read afterwards.
+    /// `before` has the versions of the watched files before this refresh. The version of the parent directory, which holds the
+    /// checkpoint files, is 0 unless `stored` was read after the versions were.
     pub(super) fn refresh(
         &self,
         stored: Option<&Stored>,
@@ -289,11 +296,12 @@ impl Refresher {
         is_complete.map(|_| *seen.outcome.get_or_insert(Refreshed::UpToDate))
     }
 
-    /// Refreshes a log whose directory entries were unchanged at `before`. Returns whether that was enough.
+    /// The fast path of a refresh, for a directory whose entries were unchanged at `before`: replays only the appended batches.
+    /// Returns false if a full refresh is needed.
     fn refresh_tail(&self, seen: &mut Seen, before: Versions) -> Result<bool> {
         let end = self.published.end_offset();
         let is_complete = !seen.has_start_fallen && !self.was_truncated(seen.last.as_ref())? && self.replay(seen)? == Progress::AtEnd
-// The batches may be those of a writer that has just started.
+// New batches may come from a writer that has just started, so check the directory again.
 && (self.published.end_offset() == end || self.has_entries_of(Some(before)));
         if is_complete {
             self.apply_checkpoints(seen);
@@ -301,13 +309,13 @@ impl Refresher {
         Ok(is_complete)
     }
 
-    /// Returns whether the log is up to date. Whatever keeps changing is left to the next refresh.
+    /// A full refresh. Returns whether the log is up to date. If the files keep changing, the rest is left to the next refresh.
     fn refresh_all(
         &self,
         seen: &mut Seen,
         places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
     ) -> Result<bool> {
-        // Counted apart, so that one failure after many rolls does not fail the refresh.
+        // Steps and failures are counted separately, so that one failure after many rolls does not fail the refresh.
         let (mut steps, mut failures) = (0, 0);
         while steps < ATTEMPTS_MAX {
             let step = match self.stat_dir(seen)? {
@@ -350,7 +358,7 @@ impl Refresher {
         self.has_new_properties.swap(false, Ordering::SeqCst)
     }
 
-    /// Returns `None` if the log's directory was deleted or replaced.
+    /// Returns the metadata of the log's directory, or `None` if the directory was deleted or replaced.
     fn stat_dir(&self, seen: &Seen) -> Result<Option<Stat>> {
         match self.local.fs().stat(&self.local.dir()) {
             Ok(stat) => Ok(Some(stat).filter(|stat| stat.identity == seen.dir)),
@@ -359,6 +367,7 @@ impl Refresher {
         }
     }
 
+    /// One attempt of a full refresh: lists the directory if it may have changed, checks for a truncation, and replays new batches.
     fn refresh_once(&self, seen: &mut Seen, dir: &Stat, is_first: bool) -> Result<Attempt> {
         let mut is_relisted = false;
         let watch = self.watch();
@@ -376,9 +385,9 @@ impl Refresher {
             else {
                 return Ok(Attempt::Again);
             };
-            // A load that finds the log start offset beyond the last batch rolls in memory, while the owner keeps its segment.
+            // If a load finds the log start offset beyond the last batch, it rolls in memory only, while the owner keeps its segment.
             let active = self.published.ends().0.segment_base;
-            // Such a segment has no file to compare, so any change of the directory may concern it.
+            // Such an active segment has no file to compare, so any change of the directory may affect it.
             if seen.listing.log(active).is_none()
                 && (listing != seen.listing || is_first && !listing.is_replacing())
             {
@@ -391,7 +400,8 @@ impl Refresher {
             seen.listing = listing;
             is_relisted = true;
         }
-        // In this order, because a reload compares the writer history with the one from before the truncation.
+        // Check for a truncation before updating the writer history: a reload compares the new history with the one from before the
+        // truncation.
         if self.starts_earlier(seen)
             || self.was_truncated(seen.last.as_ref())?
             || !self.refresh_writers(seen)?
@@ -400,7 +410,7 @@ impl Refresher {
         }
         let end = self.published.end_offset();
         let progress = self.replay(seen)?;
-        // The batches may be those of a writer that has just started.
+        // The new batches may come from a writer that has just started, so check the history again.
         if self.published.end_offset() > end && !self.refresh_writers(seen)? {
             return Ok(Attempt::Reload(Offset::ZERO));
         }
@@ -427,7 +437,7 @@ impl Refresher {
         })
     }
 
-    /// Updates the closed segments from a new listing. Returns the next step if that is not possible.
+    /// Updates the closed segments from the new listing `now`. Returns `None` on success, and otherwise what the refresh must do next.
     fn compare(&self, seen: &Seen, now: &Listing) -> Result<Option<Attempt>> {
         let active = self.published.ends().0.segment_base;
         let first = |listing: &Listing| listing.bases_below(Offset::MAX).next();
@@ -450,7 +460,7 @@ impl Refresher {
         if is_unknown {
             return Ok(Some(Attempt::Reload(active)));
         }
-        // The load has finished an interrupted swap in memory.
+        // Even an unchanged listing can differ from the segments, because the load may have completed an interrupted swap in memory.
         let is_same = below == Below::Unchanged
             && (now.is_replacing() || now.has_bases(&self.published.segments(), active));
         if !is_same && !self.refresh_closed(seen, now, active)? {
@@ -466,12 +476,12 @@ impl Refresher {
         }
     }
 
-    /// Learns the ids that the owner has stored. Returns false if they are those of another log.
+    /// Reads the log id and the topic id that the owner has stored. Returns false if they belong to a different log.
     fn refresh_ids(&self, seen: &mut Seen) -> Result<bool> {
         let (fs, dir) = (self.local.fs(), self.local.dir());
         let mut properties = FileVersion::of(fs, &dir.join(log_properties::FILE))?;
         if properties == FileVersion::MISSING {
-            // A new log has its configuration here until its first flush.
+            // A new log keeps its properties under this name until its first flush.
             properties = FileVersion::of(fs, &dir.join(log_properties::NEW_FILE))?;
         }
         let (known, found) = (self.ids(seen), Ids::read(fs, &dir)?);
@@ -488,13 +498,15 @@ impl Refresher {
         Ok(true)
     }
 
-    /// Returns `None` if the file is missing or invalid, as it may be while the owner writes it.
+    /// Reads and parses a file of the partition directory. Returns `None` if it is missing or invalid, as it may be while the owner
+    /// writes it.
     fn read_file<T>(&self, name: &str, parse: fn(&[u8]) -> Result<T>) -> Result<Option<T>> {
         let path = self.local.dir().join(name);
         Ok(read_parsed(self.local.fs(), &path, SMALL_FILE_BYTES_MAX, parse)?.and_then(Result::ok))
     }
 
-    /// Lowers an `offset` that was read from the checkpoint file `name` to the present entry of the log in `dir`.
+    /// Reads the checkpoint file `name` again, from which `offset` was read earlier. Returns the present entry of the log in `dir`
+    /// if that is lower, and otherwise `offset`.
     fn confirmed(&self, dir: &Path, name: &str, offset: Offset) -> Result<Offset> {
         if offset <= Offset::ZERO {
             return Ok(offset);
@@ -508,7 +520,7 @@ impl Refresher {
         Ok(now.unwrap_or_default().clamp(Offset::ZERO, offset))
     }
 
-    /// Whether records have come back below the log start offset. Their transactions are known only after a load.
+    /// Whether records below the known log start offset have become readable again. Only a load can rebuild their transactions.
     fn starts_earlier(&self, seen: &Seen) -> bool {
         let start = self.published.start_offset();
         seen.has_start_fallen
@@ -516,7 +528,7 @@ impl Refresher {
             && (self.published.segments().first()).is_some_and(|first| first.base_offset() < start)
     }
 
-    /// Opens and removes closed segments to match the listing. Returns false if the files of one are incomplete.
+    /// Updates the list of closed segments to match `listing`. Returns false if the files of a segment are incomplete.
     fn refresh_closed(&self, seen: &Seen, listing: &Listing, active: Offset) -> Result<bool> {
         let list = self.published.segments();
         let mut closed = Vec::new();
@@ -532,7 +544,7 @@ impl Refresher {
             };
             closed.push(segment);
         }
-        // Before the segments are removed, so that a reader finds their records deleted and does not see a gap.
+        // Raise the log start offset before removing segments, so that a reader finds their records deleted instead of seeing a gap.
         if let Some(first) = closed
             .first()
             .or(list.iter().find(|s| s.base_offset() >= active))
@@ -541,13 +553,13 @@ impl Refresher {
         }
         self.published
             .rewrite_segments(|s| s.base_offset() < active, &closed);
-        // The files do not say why the owner replaced them.
+        // The files do not show why the owner replaced them, so assume that keys were erased.
         self.published.note_erasure();
         Ok(true)
     }
 
-    /// Opens a closed segment and loads its transaction index, which may be replaced later. Returns `None` if its indexes are
-    /// invalid.
+    /// Opens a closed segment. Its transaction index is loaded at once, because the owner may replace the file later. Returns
+    /// `None` if the segment's indexes are missing or invalid.
     fn open_closed(&self, base: Offset) -> Result<Option<Arc<Segment>>> {
         let options = segment_options(&self.local.config());
         let fs = overlay(self.local.shared_fs());
@@ -566,7 +578,7 @@ impl Refresher {
         }
     }
 
-    /// Whether known bytes of the active segment are missing or different.
+    /// Whether the active segment's file is shorter than its known size, or no longer has the `last` known batch.
     fn was_truncated(&self, last: Option<&Scanned>) -> Result<bool> {
         let active = Arc::clone(self.writer.lock().active());
         if active.file().take_in_growth()? < active.size_bytes() {
@@ -576,7 +588,7 @@ impl Refresher {
         Ok(replay::header_at(&active, last)? != Some(last.header))
     }
 
-    /// Sets the log start offset, the recovery point and the high watermark from the checkpoints, within the segments.
+    /// Sets the log start offset, the recovery point and the high watermark from the checkpoints, limited to the range of the segments.
     fn apply_checkpoints(&self, seen: &Seen) {
         let stored = &seen.stored;
         let mut writer = self.writer.lock();
@@ -603,11 +615,12 @@ impl Refresher {
     }
 }
 
-/// A file system that keeps the changes of a load in memory.
+/// Returns a file system that reads from `fs` and keeps all changes in memory.
 fn overlay(fs: &Arc<dyn FileSystem>) -> Arc<dyn FileSystem> {
     Arc::new(OverlayFs::new(Arc::clone(fs)))
 }
 
+/// Returns the "not found" error for a log that is no longer in `dir`.
 pub(super) fn gone(dir: &Path) -> Error {
     let not_found = std::io::Error::from_raw_os_error(libc::ENOENT);
     Error::from_io("find the log of", dir, &not_found)
@@ -629,7 +642,7 @@ mod tests {
         let is_current = |listed: Option<Listed>, modified| {
             listed.is_some_and(|listed| listed.is_current(TimestampMs(modified), false))
         };
-        // Its clock is another one than ours.
+        // The file system's clock differs from the local one.
         let once = at(None, 77_000, 1000);
         assert!(!is_current(once, 77_000), "it may change within the tick");
         assert!(!is_current(at(once, 77_000, 2999), 77_000));
@@ -637,7 +650,7 @@ mod tests {
         assert!(is_current(later, 77_000));
         assert!(!is_current(later, 77_001));
         assert!(!is_current(at(later, 77_001, 9000), 77_001));
-        // Without times of change, and with a clock that was set back.
+        // A file system without modification times, then a clock that was set back.
         assert!(!is_current(at(at(None, 0, 1000), 0, 9000), 0));
         assert!(!is_current(at(once, 77_000, 10), 77_000));
     }

@@ -1,11 +1,12 @@
-//! Closes the files that a read-only log no longer needs, so that their space is freed when the owner removes them.
+//! Closes the files that a read-only log no longer needs. An open file would keep its disk space after the owner has deleted it.
 
 use super::{Refreshed, Refresher, Seen};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::sorted::SortedSet;
 
 impl Refresher {
-    /// The overlay of a load keeps every file that the load has opened. This leaves it only those of its remaining segments.
+    /// Makes the overlay of the last load keep only the files of segments that are still in the log. Otherwise it would keep every
+    /// file open that the load has opened.
     pub(super) fn release_unused(&self, seen: &Seen) {
         let list = self.published.segments();
         let loaded = list.iter().filter(|segment| segment.is_in(&*seen.overlay));
@@ -20,7 +21,8 @@ impl Refresher {
         });
     }
 
-    /// Closes all files of a log that is gone, whatever handles remain. Only once, because a new log may take its place.
+    /// Marks the log as gone and closes all its files, even if handles to the log remain. Later calls do nothing, because a new log
+    /// may have the same directory by then.
     pub(super) fn release_all(&self, seen: &mut Seen) {
         if seen.outcome.replace(Refreshed::Gone) != Some(Refreshed::Gone) {
             self.stop_watching();

@@ -1,4 +1,7 @@
-//! Loads a read-only log, at first and after each truncation or move.
+//! Loads a read-only log: when it is opened, and again after its owner has truncated, moved or restored it.
+//!
+//! The owner may change files during the load. So the listing and the writer history are read before the load, and the next refresh
+//! detects what has changed since. A reload replaces the state in place, so handles to the log stay valid.
 
 use std::sync::Arc;
 
@@ -16,20 +19,19 @@ use crate::segment::Scanned;
 use crate::sorted::SortedMap;
 use crate::types::Offset;
 
-/// A log, and all that had to be read together with it.
+/// A loaded log, with the state that later refreshes compare its files against.
 pub(super) struct Load {
     pub(super) loaded: Loaded,
-    /// From before the load, like `writers`.
+    /// Read before the load, as is `writers`.
     pub(super) listing: Listing,
     pub(super) writers: Writers,
-    /// The file system that it was loaded on.
+    /// The file system that the log was loaded on, which holds the changes of recovery in memory.
     pub(super) overlay: Arc<OverlayFs>,
     /// The last batch of the active segment.
     pub(super) last: Option<Scanned>,
 }
 
-/// Loads a log. Starts again if the owner deletes a
-/// file or reuses offsets meanwhile.
+/// Loads a log without changing its files. Starts again if the owner deletes a file or reuses offsets meanwhile.
 pub(super) fn load(source: Source<'_>) -> Result<Load> {
     let rules = &CorruptionRules {
         custody: Custody::ReadOnly,
@@ -50,7 +52,7 @@ pub(super) fn load(source: Source<'_>) -> Result<Load> {
 }
 
 fn load_once(source: Source<'_>) -> Result<Load> {
-    // Before the load, so that the next refresh detects what is replaced during it.
+    // List before the load, so that the next refresh detects files that are replaced during it.
     let listing = Listing::settled(&**source.fs, source.dir, None, &mut SortedMap::new())?
         .unwrap_or_default();
     let writers = Writers::read(&**source.fs, source.dir)?;
@@ -58,7 +60,7 @@ fn load_once(source: Source<'_>) -> Result<Load> {
     let fs = &(overlay.clone() as Arc<dyn FileSystem>);
     let loaded = load::load(Source { fs, ..source })?;
     for segment in &loaded.segments {
-        // Read now, because it may be replaced together with its segment.
+        // Read the transaction index now, because the owner may later replace it together with its segment.
         segment.aborted_txns()?;
     }
     let last = loaded.writer.segment().last_batch()?;
@@ -72,7 +74,7 @@ fn load_once(source: Source<'_>) -> Result<Load> {
 }
 
 impl Refresher {
-    /// Continues in the first of `places` that holds this log, which its owner has moved or restored.
+    /// Reloads the log from the first of `places` that holds it, after its owner has moved or restored it.
     pub(super) fn relocate(
         &self,
         seen: &mut Seen,
@@ -87,7 +89,7 @@ impl Refresher {
         Ok(Attempt::Again)
     }
 
-    /// The first of `places` that holds this log, and the identity of its directory.
+    /// Returns the first of `places` that holds this log, with its checkpoints and the identity of its directory.
     pub(super) fn find(
         &self,
         seen: &Seen,
@@ -96,7 +98,7 @@ impl Refresher {
         if seen.was_read_deleted {
             return Ok(None);
         }
-        // Twice, because the log may move to a directory that was just searched.
+        // Search twice, because the log may move to a directory that was just searched.
         for _ in 0..2 {
             for (place, stored) in places()? {
                 let identity = match self.local.fs().stat(&place.dir) {
@@ -106,7 +108,7 @@ impl Refresher {
                 let found = Ids::read(self.local.fs(), &place.dir)?;
                 let is_same = match self.ids(seen).matches(&found) {
                     Some(is_same) => is_same,
-                    // An empty log has no records that another could be mistaken for.
+                    // An empty log has no records that could be confused with those of another log.
                     None if self.published.end_offset() == Offset::ZERO => seen.log_id.is_none(),
                     None if seen.log_id.is_some() && seen.writers.is_empty() => false,
                     None => seen.writers.continues_in(
@@ -123,7 +125,8 @@ impl Refresher {
         Ok(None)
     }
 
-    /// Loads the log again, from `place` if it has moved. Running reads start again, and handles stay valid.
+    /// Loads the log again, from `place` if it has moved. The records below `valid_below` need no recovery. Reads in progress start
+    /// again, and handles stay valid.
     pub(super) fn reload(
         &self,
         seen: &mut Seen,
@@ -134,7 +137,7 @@ impl Refresher {
         let dir = place.map_or_else(|| self.local.dir(), |place| place.dir.as_path().into());
         let is_watermark_manual = self.writer.lock().is_watermark_manual();
         let options = LoadOptions {
-            // The owner may be writing.
+            // The owner may be writing, so the end of the log must be checked as after a crash.
             shutdown: Shutdown::Unclean,
             recovery_point: seen.stored.recovery_point.max(valid_below),
             log_start: seen.stored.log_start,
@@ -174,7 +177,7 @@ impl Refresher {
         }
         let ids = Ids::read(self.local.fs(), &dir)?;
         if self.ids(seen).matches(&ids) == Some(false) {
-            // The next attempt finds the other log.
+            // The directory holds a different log now, which the next attempt detects.
             return Err(gone(&dir));
         }
         let first_removed = self.first_removed(seen, &loaded, &writers)?;

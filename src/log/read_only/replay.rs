@@ -1,4 +1,6 @@
-//! Replays the batches that the owner appended, checking each as recovery does. An incomplete batch is left for later.
+//! Replays the batches that the owner has appended since the last refresh, and follows its rolls.
+//!
+//! Each batch is validated as in recovery before readers can see it. An incomplete batch is left for a later refresh.
 
 use std::sync::Arc;
 
@@ -13,19 +15,19 @@ use crate::segment::{
 };
 use crate::types::Offset;
 
-/// The most batches that are replayed under one hold of the append lock.
+/// The most batches that are published each time the append lock is taken.
 const BATCHES_MAX: usize = 512;
-/// The most batch lengths that are read to avoid a scan of the zeros after them.
+/// The most length fields that [`first_unwritten`] reads. Finding the end that way avoids a scan of the zeros after it.
 const PROBES_MAX: usize = 32;
 
 /// The result of a replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
-    /// It reached the end of the log.
+    /// The replay has reached the end of the log.
     AtEnd,
-    /// It reached the end of the listing. The owner has rolled, so there may be more.
+    /// The replay has reached the end of the listing. The owner has rolled, so there may be more segments.
     Rolled,
-    /// The data after the known end cannot follow it.
+    /// The data after the known end is not a valid continuation of the log, so the log must be loaded again.
     Diverged,
 }
 
@@ -34,13 +36,13 @@ pub(super) enum Progress {
 enum Tail {
     /// The end of the file.
     Nothing,
-    /// Bytes that are not a batch, or not yet.
+    /// Bytes that are not a valid batch. The owner may still be writing them.
     Unfinished,
     /// A batch whose offsets are too far from the base offset.
     Overflow,
 }
 
-/// A batch, and its bytes if it is a transaction marker.
+/// A valid batch that is not published yet, with its bytes if it is a transaction marker.
 struct Found {
     scanned: Scanned,
     control: Option<Vec<u8>>,
@@ -74,7 +76,7 @@ impl Refresher {
                     has_rolled = true;
                 }
                 Some(base) => {
-                    // The leftover of a failed roll, which a load removes.
+                    // The next segment starts below the log end offset. If it is empty, a failed roll has left it, and a load removes it.
                     let path = path_of(&self.local.dir(), base, SegmentFileKind::Log);
                     return Ok(if self.local.fs().stat(&path)?.len == 0 {
                         Progress::AtEnd
@@ -92,9 +94,10 @@ impl Refresher {
         })
     }
 
+    /// Validates and publishes the batches after the known size of the active `segment`. Returns what follows them.
     fn replay_segment(&self, segment: &Arc<Segment>, seen: &mut Seen) -> Result<Tail> {
         let position = segment.size_bytes();
-        // As of the check for a truncation, or of opening the segment.
+        // This length dates from the check for a truncation, or from opening the segment.
         let len = segment.file().len()?;
         if len <= position {
             return Ok(Tail::Nothing);
@@ -103,7 +106,7 @@ impl Refresher {
         let next_base = seen.listing.base_above(base);
         let written = next_base.unwrap_or(seen.stored.recovery_point);
         let expected = self.published.end_offset();
-        // A preallocated file is not searched to its end at every refresh.
+        // Avoid scanning the zeros of a preallocated file to its end at every refresh.
         let is_settled = !seen.is_new && self.published.check_not_blocked().is_ok();
         let unwritten = if is_settled && written <= expected && seen.has_tail {
             first_unwritten(segment, position..len)?
@@ -118,7 +121,7 @@ impl Refresher {
             position..unwritten.unwrap_or(len),
         );
         let offsets = expected..next_base.unwrap_or(Offset::MAX);
-        // On the real files: loading has rebuilt the indexes in its overlay.
+        // Check the real files, because the load has rebuilt the indexes in its overlay.
         let end = if written > expected {
             proven_end(
                 self.local.fs(),
@@ -180,7 +183,8 @@ impl Refresher {
         Ok(())
     }
 
-    /// Continues in the segment that the owner rolled to. The previous one has its index files by now.
+    /// Makes the segment at `base`, to which the owner has rolled, the active one. The previous segment has its index files by now,
+    /// so it is reopened with them if they agree with the replay.
     fn roll_to(&self, base: Offset) -> Result<()> {
         let options = segment_options(&self.local.config());
         let now = self.local.clock().now();
@@ -204,20 +208,21 @@ impl Refresher {
             .open_closed(before.base_offset())
             .unwrap_or_default()
             .filter(|closed| closed.size_bytes() == before.size_bytes())
-            // The transaction index has no checksum, and must not replace what the replay has found.
+            // The transaction index has no checksum, so it is used only if it matches the aborts that the replay has found.
             .filter(|closed| aborts(closed) == aborts(&before));
         self.writer.lock().mirror_roll(closed, next);
         Ok(())
     }
 
-    /// Whether the segment at `base` may have lost its tail before its deferred sync.
+    /// Whether the segment at `base` may have lost its tail, because the owner has deferred its sync at a roll.
     fn may_lack_tail(&self, base: Offset) -> Result<bool> {
         let from = marker_file::unsynced_from(self.local.fs(), &self.local.dir())?;
         Ok(from.is_some_and(|from| from <= base))
     }
 }
 
-/// The position of the first batch whose length is zero, if that is near. A mapped append stores the length last.
+/// Returns the position of the first batch in `bytes` whose length field is zero, if it is among the first [`PROBES_MAX`] batches.
+/// An append through a memory mapping stores the length last, so that batch is not written yet.
 fn first_unwritten(segment: &Segment, mut bytes: std::ops::Range<u64>) -> Result<Option<u64>> {
     for _ in 0..PROBES_MAX {
         let mut length = [0; 4];

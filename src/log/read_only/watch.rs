@@ -1,14 +1,16 @@
-//! Decides which checks of a refresh the file system's notices make unnecessary, and when a waiting reader must poll.
+//! Uses file system notifications to skip checks during a refresh, and decides when a waiting reader must poll instead.
 //!
-//! `io/changes.rs` turns inotify's notices into versions of the partition directory, the log directory and the active segment. This
-//! module compares them with those of the last refresh. Without a watch, and every 5 seconds, all checks run.
+//! `io/changes.rs` turns inotify events into version numbers of the partition directory, the log directory and the active segment.
+//! This module compares them with the versions at the last refresh. Without a watch, and every 5 seconds, all checks run.
 //!
-//! | Changed | A refresh |
+//! | What has changed | What a refresh does |
 //! |---|---|
-//! | Nothing | Of a whole manager, skips the log, unless it ends in zeros |
-//! | The active segment | Compares its length and the last known batch, reads the new batches, and checks for notices again |
+//! | Nothing | A refresh of the whole manager skips the log, unless the log ends in zeros |
+//! | The active segment | Compares its length and the last known batch, reads the new batches, and checks for events again |
 //! | The log directory | Also reads the checkpoints |
-//! | The partition directory | Also lists it, and identifies the segments whose names were reported |
+//! | The partition directory | Also lists it, and calls `stat` for the segments whose names were reported |
+//!
+//! An append through a memory mapping causes no event. It is possible only in a segment that ends in zeros, so such a log is polled.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,30 +21,35 @@ use crate::io::changes::{AsOf, DirWatch, PERIOD, Versions};
 use crate::io::{Bell, Deadline, FileIdentity, Stopwatch};
 use crate::segment::path_of;
 
-/// How often a waiting reader refreshes a log whose appends are not reported.
+/// The interval at which a waiting reader refreshes a log whose appends cause no events.
 const POLL: Duration = Duration::from_millis(20);
-/// The same for an idle log that ends in zeros, where an unreported mapped append is possible.
+/// The longest such interval, for an idle log that ends in zeros, where a mapped append without an event is possible.
 const IDLE_POLL: Duration = Duration::from_secs(1);
-/// A log is watched after this many checks, so that a short inspection takes no watches.
+/// A log is watched only after this many checks, so that a short inspection creates no watches.
 const CHECKS_MIN: u32 = 4;
-/// After an unreported append, a log is polled until this many were reported.
+/// After an append without an event, a log is polled until this many appends have caused one.
 const REPORTED_MIN: u32 = 16;
 
-/// Under a leaf lock.
+/// The watch on a log's files, and its state at the last refresh. Its mutex is a leaf in the log's lock order.
 #[derive(Debug)]
 pub(super) struct Watching {
     dir: FileIdentity,
     watch: Option<Arc<DirWatch>>,
+    /// How often the versions were requested. See [`CHECKS_MIN`].
     checks: u32,
     /// The segment whose content is watched.
     followed: Option<FileIdentity>,
+    /// The earliest time at which to try to create the watch.
     next_attempt: Deadline,
-    /// The versions from before the last refresh, if it was complete, and the checkpoints that it applied.
+    /// The versions at the start of the last refresh, and the checkpoints that it applied. `None` if that refresh was incomplete.
     settled: Option<(Versions, Stored)>,
-    /// When the log must be refreshed without a notice.
+    /// When the log must be refreshed even without an event.
     next_poll: Deadline,
+    /// Whether the active segment has bytes after its last batch, such as zeros.
     has_tail: bool,
+    /// The time since a refresh last found new batches. The polling interval grows with it.
     since_growth: Stopwatch,
+    /// How many more appends must cause an event before fast polling stops. See [`REPORTED_MIN`].
     reports_due: u32,
 }
 
@@ -62,7 +69,7 @@ impl Watching {
         }
     }
 
-    /// The state of the last refresh and the present versions, if no change of the log was reported in between.
+    /// Returns the versions and checkpoints of the last refresh, and the present versions, if no change of the log was reported since.
     fn quiet(&self) -> Option<(Versions, Stored, Versions)> {
         let ((then, stored), now) = (
             self.settled?,
@@ -73,7 +80,7 @@ impl Watching {
 }
 
 impl Refresher {
-    /// The present versions of the log's files, or `None` if they are not watched.
+    /// Returns the present versions of the log's files, or `None` if they are not watched. Creates the watch when that is due.
     pub(crate) fn versions(&self, as_of: AsOf) -> Option<Versions> {
         let mut watching = self.watching.lock();
         let found = watching
@@ -106,19 +113,19 @@ impl Refresher {
         (watching.watch, watching.next_attempt) = (None, Deadline::NEVER);
     }
 
-    /// Rings `bell` at the next reported change. Returns false if the log is not watched.
+    /// Signals `bell` at the next reported change. Returns false if the log is not watched.
     pub(crate) fn ring_on_change(&self, bell: &Arc<Bell>) -> bool {
         self.expect_refreshes();
         let watch = self.versions(AsOf::LastCheck).and_then(|_| self.watch());
         watch.map(|watch| watch.ring_on_change(bell)).is_some()
     }
 
-    /// The versions that the log reflects.
+    /// Returns the versions at the start of the last refresh, if it was complete.
     pub(crate) fn settled(&self) -> Option<Versions> {
         self.watching.lock().settled.map(|(versions, _)| versions)
     }
 
-    /// Whether no entry of the directory has changed since `then`.
+    /// Whether the watch proves that no entry of the partition directory has changed since `then`.
     pub(super) fn has_entries_of(&self, then: Option<Versions>) -> bool {
         self.versions(AsOf::Now)
             .zip(then)
@@ -140,7 +147,7 @@ impl Refresher {
                 .is_some_and(|(_, applied, now)| applied == *stored && now.file.is_some())
     }
 
-    /// When a waiting reader must refresh the log, as of the last check.
+    /// Returns when a waiting reader must next refresh the log, as of the last check.
     pub(crate) fn next_poll(&self) -> Deadline {
         let watching = self.watching.lock();
         let is_quiet = || {
@@ -155,10 +162,12 @@ impl Refresher {
         }
     }
 
-    /// Records a refresh. `before` has the versions from its start, unless it was incomplete.
+    /// Records the end of a refresh, and schedules the next poll. `before` has the versions at its start, or is `None` if it was
+    /// incomplete. `has_grown` says whether the log end offset has increased.
     pub(super) fn settle(&self, seen: &Seen, before: Option<Versions>, has_grown: bool) {
         let watching = &mut *self.watching.lock();
         let earlier = watching.settled.take().map(|(versions, _)| versions);
+        // The watch is useless once the log is in another directory. Create a new one, unless watching was stopped for good.
         if std::mem::replace(&mut watching.dir, seen.dir) != seen.dir
             && watching.next_attempt < Deadline::NEVER
         {

@@ -1,4 +1,7 @@
-//! What a corrupt range itself shows about transaction markers in it.
+//! Reconstructs the transaction markers that a corrupt range may have held.
+//!
+//! A transaction that has lost its marker would share the outcome of its producer's next transaction. The size and the CRC of the
+//! range may show that it held no marker, or restore the marker. Otherwise the transaction index may prove the outcome.
 
 use std::ops::Range;
 use std::path::Path;
@@ -14,17 +17,18 @@ use crate::log::replay::OpenTxn;
 use crate::segment::{Corruption, Segment};
 use crate::types::{LeaderEpoch, Offset};
 
-/// The transaction markers of a corrupt range.
+/// What the bytes of a corrupt range show about the transaction markers in it.
 pub(in crate::log) enum LostMarkers {
-    /// The range held none.
+    /// The range held no marker.
     None,
     /// The range held this marker and nothing else. It is placed at the first lost offset.
     Restored(Vec<u8>),
-    /// The range may have held any number.
+    /// The range may have held any number of markers.
     Unknown,
 }
 
 impl LostMarkers {
+    /// Examines the corrupt range `lost` of `segment`. It is read only if it has the size of a marker.
     pub(in crate::log) fn of(segment: &Segment, lost: &Corruption) -> Result<Self> {
         if lost.offsets.is_empty() {
             return Ok(Self::None);
@@ -39,10 +43,11 @@ impl LostMarkers {
         }
         let mut bytes = vec![0; len as usize];
         segment.file().read_at(&mut bytes, lost.bytes.start)?;
+        // The CRC does not cover the base offset, the leader epoch, the length and the magic, so set them to valid values.
         stamp(&mut bytes, lost.offsets.start, LeaderEpoch::NONE);
         bytes[SIZE_AT..PREFIX_BYTES].copy_from_slice(&(len - 12).to_be_bytes());
         bytes[MAGIC_AT] = 2;
-        // In so few bytes the CRC identifies a single flipped bit.
+        // A marker is so short that its CRC identifies a single flipped bit. Try the bytes as they are, then with each bit flipped.
         let flips = (PREFIX_AND_MAGIC_BYTES..bytes.len())
             .flat_map(|at| (0..8).map(move |bit| (at, 1 << bit)));
         for (at, mask) in std::iter::once((0, 0)).chain(flips) {
@@ -80,7 +85,7 @@ pub(in crate::log) fn proven_markers(
     outcomes.into_iter().filter_map(marker).collect()
 }
 
-/// Builds the marker that ends `txn` at `offset`, without a leader epoch.
+/// Builds the commit or abort marker that ends `txn` at `offset`. It has no leader epoch.
 pub(in crate::log) fn end_marker(txn: &OpenTxn, commit: bool, offset: Offset) -> Result<Vec<u8>> {
     let options = BatchOptions {
         base_offset: offset,

@@ -1,7 +1,7 @@
 //! Salvage: drops the corrupt batches of a log and keeps all others at their offsets.
 //!
-//! An empty batch takes the place of the lost offsets, as after compaction, so the log end offset stays and consumers
-//! advance. Transactions whose marker may be lost are ended explicitly ([`outcome`]).
+//! An empty batch (a *filler*) takes the place of the lost offsets, as after compaction. So the log end offset is unchanged, and
+//! consumers advance past the loss. A transaction whose marker may be lost gets a new marker ([`outcome`]).
 
 mod markers;
 mod outcome;
@@ -32,23 +32,23 @@ use crate::state::epochs::EpochCache;
 use crate::types::{LeaderEpoch, MAX_RELATIVE_OFFSET, Offset, ProducerId, TimestampMs};
 use outcome::Outcome;
 
-/// The changes that salvage one log. Nothing has been written yet.
+/// The plan for salvaging one log. Creating it writes nothing.
 #[derive(Debug, Default)]
 pub(crate) struct Salvage {
     /// The segments that change, by base offset.
     pub(crate) rewrites: SortedMap<Offset, Rewrite>,
-    /// One line for each corrupt range and each affected transaction.
+    /// One line of text for each corrupt range and each affected transaction.
     pub(crate) notes: Vec<String>,
-    /// Offsets in corrupt ranges. Each held at most one record.
+    /// The number of offsets in corrupt ranges. Each held at most one record.
     pub(crate) unreadable: u64,
-    /// Intact records of transactions that salvage aborts or removes.
+    /// The number of intact records in transactions that salvage aborts or removes.
     pub(crate) aborted: u64,
-    /// Intact records after the first corrupt range, which truncation would remove.
+    /// The number of intact records after the first corrupt range, which a truncation would remove.
     pub(crate) rescued: u64,
 }
 
-/// Returns whether a batch is one that salvage left in place of lost offsets. Compaction keeps the timestamp of a batch
-/// that it empties.
+/// Whether a batch is a filler that salvage left in place of lost offsets. A filler has no timestamp, whereas compaction keeps the
+/// timestamp of a batch that it empties.
 pub(crate) fn is_filler(header: &BatchHeader) -> bool {
     header.record_count == 0
         && header.max_timestamp == TimestampMs::NONE
@@ -56,7 +56,8 @@ pub(crate) fn is_filler(header: &BatchHeader) -> bool {
 }
 
 impl Salvage {
-    /// Reads the whole log in `dir` and plans its salvage. `shutdown` matters once loading has removed the marker.
+    /// Reads the whole log in `dir` and plans its salvage. The caller passes `shutdown` because loading may already have removed
+    /// the clean-shutdown marker.
     pub(crate) fn plan(
         fs: &Arc<dyn FileSystem>,
         dir: &Path,
@@ -72,7 +73,8 @@ impl Salvage {
             fs: &**fs,
             dir: &dir,
             segments: &segments,
-            // The epochs of deleted records are forgotten, and a follower rejects a batch without one.
+            // A new batch needs a leader epoch, or a follower rejects it. The cache has none for deleted records, so start with its
+            // earliest.
             last_epoch: epochs
                 .earliest()
                 .map_or(LeaderEpoch(0), |first| first.epoch),
@@ -106,7 +108,8 @@ impl Salvage {
     }
 }
 
-/// Returns the offset after a corrupt range. At the end of the log, the recovery point and a consistent header tell it.
+/// Returns the offset after a corrupt range, limited to what fits in the segment. At the end of the log no later batch bounds the
+/// range, so the offset comes from the recovery point and, if it is consistent, the header of the corrupt batch.
 pub(super) fn known_end(lost: &Corruption, segment: &Segment, recovery_point: Offset) -> Offset {
     let end = match lost.header {
         _ if lost.offsets.end < Offset::MAX => lost.offsets.end,
@@ -124,11 +127,13 @@ pub(super) fn known_end(lost: &Corruption, segment: &Segment, recovery_point: Of
     end.min(reach).max(lost.offsets.start)
 }
 
+/// Builds a [`Salvage`] from the batches and corrupt ranges of a log, in offset order.
 struct Walk<'a> {
     fs: &'a dyn FileSystem,
     dir: &'a Path,
     segments: &'a [Arc<Segment>],
     epochs: EpochCache,
+    /// The leader epoch of the last intact batch, for new batches at offsets that `epochs` does not cover.
     last_epoch: LeaderEpoch,
     txns: TxnReplay,
     /// The batches of each open transaction, with the index of their segment.
@@ -136,11 +141,13 @@ struct Walk<'a> {
     plan: Salvage,
 }
 
+/// Returns the number of records in a batch, or 1 if the header has no valid count.
 fn records(header: &BatchHeader) -> u64 {
     u64::try_from(header.record_count).unwrap_or(1)
 }
 
 impl Walk<'_> {
+    /// Accounts for an intact batch of the segment at `index`.
     fn keep(&mut self, index: usize, scanned: &Scanned, marker: Option<&Batch<'_>>) {
         let header = &scanned.header;
         self.last_epoch = header.leader_epoch;
@@ -158,6 +165,7 @@ impl Walk<'_> {
         }
     }
 
+    /// Plans to replace a corrupt range of the segment at `index` with fillers, and with the markers that it may have held.
     fn drop_range(&mut self, index: usize, lost: &Corruption) -> Result<()> {
         let segment = &self.segments[index];
         let path = segment.path(SegmentFileKind::Log);
@@ -190,8 +198,8 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Returns a marker for each open transaction that may have ended in `lost`. Left open, it would share the outcome of
-    /// its producer's next transaction.
+    /// Returns a marker, by offset, for each open transaction that may have ended in `lost`. If it were left open, the transaction
+    /// would share the outcome of its producer's next transaction.
     fn end_open_txns(
         &mut self,
         index: usize,
@@ -234,6 +242,7 @@ impl Walk<'_> {
                 markers.insert(offset, marker);
                 continue;
             }
+            // No offset is free for a marker, so the batches of the transaction are removed instead.
             for (index, batch) in batches {
                 let filler =
                     self.filler(batch.header.base_offset..batch.header.last_offset.next())?;
@@ -243,6 +252,7 @@ impl Walk<'_> {
         Ok(markers)
     }
 
+    /// Replays a new or restored marker, and returns its header.
     fn end_txn(&mut self, marker: &[u8]) -> Result<BatchHeader> {
         let batch = Batch::new(marker)?;
         self.txns.batch(batch.header(), Some(&batch));
@@ -256,6 +266,7 @@ impl Walk<'_> {
             .unwrap_or(self.last_epoch)
     }
 
+    /// Builds an empty batch that covers `offsets`. Returns no bytes for an empty range.
     fn filler(&self, offsets: Range<Offset>) -> Result<Vec<u8>> {
         if offsets.is_empty() {
             return Ok(Vec::new());
@@ -279,6 +290,7 @@ impl Walk<'_> {
     }
 }
 
+/// Returns the line of the report for a transaction whose new marker is at the offset `marker`, or which has none.
 fn describe(txn: &OpenTxn, outcome: Outcome, marker: Option<Offset>) -> String {
     let what = match (outcome, marker) {
         (_, None) => {

@@ -1,4 +1,6 @@
-//! What transaction indexes and producer snapshots prove about a transaction that was open before a corrupt range.
+//! Determines the outcome of a transaction that was open before a corrupt range, from transaction indexes and producer snapshots.
+//!
+//! An outcome is reported only if these files prove it. Corrupt files prove nothing.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -14,18 +16,21 @@ use crate::log::replay::OpenTxn;
 use crate::segment::Segment;
 use crate::types::{Offset, ProducerId};
 
-/// In the order in which transactions get an offset for their marker.
+/// What happened to a transaction in a corrupt range. The order of the variants is the order in which salvage assigns offsets to
+/// new markers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Outcome {
     /// Its ABORT marker was in the range, at this offset.
     AbortedAt(Offset),
+    /// It ended without an entry in the transaction index, so it was committed.
     Committed,
+    /// Nothing proves how it ended, or whether it did.
     Unknown,
-    /// It continued after the range.
+    /// It was still open after the range.
     StillOpen,
 }
 
-/// Returns the outcome of each transaction. `segments` start with the one that has lost these offsets.
+/// Returns the outcome of each of `txns`. The first of `segments` is the one that has lost the offsets `lost`.
 pub(super) fn of_each(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -44,6 +49,7 @@ pub(super) fn of_each(
     txns.into_iter().map(judge).collect()
 }
 
+/// Searches the transaction indexes for the first abort, at or after `lost`, that shows what happened to `txn`.
 fn by_indexes(segments: &[Arc<Segment>], txn: &OpenTxn, lost: &Range<Offset>) -> Result<Outcome> {
     for (i, segment) in segments.iter().enumerate() {
         let entries = match segment.aborted_txns() {
@@ -65,8 +71,8 @@ fn by_indexes(segments: &[Arc<Segment>], txn: &OpenTxn, lost: &Range<Offset>) ->
                 return Ok(Outcome::StillOpen);
             }
             if entry.last_stable_offset > txn.first_offset {
-                // It had ended by then without an entry. That proves a commit only within one file: another index may
-                // have been lost or truncated.
+                // The last stable offset had passed the transaction, so it had ended without an abort entry. That proves a commit
+                // only within one index file, because an earlier file may have been lost or truncated.
                 return Ok(if i == 0 {
                     Outcome::Committed
                 } else {
@@ -78,7 +84,8 @@ fn by_indexes(segments: &[Arc<Segment>], txn: &OpenTxn, lost: &Range<Offset>) ->
     Ok(Outcome::Unknown)
 }
 
-/// Returns the open transactions of the first producer snapshot at or after `offset`.
+/// Returns the first offset of each open transaction in the first producer snapshot at or after `offset`. The result is empty if
+/// there is no such snapshot, or if it is corrupt.
 fn open_in_snapshot(
     fs: &dyn FileSystem,
     dir: &Path,

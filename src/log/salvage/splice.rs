@@ -1,4 +1,7 @@
-//! A segment file with some ranges replaced. It reads through to the old file, so a dry run holds no segment in memory.
+//! The planned content of a salvaged segment: the old file with some byte ranges replaced.
+//!
+//! Only the replacements are in memory. All other bytes are read from the old file, so even a dry run holds no segment in memory.
+//! The offset index is deleted before the file changes, so that the next load recovers the segment and rebuilds its indexes.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,11 +16,11 @@ use crate::segment::Segment;
 use crate::sorted::SortedMap;
 use crate::types::to_usize;
 
-/// The new content of a segment.
+/// The new content of a segment, readable as a [`File`].
 #[derive(Debug)]
 pub(crate) struct Rewrite {
     pub(in crate::log) segment: Arc<Segment>,
-    /// By start position: the end position, and the bytes that replace the range.
+    /// The replaced ranges, by their start position in the old file. They do not overlap.
     edits: SortedMap<u64, (u64, Vec<u8>)>,
 }
 
@@ -29,6 +32,7 @@ impl Rewrite {
         }
     }
 
+    /// Replaces `range` of the old file with `bytes`, which may differ in length.
     pub(super) fn replace(&mut self, range: Range<u64>, bytes: Vec<u8>) {
         self.edits.insert(range.start, (range.end, bytes));
     }
@@ -45,7 +49,7 @@ impl Rewrite {
         if let Some(len) = self.kept_prefix()? {
             return self.cut(fs, len);
         }
-        // Loading removes a leftover of this name.
+        // After a crash, loading removes a leftover `.cleaned` file.
         let staged = path.with_extension("log.cleaned");
         if let Some(overlay) = overlay {
             overlay.substitute(&staged, Arc::new(self))?;
@@ -59,14 +63,15 @@ impl Rewrite {
         sync_name(fs, &path)
     }
 
-    /// The new length, if the file only loses its end.
+    /// Returns the new length if the only change is that the file loses its end.
     fn kept_prefix(&self) -> Result<Option<u64>> {
         let len = self.len()?;
         let first_edit = self.edits.keys().next();
         Ok((first_edit == Some(&len)).then_some(len))
     }
 
-    /// A repair plan lists such a change as a cut, and keeps only the lost end, so it allows no other way to make it.
+    /// Truncates the file in place. A repair plan lists such a change as a truncation and saves only the lost end, so it does not
+    /// allow replacing the file.
     fn cut(&self, fs: &dyn FileSystem, len: u64) -> Result<()> {
         let path = self.segment.path(SegmentFileKind::Log);
         let file = fs.open(&path, OpenMode::ReadWrite)?;
@@ -76,7 +81,7 @@ impl Rewrite {
     }
 }
 
-/// Without its offset index a segment is recovered, even below the recovery point.
+/// Durably deletes the offset index. A load recovers a segment without one, even below the recovery point.
 fn remove_index(fs: &dyn FileSystem, segment: &Segment) -> Result<()> {
     let path = segment.path(SegmentFileKind::OffsetIndex);
     remove_file_if_exists(fs, &path)?;
