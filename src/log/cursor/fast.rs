@@ -1,4 +1,6 @@
-//! The fast paths of a cursor. They make the same checks as the general code, and leave it every batch that fails one.
+//! The fast paths of a cursor: a point read of one batch, and the decoding of plain batches.
+//!
+//! They make the same checks as the general path in `mod.rs`. A batch that fails a check is left to that path, which reports the error.
 
 use super::{Cursor, Given, Group};
 use crate::error::Result;
@@ -9,8 +11,10 @@ use crate::log::read::Isolation;
 use crate::segment::POINT_BYTES_MAX;
 
 impl Cursor {
-    /// Fills the buffer with only the batch at the position, if the caller is unlikely to want more. Returns whether it did.
+    /// A point read: fills the buffer with only the batch at the cursor's position, if the caller is unlikely to want more. Returns
+    /// false if the general path must read instead.
     pub(super) fn read_one_batch(&mut self, max_records: usize) -> Result<bool> {
+        // Either the first call after a seek asks for one record, or the options ask for the smallest possible reads.
         let is_wanted = match self.options.read_bytes {
             0 => max_records == 1 && self.last_read_bytes == 0,
             bytes => bytes == 1,
@@ -54,7 +58,8 @@ impl Cursor {
         Ok(true)
     }
 
-    /// Returns whole plain batches from the buffer while they fit into `max` records. Returns whether there was one.
+    /// Decodes whole plain batches from the buffer, as long as the call's records do not exceed `max`. A plain batch is an
+    /// uncompressed data batch of magic 2 outside any transaction. Returns whether any batch was decoded.
     #[inline(never)]
     pub(super) fn give_plain_batches(&mut self, max: usize) -> bool {
         let (first, buffer, given) = (self.batch_at, &self.buffer[..self.filled], &mut self.given);

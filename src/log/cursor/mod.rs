@@ -1,7 +1,7 @@
-//! A cursor: many records a call, each batch read, checked and decompressed once.
+//! Cursors, which return the records of a log in order, many per call. Each batch is read, checked and decompressed once.
 //!
-//! It reads a stretch of whole batches into its buffer and hands out records that point there, or into what was
-//! decompressed. What a call lends is good until the next one. The place is kept inside a batch too.
+//! A cursor reads whole batches into its buffer. The records that it returns point into that buffer, or into the decoder's buffer
+//! if they were compressed, and are valid until the next call. A call may stop inside a batch, and the next one continues there.
 
 mod fast;
 mod truncation;
@@ -20,82 +20,84 @@ use crate::format::record::{BatchFacts, Record, RecordParts};
 use crate::segment::path_of;
 use crate::types::{Offset, to_usize};
 
-/// How much is read first when nothing else is asked for: many want a few records and no more.
+/// The default size of the first read. It is small because many callers want only a few records.
 const FIRST_READ_BYTES: usize = 16 * 1024;
-/// Each time four times as much, up to this.
+/// By default each read is four times as large as the previous one, up to this size.
 const DEFAULT_READ_BYTES: usize = 256 * 1024;
-/// A call ends when it has decompressed so many bytes.
+/// A call returns once it has decompressed this many bytes.
 const INFLATED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// How a cursor reads.
+/// The options of a cursor.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CursorOptions {
-    /// How much is read from the log at a time, in bytes; 0 for the default: 16 KiB at first and after a seek, then more and more up to
-    /// 256 KiB. A larger batch is read whole.
+    /// How many bytes are read from the log at a time. With 0, the default, a read has 16 KiB at first and after a seek, and then
+    /// grows up to 256 KiB. A larger batch is read whole.
     pub read_bytes: usize,
-    /// Whether control records are given too.
+    /// Whether control records are returned.
     pub control_records: ControlRecords,
-    /// How far is read. Records of aborted transactions are passed over with [`Isolation::TxnCommitted`].
+    /// The offset at which the cursor stops. [`Isolation::TxnCommitted`] also skips the records of aborted transactions.
     pub isolation: Isolation,
-    /// A batch of more bytes is not read into memory, nor one that needs a few times as many to be decompressed: TOO_LARGE. 0 is
-    /// no limit.
+    /// The size of the largest batch that is read into memory, in bytes; 0 for no limit. A larger batch fails with TOO_LARGE, and
+    /// so does one that needs a few times this size for decompression.
     pub batch_bytes_max: usize,
 }
 
 /// What a cursor does with control records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum ControlRecords {
-    /// Passes over them: they are no data.
+    /// Skips them, because they are not application data.
     #[default]
     Hide,
-    /// Gives them as records.
+    /// Returns them like other records.
     Show,
 }
 
-/// A place in a log from which records are read forwards.
+/// A position in a log, from which records are read in offset order.
 pub struct Cursor {
     log: Arc<Log>,
     options: CursorOptions,
-    /// Records below are passed over: the offset that was asked for lies inside a batch. Later the place in front of the
-    /// batch: what a damaged log has below it would lead back here for ever.
+    /// Records below this offset are skipped. At first it is the requested offset, which may be inside a batch. Later it is the
+    /// position before the current batch: in a corrupt log, a record below that would lead the cursor back to this batch forever.
     wanted_from: Offset,
-    /// Where the next read begins. Only a seek or a truncation lowers it.
+    /// The offset at which the next read starts. Only a seek or a truncation moves it back to an earlier batch.
     next: Offset,
-    /// Whole batches as they were read; the first `filled` bytes count.
+    /// Whole batches, as they were read from the log. Only the first `filled` bytes are valid.
     buffer: Vec<u8>,
     filled: usize,
-    /// How much was asked for last since the place was set.
+    /// The size that the last read requested; 0 if there was no read since the last seek.
     last_read_bytes: usize,
-    /// The size of the last batch that was read alone.
+    /// The size of the last batch that a point read has fetched, as an estimate for the next one.
     point_bytes: usize,
-    /// Where the next batch begins in `buffer`.
+    /// The position in `buffer` of the next batch to decode.
     batch_at: usize,
     decoder: RecordDecoder,
     aborted: Aborted,
-    /// The batch that is half given.
+    /// The batch whose records are only partly decoded.
     current: Option<Current>,
-    /// The end of what the isolation allows, if that is inside the batch in `buffer`.
+    /// The offset at which the isolation makes the cursor stop, if that is inside the batch in `buffer`.
     inner_bound: Option<Offset>,
-    /// What the last call gave.
+    /// The records that were decoded for the last call.
     given: Vec<Given>,
+    /// The batches that these records belong to.
     groups: Vec<Group>,
-    /// From here on it is given again by the next call.
+    /// How many of these records the caller has received and not given back. The next call returns the rest.
     given_again: usize,
-    /// What the next call answers: the last one had good records before it.
+    /// An error that the next call returns, because the last call had valid records before it, and the position until then.
     pending: Option<(Error, Offset)>,
-    /// The segment and the position that `buffer` was read from.
+    /// The base offset of the segment, and the position in it, that `buffer` was read from.
     origin: (Offset, u64),
     /// Whether the corruption at which a read-only log ends has been reported.
     has_reported_end: bool,
     /// The truncation counter of the log for which the position and the read-ahead are valid.
     truncations: u64,
-    /// Its copy for the commits of a consumer that does not own the log.
+    /// A shared copy of `truncations`, for the commits of a consumer that does not own the log.
     shared_truncations: Option<SharedTruncations>,
     skipped: u64,
-    /// Whether reaching the end of a consumer's log refreshes it.
+    /// Whether the cursor refreshes a consumer's read-only log when it reaches the end.
     refreshes: bool,
 }
 
+/// The batch that is being decoded: its bytes `start..end` in the buffer, and the offset after it.
 #[derive(Clone, Copy)]
 struct Current {
     start: usize,
@@ -103,7 +105,7 @@ struct Current {
     next_offset: Offset,
 }
 
-/// A record that was given, and the number of its batch in `groups`.
+/// A decoded record, and the index of its batch in `groups`.
 #[derive(Clone, Copy)]
 struct Given {
     parts: RecordParts,
@@ -115,11 +117,11 @@ struct Given {
 struct Group {
     header: BatchHeader,
     facts: BatchFacts,
-    /// Where the batch begins in the buffer; `None` if its bytes were decompressed.
+    /// The position of the batch in the buffer; `None` if its records were decompressed.
     batch_start: Option<usize>,
 }
 
-/// Records that a cursor lends.
+/// The records of one call of a cursor. They borrow its buffers, so they are valid until its next call.
 #[derive(Clone, Copy)]
 pub struct RecordSlice<'c> {
     given: &'c [Given],
@@ -129,28 +131,28 @@ pub struct RecordSlice<'c> {
 }
 
 impl<'c> RecordSlice<'c> {
-    /// How many.
+    /// Returns the number of records.
     #[must_use]
     pub fn len(&self) -> usize {
         self.given.len()
     }
 
-    /// Whether there is none.
+    /// Whether there are no records.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.given.is_empty()
     }
 
-    /// Record number `index`.
+    /// Returns the record at `index`, or `None` if that is out of range.
     #[must_use]
     pub fn get(&self, index: usize) -> Option<Record<'c>> {
         self.given.get(index).map(|given| self.record(given))
     }
 
-    /// All of them, in order.
+    /// Iterates over the records in order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = Record<'c>> + use<'c> {
         let slice = *self;
-        // Records of one batch follow each other.
+        // The records of a batch are adjacent, so the batch is looked up only when it changes.
         let mut at = None;
         self.given.iter().map(move |given| {
             let (source, facts) = match at {
@@ -166,7 +168,7 @@ impl<'c> RecordSlice<'c> {
         })
     }
 
-    /// All of them, batch by batch. A loop over one batch computes only once what its records share.
+    /// Iterates over the records batch by batch, so that a loop over one batch computes only once what its records share.
     pub(crate) fn batches(
         &self,
     ) -> impl Iterator<Item = impl ExactSizeIterator<Item = Record<'c>> + use<'c>> + use<'c> {
@@ -181,14 +183,14 @@ impl<'c> RecordSlice<'c> {
         })
     }
 
-    /// How many headers the records have together.
+    /// Returns the total number of record headers.
     #[must_use]
     pub fn header_count(&self) -> usize {
         let count = |given: &Given| given.parts.header_count() as usize;
         self.given.iter().map(count).sum()
     }
 
-    /// The header of the batch that record number `index` is stored in.
+    /// Returns the header of the batch that holds the record at `index`.
     #[must_use]
     pub fn batch_of(&self, index: usize) -> Option<&'c BatchHeader> {
         let given = self.given.get(index)?;
@@ -209,7 +211,7 @@ impl<'c> RecordSlice<'c> {
         given.parts.of(self.source(group), &group.facts)
     }
 
-    /// Where the bytes of a batch's records lie.
+    /// Returns the bytes that the records of a batch point into.
     #[inline]
     fn source(&self, group: &Group) -> &'c [u8] {
         match group.batch_start {
@@ -220,7 +222,7 @@ impl<'c> RecordSlice<'c> {
 }
 
 impl Log {
-    /// A cursor at `start`. Whether the offset can be read shows at the first call.
+    /// Creates a cursor at the offset `start`. The offset is not checked until the first read.
     #[must_use]
     pub fn cursor(self: &Arc<Self>, start: Offset, options: CursorOptions) -> Cursor {
         let mut decoder = RecordDecoder::new();
@@ -263,7 +265,7 @@ fn set_limits(decoder: &mut RecordDecoder, log: &Log, options: CursorOptions) {
 }
 
 impl Cursor {
-    /// Where the next call goes on: behind the last record given, or behind what was passed over after it.
+    /// Returns the offset at which the next call continues: after the last returned record, and after any offsets skipped since.
     #[must_use]
     pub fn position(&self) -> Offset {
         // The position passes a corrupt range only once the caller has seen its error.
@@ -280,32 +282,32 @@ impl Cursor {
         self.skipped
     }
 
-    /// Records that the cursor was meant to start at `position`.
+    /// Records that the cursor was meant to start at `position`, for [`Self::skipped`].
     pub(crate) fn resumed_from(mut self, position: Offset) -> Self {
         self.skipped = u64::try_from(self.next - position).unwrap_or(0);
         self
     }
 
-    /// Makes the cursor stop at the known end of a consumer's log too.
+    /// Makes the cursor stop at the known end of a consumer's log, instead of refreshing the log there.
     pub(crate) fn without_refresh(mut self) -> Self {
         self.refreshes = false;
         self
     }
 
-    /// The log that it reads.
+    /// Returns the log that the cursor reads.
     #[must_use]
     pub fn log(&self) -> &Arc<Log> {
         &self.log
     }
 
-    /// How far it reads.
+    /// Returns the isolation that the cursor reads with.
     #[must_use]
     pub fn isolation(&self) -> Isolation {
         self.options.isolation
     }
 
-    /// Whether it has read more than it has given: then the next call gives records, or the error of a batch, without a look
-    /// at the log, unless none of what it has read is to be given.
+    /// Whether the cursor has read more than it has returned. If so, the next call returns records or a batch's error without
+    /// reading the log, unless all the buffered records are skipped.
     #[must_use]
     #[doc(hidden)]
     pub fn has_read_ahead(&self) -> bool {
@@ -315,13 +317,13 @@ impl Cursor {
             || self.batch_at < self.filled
     }
 
-    /// As [`Self::has_read_ahead`], but false after the last record of a batch that it has not left yet.
+    /// Like [`Self::has_read_ahead`], but false if the last record of the current batch was returned and no batch follows in the buffer.
     pub(crate) fn has_buffered_records(&self) -> bool {
         let is_amid_batch = |batch: Current| self.position() < batch.next_offset;
         self.current.is_some_and(is_amid_batch) || self.batch_at < self.filled
     }
 
-    /// The size of its buffers.
+    /// Returns the size of the cursor's buffers in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.buffer.len() + self.decoder.inflated().len()
     }
@@ -351,14 +353,14 @@ impl Cursor {
         self.seek(offset);
     }
 
-    /// Takes back all but the first `used` records that the last call gave: the next call gives the others again.
+    /// Keeps only the first `used` records of the last call. The next call returns the others again.
     #[doc(hidden)]
     pub fn give_back(&mut self, used: usize) {
         let unused = self.given.len().saturating_sub(used);
         self.given_again = self.given.len() - unused;
     }
 
-    /// What the last call of [`Self::next_records`] gave, for as long as that is lent.
+    /// Returns the records of the last call of [`Self::next_records`] again, as long as they are valid.
     #[must_use]
     #[doc(hidden)]
     pub fn given_last(&self) -> RecordSlice<'_> {
@@ -370,16 +372,16 @@ impl Cursor {
         }
     }
 
-    /// For a slice of a record that was given last: its position in its segment, and the bytes that were read from there on.
-    /// Returns `None` if it was decompressed.
+    /// Locates `part`, a slice of a record from the last call. Returns its position in the segment file, and the buffered bytes
+    /// from there on. Returns `None` if the record was decompressed.
     pub(crate) fn stored_from(&self, part: &[u8]) -> Option<(u64, &[u8])> {
         let read = self.buffer.get(..self.filled)?;
         let start = part.as_ptr().addr().checked_sub(read.as_ptr().addr())?;
         Some((self.origin.1 + start as u64, read.get(start..)?))
     }
 
-    /// Up to `max` records from the cursor's place on; none at the log end. They are lent until the next call. A corrupt
-    /// range fails one call, after the records before it. The next call resumes at [`Error::resume_offset`].
+    /// Returns up to `max` records from the cursor's position, or none at the end of the log. They are valid until the next call. A
+    /// corrupt range fails one call, after the records before it were returned. The next call resumes at [`Error::resume_offset`].
     ///
     /// A truncation drops the records that were read ahead. If it removed records below the position, one call fails with
     /// [`Error::is_log_truncation`], even one for 0 records, and the cursor moves to [`Error::resume_offset`].
@@ -405,7 +407,7 @@ impl Cursor {
             return Err(error);
         }
         while self.given.len() < max && self.decoder.inflated().len() < INFLATED_BYTES_MAX {
-            // What was given points into the buffer, so it is not read anew before the next call.
+            // The decoded records point into the buffer, so once there are any, it is not refilled before the next call.
             let at_end_of_buffer = self.current.is_none() && self.batch_at >= self.filled;
             if at_end_of_buffer && (!self.given.is_empty() || !self.fill(max)?) {
                 break;
@@ -437,7 +439,7 @@ impl Cursor {
         })
     }
 
-    /// Drops what was read from `bound` on. The next call reads that batch again.
+    /// Drops the decoded records from the offset `bound` on. The next call reads their batch again.
     #[cold]
     fn stop_at(&mut self, bound: Offset) {
         self.given.retain(|given| given.parts.offset < bound);
@@ -447,7 +449,7 @@ impl Cursor {
         self.batch_at = self.filled;
     }
 
-    /// Fills the buffer from the next offset on. Whether there was anything.
+    /// Fills the buffer with batches from the offset `next` on. Returns whether there were any.
     fn read_on(&mut self) -> Result<bool> {
         let wanted = if self.options.read_bytes == 0 {
             self.last_read_bytes
@@ -467,14 +469,14 @@ impl Cursor {
         let from = self.next;
         let (read, aborted) = loop {
             match self.log.read_with_aborted(from, &mut self.buffer, &options) {
-                // Once, or again if the log was cut meanwhile and holds a larger batch there now.
+                // Grow the buffer for the first batch. This repeats only if the log was truncated meanwhile and has a larger batch there.
                 Err(e) if e.kind() == ErrorKind::BufferTooSmall => {
                     let needed = e.position().map_or(0, to_usize);
                     if needed <= self.buffer.len() {
                         return Err(e);
                     }
                     if needed > INFLATED_BYTES_MAX {
-                        // The length may be corrupt.
+                        // The length may be corrupt, so validate the batch before allocating that much.
                         self.log
                             .check_batch_at(from)
                             .map_err(|e| self.resume_after(e))?;
@@ -538,12 +540,12 @@ impl Cursor {
         if let Some(offset) = error.resume_offset() {
             self.next = self.next.max(Offset(offset));
         }
-        // A lost marker outdates the list of aborted transactions, so the next call reads again.
+        // A lost marker makes the list of aborted transactions outdated, so drop the buffer and let the next call read again.
         self.batch_at = self.filled;
         error
     }
 
-    /// Adds the file, the position and the offset to resume at to the error of the batch at `start` of the buffer.
+    /// Adds the file, the position and the offset to resume at to an error about the batch at position `start` of the buffer.
     #[cold]
     fn locate(&self, error: Error, start: usize) -> Error {
         if !error.is_corrupt_data() && error.kind() != ErrorKind::UnsupportedCompressionType {
@@ -575,8 +577,8 @@ impl Cursor {
         Ok(())
     }
 
-    /// Gives records of the batch that is half given, or of the next one in the buffer. After an error the place is
-    /// behind that batch.
+    /// Decodes records of the current batch, or else of the next batch in the buffer, until there are `max`. After an error, the
+    /// cursor is positioned after that batch.
     fn give(&mut self, max: usize) -> Result<()> {
         let current = match self.current {
             Some(current) => current,
@@ -624,7 +626,7 @@ impl Cursor {
                 .next_parts(&batch)
                 .map_err(|e| self.locate(e, current.start))?
             else {
-                // Batches without a record that is wanted may come by the million before one that has some.
+                // Forget a batch that has yielded no record. Millions of those may precede the next wanted record.
                 if self.given.last().is_none_or(|last| last.group != group) {
                     self.groups.pop();
                 }
@@ -638,7 +640,7 @@ impl Cursor {
         }
     }
 
-    /// Takes up the next batch of the buffer; `None` if it holds no record that is wanted.
+    /// Validates the next batch in the buffer and starts decoding it. Returns `None` if the whole batch is skipped.
     fn begin_batch(&mut self) -> Result<Option<Current>> {
         let rest = self
             .buffer
@@ -651,9 +653,9 @@ impl Cursor {
         let header = *batch.header();
         let next_offset = header.last_offset.saturating_next();
         self.wanted_from = self.wanted_from.max(self.next);
-        // Before anything in the header is used: one flipped bit can make data look like a marker.
+        // Check the CRC before acting on the header: one flipped bit can make data look like a marker.
         if header.magic > 2 || batch.compute_crc() != header.crc {
-            // If the file is fine now, the next call reads the batch again.
+            // Check the file too. If the batch is valid there now, the next call reads it again.
             let range = self.log.check_batch_at(self.next).err();
             let error = range.unwrap_or_else(|| {
                 self.locate(
@@ -681,7 +683,8 @@ impl Cursor {
     }
 }
 
-/// Adds up to `max` records from `wanted_from` on. A function of its own: so the loop has all registers.
+/// Decodes up to `max` records from the offset `wanted_from` on with the decoder's fast path, and adds them to `given`. It is not
+/// inlined, so that its loop can use all registers.
 #[inline(never)]
 fn give_usual(
     decoder: &mut RecordDecoder,

@@ -1,4 +1,8 @@
-//! How a cursor reacts to a truncation of its log.
+//! Keeps a cursor correct when its log is truncated.
+//!
+//! The log counts its truncations. A cursor compares that counter with its own copy at each call and after each read, and drops its
+//! buffered batches if they differ. If records below its position were removed, one call fails and reports where the cursor
+//! resumes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,10 +10,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::Cursor;
 use crate::error::{ErrorKind, Result};
 
-/// How often one call reads a read-only log that is loaded again during each failed read.
+/// The most failed reads in one call. This limits the retries on a read-only log that is reloaded during every failed read.
 const FAILED_READS_MAX: usize = 3;
 
-/// The truncation counter of a cursor, for another thread.
+/// A copy of a cursor's truncation counter that another thread can read.
 #[derive(Clone, Debug)]
 pub(crate) struct SharedTruncations(Arc<AtomicU64>);
 
@@ -24,8 +28,8 @@ impl SharedTruncations {
 }
 
 impl Cursor {
-    /// Drops the read-ahead after the truncation counter has changed. If the cursor had passed removed records, moves it to
-    /// the offset to resume at, and fails. The read-ahead of a deleted log is never returned.
+    /// Drops the buffered batches after the truncation counter has changed. If the cursor had already passed removed records, moves
+    /// it to the offset to resume at, and fails. The buffered batches of a deleted log are never returned.
     #[cold]
     pub(super) fn handle_truncation(&mut self) -> Result<()> {
         if self.log.local.is_deleted() {
@@ -33,6 +37,7 @@ impl Cursor {
         }
         let (position, has_reported_end) = (self.position(), self.has_reported_end);
         let published = &self.log.published;
+        // Repeat until no truncation overlaps these reads, so that the values are consistent.
         let (truncations, removed, resume) = loop {
             let truncations = published.truncations();
             let removed = published.first_removed_below(position, self.truncations);
@@ -60,7 +65,8 @@ impl Cursor {
         Err(error.at_offset(removed).resuming_at(Some(resume.0)))
     }
 
-    /// Fills the empty buffer with batches that continue the records returned so far. Returns whether there were any.
+    /// Fills the empty buffer with batches that continue the records returned so far, and reads again if the log was truncated
+    /// meanwhile. Returns whether there were any batches.
     #[inline]
     pub(super) fn fill(&mut self, max_records: usize) -> Result<bool> {
         let (mut failures, mut may_refresh) = (0, self.refreshes);
@@ -90,7 +96,7 @@ impl Cursor {
             }
             self.next = from;
             self.handle_truncation()?;
-            // A failed read refreshes a read-only log, which may load it again every time.
+            // A failed read refreshes a read-only log, and that may reload it every time. So limit the retries.
             failures += usize::from(filled.is_err() && self.log.refresher.is_some());
             if failures == FAILED_READS_MAX {
                 return filled;
@@ -106,13 +112,13 @@ impl Cursor {
         }
     }
 
-    /// Returns a counter that follows [`Self::truncations`].
+    /// Returns a shared counter that the cursor keeps equal to [`Self::truncations`].
     pub(crate) fn share_truncations(&mut self) -> SharedTruncations {
         let shared = SharedTruncations(Arc::new(self.truncations.into()));
         self.shared_truncations.insert(shared).clone()
     }
 
-    /// The truncation counter for which the position is valid.
+    /// Returns the log's truncation counter for which the cursor's position is valid.
     pub(crate) fn truncations(&self) -> u64 {
         self.truncations
     }

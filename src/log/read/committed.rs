@@ -1,4 +1,6 @@
-//! The aborted transactions that a committed read must skip. Implements log.md 5.4, state.md 5.6, 5.7.
+//! Finds the aborted transactions that a committed read must skip, and recognizes their batches.
+//!
+//! Implements tests/spec/log.md 5.4, and tests/spec/state.md 5.6 and 5.7.
 
 use std::sync::Arc;
 
@@ -12,7 +14,8 @@ use crate::segment::Segment;
 use crate::sorted::{OrderBy, SortedSet};
 use crate::types::{Offset, ProducerId};
 
-/// An offset above all batches before `position`: from the offset index, else the next base offset, else the log end offset.
+/// Returns an upper bound for the offsets of the batches before `position` in `segment`. It comes from the offset index if
+/// possible, otherwise it is the base offset of the next segment, or else the log end offset.
 pub(super) fn upper_bound(
     segments: &SegmentList,
     segment: &Arc<Segment>,
@@ -29,10 +32,10 @@ pub(super) fn upper_bound(
     Ok(above.unwrap_or(end.offset))
 }
 
-/// Recognises the batches of aborted transactions, in the order of a read.
+/// Recognizes the batches of aborted transactions, as Kafka's consumer does. The batches must be passed in offset order.
 #[derive(Default)]
 pub(crate) struct Aborted {
-    /// The transactions that have not started yet, the next one last.
+    /// The aborted transactions that have not started yet, sorted so that the next one is last.
     upcoming: Vec<AbortedTxn>,
     /// The producers that are inside an aborted transaction.
     open: SortedSet<ProducerId>,
@@ -48,7 +51,7 @@ impl Aborted {
         }
     }
 
-    /// Advances to the next batch, and returns whether its records were aborted.
+    /// Advances to `batch`, the next one of the read, and returns whether its records were aborted. A marker is never aborted.
     pub(crate) fn is_aborted(&mut self, batch: &Batch<'_>) -> bool {
         if self.upcoming.is_empty() && self.open.is_empty() {
             return false;
@@ -76,7 +79,7 @@ impl Aborted {
     }
 }
 
-/// The aborted transactions that overlap `[from, upto)`, in the order of the indexes.
+/// Returns the entries of the transaction indexes that overlap the offsets `from..upto`, in index order.
 pub(super) fn overlapping(
     segments: &SegmentList,
     from: Offset,
@@ -97,6 +100,7 @@ pub(super) fn overlapping(
 }
 
 impl Reader {
+    /// Returns the aborted transactions that overlap `from..upto`, including those that the transaction indexes lack.
     pub(crate) fn aborted_txns(&self, from: Offset, upto: Offset) -> Result<Vec<AbortedTxn>> {
         self.local.check_open()?;
         let segments = self.published.segments();

@@ -1,5 +1,7 @@
-//! Single attempts to read a log, without a lock. The caller repeats an attempt that met a truncation.
-//! Implements log.md 2.12 and 5.1-5.5.
+//! Reads batches from a log, without taking the append lock.
+//!
+//! A read works on the published log end and segment list, and returns batches of one segment. Each call is a single attempt: if
+//! the log was truncated meanwhile, the caller repeats it. Implements tests/spec/log.md 2.12 and 5.1-5.5.
 
 mod committed;
 mod lookup;
@@ -28,12 +30,12 @@ pub use view::View;
 /// The most bytes that the search for the first batch reads ahead.
 const AHEAD_BYTES_MAX: usize = 64 * 1024;
 
-/// Reads batches, views and offsets from what is published.
+/// Reads batches, views and offsets from the state that the writer has published.
 #[derive(Debug)]
 pub(super) struct Reader {
     local: Arc<LocalLog>,
     published: Arc<Published>,
-    /// The log end offset at startup. This process indexed the transactions that start later itself.
+    /// The log end offset when the log was loaded. This process has indexed all later transactions itself, so they need no audit.
     loaded_below: Offset,
     /// Allocated at first use, because most logs have no transactions.
     audit: Mutex<Option<Box<TxnAudit>>>,
@@ -76,6 +78,7 @@ impl Reader {
         Ok(found)
     }
 
+    /// Validates the batch that holds or follows `offset` in the file. If it is corrupt, the error has the offset to resume at.
     pub(super) fn check_batch_at(&self, offset: Offset) -> Result<()> {
         let (_, Some(place)) = self.locate(offset, &ReadOptions::default(), &mut [])? else {
             return Ok(());
@@ -91,7 +94,8 @@ impl Reader {
         }
     }
 
-    /// The first offset of the batch that holds or follows `offset`, but not below the log start offset. Without one, `offset`.
+    /// Returns the first offset of the batch that holds or follows `offset`, but at least the log start offset. Returns `offset` if
+    /// there is no such batch.
     pub(super) fn start_of_batch(&self, offset: Offset) -> Result<Offset> {
         let options = ReadOptions {
             isolation: Isolation::LogEnd,
@@ -104,8 +108,8 @@ impl Reader {
         }
     }
 
-    /// Returns an empty result, and the place of the first batch if there is one. The search may leave the first bytes of
-    /// that batch in `buffer`.
+    /// Finds the first batch of a read from `start`. Returns the result of an empty read, and the location of that batch if there
+    /// is one. The search may leave the first bytes of the batch in `buffer`.
     fn locate(
         &self,
         start: Offset,
@@ -116,7 +120,8 @@ impl Reader {
         let (end, watermarks) = self.published.ends();
         let log_start = self.published.start_offset();
         let segments = self.published.borrow_segments();
-        // A log may start below its first segment (log.md 9.3). Those offsets are not a gap to skip.
+        // The log start offset may be below the first segment (tests/spec/log.md 9.3). The offsets in between are out of range, and
+        // not a gap to skip.
         let is_below_all = segments
             .first()
             .is_some_and(|first| start < first.base_offset());
@@ -183,7 +188,7 @@ impl Reader {
                 continue;
             };
             if first.position >= searched {
-                // A high watermark inside this batch must not make a reader pass its first records.
+                // If the high watermark is inside this batch, the next offset must not skip the batch's first records.
                 next_offset = next_offset.min(first.base_offset.max(start));
                 continue;
             }
@@ -198,7 +203,7 @@ impl Reader {
             };
             return Ok((nothing, Some(place)));
         }
-        // Everything before that offset was compacted away.
+        // There is no readable batch: compaction has removed all records from `start` up to `next_offset`.
         let nothing = ReadResult {
             next_offset,
             ..nothing
@@ -210,12 +215,12 @@ impl Reader {
     }
 }
 
-/// Where a read starts, with the segments and the end that it saw.
+/// The location of a read's first batch, with the segment list and the log end that the read uses.
 struct Place {
     segment: Arc<Segment>,
-    /// The batch that holds the offset, or the next one.
+    /// The batch that holds the requested offset, or else the next batch.
     first: BatchPosition,
-    /// How many bytes from there on are already in the buffer.
+    /// How many bytes, from the start of that batch, the search has already read into the buffer.
     held_bytes: usize,
     /// How many bytes of the segment may be read.
     readable: u64,
@@ -225,7 +230,8 @@ struct Place {
 }
 
 impl Place {
-    /// Returns the valid batches among the first `len` bytes, and completes `found` with them.
+    /// Finds the valid batches in the `len` bytes from the first batch on, and records them in `found`. `held` has these bytes if
+    /// the caller has read them.
     #[inline]
     fn take_run(
         &self,
@@ -260,13 +266,13 @@ impl Place {
         ReadResult {
             segment_base_offset: self.segment.base_offset(),
             position: self.first.position,
-            // A read of 0 bytes does not report this (log.md 2.12).
+            // As in Kafka, a read of 0 bytes does not set this flag (tests/spec/log.md 2.12).
             is_first_larger: self.is_first_left_out(options) && options.max_bytes > 0,
             ..*nothing
         }
     }
 
-    /// How many bytes are wanted from the first batch on.
+    /// Returns how many bytes to read, starting at the first batch.
     fn wanted_bytes(&self, options: &ReadOptions) -> usize {
         let wanted = match options.first_batch {
             FirstBatch::Always => options.max_bytes.max(self.first.size_bytes as usize),
@@ -276,7 +282,8 @@ impl Place {
     }
 }
 
-/// An empty result. In Kafka's form it has the position at which `start` is or will be stored.
+/// Completes the result of an empty read. With [`ReadCut::AtMaxBytes`] it has, as in Kafka, the segment and the position at which
+/// `start` is or will be stored.
 fn nothing_at(
     start: Offset,
     nothing: ReadResult,
@@ -304,7 +311,7 @@ fn nothing_at(
     })
 }
 
-/// Reads the bytes that the search has not read yet. Returns how many the buffer holds.
+/// Fills the part of `buffer` that the search has not read yet. Returns how many bytes the buffer holds.
 fn fill(place: &Place, buffer: &mut [u8]) -> Result<usize> {
     let held = place.held_bytes.min(buffer.len());
     match buffer.get_mut(held..) {
@@ -316,7 +323,7 @@ fn fill(place: &Place, buffer: &mut [u8]) -> Result<usize> {
     }
 }
 
-/// Reads from a batch on. Also returns whether any batch is transactional.
+/// Reads the batches from `place` on into `buffer`. Also returns whether any of them is transactional.
 fn read_segment(
     place: &Place,
     buffer: &mut [u8],

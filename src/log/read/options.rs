@@ -1,18 +1,18 @@
-//! The options and the result of a read.
+//! The options and the result of a read, which returns stored batches of one segment without decoding them.
 
 use crate::log::published::{LogEnd, Watermarks};
 use crate::types::Offset;
 
-/// How to read.
+/// The options of a read.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadOptions {
-    /// The most bytes to return, except for the first batch.
+    /// The most bytes to return. The first batch may exceed this; see `first_batch`.
     pub max_bytes: usize,
-    /// Whether the first batch is wanted even if it is larger than `max_bytes`.
+    /// Whether the first batch is returned even if it is larger than `max_bytes`.
     pub first_batch: FirstBatch,
-    /// How far to read.
+    /// The offset at which the read stops.
     pub isolation: Isolation,
-    /// Where the result may end.
+    /// Whether the result may end inside a batch.
     pub cut: ReadCut,
 }
 
@@ -22,24 +22,25 @@ pub enum ReadCut {
     /// At the end of a batch.
     #[default]
     BehindBatch,
-    /// At `max_bytes`, even inside a batch, as in Kafka (log.md 2.12). A smaller buffer is BUFFER_TOO_SMALL.
+    /// At `max_bytes`, even inside a batch, as in Kafka (tests/spec/log.md 2.12). If the buffer is too small for these bytes, the
+    /// read fails with BUFFER_TOO_SMALL.
     AtMaxBytes,
 }
 
-/// How far a reader may read (state.md 9).
+/// How far a reader may read: Kafka's `FetchIsolation` (tests/spec/state.md 9).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Isolation {
-    /// To the log end.
+    /// Up to the log end offset.
     #[default]
     LogEnd,
-    /// To the high watermark.
+    /// Up to the high watermark.
     HighWatermark,
-    /// To the last stable offset. The result includes aborted batches, and comes with the list of their transactions.
+    /// Up to the last stable offset. The result includes aborted batches, and comes with the list of their transactions.
     TxnCommitted,
 }
 
 impl Isolation {
-    /// The offset before which a reader stops.
+    /// Returns the first offset that a reader with this isolation may not read.
     #[inline]
     pub(crate) fn limit(self, end: LogEnd, watermarks: Watermarks) -> Offset {
         match self {
@@ -50,18 +51,18 @@ impl Isolation {
     }
 }
 
-/// What a limit on bytes means for the first batch.
+/// Whether [`ReadOptions::max_bytes`] also limits the first batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum FirstBatch {
-    /// It is returned whole, so that a reader always makes progress.
+    /// The first batch is returned whole, whatever its size, so that a reader always makes progress.
     #[default]
     Always,
-    /// It is returned only if it fits.
+    /// The first batch is returned only if it fits in `max_bytes`.
     IfItFits,
 }
 
 impl Default for ReadOptions {
-    /// As much as the buffer holds, the first batch in any case.
+    /// Reads as many whole batches as fit in the buffer, up to the log end offset.
     fn default() -> Self {
         Self {
             max_bytes: usize::MAX,
@@ -75,26 +76,26 @@ impl Default for ReadOptions {
 /// The result of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadResult {
-    /// Bytes of whole batches in the buffer.
+    /// The number of bytes read into the buffer. They are whole batches, except with [`ReadCut::AtMaxBytes`].
     pub bytes: usize,
-    /// How many batches.
+    /// The number of whole batches in the buffer.
     pub batches: u32,
     /// The base offset of the first batch, which may be below the requested offset. Without a batch, the requested offset.
     pub first_offset: Offset,
     /// The offset to read next, after the last batch.
     pub next_offset: Offset,
-    /// The first offset that can be read.
+    /// The log start offset: the first offset that can be read.
     pub log_start_offset: Offset,
-    /// Readers of committed data stop here.
+    /// The high watermark, where a read with [`Isolation::HighWatermark`] stops.
     pub high_watermark: Offset,
-    /// Readers of committed transactions stop here.
+    /// The last stable offset, where a read with [`Isolation::TxnCommitted`] stops.
     pub last_stable_offset: Offset,
-    /// The next offset to be assigned.
+    /// The log end offset: the next offset to be assigned.
     pub log_end_offset: Offset,
-    /// With [`Isolation::TxnCommitted`], the upper bound for [`crate::log::Log::aborted_txns`]. Otherwise, and without data,
-    /// -1.
+    /// With [`Isolation::TxnCommitted`], the upper bound to pass to [`crate::log::Log::aborted_txns`]. It is -1 with another
+    /// isolation, or if there was nothing to read.
     pub aborted_upto: Offset,
-    /// The base offset of the segment that was read; -1 without data.
+    /// The base offset of the segment that was read. It is -1 if there was nothing to read, except with [`ReadCut::AtMaxBytes`].
     pub segment_base_offset: Offset,
     /// The position of the first byte in that segment.
     pub position: u64,
@@ -103,7 +104,7 @@ pub struct ReadResult {
 }
 
 impl ReadResult {
-    /// The end offset for this isolation at the time of the read.
+    /// Returns the offset at which a reader with this isolation had to stop, at the time of the read.
     #[must_use]
     pub fn readable_upto(&self, isolation: Isolation) -> Offset {
         match isolation {

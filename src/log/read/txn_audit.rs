@@ -1,7 +1,7 @@
 //! Checks transaction indexes against the log before a committed read or the cleaner relies on them.
 //!
 //! A `.txnindex` has no checksum and exists only if a transaction was aborted, so a truncated or missing file looks healthy.
-//! Each segment is checked once, at first use. Entries that the files lack are kept in memory.
+//! So each segment is scanned once, at first use. Entries that the index files lack are kept in memory, and no file is changed.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,17 +19,20 @@ use crate::segment::{BatchReader, Consumer, Corruption, Segment, Step};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Offset;
 
+/// The results of the checks so far. A truncation discards them.
 #[derive(Debug, Default)]
 pub(super) struct TxnAudit {
-    /// The count of truncations for which the following holds.
+    /// The log's truncation counter for which these results are valid.
     truncations: u64,
-    /// Changes when a read-only log opens closed segments again.
+    /// A version that changes when a read-only log reopens closed segments, which must then be checked again.
     replaced: u64,
-    /// The log end offset when either last changed. The indexes below it may have been read from their files again.
+    /// The log end offset when `truncations` or `replaced` last changed. The indexes below it may have been read from their files again.
     reloaded_below: Offset,
+    /// The base offsets of the segments that were checked.
     checked: SortedSet<Offset>,
+    /// The aborted transactions that the indexes lack, sorted by the offset of their marker.
     unindexed: Vec<AbortedTxn>,
-    /// The corrupt ranges that may have held the marker of a transaction, by their first offset.
+    /// The error for each corrupt range that may have held the marker of a transaction, by the first offset of the range.
     lost_markers: SortedMap<Offset, Error>,
 }
 
@@ -88,7 +91,8 @@ impl Reader {
         lost.map_or(Ok(()), |(_, error)| Err(error.clone().at_offset(stable)))
     }
 
-    /// Follows each transaction with records in the first of `segments` to its marker.
+    /// Checks the first of `segments`: follows each transaction with records in it to its marker, which may be in a later segment,
+    /// and records the aborts that the indexes lack.
     fn audit_first(
         &self,
         segments: &[Arc<Segment>],
@@ -168,7 +172,7 @@ fn lost_marker(segment: &Segment, lost: &Corruption) -> Error {
         .at_position(lost.bytes.start)
 }
 
-/// Both lists are in the order of the markers.
+/// Adds `txn` to `unindexed`, unless `indexed` has an entry that covers it. Both lists are sorted by the offset of the marker.
 fn add_if_missing(txn: AbortedTxn, indexed: &[AbortedTxn], unindexed: &mut Vec<AbortedTxn>) {
     let find = |list: &[AbortedTxn]| {
         list.binary_search_by_key(&txn.last_offset, |entry| entry.last_offset)
@@ -181,7 +185,8 @@ fn add_if_missing(txn: AbortedTxn, indexed: &[AbortedTxn], unindexed: &mut Vec<A
     }
     match find(unindexed) {
         Ok(at) => unindexed[at].first_offset = unindexed[at].first_offset.min(txn.first_offset),
-        // Earlier transactions were not followed. A low stable offset only makes a search of the index go further.
+        // The true last stable offset is unknown, because earlier transactions were not followed. A value that is too low is safe:
+        // it only makes a search of the index continue further.
         Err(at) => unindexed.insert(
             at,
             AbortedTxn {

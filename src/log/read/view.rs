@@ -1,8 +1,10 @@
-//! Views: stored batches as memory and as a file region, without a copy. Implements c-abi.md.
+//! Views: zero-copy access to stored batches, as memory and as a region of a file (docs/reference/c-abi.md).
 //!
 //! The bytes of a view stay valid until it is dropped. Retention, the cleaner and the truncation of whole segments only unlink
-//! files. A truncation inside a pinned range replaces the file (segment/replace.rs). A view pins its range and then checks for
-//! a truncation, and a truncation announces itself and then checks for pins, so one sees the other.
+//! files. A truncation inside a range that a view has pinned replaces the file instead of shortening it (`segment/replace.rs`).
+//!
+//! A view pins its range and then checks for a truncation. A truncation announces itself and then checks for pins. So if they race,
+//! at least one of them sees the other.
 
 use std::os::fd::RawFd;
 
@@ -12,7 +14,7 @@ use crate::io::{PinMemory, PinnedBytes};
 use crate::log::dir::PinCount;
 use crate::types::Offset;
 
-/// Stored batches of one segment.
+/// Stored batches of one segment, which stay readable until the view is dropped.
 ///
 /// ```
 /// # use std::sync::Arc;
@@ -51,8 +53,8 @@ pub struct View {
 }
 
 impl View {
-    /// The stored batches, whose checksums were not verified. If another process owns the files and truncates them, touching
-    /// the mapping raises SIGBUS. Over [`crate::io::UnmappedFs`] this is a copy, which is safe.
+    /// Returns the stored batches. Their checksums were not verified. If another process owns the files and truncates them,
+    /// touching the mapping raises SIGBUS. With [`crate::io::UnmappedFs`] the bytes are a copy, so that cannot happen.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.pinned
@@ -102,7 +104,7 @@ impl View {
         self.is_first_larger
     }
 
-    /// The end offset for its isolation when the view was opened.
+    /// The offset at which a reader with the view's isolation had to stop, when the view was opened.
     #[must_use]
     pub fn readable_upto(&self) -> Offset {
         self.readable_upto
@@ -110,6 +112,7 @@ impl View {
 }
 
 impl Reader {
+    /// Makes one attempt to open a view from the offset `start`. The caller checks for a truncation afterwards.
     pub(crate) fn view(&self, start: Offset, options: &ReadOptions) -> Result<View> {
         let (nothing, place) = self.locate(start, options, &mut [])?;
         let readable_upto = nothing.readable_upto(options.isolation);
@@ -139,7 +142,8 @@ impl Reader {
 }
 
 impl Place {
-    /// The content of a view from here, and its end position. Only batch headers are read.
+    /// Determines the batches of a view that starts here, and its end position, which is `None` if the first batch is too large.
+    /// Only batch headers are read.
     fn view_of(
         &self,
         options: &ReadOptions,
