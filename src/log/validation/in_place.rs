@@ -1,7 +1,9 @@
-//! A batch that is stored as it came: its records are walked over, only timestamp type and max timestamp may change.
-//! Implements state.md 3.6-3.8.
+//! Validates a batch that is stored as it was sent, which Kafka calls in-place validation.
+//!
+//! The records are checked but not encoded again. The stored copy differs only in its base offset, its timestamp type, its max
+//! timestamp and the CRC over those. Implements tests/spec/state.md 3.6-3.8.
 
-#![allow(clippy::inline_always)] // done for every record
+#![allow(clippy::inline_always)] // These functions run for every record.
 
 use super::records::{Findings, Rules};
 use crate::error::{Error, Result};
@@ -11,21 +13,21 @@ use crate::format::decoder::RecordDecoder;
 use crate::format::skim::skim;
 use crate::types::{Offset, TimestampMs};
 
-/// What the offsets of the records have to be (state.md 3.7).
+/// Which offsets the records of the batch must have (tests/spec/state.md 3.7).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OffsetRule {
-    /// 0, 1, 2, ..: base offset and deltas together.
+    /// The base offset plus the offset delta must be 0, 1, 2 and so on.
     FromZero,
-    /// Whatever a coordinator sends uncompressed.
+    /// Any offsets are accepted. This applies to a coordinator's uncompressed batch, unless the topic compresses.
     Any,
 }
 
-/// What the walk over the records told, but for what is wrong with single ones: apart from that it stays in registers.
+/// A summary of the records so far. The errors of single records are kept in a separate [`Findings`], so that this fits in registers.
 struct Walk {
     /// The index of the next record.
     index: i64,
     max_timestamp: TimestampMs,
-    /// The first record whose offset is not its index.
+    /// The index of the first record whose offset differs from its index.
     misplaced: Option<i64>,
 }
 
@@ -36,6 +38,7 @@ impl Walk {
         misplaced: None,
     };
 
+    /// Checks the next record, given as (has a key, timestamp, offset), and adds it to the summary.
     #[inline(always)]
     fn meet(
         &mut self,
@@ -62,12 +65,14 @@ fn to_index(index: i64) -> usize {
     usize::try_from(index).unwrap_or(0)
 }
 
+/// The topic's rules, and whether the batch has the timestamp type LogAppendTime.
 struct Judge<'r> {
     rules: &'r Rules,
     declares_append_time: bool,
 }
 
-/// Judges the records of `batch`, and copies it with timestamp type and max timestamp as the topic wants them.
+/// Validates the records of `batch`. Returns a copy with base offset 0, and with the timestamp type and max timestamp that the
+/// topic requires.
 pub(super) fn keep(
     batch: &Batch<'_>,
     offsets: OffsetRule,
@@ -84,7 +89,7 @@ pub(super) fn keep(
     } else {
         walk_plain(batch, &judge)?
     };
-    // A leader makes the base offset from the last one: another range would cover offsets of other batches.
+    // The leader derives the base offset from the last offset. With a wrong delta, the batch would cover offsets of other batches.
     if i64::from(header.last_offset_delta()) + 1 != walk.index {
         return Err(Error::invalid_record(format!(
             "a batch of {} records has the last offset delta {}",
@@ -100,7 +105,7 @@ pub(super) fn keep(
         ))
         .at_record(to_index(index)));
     }
-    // What a producer's state cannot be read from never gets into the log (state.md 4.9).
+    // Reject a malformed marker here, because producer state could not be rebuilt from it later (tests/spec/state.md 4.9).
     if header.attributes.is_control() && header.has_producer_id() {
         read_control_batch(batch, decoder)?;
     }

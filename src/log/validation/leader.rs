@@ -1,5 +1,7 @@
-//! An append that the leader assigns offsets to: which way it takes, and what each of its batches must be. Implements
-//! state.md 3.1-3.3 and 3.12.
+//! Validates an append whose offsets the leader assigns: checks each batch header, and decides whether the batch is stored as it
+//! was sent (`in_place.rs`) or is rebuilt (`rebuild.rs`).
+//!
+//! Either way the result is exactly one batch of magic 2. Implements tests/spec/state.md 3.1-3.3 and 3.12.
 
 use std::ops::Range;
 
@@ -15,34 +17,33 @@ use crate::format::batch::{Batch, BatchHeader};
 use crate::format::codec::Codec;
 use crate::types::TimestampMs;
 
-/// The one batch that a leader append stores: ready but for base offset and leader epoch, which
-/// [`crate::format::batch::stamp`] writes.
+/// The one batch that a leader append stores. Only its base offset and leader epoch remain to be set, by [`crate::format::batch::stamp`].
 #[derive(Debug)]
 pub(in crate::log) struct Validated {
-    /// Its bytes, with base offset 0.
+    /// The encoded batch, with base offset 0.
     pub(in crate::log) bytes: Vec<u8>,
-    /// What they say in front.
+    /// The parsed header of `bytes`.
     pub(in crate::log) header: BatchHeader,
-    /// The time of the append if the topic's timestamps are that; else -1.
+    /// The time of the append if the topic uses LogAppendTime, otherwise -1.
     pub(in crate::log) log_append_time: TimestampMs,
 }
 
-/// How the batch to be stored comes about.
+/// How the stored batch is produced.
 enum Way {
-    /// It is the one that was sent.
+    /// The batch that was sent is kept.
     Keep(OffsetRule),
-    /// It is made anew from the records.
+    /// A new batch is built from the records.
     Rebuild(Target),
 }
 
-/// What a new batch is compressed with.
+/// The compression of a rebuilt batch.
 #[derive(Clone, Copy)]
 pub(super) struct Target {
     pub(super) codec: Codec,
     pub(super) level: Option<i32>,
 }
 
-/// The codec that a topic stores, of batches that came with `source` (state.md 3.1).
+/// Returns the codec with which a topic stores batches that were sent with the codec `source` (tests/spec/state.md 3.1).
 pub(in crate::log) fn target_codec(compression: Compression, source: Codec) -> Codec {
     match compression {
         Compression::Producer => source,
@@ -54,7 +55,7 @@ pub(in crate::log) fn target_codec(compression: Compression, source: Codec) -> C
     }
 }
 
-/// Judges every record of an append of a client or coordinator, and makes the batch to be stored.
+/// Validates every record of an append by a client or a coordinator, and returns the batch to store.
 pub(in crate::log) fn validate_leader(
     bytes: &[u8],
     analysis: &Analysis,
@@ -105,7 +106,7 @@ pub(in crate::log) fn validate_leader(
     })
 }
 
-/// state.md 3.2.
+/// Decides between keeping and rebuilding (tests/spec/state.md 3.2). A batch is kept if it has magic 2 and the topic's codec.
 fn way(analysis: &Analysis, origin: Origin, config: &LogConfig) -> Way {
     let source = analysis.source_codec;
     let codec = target_codec(config.compression, source);
@@ -113,14 +114,14 @@ fn way(analysis: &Analysis, origin: Origin, config: &LogConfig) -> Way {
     let keeps = if source == Codec::None && codec == Codec::None {
         headers.all(BatchHeader::is_v2)
     } else {
-        // Control records are not compressed unless they came so.
+        // An uncompressed control batch stays uncompressed on every topic.
         headers.next().is_some_and(|first| {
             (source == codec && first.is_v2())
                 || (source == Codec::None && first.attributes.is_control())
         })
     };
     if !keeps {
-        // A level belongs to the codec that the topic names.
+        // The configured level applies only if the topic names a codec.
         let level = config.compression_level();
         return Way::Rebuild(Target { codec, level });
     }
@@ -132,7 +133,8 @@ fn way(analysis: &Analysis, origin: Origin, config: &LogConfig) -> Way {
     })
 }
 
-/// state.md 3.3 (a)-(f). A batch without records, which no offset could be assigned to, is refused to all.
+/// Checks the header of one batch of an append whose first batch is `first` (tests/spec/state.md 3.3, (a) to (f)). A batch without
+/// records is rejected for every origin, because no offset could be assigned to it.
 fn check_batch(first: &BatchHeader, header: &BatchHeader, origin: Origin) -> Result<()> {
     if header.magic != first.magic {
         return Err(Error::invalid_record(format!(
@@ -149,7 +151,7 @@ fn check_batch(first: &BatchHeader, header: &BatchHeader, origin: Origin) -> Res
     }
     let range = i64::from(header.last_offset_delta()) + 1;
     let is_client = origin == Origin::Client;
-    // Kafka counts what it checks of clients only.
+    // Kafka makes these checks only for clients, so its metric of invalid records counts only their failures.
     let flaws = RecordFlaws {
         offset_or_sequence: u64::from(is_client),
         ..RecordFlaws::default()

@@ -1,14 +1,18 @@
-//! What an append must be, before anything is written: pure functions of bytes, configuration and a given time. No I/O, no
-//! lock, no clock. Implements state.md 1.1-1.3 (2, 5, 6), 2 and 3.
+//! Validates an append before anything is written. These are pure functions of the bytes, the configuration and a given time: they
+//! do no I/O, take no lock and read no clock. Implements tests/spec/state.md 1.1, 1.2, 1.3 (steps 2, 5 and 6), 2 and 3.
 //!
-//! The way of an append: [`analyze`] looks at the headers of all batches (every origin). For a leader [`validate_leader`]
-//! then judges every record and makes the one batch that is stored: the batch as it came but for timestamp type and max
-//! timestamp (`in_place`), or a new one of other codec or format (`rebuild`). Records that klog encodes itself are judged
-//! by [`check_built`] from what their builder noted.
+//! 1. [`analyze`] checks the headers and checksums of all batches, for every origin.
+//! 2. If the leader assigns the offsets, [`validate_leader`] then checks every record and returns the one batch to store. That is
+//!    the batch as it was sent, apart from its timestamp type and max timestamp (`in_place`), or a new batch with another codec or
+//!    format (`rebuild`).
 //!
-//! Promises: the caller's bytes are never written and copied once at most; the checks come in Kafka's order, so that an
-//! append with two faults gets Kafka's answer; what is accepted is one valid batch of magic 2 with the offsets 0..n-1, where
-//! the producer is a client; compressed batches are looked at as a stream that holds one record at a time.
+//! Records that klog encodes itself skip both steps. [`check_built`] validates them from the summary that their builder keeps.
+//!
+//! Invariants:
+//! - The caller's bytes are never modified, and are copied at most once.
+//! - The checks run in Kafka's order, so an append with two faults fails with the same error as in Kafka.
+//! - An accepted append of a client is one valid batch of magic 2, whose n records have the offsets 0 to n-1.
+//! - A compressed batch is decompressed as a stream, with one record in memory at a time.
 
 mod in_place;
 mod leader;

@@ -1,27 +1,28 @@
-//! Who appends, and what that changes. Implements state.md 1.1 as far as validation goes.
+//! The origin of an append, which decides who assigns the offsets and which checks apply. Implements the validation rules of
+//! tests/spec/state.md 1.1.
 
-/// Who appends (state.md 1.1).
+/// The source of an append: Kafka's `AppendOrigin`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Origin {
-    /// A producer, through the leader: offsets are assigned, and nothing is taken on trust.
+    /// A producer that writes to the leader. The log assigns the offsets, and validates everything.
     #[default]
     Client,
-    /// A follower, which copies what its leader has. As in Kafka, a batch of an older epoch removes the later epochs.
+    /// A follower that copies the batches of its leader. As in Kafka, a batch of an older leader epoch removes the later epochs.
     Replication,
-    /// The coordinator on the leader itself: transaction markers, and records of its own.
+    /// A coordinator on the leader, which writes transaction markers and its own records. The log assigns the offsets.
     Coordinator,
-    /// The leader of a Raft log, which has assigned the offsets. Each batch must have the epoch of the append, which is fenced like
-    /// a client's.
+    /// The leader of a Raft log, which has already assigned the offsets. Each batch must have the leader epoch of the append, and
+    /// that epoch is fenced as it is for a client.
     RaftLeader,
 }
 
 impl Origin {
-    /// Whether offsets come with the batches, and so have to rise.
+    /// Whether the batches already have their offsets, which must then increase.
     pub(super) const fn brings_offsets(self) -> bool {
         matches!(self, Self::Replication | Self::RaftLeader)
     }
 
-    /// Whether `max.message.bytes` holds.
+    /// Whether `max.message.bytes` applies.
     pub(super) const fn has_size_limit(self) -> bool {
         !matches!(self, Self::Replication)
     }

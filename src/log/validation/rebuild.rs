@@ -1,4 +1,7 @@
-//! A new batch of the records that came: of another codec, or of magic 2 in place of 0 and 1. Implements state.md 3.9, 3.10.
+//! Validates the records of an append and encodes them as a new batch, to change the codec or to convert magic 0 and 1 to magic 2.
+//!
+//! Errors keep Kafka's order: a record that breaks a rule of the topic is reported before any failure to build the new batch.
+//! Implements tests/spec/state.md 3.9 and 3.10.
 
 use super::leader::Target;
 use super::records::{Finding, Findings, Rules};
@@ -11,8 +14,8 @@ use crate::format::decoder::RecordDecoder;
 use crate::format::record::Record;
 use crate::types::{ProducerId, TimestampMs};
 
-/// Reads all records of all batches. Kafka does so before it converts messages, to know their size: what is wrong with the
-/// structure of any comes before what is wrong with a record.
+/// Decodes all records of all batches, only to check their structure. Kafka does this to compute the size before it converts
+/// messages, so a malformed record anywhere is reported before a record that breaks a rule.
 pub(super) fn check_structure<'a>(
     batches: impl Iterator<Item = Result<Batch<'a>>>,
     decoder: &mut RecordDecoder,
@@ -25,7 +28,8 @@ pub(super) fn check_structure<'a>(
     Ok(())
 }
 
-/// Judges the records of all batches and makes one batch of them. Producer and transaction are those of the `first`.
+/// Validates the records of all `batches`, and encodes them as one batch. Its producer fields and its transactional flag are those
+/// of the `first` batch.
 pub(super) fn rebuild<'a>(
     batches: impl Iterator<Item = Result<Batch<'a>>>,
     first: &BatchHeader,
@@ -64,7 +68,7 @@ pub(super) fn rebuild<'a>(
             }
             index += 1;
         }
-        // Later batches are not looked at (state.md 3.5).
+        // As in Kafka, record errors end the append after their batch, and later batches are not checked (tests/spec/state.md 3.5).
         findings.into_result()?;
     }
     if let Some(error) = made.refused {
@@ -87,7 +91,7 @@ pub(super) fn rebuild<'a>(
     Ok(made.builder.finish(&options)?.to_vec())
 }
 
-/// What Kafka's writer, unlike its validation, asks of a producer.
+/// Checks the producer fields. Kafka's validation accepts these combinations, but its batch builder rejects them.
 fn check_producer(first: &BatchHeader) -> Result<()> {
     let has_producer = first.producer_id != ProducerId::NONE;
     let what = if !has_producer && first.attributes.is_transactional() {
@@ -104,14 +108,14 @@ fn check_producer(first: &BatchHeader) -> Result<()> {
     )))
 }
 
-/// The batch in the making.
+/// The batch that is being built.
 struct Made<'b> {
     builder: &'b mut BatchBuilder,
     codec: Codec,
     max_message_bytes: u32,
-    /// The first record that cannot be written; what is wrong with a record by the topic's rules counts before that.
+    /// The error of the first record that cannot be encoded. It is deferred, because violations of the topic's rules take precedence.
     refused: Option<Error>,
-    /// Whether it is larger than it may be, and given up.
+    /// Whether the batch has exceeded `max.message.bytes`. No more records are added then.
     is_too_large: bool,
 }
 
@@ -125,7 +129,7 @@ impl Made<'_> {
         } else if !self.is_too_large {
             self.builder
                 .push(record.timestamp, record.key, record.value, record.headers)?;
-            // To go on would let a small input demand any amount of memory.
+            // Stop at the limit. Otherwise a small compressed input could demand any amount of memory.
             let size_bytes = self.builder.uncompressed_bytes();
             self.is_too_large =
                 self.codec == Codec::None && size_bytes > self.max_message_bytes as usize;

@@ -1,7 +1,8 @@
-//! What a topic asks of every record, and the answer that names each record that does not comply. Implements state.md 3.4
-//! (1, 3, 4) and 3.5.
+//! Checks single records against a topic's rules for keys and timestamps, and builds the error that lists the invalid records.
+//!
+//! The messages are Kafka's. Implements tests/spec/state.md 3.4 (checks 1, 3 and 4) and 3.5.
 
-#![allow(clippy::inline_always)] // asked once for every record
+#![allow(clippy::inline_always)] // The check runs for every record.
 
 use std::fmt::Write as _;
 
@@ -11,10 +12,10 @@ use crate::format::builder::BatchBuilder;
 use crate::format::skim::skim;
 use crate::types::{Offset, TimestampMs};
 
-/// Errors that are listed of one append. Kafka lists all, in memory that a small compressed batch may so demand.
+/// The most record errors that are listed for one append. Kafka lists all, so a small compressed batch can demand a lot of memory.
 const LISTED_MAX: usize = 10_000;
 
-/// What is asked of every record.
+/// The rules that a topic applies to every record of one append.
 #[derive(Clone, Copy)]
 pub(super) struct Rules {
     needs_key: bool,
@@ -24,16 +25,16 @@ pub(super) struct Rules {
     after_max_ms: i64,
 }
 
-/// What is wrong with a record.
+/// The reason why a record is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Finding {
-    /// It has another format than the wrapper it came in.
+    /// Its magic differs from that of the compressed wrapper message that contains it.
     Magic,
-    /// The topic is compacted.
+    /// It has no key, and the topic is compacted.
     NullKey,
-    /// Too far from now.
+    /// Its timestamp is too far from the current time.
     Timestamp,
-    /// The batch says that its timestamps are the log's.
+    /// Its batch has the timestamp type LogAppendTime, which only the log may set.
     AppendTime,
 }
 
@@ -48,12 +49,12 @@ impl Rules {
         }
     }
 
-    /// The time that all timestamps become, if the topic's are those of the log.
+    /// Returns the timestamp that all records get if the topic uses LogAppendTime, otherwise `None`.
     pub(super) fn append_time(&self) -> Option<TimestampMs> {
         (!self.keeps_create_time).then_some(TimestampMs(self.now))
     }
 
-    /// The first that is wrong with a record of a batch which declares LogAppendTime or does not.
+    /// Returns the first rule that a record breaks, if any. `declares_append_time` says whether its batch has the type LogAppendTime.
     #[inline(always)]
     pub(super) fn finding(
         &self,
@@ -65,7 +66,7 @@ impl Rules {
             return Some(Finding::NullKey);
         }
         if self.keeps_create_time && timestamp != TimestampMs::NONE {
-            // Differences wrap, as in Kafka.
+            // The subtractions wrap on overflow, as in Kafka.
             let is_out = self.now.wrapping_sub(timestamp.0) > self.before_max_ms
                 || timestamp.0.wrapping_sub(self.now) > self.after_max_ms;
             return is_out.then_some(Finding::Timestamp);
@@ -108,7 +109,7 @@ impl Rules {
     }
 }
 
-/// What was found in the records of one batch.
+/// The invalid records of one batch.
 #[derive(Default)]
 pub(super) struct Findings {
     listed: Vec<RecordError>,
@@ -118,12 +119,12 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    /// Whether all records complied so far.
+    /// Whether all records so far were valid.
     pub(super) fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// Notes what is wrong with the record at `index`.
+    /// Adds the invalid record at `index` of its batch.
     #[cold]
     pub(super) fn add(
         &mut self,
@@ -146,7 +147,7 @@ impl Findings {
         }
     }
 
-    /// The error of the append, if any record does not comply.
+    /// Returns the error for the append if any record was invalid.
     pub(super) fn into_result(self) -> Result<()> {
         if self.count == 0 {
             return Ok(());
@@ -184,7 +185,8 @@ fn first_three(errors: &[RecordError]) -> String {
     text
 }
 
-/// Judges the records of a builder by what it noted of them; only if one does not comply they are looked at one by one.
+/// Validates the records in `builder`. Usually its summary is enough: the lowest and highest timestamp, and whether a key is null.
+/// The records are checked one by one only if the summary does not prove them valid.
 pub(in crate::log) fn check_built(
     builder: &BatchBuilder,
     config: &LogConfig,
@@ -195,7 +197,7 @@ pub(in crate::log) fn check_built(
         builder.min_timestamp().unwrap_or(TimestampMs::NONE),
         builder.max_timestamp(),
     ];
-    // Between two timestamps in bounds all are, as long as the difference from now does not wrap.
+    // If the lowest and the highest timestamp are in range, all are, provided that the difference from `now` does not wrap.
     let complies = ends
         .iter()
         .all(|&end| rules.finding(!builder.has_null_key(), end, false).is_none());

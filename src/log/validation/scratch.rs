@@ -1,4 +1,5 @@
-//! What is needed to unpack and to make batches, kept by each thread that appends: contexts of codecs are costly to make.
+//! The decoder and the batch builder that validation uses. Each appending thread keeps its own pair between appends, because the
+//! contexts of compression codecs are expensive to create.
 
 use std::cell::Cell;
 
@@ -7,7 +8,7 @@ use crate::format::builder::BatchBuilder;
 use crate::format::decoder::{InnerRule, RecordDecoder};
 use crate::types::to_usize;
 
-/// Buffers above this are given back after use.
+/// If the buffers have grown beyond this total size, they are freed after use instead of being kept.
 const KEPT_BYTES: usize = 4 * 1024 * 1024;
 
 pub(super) struct Scratch {
@@ -19,9 +20,9 @@ thread_local! {
     static KEPT: Cell<Option<Box<Scratch>>> = const { Cell::new(None) };
 }
 
-/// Runs `work` with this thread's decoder and builder; the decoder judges as a leader does.
+/// Runs `work` with this thread's decoder and builder. The builder is empty, and the decoder applies a leader's checks.
 pub(super) fn with_scratch<T>(config: &LogConfig, work: impl FnOnce(&mut Scratch) -> T) -> T {
-    // The value is already destroyed in a destructor or an `atexit` handler.
+    // In a thread-local destructor or an `atexit` handler, `KEPT` may already be destroyed. A temporary pair is used then.
     let kept = KEPT.try_with(Cell::take).ok().flatten();
     let mut scratch = kept.unwrap_or_else(|| {
         Box::new(Scratch {

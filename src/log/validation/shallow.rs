@@ -1,4 +1,5 @@
-//! The look at the headers of all batches of an append, whoever appends. Implements state.md 2.
+//! Checks the header and the checksum of each batch in an append, without decoding records. This applies to every origin, like
+//! Kafka's `analyzeAndValidateRecords`. Implements tests/spec/state.md 2.
 
 use std::ops::Range;
 
@@ -8,26 +9,26 @@ use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES, Next, next_in_memor
 use crate::format::codec::Codec;
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
-/// What the shallow look at the bytes of an append found (state.md 2.5).
+/// A summary of the accepted batches of an append (tests/spec/state.md 2.5).
 #[derive(Clone, Debug, PartialEq)]
 #[allow(
     dead_code,
     reason = "some fields are for appends that bring their offsets"
 )]
 pub(in crate::log) struct Analysis {
-    /// Bytes of the counted batches, which are a prefix of the input.
+    /// The total size of the accepted batches, which are a prefix of the input.
     pub(in crate::log) valid_bytes: usize,
-    /// The counted batches in order: where they lie, and what their headers say.
+    /// The byte range in the input and the header of each accepted batch, in order.
     pub(in crate::log) batches: Vec<(Range<usize>, BatchHeader)>,
-    /// Base offset of the first batch, -1 for magic 0 and 1: only the content tells it there.
+    /// The base offset of the first batch. It is -1 for magic 0 and 1, where only the records reveal it.
     pub(in crate::log) first_offset: Offset,
-    /// Last offset of the last batch.
+    /// The last offset of the last batch.
     pub(in crate::log) last_offset: Offset,
-    /// Last offset of the first batch.
+    /// The last offset of the first batch.
     pub(in crate::log) last_offset_of_first_batch: Offset,
-    /// Leader epoch of the last batch, if it has one.
+    /// The leader epoch of the last batch, if it has one.
     pub(in crate::log) last_leader_epoch: Option<LeaderEpoch>,
-    /// The largest of the headers' max timestamps, -1 for none.
+    /// The largest max timestamp in the headers, or -1 if there is none.
     pub(in crate::log) max_timestamp: TimestampMs,
     /// The codec of the last compressed batch.
     pub(in crate::log) source_codec: Codec,
@@ -46,8 +47,8 @@ impl Analysis {
     };
 }
 
-/// Checks each batch of `bytes` as far as its header and checksum go. What follows the last whole batch is dropped; no
-/// batch at all is no error. An error of any batch refuses the whole append.
+/// Checks the header and the checksum of each batch in `bytes`. An error in any batch rejects the whole append. Bytes after the
+/// last whole batch are ignored, and input without a batch is not an error.
 pub(in crate::log) fn analyze(
     bytes: &[u8],
     origin: Origin,
@@ -67,13 +68,14 @@ pub(in crate::log) fn analyze(
         };
         let range = at..at + one.len();
         at = range.end;
-        // A skipped batch still has to have a size and a magic, and so have those behind it.
+        // A skipped batch must still have a valid size and magic, and so must the batches after it.
         if is_skipping {
             continue;
         }
         let header = parse(one)?;
         let epoch = header.leader_epoch;
         let is_later = leader_epoch.is_some_and(|leader_epoch| epoch > leader_epoch);
+        // A follower skips the first batch with a newer leader epoch than its own, and all batches after it.
         if origin == Origin::Replication && epoch != LeaderEpoch::NONE && is_later {
             is_skipping = true;
             continue;
@@ -108,8 +110,8 @@ impl Analysis {
     }
 }
 
-/// The header, also of a batch that is too short for one: what is missing is 0. [`check`] refuses it, but not before what
-/// its first fields are refused for.
+/// Parses the header of the batch `one`. If the batch is shorter than a header, the missing bytes are read as zeros. [`check`]
+/// rejects such a batch, but errors in its first fields take precedence.
 fn parse(one: &[u8]) -> Result<BatchHeader> {
     if let Some(header) = BatchHeader::parse(one) {
         return Ok(header);
@@ -121,7 +123,7 @@ fn parse(one: &[u8]) -> Result<BatchHeader> {
     BatchHeader::parse(&padded).ok_or_else(|| too_short(one))
 }
 
-/// state.md 2.3, steps 1, 2, 5, 7 and 8.
+/// Checks one batch, in Kafka's order: leader epoch, offsets, size limit, checksum (tests/spec/state.md 2.3, steps 1, 2, 5, 7 and 8).
 fn check(
     one: &[u8],
     header: &BatchHeader,
@@ -159,7 +161,7 @@ fn check(
         .map_err(|e| e.with_flaws(WRONG_CHECKSUM))
 }
 
-/// INVALID_RECORD unless a Raft leader's batch has that leader's epoch.
+/// Fails with INVALID_RECORD unless the batch of a Raft leader has that leader's epoch.
 pub(in crate::log) fn ensure_leader_epoch(
     header: &BatchHeader,
     leader_epoch: LeaderEpoch,
@@ -174,7 +176,7 @@ pub(in crate::log) fn ensure_leader_epoch(
     .at_offset(header.base_offset))
 }
 
-/// Kafka counts a batch that is too short among those with a wrong checksum.
+/// Counts one checksum error. Kafka also counts a batch that is too short as one.
 const WRONG_CHECKSUM: RecordFlaws = RecordFlaws {
     no_key: 0,
     magic: 0,
@@ -182,7 +184,7 @@ const WRONG_CHECKSUM: RecordFlaws = RecordFlaws {
     offset_or_sequence: 0,
 };
 
-/// MESSAGE_TOO_LARGE if a batch, header included, is larger than `max.message.bytes`.
+/// Fails with MESSAGE_TOO_LARGE if a batch, including its header, is larger than `max.message.bytes`.
 pub(in crate::log) fn ensure_batch_size(size_bytes: u32, max_message_bytes: u32) -> Result<()> {
     if size_bytes <= max_message_bytes {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Records that klog encodes itself: the same findings, from what the builder noted.
+//! Tests `check_built`: records that klog encodes itself get the same errors as encoded batches, from the builder's summary.
 
 use super::super::check_built;
 use super::*;

@@ -1,4 +1,6 @@
-//! Input made to hurt: the append sides of HC30-HC32, HC33 (a, b), HC34, HC35 and state.md 3.6.
+//! Tests appends of malformed and malicious batches: wrong counts and offsets, decompression bombs, broken streams and bad markers.
+//!
+//! Covers the append side of tests/spec/hard-cases.md HC30-HC32, HC33 (a, b), HC34 and HC35, and tests/spec/state.md 3.6.
 
 use super::kept::marker;
 use super::*;
@@ -45,14 +47,14 @@ fn hc31_a_body_above_the_limit_is_refused_before_it_is_there() {
         assert!(error.record_errors().is_empty());
         append(&sent, &config()).unwrap();
     }
-    // Never for what came uncompressed.
+    // The limit never applies to a batch that was sent uncompressed.
     let sent = plain(&[(T0, Some("k"), Some(&zeros[..5000]))]);
     append(&sent, &limited(1000)).unwrap();
 }
 
 #[test]
 fn rule_3_6_the_limit_is_on_the_body_and_inclusive() {
-    // attributes, two deltas, key, value of 91, headers: 100 bytes.
+    // The record body has 100 bytes: the attributes, two deltas, the key, the value and the header count.
     let sent = packed(Codec::Gzip, &[(T0, Some("k"), Some(&"v".repeat(92)))]);
     append(&sent, &limited(100)).unwrap();
     assert_eq!(kind(append(&sent, &limited(99))), ErrorKind::InvalidRecord);
@@ -60,7 +62,7 @@ fn rule_3_6_the_limit_is_on_the_body_and_inclusive() {
 
 #[test]
 fn hc31_a_large_output_is_walked_without_being_held() {
-    // 64 MiB of records of 64 KiB each.
+    // 1,024 records of 64 KiB each, 64 MiB in total.
     let value = "\0".repeat(64 * 1024);
     let records = vec![(T0, Some("k"), Some(value.as_str())); 1024];
     let sent = packed(Codec::Zstd, &records);
@@ -70,7 +72,7 @@ fn hc31_a_large_output_is_walked_without_being_held() {
         scratch.decoder.capacity_bytes() + scratch.builder.capacity_bytes()
     });
     assert!(held < 1024 * 1024, "{held} bytes");
-    // Nor to find that it is too large once uncompressed.
+    // If the topic stores it uncompressed, the batch is too large. Finding that out need not hold the output either.
     let answer = append(&sent, &storing(Compression::Uncompressed));
     assert_eq!(kind(answer), ErrorKind::MessageTooLarge);
 }
@@ -98,7 +100,7 @@ fn hc32_a_stream_that_does_not_unpack_is_corrupt() {
 
 #[test]
 fn hc33_a_b_offsets_inside_the_batch_do_not_lie() {
-    // (a) the first record says 10; (b) all say 0.
+    // In case (a) the first record has the offset delta 10. In case (b) all records have the delta 0.
     let mut bytes = plain(&A_B);
     bytes[RECORDS_AT + 3] = 20;
     seal(&mut bytes);
@@ -156,9 +158,9 @@ fn hc35_a_marker_that_is_none_is_refused() {
     ] {
         let answer = as_coordinator(key, value, true);
         assert_eq!(kind(answer), ErrorKind::InvalidRecord, "{key:?} {value:?}");
-        // Without a producer nobody reads it.
+        // Without a producer id, the batch is never parsed as a marker, so it is accepted.
         as_coordinator(key, value, false).unwrap();
     }
-    // On a compacted topic its key counts as any.
+    // A compacted topic accepts a marker, because its record has a key.
     append_as(Origin::Coordinator, &marker(0), &compacted(), NOW).unwrap();
 }

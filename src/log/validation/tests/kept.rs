@@ -1,4 +1,4 @@
-//! Batches that are stored as they came: state.md 3.2, 3.3, 3.6-3.8, 3.12.
+//! Tests the validation of batches that are stored as they were sent (tests/spec/state.md 3.2, 3.3, 3.6-3.8 and 3.12).
 
 use super::*;
 use crate::format::control::write_end_marker;
@@ -30,7 +30,7 @@ pub(super) fn marker(base: i64) -> Vec<u8> {
         .to_vec()
 }
 
-/// The record bytes of a batch with each offset delta as given.
+/// Builds a batch whose records have these offset deltas.
 fn with_deltas(codec: Codec, deltas: &[i32]) -> Vec<u8> {
     let keys: Vec<_> = (0..deltas.len()).map(|i| format!("k{i}")).collect();
     let records: Vec<Rec<'_>> = keys
@@ -38,7 +38,7 @@ fn with_deltas(codec: Codec, deltas: &[i32]) -> Vec<u8> {
         .map(|k| (T0, Some(k.as_str()), Some("v")))
         .collect();
     let mut payload = plain(&records)[RECORDS_AT..].to_vec();
-    // Length, attributes, timestamp delta, offset delta; each record has 11 bytes less one.
+    // All records have the same size. Each starts with one byte each for length, attributes, timestamp delta and offset delta.
     let size = payload.len() / deltas.len();
     for (record, delta) in payload.chunks_mut(size).zip(deltas) {
         record[3] = u8::try_from(delta * 2).unwrap();
@@ -62,7 +62,7 @@ fn rule_3_2_a_batch_of_the_codec_that_is_stored_stays_as_it_was_sent() {
         let stored = append(&sent, &storing(compression)).unwrap();
         assert_eq!(stored.bytes, sent, "{codec} {compression:?}");
     }
-    // Levels are not compared.
+    // A different compression level does not cause a rebuild.
     let options = BatchOptions {
         codec: Codec::Gzip,
         level: Some(9),
@@ -106,7 +106,7 @@ fn rule_3_3_a_client_batch_has_as_many_records_as_offsets() {
             "{at}: {value}"
         );
     }
-    // Header and header agree, the records do not.
+    // The count and the last offset delta in the header agree with each other, but not with the records.
     for n in [1i32, 2, 4] {
         let bytes = patched(sent.clone(), COUNT_AT, n.to_be_bytes());
         let bytes = patched(bytes, LAST_OFFSET_DELTA_AT, (n - 1).to_be_bytes());
@@ -156,11 +156,11 @@ fn rule_3_3_what_is_not_checked_is_stored_as_sent() {
 
 #[test]
 fn rule_3_6_structure_errors_have_no_list_and_come_before_record_errors() {
-    // The first record has no key, which a compacted topic refuses; the second one is broken.
+    // The first record has no key, which a compacted topic rejects. The second record is malformed.
     let records = [(T0, None, Some("v")), (T0, Some("k"), Some("v"))];
     for codec in Codec::ALL {
         let mut payload = plain(&records)[RECORDS_AT..].to_vec();
-        *payload.last_mut().unwrap() = 9; // so many headers
+        *payload.last_mut().unwrap() = 9; // An invalid header count.
         let bytes = with_payload(&packed(codec, &records), &payload);
         let error = append(&bytes, &compacted()).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidRecord, "{codec}");
@@ -170,7 +170,7 @@ fn rule_3_6_structure_errors_have_no_list_and_come_before_record_errors() {
 
 #[test]
 fn rule_3_6_each_structure_error_of_a_record_is_found_in_every_codec() {
-    // One record: length, attributes, timestamp delta, offset delta, key, value, headers.
+    // The fields of one valid record: length, attributes, timestamp delta, offset delta, key, value and header count.
     let good = [14u8, 0, 0, 0, 2, b'k', 1, 0];
     let bad: [(&str, &[u8]); 9] = [
         ("negative size", &[1, 0, 0, 0, 2, b'k', 1, 0]),
@@ -212,7 +212,7 @@ fn rule_3_7_the_offsets_of_a_client_are_0_1_2() {
             );
         }
     }
-    // A rebuild numbers anew whatever comes.
+    // A rebuild renumbers the records, whatever offsets they had.
     let odd = with_deltas(Codec::Gzip, &[0, 1, 5]);
     let stored = append(&odd, &storing(Compression::Uncompressed)).unwrap();
     let offsets: Vec<_> = records(&stored.bytes).iter().map(|r| r.0).collect();
@@ -232,20 +232,20 @@ fn rule_3_7_a_coordinator_brings_base_offset_0_where_offsets_are_compared() {
         };
         numbered(&options, 2)
     };
-    // Uncompressed and kept: anything, also deltas.
+    // An uncompressed batch that is kept may have any base offset and any deltas.
     assert_eq!(
         as_coordinator(&at(5, Codec::None), &config()).unwrap(),
         p(2)
     );
     as_coordinator(&with_deltas(Codec::None, &[0, 0]), &config()).unwrap();
-    // Compressed and kept, or a marker on a topic that compresses: 0 only.
+    // A compressed batch that is kept must start at offset 0, and so must a marker on a topic that compresses.
     as_coordinator(&at(0, Codec::Gzip), &config()).unwrap();
     let answer = as_coordinator(&at(5, Codec::Gzip), &config());
     assert_eq!(kind(answer), ErrorKind::InvalidRecord);
     let answer = as_coordinator(&marker(5), &storing(Compression::Gzip));
     assert_eq!(kind(answer), ErrorKind::InvalidRecord);
     assert_eq!(as_coordinator(&marker(5), &config()).unwrap(), marker(0));
-    // Rebuilt: anything.
+    // A batch that is rebuilt may have any base offset.
     let rebuilt = as_coordinator(&at(5, Codec::Gzip), &storing(Compression::Uncompressed));
     assert_eq!(rebuilt.unwrap(), p(2));
 }
@@ -261,10 +261,10 @@ fn rule_3_7_a_coordinator_batch_covers_as_many_offsets_as_it_has_records() {
 
 #[test]
 fn rule_3_8_only_what_differs_is_rewritten_and_clears_unknown_bits() {
-    // Nothing differs: also unknown bits stay.
+    // If the header needs no change, even unknown attribute bits are kept.
     let odd = patched(p(2), ATTRIBUTES_AT, [0x7f, 0xc0]);
     assert_eq!(append(&odd, &config()).unwrap().bytes, odd);
-    // E19: a wrong max timestamp is corrected; bit 6 stays, the unknown ones go.
+    // A wrong max timestamp is corrected (tests/spec/state.md E19). That keeps attribute bit 6 and clears the unknown bits.
     let options = BatchOptions {
         max_timestamp: Some(TimestampMs(T0 + 5)),
         ..BatchOptions::default()
@@ -275,7 +275,7 @@ fn rule_3_8_only_what_differs_is_rewritten_and_clears_unknown_bits() {
     let stored = append(&wrong, &config()).unwrap();
     assert_eq!(stored.header.attributes.0, 0x40);
     assert_eq!(stored.header.max_timestamp, TimestampMs(T0 + 1));
-    // Negative timestamps give -1.
+    // If all timestamps are negative, the max timestamp is -1.
     let negative = patched(p(1), 27, (-9i64).to_be_bytes());
     let stored = append(&negative, &config()).unwrap();
     assert_eq!(stored.header.max_timestamp, TimestampMs::NONE);

@@ -1,4 +1,6 @@
-//! Messages of magic 0 and 1: state.md 3.4 (1, 2), 3.10, E17, and the append sides of HC36.
+//! Tests appends of messages with magic 0 and 1, which are converted to magic 2.
+//!
+//! Covers tests/spec/state.md 3.4 (checks 1 and 2), 3.10 and E17, and the append side of tests/spec/hard-cases.md HC36.
 
 use super::*;
 use crate::format::legacy::{OldMessage, write_message, write_wrapper};
@@ -12,7 +14,7 @@ fn old<'a>(offset: i64, timestamp: i64, key: Option<&'a [u8]>, value: &'a [u8]) 
     }
 }
 
-/// `n` messages with the offsets 0, 1, ..
+/// Builds `n` uncompressed messages with the offsets 0 to n-1.
 pub(super) fn messages(magic: i8, n: u8) -> Vec<u8> {
     let mut bytes = Vec::new();
     for i in 0..n {
@@ -45,7 +47,7 @@ pub(super) fn wrapper_of(
     bytes
 }
 
-/// A whole append of `n` compressed messages.
+/// Builds a compressed wrapper message that contains `n` messages.
 pub(super) fn wrapper(magic: i8, codec: Codec, n: u8) -> Vec<u8> {
     wrapper_of(magic, codec, 0, i64::from(n) - 1, &messages(magic, n))
 }
@@ -124,7 +126,7 @@ fn rule_3_4_2_the_checksum_of_an_inner_message_counts() {
     *inner.last_mut().unwrap() ^= 1;
     let bytes = wrapper_of(1, Codec::Gzip, 0, 2, &inner);
     assert_eq!(kind(append(&bytes, &config())), ErrorKind::CorruptMessage);
-    // At once: before the keys that were found missing are told.
+    // The checksum error is returned at once, instead of the missing key of an earlier message.
     let mut no_key = Vec::new();
     write_message(&mut no_key, 1, 0, &old(0, T0, None, b"v"));
     no_key.extend(&inner[38..]);
@@ -153,7 +155,7 @@ fn rule_3_4_1_an_inner_message_of_another_magic_is_a_record_error() {
         (error.kind(), listed(&error)),
         (ErrorKind::InvalidTimestamp, vec![(0, 87), (1, 32)])
     );
-    // Its checksum and key are not looked at then.
+    // The checksum and the key of a message with the wrong magic are not checked.
     let mut inner = messages(0, 1);
     inner[12] ^= 1;
     let error = append(&wrapper_of(1, Codec::Gzip, 0, 0, &inner), &compacted()).unwrap_err();
@@ -175,12 +177,12 @@ fn rule_3_10_a_wrapper_is_judged_as_a_whole() {
     let mut short = messages(1, 1);
     short[8..12].copy_from_slice(&13i32.to_be_bytes());
     assert_eq!(refused(&short, 0), ErrorKind::CorruptMessage, "size 13");
-    // Also when a message before it has a wrong checksum, or no key.
+    // The error is the same if an earlier message is damaged too.
     let mut late = messages(1, 2);
     late[30] ^= 1;
     late.extend(&short);
     assert_eq!(refused(&late, 2), ErrorKind::CorruptMessage);
-    // A wrapper offset of 0 is what some producers send.
+    // A wrapper offset of 0 is accepted, because some producers send it.
     let zero = wrapper_of(1, Codec::Gzip, 0, 0, &messages(1, 3));
     assert_eq!(
         records(&append(&zero, &config()).unwrap().bytes),
@@ -215,21 +217,21 @@ fn rule_3_4_4_old_messages_have_a_timestamp_type_too() {
     const APPEND_TIME: u8 = 8;
     let mut flagged = Vec::new();
     write_message(&mut flagged, 1, APPEND_TIME, &old(0, T0, None, b"v"));
-    // In bounds a topic of create times takes it, one of append times does not.
+    // A CreateTime topic accepts the message if its timestamp is in range. A LogAppendTime topic rejects it.
     let stored = append(&flagged, &config()).unwrap();
     assert!(!stored.header.attributes.is_log_append_time());
     assert_eq!(
         kind(append(&flagged, &stamping())),
         ErrorKind::InvalidTimestamp
     );
-    // Inside a wrapper every message has the wrapper's time.
+    // Inside a wrapper of the type LogAppendTime, every message has the wrapper's timestamp.
     let inner = messages(1, 2);
     let bytes = wrapper_of(1, Codec::Gzip, APPEND_TIME, 1, &inner);
     let stored = append(&bytes, &config()).unwrap();
     assert_eq!(records(&stored.bytes), rows(2, |_| T0));
     let error = append(&bytes, &stamping()).unwrap_err();
     assert_eq!(listed(&error), [(0, 32), (1, 32)]);
-    // Magic 0 has no type and no times: the log's own apply.
+    // Magic 0 has no timestamps and no timestamp type, so the records get the log's append time.
     let now = TimestampMs(T0 + 7);
     let stored = append_as(Origin::Client, &messages(0, 2), &stamping(), now).unwrap();
     assert_eq!(records(&stored.bytes), rows(2, |_| T0 + 7));
@@ -248,7 +250,7 @@ fn e18_the_index_of_a_bad_record_restarts_with_each_message() {
         (error.kind(), listed(&error)),
         (ErrorKind::InvalidRecord, vec![(0, 87)])
     );
-    // Later messages are not looked at any more.
+    // The messages after the first invalid one are not checked.
     write_message(&mut bytes, 1, 0, &old(2, T0 + 9_000_000, None, b"v"));
     let error = append(&bytes, &compacted()).unwrap_err();
     assert_eq!(listed(&error), [(0, 87)]);
@@ -263,7 +265,7 @@ fn rule_3_10_a_conversion_reads_everything_before_it_judges_a_record() {
     let broken = patched(p(1), COUNT_AT, 2i32.to_be_bytes());
     let bad = [&late[..], &broken].concat();
     assert_eq!(kind(append(&bad, &config())), ErrorKind::InvalidRecord);
-    // A rebuild that compresses does not.
+    // A rebuild that compresses does not read ahead, so it reports the timestamp first.
     assert_eq!(
         kind(append(&bad, &storing(Compression::Gzip))),
         ErrorKind::InvalidTimestamp

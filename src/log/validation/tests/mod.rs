@@ -1,4 +1,6 @@
-//! Tests of validation, one file for each concept; here is what they build appends with. Names cite the rule or case.
+//! Helpers that build appends for the tests of validation. Each submodule tests one concept.
+//!
+//! A test's name cites what it checks: a rule or an example of tests/spec/state.md, or a case of tests/spec/hard-cases.md.
 
 mod built;
 mod hostile;
@@ -19,7 +21,7 @@ use crate::format::codec::{Codec, Compressor, Lz4Header};
 use crate::format::decoder::RecordDecoder;
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
-/// The time of the examples, also the clock's.
+/// The timestamp of the examples in the specification, which is also the current time in these tests.
 const T0: i64 = 1_700_000_000_000;
 const NOW: TimestampMs = TimestampMs(T0);
 
@@ -59,7 +61,7 @@ fn packed(codec: Codec, records: &[Rec<'_>]) -> Vec<u8> {
     batch_with(&options, records)
 }
 
-/// `P n` of state.md 11: records k0=v0, k1=v1, .. at T0, T0+1, ..
+/// Builds the batch `P n` of tests/spec/state.md 11: `n` records k0=v0, k1=v1 and so on, with the timestamps T0, T0+1 and so on.
 fn numbered(options: &BatchOptions, n: usize) -> Vec<u8> {
     let texts: Vec<_> = (0..n).map(|i| (format!("k{i}"), format!("v{i}"))).collect();
     let records: Vec<Rec<'_>> = (T0..)
@@ -73,14 +75,14 @@ fn p(n: usize) -> Vec<u8> {
     numbered(&BatchOptions::default(), n)
 }
 
-/// The batch with other bytes at a place, and a checksum for it.
+/// Overwrites the batch with `bytes` at position `at`, and recomputes its checksum.
 fn patched<const N: usize>(mut batch: Vec<u8>, at: usize, bytes: [u8; N]) -> Vec<u8> {
     batch[at..at + N].copy_from_slice(&bytes);
     seal(&mut batch);
     batch
 }
 
-/// A batch with this header and these bytes as records, compressed by the header's codec.
+/// Builds a batch from `header` and the encoded records `payload`, which it compresses with the header's codec.
 fn with_payload(header: &[u8], payload: &[u8]) -> Vec<u8> {
     let mut batch = header[..RECORDS_AT].to_vec();
     let codec = BatchHeader::parse(header)
@@ -125,7 +127,7 @@ fn stamping() -> LogConfig {
     }
 }
 
-/// What a leader append of these bytes stores.
+/// Validates `bytes` as a leader append, and returns the batch that would be stored.
 fn append_as(
     origin: Origin,
     bytes: &[u8],
@@ -157,14 +159,14 @@ fn kind<T>(result: Result<T>) -> ErrorKind {
     }
 }
 
-/// The listed record errors as (index, Kafka's code).
+/// Returns the record errors of `error` as (record index, Kafka's error code).
 fn listed(error: &Error) -> Vec<(usize, i32)> {
     let errors = error.record_errors();
     assert_eq!(error.record_index(), errors.first().map(|e| e.index));
     errors.iter().map(|e| (e.index, e.kafka_code)).collect()
 }
 
-/// The records of a stored batch: offset, timestamp, key, value; `-` is null.
+/// Decodes the records of a stored batch as (offset, timestamp, key, value). A null key or value is `-`.
 fn records(bytes: &[u8]) -> Vec<(i64, i64, String, String)> {
     let batch = Batch::new(bytes).unwrap();
     let mut decoder = RecordDecoder::new();

@@ -1,4 +1,4 @@
-//! Any bytes: nothing panics, and what is accepted is one batch with the offsets 0..n-1.
+//! Property tests with arbitrary input: validation never panics, and an accepted append is one batch with the offsets 0 to n-1.
 
 use super::*;
 use proptest::prelude::*;
@@ -93,15 +93,15 @@ fn check(bytes: &[u8], origin: Origin, config: &LogConfig) {
     if origin == Origin::Client {
         assert!((0..).zip(&records).all(|(i, record)| record.0 == i));
     }
-    // Its records are judged by the largest timestamp that its header claims, which is not theirs once the topic made it one
-    // of their own times (state.md 3.4 (4)).
+    // The records of a LogAppendTime batch are validated with the max timestamp in its header. A CreateTime topic clears that type,
+    // and the records then have their own timestamps, which may differ (tests/spec/state.md 3.4, check 4).
     let declares_append_time = |header: &BatchHeader| header.attributes.is_log_append_time();
     if !is_stamping && found.batches.iter().any(|(_, h)| declares_append_time(h)) {
         return;
     }
     let largest = records.iter().map(|r| r.1).max().unwrap().max(-1);
     assert_eq!(header.max_timestamp.0, largest);
-    // What is stored and sent again is stored the same.
+    // Appending a stored batch again stores the same bytes.
     if !is_stamping && origin == Origin::Client {
         let again = append_as(origin, &stored.bytes, config, NOW).unwrap();
         assert_eq!(again.bytes, stored.bytes);

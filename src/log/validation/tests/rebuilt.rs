@@ -1,4 +1,4 @@
-//! Batches that are made anew: state.md 3.1, 3.2, 3.9, E8, E17.
+//! Tests the validation of batches that are rebuilt (tests/spec/state.md 3.1, 3.2 and 3.9, and the examples E8 and E17).
 
 use super::*;
 use crate::format::record::Header;
@@ -50,7 +50,7 @@ fn rule_3_9_producer_and_transaction_stay_control_and_horizon_go() {
         ),
         (ProducerId(7), 1, 0)
     );
-    // Unknown bits, control, delete horizon: only a coordinator gets so far with control.
+    // A rebuild clears the unknown bits, the control flag and the delete horizon flag. Only a coordinator may send a control batch.
     let sent = patched(sent, ATTRIBUTES_AT, [0x7f, 0xf4]);
     let stored = append_as(Origin::Coordinator, &sent, &storing(Compression::Gzip), NOW);
     assert_eq!(stored.unwrap().header.attributes.0, 0x11);
@@ -188,7 +188,7 @@ fn e8_a_rebuilt_batch_is_measured_again() {
     assert_eq!(kind(answer), ErrorKind::MessageTooLarge);
     let stored = append(&sent, &config(Compression::Uncompressed, 571)).unwrap();
     assert_eq!(stored.bytes.len(), 571);
-    // What is wrong with a record comes before the size, wherever it stands.
+    // An invalid record is reported instead of the size, even if it comes after the batch has become too large.
     let records = [(T0, Some("k"), Some(value.as_str())), (T0, None, None)];
     let compacted = LogConfig {
         max_message_bytes: 200,

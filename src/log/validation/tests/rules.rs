@@ -1,4 +1,4 @@
-//! What is asked of single records: state.md 3.4 and 3.5, E18, E19.
+//! Tests the rules for the key and the timestamp of each record (tests/spec/state.md 3.4 and 3.5, and the examples E18 and E19).
 
 use super::*;
 
@@ -47,7 +47,7 @@ fn e18_null_keys_of_a_compacted_topic_are_all_listed() {
     assert_eq!(listed(&error).len(), 5);
     assert!(error.message().contains("5 record errors"));
     assert_eq!(error.message().matches("batchIndex").count(), 3);
-    // An empty key is a key.
+    // An empty key is not a null key.
     append(&keys(&[Some("")]), &compacted()).unwrap();
     let answer = append_as(Origin::Coordinator, &keys(&[None]), &compacted(), NOW);
     assert_eq!(kind(answer), ErrorKind::InvalidRecord);
@@ -61,7 +61,7 @@ fn e18_a_timestamp_error_names_the_append_and_the_key_comes_first_in_a_record() 
         (late, Some("k"), Some("v")),
         (late, None, Some("v")),
     ];
-    // However the batch is stored.
+    // The result is the same whether the batch is kept or rebuilt.
     for codec in Codec::ALL {
         for compression in [Compression::Producer, Compression::Lz4] {
             let config = LogConfig {
@@ -125,10 +125,10 @@ fn e19_bounds_are_inclusive_and_no_timestamp_passes() {
 
 #[test]
 fn rule_3_4_differences_wrap_as_in_kafka() {
-    // i64::MIN ms before the epoch: the difference wraps to a negative one, and nothing is too old.
+    // For the timestamp i64::MIN, `now - timestamp` wraps to a negative number, so the record is not too old.
     let sent = patched(plain(&at(T0)), 27, i64::MIN.to_be_bytes());
     append(&sent, &bounded(1000, i64::MAX)).unwrap();
-    // Seen from the other side it is a timestamp far ahead.
+    // But `timestamp - now` wraps to a large positive number, so the record is too far in the future.
     let answer = append(&sent, &bounded(1000, 2000));
     assert_eq!(kind(answer), ErrorKind::InvalidTimestamp);
 }

@@ -1,4 +1,4 @@
-//! The look at headers: state.md 2, and the append sides of HC29, HC33, HC34.
+//! Tests the checks of batch headers: tests/spec/state.md 2, and the append side of tests/spec/hard-cases.md HC29, HC33 and HC34.
 
 use super::*;
 
@@ -11,7 +11,7 @@ fn look(bytes: &[u8], origin: Origin) -> Result<crate::log::validation::shallow:
     )
 }
 
-/// A batch as a leader has stored it.
+/// Builds a batch of `n` records as a leader has stored it, with a base offset and a leader epoch.
 fn stored(base: i64, epoch: i32, n: usize) -> Vec<u8> {
     let options = BatchOptions {
         base_offset: Offset(base),
@@ -30,7 +30,7 @@ fn with_length(length: i32) -> Vec<u8> {
 
 #[test]
 fn rule_2_1_each_step_of_the_iteration_ends_or_refuses() {
-    // Fewer than 12 bytes end it, whatever they are; a length below 14 does not need the rest.
+    // Fewer than 12 bytes end the input, whatever they contain. A length field below 14 is an error even without further bytes.
     for bytes in [&[0xff; 11][..], &[0; 10], &[]] {
         assert_eq!(look(bytes, Origin::Client).unwrap().valid_bytes, 0);
     }
@@ -38,10 +38,10 @@ fn rule_2_1_each_step_of_the_iteration_ends_or_refuses() {
         kind(look(&[0; 12], Origin::Client)),
         ErrorKind::CorruptMessage
     );
-    // With 12 to 16 bytes the magic is not there yet.
+    // With 12 to 16 bytes the magic is missing, so the input just ends.
     let good = p(1);
     assert_eq!(look(&good[..16], Origin::Client).unwrap().valid_bytes, 0);
-    // The magic is looked at before the batch is known to be whole.
+    // The magic is checked even if the batch is incomplete.
     let mut magic = p(1);
     for (value, is_known) in [(0u8, true), (1, true), (2, true), (3, false), (0xff, false)] {
         magic[16] = value;
@@ -100,7 +100,7 @@ fn rule_2_3_2_the_base_offset_of_a_client_is_zero_and_comes_first() {
     let mut bytes = stored(5, 0, 1);
     assert_eq!(kind(look(&bytes, Origin::Client)), ErrorKind::InvalidRecord);
     look(&bytes, Origin::Coordinator).unwrap();
-    // Before size and checksum.
+    // The base offset is checked before the size and the checksum.
     bytes[70] ^= 1;
     let error = analyze(&bytes, Origin::Client, Some(LeaderEpoch(5)), 20);
     assert_eq!(kind(error), ErrorKind::InvalidRecord);
@@ -118,7 +118,7 @@ fn rule_2_3_3_followers_skip_from_the_first_batch_of_a_later_epoch_on() {
         (found.first_offset, found.last_offset),
         (Offset(8), Offset(8))
     );
-    // A checksum is not looked at in what is skipped, a length is.
+    // In a skipped batch the length is checked, but the checksum is not.
     *bytes.last_mut().unwrap() ^= 1;
     look(&bytes, Origin::Replication).unwrap();
     let second = first + 72;
@@ -127,14 +127,14 @@ fn rule_2_3_3_followers_skip_from_the_first_batch_of_a_later_epoch_on() {
         kind(look(&bytes, Origin::Replication)),
         ErrorKind::CorruptMessage
     );
-    // The first one skipped: nothing is left, which is no error.
+    // If the first batch is skipped, nothing remains, which is not an error.
     assert_eq!(
         look(&stored(9, 9, 1), Origin::Replication)
             .unwrap()
             .valid_bytes,
         0
     );
-    // No epoch is no later epoch.
+    // A batch without a leader epoch is not skipped.
     assert_eq!(
         look(&stored(9, -1, 1), Origin::Replication)
             .unwrap()
@@ -152,7 +152,7 @@ fn rule_2_3_5_last_offsets_rise_where_they_are_brought() {
             .collect()
     };
     for origin in [Origin::Replication, Origin::RaftLeader] {
-        // Only last offsets are compared, and gaps are fine.
+        // Only last offsets are compared, and gaps are allowed.
         look(&of(&[(0, 5), (3, 4)]), origin).unwrap();
         look(&of(&[(0, 1), (9, 1)]), origin).unwrap();
         for bad in [of(&[(15, 2), (14, 1)]), of(&[(3, 2), (3, 2)])] {
@@ -173,7 +173,7 @@ fn rule_2_3_7_sizes_are_checked_but_for_followers_equality_passes() {
         of(94).unwrap();
     }
     analyze(&batch, Origin::Replication, Some(LeaderEpoch(5)), 93).unwrap();
-    // Size beats checksum.
+    // The size is checked before the checksum.
     let mut broken = batch;
     broken[80] ^= 1;
     let of = |max| kind(analyze(&broken, Origin::Client, Some(LeaderEpoch(5)), max));
@@ -241,7 +241,7 @@ fn rule_2_5_the_result_tells_of_first_and_last() {
         .map(|(range, _)| range.clone())
         .collect();
     assert_eq!(ranges, [0..83, 83..177]);
-    // Of magic 1 the first offset is not known.
+    // With magic 1, the header does not have the first offset.
     let old = super::legacy::messages(1, 2);
     let found = look(&old, Origin::Replication).unwrap();
     assert_eq!(
@@ -262,7 +262,7 @@ fn hc29_every_lying_length_is_refused_or_a_partial_tail() {
     }
     let found = look(&with_length(i32::MAX - 12), Origin::Client).unwrap();
     assert_eq!(found.valid_bytes, 0);
-    // A cut batch behind a good one: exactly the good one counts.
+    // If an incomplete batch follows a valid one, only the valid one is accepted.
     let good = with_length(58);
     let bytes = [&good[..], &good[..30]].concat();
     let found = look(&bytes, Origin::Client).unwrap();
@@ -278,7 +278,7 @@ fn hc33_c_a_follower_batch_whose_range_goes_back_is_corrupt() {
         let found = analyze(&bytes, origin, Some(LeaderEpoch(0)), u32::MAX);
         assert_eq!(kind(found), ErrorKind::CorruptMessage, "{origin:?}");
     }
-    // A range that passes the largest offset goes back too.
+    // A last offset that overflows is below the base offset too.
     let far = patched(stored(i64::MAX, 0, 1), LAST_OFFSET_DELTA_AT, [0, 0, 0, 1]);
     assert_eq!(
         kind(look(&far, Origin::Replication)),
