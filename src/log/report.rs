@@ -95,17 +95,17 @@ pub struct LoadNotes {
 }
 
 /// The most [`FindingKind::Ignored`] findings that are listed for one log. Every batch of a log could cause one.
-const IGNORED_TOLD_MAX: u64 = 1000;
+const IGNORED_LISTED_MAX: u64 = 1000;
 
 impl LoadNotes {
     /// Adds a finding. After 1,000 of the kind [`FindingKind::Ignored`], one more says that the rest of that kind are not listed.
     pub fn note(&mut self, kind: FindingKind, text: impl Into<String>) {
         self.ignored += u64::from(kind == FindingKind::Ignored);
-        if kind != FindingKind::Ignored || self.ignored <= IGNORED_TOLD_MAX {
+        if kind != FindingKind::Ignored || self.ignored <= IGNORED_LISTED_MAX {
             self.notes.push((kind, text.into()));
-        } else if self.ignored == IGNORED_TOLD_MAX + 1 {
+        } else if self.ignored == IGNORED_LISTED_MAX + 1 {
             let more = format!(
-                "more than {IGNORED_TOLD_MAX} entries were ignored; the rest are not listed"
+                "more than {IGNORED_LISTED_MAX} entries were ignored; the rest are not listed"
             );
             self.notes.push((kind, more));
         }

@@ -25,7 +25,7 @@ const WAITING_MAX: usize = 8192;
 const SEGMENTS_MAX: usize = 32;
 
 /// A message from a helper thread about its segment. Batches arrive in log order.
-enum Told {
+enum Message {
     /// A batch that affects producers, transactions or leader epochs. A transaction marker comes with its bytes.
     Batch(BatchHeader, Option<Box<[u8]>>),
     /// The result of the scan. This is the last message.
@@ -33,16 +33,16 @@ enum Told {
 }
 
 /// Receives the results for one segment from the helper thread that scans it.
-pub(super) struct Ahead {
-    told: Receiver<Told>,
+pub(super) struct SegmentScan {
+    receiver: Receiver<Message>,
     /// Signaled after each message, and after the sender is dropped. Recovery waits on this, because a blocking receive would park
     /// its thread, which [`thread::join_all`] explains must be avoided.
     bell: Arc<Bell>,
 }
 
-/// The sending side of an [`Ahead`]. The order of the fields matters: the channel is closed before the last signal.
-struct Teller {
-    sender: SyncSender<Told>,
+/// The sending side of a [`SegmentScan`]. The order of the fields matters: the channel is closed before the last signal.
+struct ScanSender {
+    sender: SyncSender<Message>,
     bell: RingOnDrop,
 }
 
@@ -55,40 +55,41 @@ impl Drop for RingOnDrop {
     }
 }
 
-impl Teller {
+impl ScanSender {
     /// Sends a message and wakes the receiver. Returns false if recovery has dropped the receiver.
-    fn send(&self, told: Told) -> bool {
-        let is_sent = self.sender.send(told).is_ok();
+    fn send(&self, message: Message) -> bool {
+        let is_sent = self.sender.send(message).is_ok();
         self.bell.0.ring();
         is_sent
     }
 }
 
-impl Ahead {
-    fn new(capacity: usize) -> (Teller, Self) {
-        let ((sender, told), bell) = (sync_channel(capacity), Arc::default());
-        let teller = Teller {
+impl SegmentScan {
+    fn new(capacity: usize) -> (ScanSender, Self) {
+        let (sender, receiver) = sync_channel(capacity);
+        let bell = Arc::default();
+        let sender = ScanSender {
             sender,
             bell: RingOnDrop(Arc::clone(&bell)),
         };
-        (teller, Self { told, bell })
+        (sender, Self { receiver, bell })
     }
 
-    /// Replaces [`Segment::verify`]: calls `tell` for each batch that the helper thread sends, and returns the result of its scan.
+    /// Replaces [`Segment::verify`]: calls `on_batch` for each batch that the helper thread sends, and returns the result of its scan.
     /// Blocks until that scan has ended.
     pub(super) fn verify(
         self,
         segment: &Segment,
-        mut tell: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
+        mut on_batch: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
         loop {
             let heard = self.bell.listen();
-            match self.told.try_recv() {
-                Ok(Told::Batch(header, control)) => {
+            match self.receiver.try_recv() {
+                Ok(Message::Batch(header, control)) => {
                     let control = control.as_deref().map(Batch::new).transpose()?;
-                    tell(&header, control.as_ref())?;
+                    on_batch(&header, control.as_ref())?;
                 }
-                Ok(Told::Done(verified)) => return verified,
+                Ok(Message::Done(verified)) => return verified,
                 Err(TryRecvError::Empty) => self.bell.sleep(heard, Deadline::NEVER),
                 Err(TryRecvError::Disconnected) => {
                     return Err(Error::new(
@@ -110,17 +111,17 @@ pub(super) struct ReadAhead<'scope, 'env> {
     spare: &'env SpareThreads,
     progress: Option<&'env dyn RecoveryProgress>,
     /// The scans that recovery has not taken yet, by the base offset of their segment.
-    ahead: SortedMap<Offset, Ahead>,
+    scans: SortedMap<Offset, SegmentScan>,
     threads: Vec<ScopedJoinHandle<'scope, ()>>,
     /// Set when recovery has ended, which cancels the remaining scans.
-    is_over: Arc<AtomicBool>,
+    is_cancelled: Arc<AtomicBool>,
 }
 
 impl Drop for ReadAhead<'_, '_> {
     fn drop(&mut self) {
-        self.is_over.store(true, Ordering::SeqCst);
+        self.is_cancelled.store(true, Ordering::SeqCst);
         // Dropping the receivers unblocks the threads that wait on a full channel.
-        self.ahead.clear();
+        self.scans.clear();
         thread::join_all(self.threads.drain(..));
     }
 }
@@ -135,26 +136,26 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
             scope,
             spare,
             progress,
-            ahead: SortedMap::new(),
+            scans: SortedMap::new(),
             threads: Vec::new(),
-            is_over: Arc::default(),
+            is_cancelled: Arc::default(),
         }
     }
 
     /// Takes the scan of the segment at `base`. Returns `None` if no helper thread was started for it.
-    pub(super) fn take(&mut self, base: Offset) -> Option<Ahead> {
-        self.ahead.remove(&base)
+    pub(super) fn take(&mut self, base: Offset) -> Option<SegmentScan> {
+        self.scans.remove(&base)
     }
 
     /// Starts a helper thread for each of the `next` segments, in order, as long as spare threads are available.
-    pub(super) fn look_at(&mut self, next: &[Arc<Segment>]) {
+    pub(super) fn start_scans(&mut self, next: &[Arc<Segment>]) {
         // A thread keeps its stack until it is joined.
         thread::join_all(self.threads.extract_if(.., |thread| thread.is_finished()));
         for (segment, limit) in with_limits(next, Offset::MAX) {
-            if self.ahead.contains_key(&segment.base_offset()) {
+            if self.scans.contains_key(&segment.base_offset()) {
                 continue;
             }
-            if self.ahead.len() >= SEGMENTS_MAX {
+            if self.scans.len() >= SEGMENTS_MAX {
                 return;
             }
             let Some(spare) = self.spare.take() else {
@@ -162,37 +163,38 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
             };
             // The channel allocates its capacity at once, so limit it to the most batches that fit in the segment, plus the last message.
             let batches = to_usize(segment.size_bytes()) / HEADER_BYTES + 1;
-            let (tell, told) = Ahead::new(batches.min(WAITING_MAX));
+            let (sender, scan) = SegmentScan::new(batches.min(WAITING_MAX));
             let progress = self.progress;
-            let (own, is_over) = (Arc::clone(segment), Arc::clone(&self.is_over));
+            let own = Arc::clone(segment);
+            let is_cancelled = Arc::clone(&self.is_cancelled);
             let work = move || {
-                look(&own, limit, &tell, &is_over, progress);
+                scan_segment(&own, limit, &sender, &is_cancelled, progress);
                 drop(spare);
             };
             let worker = thread::builder("klog-recovery-ahead");
             let spawned = thread::with_signals_blocked(|| worker.spawn_scoped(self.scope, work));
             let Ok(spawned) = spawned else { return };
             self.threads.push(spawned);
-            self.ahead.insert(segment.base_offset(), told);
+            self.scans.insert(segment.base_offset(), scan);
         }
     }
 }
 
 /// The body of a helper thread: scans a segment and sends the batches that recovery needs. Stops early if recovery has ended or has
 /// dropped the receiver.
-fn look(
+fn scan_segment(
     segment: &Segment,
     limit: Offset,
-    tell: &Teller,
-    is_over: &AtomicBool,
+    sender: &ScanSender,
+    is_cancelled: &AtomicBool,
     progress: Option<&dyn RecoveryProgress>,
 ) {
-    let gone = || Error::new(ErrorKind::Cancelled, "the recovery went another way");
+    let cancelled = || Error::new(ErrorKind::Cancelled, "the recovery went another way");
     let mut epoch: Option<LeaderEpoch> = None;
     let mut last = None;
     let verified = segment.verify_within(limit, Offset::NONE, |header, control| {
-        if is_over.load(Ordering::SeqCst) {
-            return Err(gone());
+        if is_cancelled.load(Ordering::SeqCst) {
+            return Err(cancelled());
         }
         if let Some(progress) = progress {
             progress.has_read(u64::from(header.size_bytes));
@@ -209,15 +211,18 @@ fn look(
         epoch = Some(header.leader_epoch);
         last = None;
         let control = control.map(|batch| Box::from(batch.bytes()));
-        tell.send(Told::Batch(*header, control))
-            .then_some(())
-            .ok_or_else(gone)
+        if !sender.send(Message::Batch(*header, control)) {
+            return Err(cancelled());
+        }
+        Ok(())
     });
     // Recovery needs the last batch of magic 2, because it sets the offset up to which the producer state is complete.
-    let is_wanted = last.is_none_or(|header| tell.send(Told::Batch(header, None)));
-    if is_wanted {
-        tell.send(Told::Done(verified));
+    if let Some(header) = last
+        && !sender.send(Message::Batch(header, None))
+    {
+        return;
     }
+    sender.send(Message::Done(verified));
 }
 
 #[cfg(test)]
@@ -268,16 +273,16 @@ mod tests {
 
     #[test]
     fn waiting_for_a_thread_that_ends_early_does_not_park() {
-        let (tell, told) = Ahead::new(1);
-        let teller = std::thread::spawn(move || {
+        let (sender, scan) = SegmentScan::new(1);
+        let helper = std::thread::spawn(move || {
             thread::sleep(std::time::Duration::from_millis(50));
-            drop(tell);
+            drop(sender);
         });
         assert!(!thread::parks(|| {
-            let outcome = told.verify(&segment(0), |_, _| Ok(()));
+            let outcome = scan.verify(&segment(0), |_, _| Ok(()));
             assert_eq!(outcome.err().map(|e| e.kind()), Some(ErrorKind::Bug));
         }));
-        teller.join().unwrap();
+        helper.join().unwrap();
     }
 
     #[test]
@@ -287,19 +292,19 @@ mod tests {
         let segments: Vec<_> = [0, 5, 10, 15].map(segment).into();
         std::thread::scope(|scope| {
             let mut ahead = ReadAhead::new(scope, &spare, None);
-            ahead.look_at(&segments[1..]);
+            ahead.start_scans(&segments[1..]);
             let taken: Vec<bool> = segments
                 .iter()
-                .map(|s| ahead.ahead.contains_key(&s.base_offset()))
+                .map(|s| ahead.scans.contains_key(&s.base_offset()))
                 .collect();
             assert!(taken[1] && !taken[0]);
             for segment in &segments[1..] {
-                let Some(looked_at) = ahead.take(segment.base_offset()) else {
+                let Some(scan) = ahead.take(segment.base_offset()) else {
                     continue;
                 };
                 let base = segment.base_offset();
                 let mut sink = Bases(Vec::new());
-                let verified = looked_at
+                let verified = scan
                     .verify(segment, |header, marker| {
                         sink.batch(header, marker).map(drop)
                     })
@@ -312,6 +317,5 @@ mod tests {
             }
         });
         assert!(spare.take().is_some() && spare.take().is_some());
-        let _both = (spare.take(), spare.take());
     }
 }

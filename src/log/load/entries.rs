@@ -97,15 +97,15 @@ pub(super) fn read_topic_id(
 
 /// Fails if a `.log` file is a dangling symbolic link. Loading would treat its records as deleted, and could reuse their offsets.
 pub(super) fn check_links(fs: &dyn FileSystem, dir: &Path, entries: &[DirEntry]) -> Result<()> {
-    let is_segment = |entry: &&DirEntry| {
-        SegmentFile::parse(&entry.name)
-            .is_some_and(|file| file == SegmentFile::live(file.offset, SegmentFileKind::Log))
-    };
-    let mut segments = entries
-        .iter()
-        .filter(|entry| entry.kind == EntryKind::Other)
-        .filter(is_segment);
-    segments.try_for_each(|entry| check_link(fs, dir, entry))
+    for entry in entries {
+        if entry.kind == EntryKind::Other
+            && let Some(file) = SegmentFile::parse(&entry.name)
+            && file == SegmentFile::live(file.offset, SegmentFileKind::Log)
+        {
+            check_link(fs, dir, entry)?;
+        }
+    }
+    Ok(())
 }
 
 /// Fails if an entry of `dir` is a dangling symbolic link.

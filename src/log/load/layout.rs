@@ -39,17 +39,17 @@ pub(crate) fn check_layout(segments: &[Arc<Segment>]) -> Result<Vec<Offset>> {
     let mut reach = Offset(i64::MIN);
     for (segment, limit) in with_limits(segments, Offset::MAX) {
         let base = segment.base_offset();
-        match furthest.map(|earlier| (earlier, reach)) {
-            Some((_, end)) if end == base => {}
-            Some((_, end)) if end > base && segment.size_bytes() == 0 => shadowed.push(base),
-            Some((earlier, end)) if end > base && valid_end(segment, limit)? < end.min(limit) => {
-                return Err(refusal(
+        match furthest {
+            Some(_) if reach == base => {}
+            Some(_) if reach > base && segment.size_bytes() == 0 => shadowed.push(base),
+            Some(earlier) if reach > base && valid_end(segment, limit)? < reach.min(limit) => {
+                return Err(layout_error(
                     segment,
                     &format!(
                         "it overlaps segment {}, which holds offsets up to {}; run `klog repair`, \
                      or move the segment that does not belong to this log out of the directory",
                         earlier.base_offset(),
-                        end + -1
+                        reach + -1
                     ),
                 ));
             }
@@ -97,7 +97,7 @@ fn check_name(segment: &Segment, limit: Offset) -> Result<()> {
         return Ok(());
     }
     let name = SegmentFile::live(offset, SegmentFileKind::Log).name();
-    Err(refusal(
+    Err(layout_error(
         segment,
         &format!(
             "its first batch has offset {offset}, below the base offset in its name; \
@@ -106,7 +106,7 @@ fn check_name(segment: &Segment, limit: Offset) -> Result<()> {
     ))
 }
 
-fn refusal(segment: &Segment, why: &str) -> Error {
+fn layout_error(segment: &Segment, why: &str) -> Error {
     let path = segment.path(SegmentFileKind::Log);
     Error::new(
         ErrorKind::CorruptState,

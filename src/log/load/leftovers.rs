@@ -8,6 +8,7 @@
 //!
 //! Implements tests/spec/log.md 8.1-8.3 and W9, and tests/spec/hard-cases.md HC15 and HC16.
 
+use std::ops::Range;
 use std::path::Path;
 
 use crate::error::Result;
@@ -17,13 +18,6 @@ use crate::log::report::{FindingKind, LoadNotes};
 use crate::segment::BatchScan;
 use crate::sorted::SortedSet;
 use crate::types::Offset;
-
-/// The offsets `first..end` that a complete set of `.swap` files replaces.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Replaced {
-    first: Offset,
-    end: Offset,
-}
 
 /// Completes or undoes an interrupted swap in `dir` and removes its `.deleted` files, like the first step of a load.
 pub(crate) fn settle_swaps(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
@@ -48,11 +42,7 @@ pub(super) fn settle(
     let mut changed = false;
     // Files are renamed from `.cleaned` to `.swap`, highest base offset first. So a `.cleaned` file proves that the `.swap` files
     // at its base offset and above are an incomplete set (KAFKA-6264).
-    let unfinished = files
-        .iter()
-        .filter(|f| f.state == FileState::Cleaned)
-        .map(|f| f.offset)
-        .min();
+    let unfinished = in_state(&files, FileState::Cleaned).map(|f| f.offset).min();
     let is_of_unfinished =
         |f: &SegmentFile| f.state == FileState::Swap && unfinished.is_some_and(|u| f.offset >= u);
     for file in files
@@ -65,18 +55,14 @@ pub(super) fn settle(
         );
     }
     changed |= remove_all(fs, dir, files.iter().filter(|f| is_of_unfinished(f)))?;
-    changed |= remove_all(
-        fs,
-        dir,
-        files.iter().filter(|f| f.state == FileState::Cleaned),
-    )?;
+    changed |= remove_all(fs, dir, in_state(&files, FileState::Cleaned))?;
     files.retain(|f| match f.state {
         FileState::Live | FileState::Deleted => true,
         FileState::Swap => !is_of_unfinished(f),
         FileState::Cleaned => false,
     });
 
-    match replaced_by(fs, dir, &files)? {
+    match check_swaps(fs, dir, &files)? {
         Swaps::None => {}
         Swaps::Broken(broken, problem) => {
             notes.note(
@@ -87,9 +73,9 @@ pub(super) fn settle(
                 ),
             );
             let originals = originals_of(&files);
-            changed |= take_back(fs, dir, &originals, notes)?;
+            changed |= restore_originals(fs, dir, &originals, notes)?;
             // The broken file is deleted last. Without it, the next load would take the rest for a complete set.
-            let swaps = files.iter().filter(|f| f.state == FileState::Swap);
+            let swaps = in_state(&files, FileState::Swap);
             changed |= remove_all(fs, dir, swaps.filter(|&f| *f != broken))?;
             changed |= remove_all(fs, dir, [&broken])?;
             files.retain(|f| f.state != FileState::Swap && !originals.contains(f));
@@ -99,7 +85,7 @@ pub(super) fn settle(
                 FindingKind::Repaired,
                 format!(
                     "finished replacing offsets {} to {}",
-                    range.first, range.end
+                    range.start, range.end
                 ),
             );
             // An old segment with the base offset of a new one is always deleted, even if the new one is empty and covers no offset.
@@ -111,34 +97,24 @@ pub(super) fn settle(
                         ..*old
                     })
             };
-            let old = files
-                .iter()
-                .filter(|f| f.state == FileState::Live && (is_replaced(f, range) || has_new(f)));
+            let old = in_state(&files, FileState::Live)
+                .filter(|f| range.contains(&f.offset) || has_new(f));
             changed |= remove_all(fs, dir, old)?;
         }
     }
     // The `.deleted` files are removed only now, because undoing a broken swap restores some of them.
-    changed |= remove_all(
-        fs,
-        dir,
-        files.iter().filter(|f| f.state == FileState::Deleted),
-    )?;
+    changed |= remove_all(fs, dir, in_state(&files, FileState::Deleted))?;
     changed |= apply_start_marker(fs, dir, &mut files)?;
     let mut previous = None;
-    for swap in files.iter().filter(|f| f.state == FileState::Swap) {
+    for swap in in_state(&files, FileState::Swap) {
         changed = true;
         // Sync between segments, so that the renames are durable in order. The next load would delete a segment that has its final
         // name but is between two remaining `.swap` files.
-        if previous
-            .replace(swap.offset)
-            .is_some_and(|base| base != swap.offset)
-        {
+        if previous.is_some_and(|base| base != swap.offset) {
             fs.sync_dir(dir)?;
         }
-        fs.rename(
-            &dir.join(swap.name()),
-            &dir.join(swap.in_state(FileState::Live).name()),
-        )?;
+        previous = Some(swap.offset);
+        rename_to_live(fs, dir, swap)?;
     }
     if changed {
         fs.sync_dir(dir)?;
@@ -161,35 +137,30 @@ fn apply_start_marker(
         ..marker
     };
     let is_empty = files.contains(&empty) && fs.stat(&dir.join(empty.name()))?.len == 0;
-    for file in is_empty.then_some(empty).into_iter().chain([marker]) {
-        remove_all(fs, dir, [&file])?;
-        files.retain(|f| *f != file);
+    if is_empty {
+        remove_all(fs, dir, [&empty])?;
+        files.retain(|f| *f != empty);
     }
+    remove_all(fs, dir, [&marker])?;
+    files.retain(|f| *f != marker);
     Ok(true)
 }
 
 /// Returns the `.deleted` files to restore when a set of `.swap` files is broken: those from the first new segment up to the next
 /// live segment. Other `.deleted` files do not belong to this swap, and stay deleted.
 fn originals_of(files: &[SegmentFile]) -> Vec<SegmentFile> {
-    let bases = |state, kind| {
-        files
-            .iter()
-            .filter(move |f| f.state == state && f.kind == kind)
+    let bases = |state| {
+        in_state(files, state)
+            .filter(move |f| f.kind == SegmentFileKind::Log)
             .map(|f| f.offset)
     };
-    let Some(first) = bases(FileState::Swap, SegmentFileKind::Log).min() else {
+    let Some(first) = bases(FileState::Swap).min() else {
         return Vec::new();
     };
-    let live: Vec<Offset> = bases(FileState::Live, SegmentFileKind::Log).collect();
-    let next = live
-        .iter()
-        .copied()
-        .filter(|&base| base > first)
-        .min()
-        .unwrap_or(first);
-    files
-        .iter()
-        .filter(|f| f.state == FileState::Deleted && f.kind != SegmentFileKind::Snapshot)
+    let later = bases(FileState::Live).filter(|&base| base > first);
+    let next = later.min().unwrap_or(first);
+    in_state(files, FileState::Deleted)
+        .filter(|f| f.kind != SegmentFileKind::Snapshot)
         .filter(|f| first <= f.offset && f.offset < next)
         .filter(|f| !files.contains(&f.in_state(FileState::Live)))
         .copied()
@@ -198,7 +169,7 @@ fn originals_of(files: &[SegmentFile]) -> Vec<SegmentFile> {
 
 /// Renames the `originals` back to their live names, highest base offset first. In this order, [`originals_of`] finds the remaining
 /// ones after a crash. Returns whether there were any.
-fn take_back(
+fn restore_originals(
     fs: &dyn FileSystem,
     dir: &Path,
     originals: &[SegmentFile],
@@ -211,10 +182,7 @@ fn take_back(
                 FindingKind::Repaired,
                 format!("took back {}", original.name()),
             );
-            fs.rename(
-                &dir.join(original.name()),
-                &dir.join(original.in_state(FileState::Live).name()),
-            )?;
+            rename_to_live(fs, dir, original)?;
         }
         fs.sync_dir(dir)?;
     }
@@ -238,41 +206,37 @@ fn remove_all<'f>(
     Ok(any)
 }
 
-fn is_replaced(file: &SegmentFile, range: Replaced) -> bool {
-    range.first <= file.offset && file.offset < range.end
+fn in_state(files: &[SegmentFile], state: FileState) -> impl Iterator<Item = &SegmentFile> {
+    files.iter().filter(move |f| f.state == state)
+}
+
+fn rename_to_live(fs: &dyn FileSystem, dir: &Path, file: &SegmentFile) -> Result<()> {
+    let live = file.in_state(FileState::Live);
+    fs.rename(&dir.join(file.name()), &dir.join(live.name()))
 }
 
 /// The state of the `.log.swap` files in a directory.
 enum Swaps {
     /// There are no such files.
     None,
-    /// All of them are valid.
-    Complete(Replaced),
+    /// All of them are valid, and together they replace these offsets.
+    Complete(Range<Offset>),
     /// This file is invalid, for this reason.
     Broken(SegmentFile, String),
 }
 
 /// Validates every `.log.swap` file in full. This precedes any replacement, so that a torn file never replaces intact segments.
-fn replaced_by(fs: &dyn FileSystem, dir: &Path, files: &[SegmentFile]) -> Result<Swaps> {
-    let mut range: Option<Replaced> = None;
-    for swap in files
-        .iter()
-        .filter(|f| f.state == FileState::Swap && f.kind == SegmentFileKind::Log)
-    {
+fn check_swaps(fs: &dyn FileSystem, dir: &Path, files: &[SegmentFile]) -> Result<Swaps> {
+    let mut range: Option<Range<Offset>> = None;
+    for swap in in_state(files, FileState::Swap).filter(|f| f.kind == SegmentFileKind::Log) {
         let end = match whole_segment_end(fs, &dir.join(swap.name()), swap.offset)? {
             Ok(end) => end,
             Err(problem) => return Ok(Swaps::Broken(*swap, problem)),
         };
-        range = Some(range.map_or(
-            Replaced {
-                first: swap.offset,
-                end,
-            },
-            |r| Replaced {
-                first: r.first.min(swap.offset),
-                end: r.end.max(end),
-            },
-        ));
+        range = Some(match range {
+            Some(range) => range.start.min(swap.offset)..range.end.max(end),
+            None => swap.offset..end,
+        });
     }
     Ok(range.map_or(Swaps::None, Swaps::Complete))
 }

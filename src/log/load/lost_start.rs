@@ -56,7 +56,8 @@ pub(crate) fn incomplete_snapshots(
         Ok(!unchecked.is_empty())
     };
     'segments: for (segment, limit) in with_limits(segments, Offset::MAX) {
-        let (file, offsets) = (segment.file(), segment.base_offset()..limit);
+        let file = segment.file();
+        let offsets = segment.base_offset()..limit;
         let mut reader =
             BatchReader::of_file(file, segment.size_bytes(), offsets, Consumer::Lookup);
         loop {

@@ -99,24 +99,20 @@ impl<'a> Quarantine<'a> {
 
 /// Copies the quarantine, if there is one, of a partition that moves to another log directory. Otherwise it would be deleted with
 /// the old directory after the move.
-pub(crate) fn copy_quarantine(fs: &dyn FileSystem, from: &Path, to: &Path) -> Result<()> {
-    let (from, to, future) = (from.join(QUARANTINE_DIR), to.join(QUARANTINE_DIR), to);
+pub(crate) fn copy_quarantine(fs: &dyn FileSystem, current: &Path, future: &Path) -> Result<()> {
+    let from = current.join(QUARANTINE_DIR);
+    let to = future.join(QUARANTINE_DIR);
     if !exists(fs, &from)? {
         return Ok(());
     }
     // This does not create parent directories: the future log may have been deleted meanwhile, and must not be re-created.
     fs.create_dir(&to)?;
     fs.sync_dir(future)?;
-    for entry in fs
-        .list(&from)?
-        .iter()
-        .filter(|entry| entry.kind == EntryKind::File)
-    {
+    let entries = fs.list(&from)?;
+    for entry in entries.iter().filter(|entry| entry.kind == EntryKind::File) {
         let path = from.join(&entry.name);
-        let (file, audience) = (
-            fs.open(&path, OpenMode::Read)?,
-            Audience::of(fs, [&from, &path])?,
-        );
+        let file = fs.open(&path, OpenMode::Read)?;
+        let audience = Audience::of(fs, [&from, &path])?;
         copy_to_file(fs, &*file, 0..file.len()?, &to.join(&entry.name), audience)?;
     }
     fs.sync_dir(&to)

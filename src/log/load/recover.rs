@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::ahead::{Ahead, ReadAhead};
+use super::ahead::{ReadAhead, SegmentScan};
 use super::corruption::Truncation;
 use super::sink::Sink;
 use super::synced::Synced;
@@ -41,7 +41,7 @@ impl Loader<'_> {
         segment: Arc<Segment>,
         limit: Offset,
         why: &str,
-        ahead: Option<Ahead>,
+        ahead: Option<SegmentScan>,
     ) -> Result<(SegmentWriter, u64)> {
         let base = segment.base_offset();
         let proven_end = self.proven_end(&segment, limit)?;
@@ -51,7 +51,7 @@ impl Loader<'_> {
             _ => None,
         };
         self.resumed_at = synced.as_ref().map(|synced| synced.end);
-        let synced_below = self.synced_below(&segment).filter(|_| limit == Offset::MAX);
+        let synced_below = self.synced_below(&segment, limit);
         let ScanStart {
             known_below,
             log_start,
@@ -71,18 +71,18 @@ impl Loader<'_> {
             epochs: self.epochs.cache_mut(),
             notes: &mut self.notes,
             // A helper thread has already reported the bytes that it read.
-            progress: progress.filter(|_| ahead.is_none()),
+            progress: if ahead.is_none() { progress } else { None },
         };
 
-        let tell = |header: &BatchHeader, marker: Option<&Batch<'_>>| {
+        let on_batch = |header: &BatchHeader, marker: Option<&Batch<'_>>| {
             if header.last_offset >= known_below {
                 aborted.extend(sink.batch(header, marker)?);
             }
             Ok(())
         };
         let verified = match ahead {
-            Some(ahead) => ahead.verify(&segment, tell),
-            None => segment.verify_after(prefix, limit, proven_end, synced_below, tell),
+            Some(ahead) => ahead.verify(&segment, on_batch),
+            None => segment.verify_after(prefix, limit, proven_end, synced_below, on_batch),
         };
         let verified = verified.inspect_err(|e| {
             if e.kind() == ErrorKind::SegmentOverflow {
@@ -95,26 +95,20 @@ impl Loader<'_> {
             .transpose()?;
         // Delete the outdated snapshots, but keep those of later segments until these are recovered. Salvage may need them, and a
         // failed load must not lose them.
-        let continues = truncation.is_none()
-            && self
-                .segments
-                .last()
-                .is_some_and(|last| last.base_offset() > base);
-        while let Some(&offset) = self
-            .outdated
-            .first()
-            .filter(|offset| !continues || **offset <= limit)
+        let last_base = self.segments.last().map(|last| last.base_offset());
+        let continues = truncation.is_none() && last_base > Some(base);
+        while let Some(&offset) = self.outdated.first()
+            && (!continues || offset <= limit)
         {
             producers.remove(offset)?;
             self.outdated.pop_first();
         }
+        let keeps_all_data = truncation.as_ref().is_none_or(|t| t.is_unused);
         // If the log ends exactly where a sync is known to have reached, and has no producer state, recovery needs no syncs.
         if verified.is_synced
             && producers.producers().is_empty()
             && aborted.is_empty()
-            && truncation
-                .as_ref()
-                .is_none_or(|truncation| truncation.is_unused)
+            && keeps_all_data
             && self.notes.segments_recovered == 0
         {
             self.files = LoadedFiles::Inherited;
@@ -153,10 +147,7 @@ impl Loader<'_> {
             };
         }
         let base = segment.base_offset();
-        let is_first = self
-            .segments
-            .first()
-            .is_some_and(|first| first.base_offset() == base);
+        let is_first = self.segments.first().map(|first| first.base_offset()) == Some(base);
         // Nothing precedes the first segment, so it needs no new snapshot.
         let needs_no_snapshot = is_first && producers.snapshot_until(base).is_none();
         ScanStart {
@@ -179,10 +170,8 @@ impl Loader<'_> {
         truncated_bytes: u64,
     ) {
         self.notes.segments_recovered += 1;
-        if truncation
-            .as_ref()
-            .is_none_or(|truncation| !truncation.is_unused)
-        {
+        let is_unused = truncation.as_ref().is_some_and(|t| t.is_unused);
+        if !is_unused {
             self.notes.bytes_truncated += truncated_bytes;
         }
         let text = match truncation {
@@ -217,12 +206,12 @@ impl Loader<'_> {
             let options = self.options;
             let progress = options.progress.as_deref();
             let ahead = ReadAhead::new(scope, &options.spare_threads, progress);
-            self.recover_in_turn(unflushed, ahead, changed)
+            self.recover_in_order(unflushed, ahead, changed)
         })
     }
 
     /// Recovers the `unflushed` segments in order, while helper threads scan the later ones.
-    fn recover_in_turn(
+    fn recover_in_order(
         &mut self,
         unflushed: Vec<Arc<Segment>>,
         mut ahead: ReadAhead<'_, '_>,
@@ -232,22 +221,21 @@ impl Loader<'_> {
         let mut queue = unflushed.into_iter();
         while let Some(segment) = queue.next() {
             let base = segment.base_offset();
-            let looked_at = ahead.take(base);
-            ahead.look_at(queue.as_slice());
-            let limit = queue
-                .as_slice()
-                .first()
-                .map_or(Offset::MAX, |next| next.base_offset());
+            let scan = ahead.take(base);
+            ahead.start_scans(queue.as_slice());
+            let next = queue.as_slice().first();
+            let limit = next.map_or(Offset::MAX, |next| next.base_offset());
             let (mut writer, truncated) =
-                self.recover_segment(segment, limit, "not known to be flushed", looked_at)?;
+                self.recover_segment(segment, limit, "not known to be flushed", scan)?;
             if self.files == LoadedFiles::Inherited {
-                return writer.finish().map(|()| Some(writer));
+                writer.finish()?;
+                return Ok(Some(writer));
             }
             if truncated > 0 || self.has_lost_tail(writer.segment(), limit)? {
                 // The segments after a gap cannot be reached by reading in order, so they are removed. That precedes the
                 // truncation: after a crash between the two steps, nothing else would reveal the gap.
-                for behind in queue.by_ref() {
-                    self.retire_after_truncation(&behind)?;
+                for later in queue.by_ref() {
+                    self.retire_after_truncation(&later)?;
                     if let Some(progress) = &self.options.progress {
                         progress.segment_done();
                     }
@@ -257,12 +245,8 @@ impl Loader<'_> {
                 self.fs.sync_dir(self.dir)?;
             }
             finish_recovered(&mut writer)?;
-            self.tell_progress(queue.as_slice().first())?;
-            if self
-                .segments
-                .last()
-                .is_some_and(|last| last.base_offset() == base)
-            {
+            self.report_progress(queue.as_slice().first())?;
+            if self.segments.last().map(|last| last.base_offset()) == Some(base) {
                 active = Some(writer);
             } else {
                 writer.close();
@@ -289,7 +273,7 @@ impl Loader<'_> {
 
     /// Reports that all records before the segment `next` are durable. Their leader epochs are stored first, because a resumed
     /// recovery relies on them and does not scan these records again.
-    fn tell_progress(&mut self, next: Option<&Arc<Segment>>) -> Result<()> {
+    fn report_progress(&mut self, next: Option<&Arc<Segment>>) -> Result<()> {
         let (Some(progress), Some(next)) = (&self.options.progress, next) else {
             return Ok(());
         };
@@ -304,10 +288,8 @@ impl Loader<'_> {
         let Some(last) = self.segments.last().cloned() else {
             return Ok(None);
         };
-        let why = if last
-            .check_tail_against(self.options.recovery_point)?
-            .is_err()
-        {
+        let tail = last.check_tail_against(self.options.recovery_point)?;
+        let why = if tail.is_err() {
             "shutdown was clean, but the end of the log is invalid"
         } else if self.rules.active_scan == ActiveScan::Always
             && self.is_corrupt(&last, Offset::MAX, Consumer::Recovery)?

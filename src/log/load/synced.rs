@@ -84,8 +84,10 @@ impl Loader<'_> {
 
     /// Returns the offset below which the recovery point checkpoint proves the last segment to be durable, if it proves that. If
     /// the log ends at this offset, recovery syncs nothing.
-    pub(super) fn synced_below(&self, segment: &Segment) -> Option<Offset> {
-        let (point, base) = (self.options.recovery_point, segment.base_offset());
+    pub(super) fn synced_below(&self, segment: &Segment, limit: Offset) -> Option<Offset> {
+        let point = self.options.recovery_point;
+        let base = segment.base_offset();
+        let is_last = limit == Offset::MAX;
         let is_only_unflushed = point >= base && self.unsynced_from == Offset::MAX;
         let is_owner = matches!(self.rules.custody, Custody::Quarantine);
         // Deleting records raises the recovery point to the log start offset without a sync.
@@ -95,7 +97,7 @@ impl Loader<'_> {
         let is_proof = is_flushed && self.last_indexed == Some(base);
         let is_inherited =
             self.options.shutdown == Shutdown::Unclean && self.options.new_name.is_none();
-        (is_inherited && is_owner && is_only_unflushed && is_proof).then_some(point)
+        (is_last && is_inherited && is_owner && is_only_unflushed && is_proof).then_some(point)
     }
 
     /// Whether the load advances the recovery point past the records that recovery has synced. In Kafka only the next flush does.

@@ -14,20 +14,20 @@ impl SpareThreads {
     }
 
     /// Reserves one thread until the returned guard is dropped. Returns `None` if none is available.
-    pub(super) fn take(&self) -> Option<Taken<'_>> {
+    pub(super) fn take(&self) -> Option<Reservation<'_>> {
         self.0
             .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |free| {
                 free.checked_sub(1)
             })
             .is_ok()
-            .then_some(Taken(self))
+            .then_some(Reservation(self))
     }
 }
 
 /// The reservation of one helper thread. Dropping it makes the thread available again.
-pub(super) struct Taken<'s>(&'s SpareThreads);
+pub(super) struct Reservation<'s>(&'s SpareThreads);
 
-impl Drop for Taken<'_> {
+impl Drop for Reservation<'_> {
     fn drop(&mut self) {
         self.0.add(1);
     }
