@@ -32,9 +32,17 @@ use crate::types::Offset;
 #[derive(Default)]
 pub(crate) struct Redo {
     /// The accepted parts, by the path of their segment file.
-    files: SortedMap<PathBuf, (Vec<Patch>, bool)>,
+    files: SortedMap<PathBuf, SegmentWrites>,
     /// The findings about completed and ignored entries.
     findings: Vec<Finding>,
+}
+
+/// The accepted parts of one segment file.
+#[derive(Default)]
+struct SegmentWrites {
+    patches: Vec<Patch>,
+    /// Whether the file lacks any of them.
+    lacks_any: bool,
 }
 
 /// Whether a log contains a part of an entry.
@@ -51,7 +59,7 @@ enum Presence {
 }
 
 /// The state of one partition directory that the journal refers to.
-struct Found {
+struct LogState {
     identity: LogIdentity,
     segments: SortedSet<Offset>,
     snapshots: SortedSet<Offset>,
@@ -68,7 +76,8 @@ struct Found {
 impl Redo {
     /// Reads the journal of a directory that has no running owner, and plans its replay. Returns `None` if there is no journal.
     pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Self>> {
-        let (path, mut redo) = (dir.join(FILE), Self::default());
+        let path = dir.join(FILE);
+        let mut redo = Self::default();
         let plan = |file: &[u8]| Content::parse(file).map(|content| redo.plan(fs, dir, &content));
         match read_parsed(fs, &path, FILE_BYTES_MAX, plan)? {
             None => return Ok(None),
@@ -85,14 +94,15 @@ impl Redo {
     fn plan(&mut self, fs: &dyn FileSystem, dir: &Path, content: &Content<'_>) -> Result<()> {
         // An owner removes its journal before it writes the clean-shutdown marker, so a marker comes from another program.
         let mut had_other_owner = exists(fs, &dir.join(marker::FILE))?;
-        let mut logs = SortedMap::<&str, Option<Found>>::new();
+        let mut logs = SortedMap::<&str, Option<LogState>>::new();
         for part in content.run(content.first).flatten() {
-            let read = || Found::read(fs, &dir.join(part.dir), part.offsets.start);
+            let read = || LogState::read(fs, &dir.join(part.dir), part.offsets.start);
             let found = logs.entry(part.dir).or_try_insert_with(read)?;
             had_other_owner |= found
                 .as_ref()
                 .is_some_and(|log| log.was_loaded_without(part));
         }
+        // For each log, its first missing part and the number of missing records.
         let mut completed = SortedMap::<&str, (&Part<'_>, i64)>::new();
         for parts in content.run(content.first) {
             let mut states = Vec::new();
@@ -107,22 +117,22 @@ impl Redo {
                 let Some(Some(log)) = logs.get_mut(part.dir) else {
                     continue;
                 };
-                match state {
-                    Presence::Deleted => {}
-                    Presence::Present if is_skipped => {}
-                    _ if !is_skipped => {
-                        log.accepted = (part.segment, part.end());
-                        self.accept(dir, part, state == Presence::Missing);
-                        if state == Presence::Missing {
-                            let records = &mut completed.entry(part.dir).or_insert((part, 0)).1;
-                            *records = records.saturating_add(part.offsets.end - part.offsets.start);
-                        }
+                if !is_skipped && state != Presence::Deleted {
+                    log.accepted = (part.segment, part.end());
+                    self.accept(dir, part, state == Presence::Missing);
+                    if state == Presence::Missing {
+                        let records = &mut completed.entry(part.dir).or_insert((part, 0)).1;
+                        *records = records.saturating_add(part.offsets.end - part.offsets.start);
                     }
-                    _ if std::mem::replace(&mut log.is_blocked, true) => {}
-                    _ => self.reject(dir, Some(part), &format!(
+                } else if matches!(state, Presence::Missing | Presence::Conflict) && !log.is_blocked
+                {
+                    // Only the first skipped entry that a log lacks is reported.
+                    log.is_blocked = true;
+                    let text = format!(
                         "the atomic writes from offset {} on are not completed, because another program has opened or changed their logs since the crash",
                         part.offsets.start
-                    )),
+                    );
+                    self.reject(dir, Some(part), &text);
                 }
             }
         }
@@ -153,7 +163,7 @@ impl Redo {
     /// Adds a part to the bytes to write, and merges it with the previous part if they are adjacent.
     fn accept(&mut self, dir: &Path, part: &Part<'_>, is_missing: bool) {
         let path = path_of(&dir.join(part.dir), part.segment, SegmentFileKind::Log);
-        let (patches, lacks_any) = self.files.entry(path).or_default();
+        let SegmentWrites { patches, lacks_any } = self.files.entry(path).or_default();
         *lacks_any |= is_missing;
         match patches.last_mut() {
             Some(last) if last.end() == part.position => last.bytes.extend_from_slice(part.bytes),
@@ -187,7 +197,7 @@ impl Redo {
         if !error.is_no_space() {
             return error;
         }
-        let patches = self.files.values().flat_map(|(patches, _)| patches);
+        let patches = self.files.values().flat_map(|file| &file.patches);
         let bytes: usize = patches.map(|patch| patch.bytes.len()).sum();
         error.context(format_args!(
             "completing the atomic writes in {FILE} needs up to {bytes} bytes; keep that file, free the space elsewhere and open again"
@@ -196,7 +206,7 @@ impl Redo {
 
     /// Whether the replay would add records to any log.
     pub(crate) fn adds_records(&self) -> bool {
-        self.files.values().any(|(_, lacks_any)| *lacks_any)
+        self.files.values().any(|file| file.lacks_any)
     }
 
     /// Returns the findings that mean that acknowledged writes may be lost.
@@ -205,7 +215,7 @@ impl Redo {
     }
 }
 
-impl Found {
+impl LogState {
     /// Reads the state of the partition directory `dir`. Returns `None` if the log was deleted.
     fn read(fs: &dyn FileSystem, dir: &Path, first: Offset) -> Result<Option<Self>> {
         let files = match list_segment_files(fs, dir) {
@@ -255,8 +265,8 @@ impl Found {
             &path_of(dir, part.segment, SegmentFileKind::Log),
             OpenMode::Read,
         )?;
-        let mut held = vec![0; part.bytes.len()];
-        if file.read_at(&mut held, part.position)? == held.len() && held == part.bytes {
+        let mut on_disk = vec![0; part.bytes.len()];
+        if file.read_at(&mut on_disk, part.position)? == on_disk.len() && on_disk == part.bytes {
             return Ok(Presence::Present);
         }
         let is_same_log = CommitIdentity::parse(part.identity)
@@ -264,18 +274,18 @@ impl Found {
         let follows =
             self.accepted == (part.segment, part.position) || file.len()? >= part.position;
         // A torn write leaves zeros, or on some file systems stale data, but never another intact batch.
-        let has_data = held.iter().any(|byte| *byte != 0);
-        let is_overwritten = match first_difference(&held, part.bytes).filter(|_| has_data) {
-            Some(at) => self.is_intact_at(&file, part.segment, part.position + at as u64)?,
-            None => false,
+        let has_data = on_disk.iter().any(|byte| *byte != 0);
+        let is_overwritten = match first_difference(&on_disk, part.bytes) {
+            Some(at) if has_data => {
+                self.is_intact_at(&file, part.segment, part.position + at as u64)?
+            }
+            _ => false,
         };
-        Ok(
-            if is_same_log && follows && !(self.is_blocked || is_overwritten) {
-                Presence::Missing
-            } else {
-                Presence::Conflict
-            },
-        )
+        if is_same_log && follows && !self.is_blocked && !is_overwritten {
+            Ok(Presence::Missing)
+        } else {
+            Ok(Presence::Conflict)
+        }
     }
 
     /// Whether `position` is inside an intact batch of the segment at `base`. Each segment is scanned at most once.
@@ -297,14 +307,14 @@ impl Found {
     }
 }
 
-/// Returns the first position at which `held` differs from `batches`, ignoring the base offsets of the batches. The checksum does
+/// Returns the first position at which `on_disk` differs from `batches`, ignoring the base offsets of the batches. The checksum does
 /// not cover those, so a batch that has lost only its base offset to a torn write still looks intact.
-fn first_difference(held: &[u8], batches: &[u8]) -> Option<usize> {
+fn first_difference(on_disk: &[u8], batches: &[u8]) -> Option<usize> {
     let mut start = 0;
     while start < batches.len() {
         let size = BatchHeader::parse(&batches[start..]).map(|header| header.size_bytes as usize);
         let end = size.map_or(batches.len(), |size| batches.len().min(start + size));
-        if let Some(at) = (start + SIZE_AT..end).find(|at| held[*at] != batches[*at]) {
+        if let Some(at) = (start + SIZE_AT..end).find(|at| on_disk[*at] != batches[*at]) {
             return Some(at);
         }
         start = end;
@@ -336,14 +346,14 @@ pub(crate) fn complete_writes(
     fs.open(&path, OpenMode::ReadWrite)?.drop_cache()?;
     let redo = Redo::read(fs, dir)?.unwrap_or_default();
     let rejection = redo.rejections().next();
-    if let Some(Finding { text, .. }) = rejection.filter(|_| is_strict) {
+    if is_strict && let Some(Finding { text, .. }) = rejection {
         let text = format!(
             "{text}; nothing is changed because klog.on.corruption=fail; run `klog recover` to accept this"
         );
         return Err(Error::new(ErrorKind::CorruptState, text).in_file(&path));
     }
     // Parts that are present are written too: after a failed sync, only the page cache may have them.
-    for (segment, (patches, _)) in &redo.files {
+    for (segment, SegmentWrites { patches, .. }) in &redo.files {
         let file = fs.open(segment, OpenMode::ReadWrite)?;
         let write = |patch: &Patch| file.write_at(&patch.bytes, patch.position);
         let written = patches
@@ -368,7 +378,8 @@ pub(crate) fn with_writes_completed(
     fs: &Arc<dyn FileSystem>,
     dirs: &[PathBuf],
 ) -> Result<(Arc<dyn FileSystem>, Vec<Finding>)> {
-    let (mut all, mut findings) = (Vec::new(), Vec::new());
+    let mut all = Vec::new();
+    let mut findings = Vec::new();
     for dir in dirs {
         // The caller reports an invalid path.
         let Ok(dir) = &crate::io::absolute(dir) else {
@@ -378,10 +389,10 @@ pub(crate) fn with_writes_completed(
             continue;
         };
         findings.extend(redo.findings);
-        for (path, (patches, _)) in redo.files.into_iter().filter(|(_, (_, lacks))| *lacks) {
+        for (path, writes) in redo.files.into_iter().filter(|(_, file)| file.lacks_any) {
             all.push(Arc::new(Patches {
                 file: fs.stat(&path)?.identity,
-                list: patches,
+                list: writes.patches,
                 source: (dir.join(FILE), stat),
             }));
         }
@@ -389,10 +400,8 @@ pub(crate) fn with_writes_completed(
     if all.is_empty() {
         return Ok((Arc::clone(fs), findings));
     }
-    Ok((
-        Arc::new(ReadOnlyFs::patching(Arc::clone(fs), all)),
-        findings,
-    ))
+    let patched = ReadOnlyFs::patching(Arc::clone(fs), all);
+    Ok((Arc::new(patched), findings))
 }
 
 /// Reads the journal in `dir`, and returns its plan and the file's metadata. Returns `None` if there is no journal, if its owner is
@@ -401,15 +410,18 @@ pub(crate) fn read_if_idle(
     fs: &dyn FileSystem,
     dir: &Path,
 ) -> Result<Option<(Redo, crate::io::Stat)>> {
-    let idle = || match fs.stat(&dir.join(FILE)) {
-        Ok(stat) => Ok((!fs.is_locked(&dir.join(LOCK_FILE))?).then_some(stat)),
+    let stat_if_idle = || match fs.stat(&dir.join(FILE)) {
+        Ok(_) if fs.is_locked(&dir.join(LOCK_FILE))? => Ok(None),
+        Ok(stat) => Ok(Some(stat)),
         // The caller reports a directory that cannot be used.
         Err(e) if e.is_not_found() || fs.list(dir).is_err() => Ok(None),
         Err(e) => Err(e),
     };
-    let Some(stat) = idle()? else { return Ok(None) };
+    let Some(stat) = stat_if_idle()? else {
+        return Ok(None);
+    };
     let redo = Redo::read(fs, dir);
-    if idle()? != Some(stat) {
+    if stat_if_idle()? != Some(stat) {
         return Ok(None);
     }
     Ok(redo?.map(|redo| (redo, stat)))

@@ -118,7 +118,11 @@ pub(super) struct Replay {
 
 impl Replay {
     /// Returns the staged state of a producer, which starts as a copy of its state in `producers`.
-    fn of(&mut self, producers: &Producers, producer_id: ProducerId) -> &mut StagedProducer {
+    fn staged_producer(
+        &mut self,
+        producers: &Producers,
+        producer_id: ProducerId,
+    ) -> &mut StagedProducer {
         self.staged
             .entry(producer_id)
             .or_insert_with(|| producers.stage(producer_id))
@@ -154,9 +158,8 @@ impl Replay {
             return None;
         }
         let Some(batch) = control else {
-            if let Some(Oddity::NotTransactional) =
-                self.of(producers, header.producer_id).replay_data(header)
-            {
+            let producer = self.staged_producer(producers, header.producer_id);
+            if let Some(Oddity::NotTransactional) = producer.replay_data(header) {
                 notes.note(
                     FindingKind::Ignored,
                     format!(
@@ -167,18 +170,16 @@ impl Replay {
             }
             return None;
         };
-        match control::read_control_batch(
-            batch,
-            self.decoder.get_or_insert_with(control::marker_decoder),
-        ) {
+        let decoder = self.decoder.get_or_insert_with(control::marker_decoder);
+        match control::read_control_batch(batch, decoder) {
             // An empty control batch ends no transaction, but its producer is known from now on.
             Ok(ControlBatch::Empty) => {
-                self.of(producers, header.producer_id);
+                self.staged_producer(producers, header.producer_id);
                 None
             }
             Ok(ControlBatch::EndTxn(marker, timestamp)) => {
                 let completed = self
-                    .of(producers, header.producer_id)
+                    .staged_producer(producers, header.producer_id)
                     .replay_marker(header, marker, timestamp);
                 self.completed.extend(completed);
                 completed

@@ -42,9 +42,11 @@ use crate::types::Offset;
 pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<WriterHistory> {
     let path = dir.join(FILE);
     let found = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, WriterHistory::parse)?;
-    Ok(found.map_or_else(WriterHistory::default, |parsed| {
-        parsed.unwrap_or_else(|_| WriterHistory::lost())
-    }))
+    Ok(match found {
+        None => WriterHistory::default(),
+        Some(Ok(history)) => history,
+        Some(Err(_)) => WriterHistory::lost(),
+    })
 }
 
 /// Durably copies the history of the partition directory `from` to the partition directory `to`.
@@ -76,16 +78,12 @@ pub(super) fn load(local: &LocalLog) -> Result<WriterHistory> {
 
 /// Replaces a corrupt file with a valid one, which records that the history was lost. The caller holds the append lock.
 pub(super) fn replace_if_corrupt(local: &LocalLog) -> Result<()> {
+    let fs = local.fs();
     let path = local.dir().join(FILE);
-    match read_parsed(
-        local.fs(),
-        &path,
-        SMALL_FILE_BYTES_MAX,
-        WriterHistory::parse,
-    )? {
+    match read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, WriterHistory::parse)? {
         // A file in the format of a later klog release is left unchanged.
         Some(Err(e)) if e.kind() != ErrorKind::Unsupported => {
-            replace_file(local.fs(), &path, &WriterHistory::lost().write())
+            replace_file(fs, &path, &WriterHistory::lost().write())
         }
         _ => Ok(()),
     }
@@ -116,7 +114,8 @@ pub(super) fn add_writer_early(local: &LocalLog, end: Offset) -> Result<()> {
     if !is_kept(local) {
         return Ok(());
     }
-    let (dir, content) = (local.dir(), with_new_writer(local, &[end])?);
+    let dir = local.dir();
+    let content = with_new_writer(local, &[end])?;
     let replaced = replace_file_unnamed(local.fs(), &dir.join(FILE), &content);
     local.forget_identity();
     replaced?;
