@@ -27,16 +27,12 @@ impl Refresher {
             return Ok(point);
         }
         // A truncation may have lowered the recovery point since it was read. It may also have left it after a gap without records.
-        let (fs, dir) = (self.local.fs(), self.local.dir());
+        let fs = self.local.fs();
+        let dir = self.local.dir();
         let point = self.confirmed(&dir, checkpoint::RECOVERY_POINT_FILE, point)?;
         let history = read_writer_history(fs, &dir)?;
-        Ok(
-            if history.has_flushed_from(from, seen.stored.log_start, point) {
-                point
-            } else {
-                from
-            },
-        )
+        let has_flushed = history.has_flushed_from(from, seen.stored.log_start, point);
+        Ok(if has_flushed { point } else { from })
     }
 
     /// Handles the invalid bytes `lost` at the known end of the active segment. The owner has written the offsets below `written`.

@@ -69,10 +69,8 @@ impl Ids {
     /// Reads the ids in `dir`. An invalid file yields no id instead of an error, because its owner may be writing it.
     pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Self> {
         let properties = PropertiesFile::read(fs, dir)?;
-        let (path, parse) = (
-            dir.join(partition_metadata::FILE),
-            partition_metadata::parse,
-        );
+        let path = dir.join(partition_metadata::FILE);
+        let parse = partition_metadata::parse;
         Ok(Self {
             log: properties.and_then(|file| log_properties::parse(&file.content).ok()?.log_id),
             topic: read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, parse)?.and_then(Result::ok),
@@ -110,18 +108,15 @@ impl Writers {
     ) -> Result<bool> {
         let found = Self::read(fs, dir)?.history;
         if !self.is_empty() {
-            return Ok(found
-                .start_of(self.history.writer_of(Offset::MAX))
-                .is_some());
+            let last_writer = self.history.writer_of(Offset::MAX);
+            return Ok(found.start_of(last_writer).is_some());
         }
         // Power loss can destroy the id of a new log. A different log that was created since would have an id.
         let properties = PropertiesFile::read(fs, dir)?
             .and_then(|file| log_properties::parse(&file.content).ok());
-        Ok(properties.is_some_and(|stored| stored.log_id.is_none())
-            && self
-                .history
-                .first_difference(&found)
-                .is_none_or(|first| first == end))
+        let has_no_id = properties.is_some_and(|stored| stored.log_id.is_none());
+        let difference = self.history.first_difference(&found);
+        Ok(has_no_id && difference.is_none_or(|first| first == end))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -154,9 +149,11 @@ impl Refresher {
 
     /// Updates the writer history. Returns false, without a change, if known offsets were reused.
     pub(super) fn refresh_writers(&self, seen: &mut Seen) -> Result<bool> {
-        let (fs, dir) = (self.local.fs(), self.local.dir());
+        let fs = self.local.fs();
+        let dir = self.local.dir();
         if !seen.writers.is_current(fs, &dir)? {
-            let (now, end) = (Writers::read(fs, &dir)?, self.published.end_offset());
+            let now = Writers::read(fs, &dir)?;
+            let end = self.published.end_offset();
             if seen.writers.first_reused(&now, end).is_some() {
                 return Ok(false);
             }
@@ -177,14 +174,15 @@ impl Refresher {
         if self.has_entries_of(self.settled()) {
             return Ok(false);
         }
-        let (fs, dir) = (self.local.fs(), self.local.dir());
+        let fs = self.local.fs();
+        let dir = self.local.dir();
         let versions = [
             FileVersion::of(fs, &dir.join(writer_history::FILE))?,
             FileVersion::of(fs, &dir.join(epoch_checkpoint::FILE))?,
         ];
         let base = self.published.ends().0.segment_base;
         let active = FileVersion::of(fs, &path_of(&dir, base, SegmentFileKind::Log))?.0;
-        if *self.harmless.lock() == Some((versions, active)) {
+        if *self.last_clean_check.lock() == Some((versions, active)) {
             return Ok(false);
         }
         let _order = Held::enter(Level::Flush);
@@ -214,7 +212,7 @@ impl Refresher {
                 return Ok(true);
             }
         }
-        *self.harmless.lock() = Some((versions, active));
+        *self.last_clean_check.lock() = Some((versions, active));
         Ok(false)
     }
 
@@ -235,8 +233,10 @@ impl Refresher {
         loaded: &Loaded,
         writers: &Writers,
     ) -> Result<Option<Offset>> {
-        let (start, end) = (self.published.start_offset(), self.published.end_offset());
-        let (known, epochs) = (self.writer.lock().epochs().clone(), loaded.epochs.cache());
+        let start = self.published.start_offset();
+        let end = self.published.end_offset();
+        let known = self.writer.lock().epochs().clone();
+        let epochs = loaded.epochs.cache();
         let is_replaced = match &seen.last {
             Some(last) => is_replaced_in(&loaded.segments, &last.header)?,
             None => false,
@@ -261,7 +261,8 @@ impl Refresher {
         let is_in_doubt = is_unknown(writers)
             && !is_unknown(&seen.writers)
             && (first < end || seen.last.is_none());
-        Ok(Some(if is_in_doubt { first.min(start) } else { first }).filter(|first| *first < end))
+        let first = if is_in_doubt { first.min(start) } else { first };
+        Ok((first < end).then_some(first))
     }
 
     /// Whether the stored cleanup policy includes compaction.

@@ -28,7 +28,7 @@ pub(super) struct Listing {
 
 /// How the segments up to and including the active one differ between two listings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Below {
+pub(super) enum Difference {
     /// They are the same.
     Unchanged,
     /// Closed segments were deleted or replaced.
@@ -61,12 +61,14 @@ impl Listing {
                 continue;
             }
             if file.kind == SegmentFileKind::Log && file.state == FileState::Live {
-                let stat = || fs.stat(&dir.join(file.name())).map(|stat| stat.identity);
-                match known.get(&file.offset).copied().map_or_else(stat, Ok) {
-                    Ok(identity) => taken.logs.insert(file.offset, identity),
-                    Err(e) if e.is_not_found() => return Ok(None),
-                    Err(e) => return Err(e),
+                let identity = match known.get(&file.offset) {
+                    Some(identity) => *identity,
+                    None => match fs.stat(&dir.join(file.name())) {
+                        Err(e) if e.is_not_found() => return Ok(None),
+                        stat => stat?.identity,
+                    },
                 };
+                taken.logs.insert(file.offset, identity);
             }
             taken.files.insert(file);
         }
@@ -154,10 +156,8 @@ impl Listing {
 
     /// Returns the base offset of the first segment after the one at `active`.
     pub(super) fn base_above(&self, active: Offset) -> Option<Offset> {
-        self.logs
-            .range(active.next()..)
-            .next()
-            .map(|(&base, _)| base)
+        let mut above = self.logs.range(active.next()..);
+        above.next().map(|(&base, _)| base)
     }
 
     /// Whether a swap is in progress.
@@ -175,15 +175,15 @@ impl Listing {
     }
 
     /// Compares the segments up to the active one with those of the later listing `now`.
-    pub(super) fn below(&self, now: &Self, active: Offset) -> Below {
+    pub(super) fn difference(&self, now: &Self, active: Offset) -> Difference {
         if self.log(active) != now.log(active) {
-            Below::Unknown
+            Difference::Unknown
         } else if self.agrees_below(now, active) {
-            Below::Unchanged
+            Difference::Unchanged
         } else if self.is_replacing() || now.is_replacing() {
-            Below::Unknown
+            Difference::Unknown
         } else {
-            Below::Changed
+            Difference::Changed
         }
     }
 }
@@ -201,47 +201,58 @@ mod tests {
     }
 
     fn listing(logs: &[(i64, u64)], swaps: &[i64]) -> Listing {
-        let mut made = Listing::default();
+        let mut listing = Listing::default();
         for &(base, inode) in logs {
-            made.logs.insert(Offset(base), identity(inode));
-            made.files
+            listing.logs.insert(Offset(base), identity(inode));
+            listing
+                .files
                 .insert(SegmentFile::live(Offset(base), SegmentFileKind::Log));
         }
         for &base in swaps {
             let file = SegmentFile::live(Offset(base), SegmentFileKind::Log);
-            made.files.insert(file.in_state(FileState::Swap));
+            listing.files.insert(file.in_state(FileState::Swap));
         }
-        made
+        listing
     }
 
     #[test]
     fn what_the_owner_does_below_the_active_segment_is_told_apart() {
         let before = listing(&[(0, 1), (10, 2), (20, 3)], &[]);
-        let become_of =
-            |logs: &[(i64, u64)], swaps: &[i64]| before.below(&listing(logs, swaps), Offset(20));
+        let compare_with = |logs: &[(i64, u64)], swaps: &[i64]| {
+            before.difference(&listing(logs, swaps), Offset(20))
+        };
         // The owner has appended, then rolled.
         assert_eq!(
-            become_of(&[(0, 1), (10, 2), (20, 3)], &[]),
-            Below::Unchanged
+            compare_with(&[(0, 1), (10, 2), (20, 3)], &[]),
+            Difference::Unchanged
         );
         assert_eq!(
-            become_of(&[(0, 1), (10, 2), (20, 3), (30, 4)], &[]),
-            Below::Unchanged
+            compare_with(&[(0, 1), (10, 2), (20, 3), (30, 4)], &[]),
+            Difference::Unchanged
         );
         // Retention has deleted a segment, the cleaner has replaced two, and a swap is in progress.
-        assert_eq!(become_of(&[(10, 2), (20, 3)], &[]), Below::Changed);
-        assert_eq!(become_of(&[(0, 9), (20, 3)], &[]), Below::Changed);
-        assert_eq!(become_of(&[(10, 2), (20, 3)], &[0]), Below::Unknown);
+        assert_eq!(compare_with(&[(10, 2), (20, 3)], &[]), Difference::Changed);
+        assert_eq!(compare_with(&[(0, 9), (20, 3)], &[]), Difference::Changed);
+        assert_eq!(compare_with(&[(10, 2), (20, 3)], &[0]), Difference::Unknown);
         // A truncation has removed the active segment, then a new file has its base offset.
-        assert_eq!(become_of(&[(0, 1), (10, 2)], &[]), Below::Unknown);
-        assert_eq!(become_of(&[(0, 1), (10, 2), (20, 7)], &[]), Below::Unknown);
+        assert_eq!(compare_with(&[(0, 1), (10, 2)], &[]), Difference::Unknown);
+        assert_eq!(
+            compare_with(&[(0, 1), (10, 2), (20, 7)], &[]),
+            Difference::Unknown
+        );
     }
 
     #[test]
     fn a_replacement_that_stays_half_done_is_news_once() {
         let half_done = listing(&[(10, 2), (20, 3)], &[0]);
-        assert_eq!(half_done.below(&half_done, Offset(20)), Below::Unchanged);
+        assert_eq!(
+            half_done.difference(&half_done, Offset(20)),
+            Difference::Unchanged
+        );
         let undone = listing(&[(0, 1), (10, 2), (20, 3)], &[]);
-        assert_eq!(half_done.below(&undone, Offset(20)), Below::Unknown);
+        assert_eq!(
+            half_done.difference(&undone, Offset(20)),
+            Difference::Unknown
+        );
     }
 }

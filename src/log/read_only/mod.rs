@@ -45,7 +45,7 @@ use crate::types::{Offset, TimestampMs};
 
 pub(crate) use lineage::FileVersion;
 use lineage::{Ids, Writers};
-use listing::{Below, Listing};
+use listing::{Difference, Listing};
 use replay::Progress;
 use watch::Watching;
 
@@ -88,7 +88,7 @@ pub(super) struct Refresher {
     seen: Mutex<Seen>,
     /// Caches the last check of `is_overwritten` that found no reused offset: the versions of the writer history and the leader
     /// epoch checkpoint, and the file that had the active segment's name then. No other lock is taken while this one is held.
-    harmless: Mutex<Option<([FileVersion; 2], FileIdentity)>>,
+    last_clean_check: Mutex<Option<([FileVersion; 2], FileIdentity)>>,
     /// Whether `klog.properties` may have changed since the manager read it.
     has_new_properties: AtomicBool,
     watching: Mutex<Watching>,
@@ -146,11 +146,7 @@ impl Listed {
         wall: TimestampMs::NONE,
     };
 
-    /// Returns the state after one more listing, which starts now.
-    fn again(before: Option<Self>, modified: TimestampMs) -> Self {
-        Self::again_at(before, modified, SystemClock.monotonic())
-    }
-
+    /// Returns the state after one more listing, which starts at the monotonic time `now`.
     fn again_at(before: Option<Self>, modified: TimestampMs, now: TimestampMs) -> Self {
         let before = before.filter(|before| before.modified == modified);
         Self {
@@ -193,29 +189,24 @@ enum Attempt {
 
 /// Loads a log without changing its files. Also returns the initial state for its [`Refresher`].
 pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Seen)> {
-    let (identity, options) = (source.fs.stat(source.dir)?.identity, source.options);
-    let reload::Load {
-        loaded,
-        listing,
-        writers,
-        overlay,
-        last,
-    } = reload::load(source)?;
+    let identity = source.fs.stat(source.dir)?.identity;
+    let options = source.options;
+    let load = reload::load(source)?;
     let seen = Seen {
         dir: identity,
         log_id: None,
         properties: FileVersion::MISSING,
-        writers,
+        writers: load.writers,
         listed: Listed::NEVER,
         identities: SortedMap::new(),
         has_tail: false,
-        listing,
-        overlay,
+        listing: load.listing,
+        overlay: load.overlay,
         outcome: Some(Refreshed::UpToDate),
         is_new: true,
         has_start_fallen: false,
         was_read_deleted: false,
-        last,
+        last: load.last,
         stored: Stored {
             recovery_point: options.recovery_point,
             log_start: options.log_start,
@@ -225,7 +216,7 @@ pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Seen)> {
             },
         },
     };
-    Ok((loaded, seen))
+    Ok((load.loaded, seen))
 }
 
 impl Refresher {
@@ -243,7 +234,7 @@ impl Refresher {
             producer_expiration_ms: options.producer_expiration_ms,
             watching: Mutex::new(Watching::new(seen.dir)),
             seen: Mutex::new(seen),
-            harmless: Mutex::default(),
+            last_clean_check: Mutex::default(),
             has_new_properties: AtomicBool::new(false),
         }
     }
@@ -264,13 +255,16 @@ impl Refresher {
         if seen.outcome == Some(Refreshed::Gone) {
             return Ok(Refreshed::Gone);
         }
-        let (settled, end) = (self.settled(), self.published.end_offset());
-        if let Some(before) = before
-            .as_mut()
-            .filter(|before| before.parent == 0 || stored.is_none())
+        let settled = self.settled();
+        let end = self.published.end_offset();
+        // Without a fresh version of the parent directory, the previous one stays valid as long as the checkpoints are the same.
+        if let Some(before) = &mut before
+            && (before.parent == 0 || stored.is_none())
         {
-            let kept = settled.filter(|_| stored.is_none_or(|stored| *stored == seen.stored));
-            before.parent = kept.map_or(0, |kept| kept.parent);
+            before.parent = match settled {
+                Some(then) if stored.is_none_or(|stored| *stored == seen.stored) => then.parent,
+                _ => 0,
+            };
         }
         seen.has_start_fallen |= stored.is_some_and(|now| now.log_start < seen.stored.log_start);
         seen.stored = stored.copied().unwrap_or(seen.stored);
@@ -288,25 +282,30 @@ impl Refresher {
                 self.refresh_all(seen, places)
             }
         };
-        self.settle(
-            seen,
-            before.filter(|_| matches!(is_complete, Ok(true))),
-            self.published.end_offset() > end,
-        );
-        is_complete.map(|_| *seen.outcome.get_or_insert(Refreshed::UpToDate))
+        if !matches!(is_complete, Ok(true)) {
+            before = None;
+        }
+        self.settle(seen, before, self.published.end_offset() > end);
+        is_complete?;
+        Ok(*seen.outcome.get_or_insert(Refreshed::UpToDate))
     }
 
     /// The fast path of a refresh, for a directory whose entries were unchanged at `before`: replays only the appended batches.
     /// Returns false if a full refresh is needed.
     fn refresh_tail(&self, seen: &mut Seen, before: Versions) -> Result<bool> {
         let end = self.published.end_offset();
-        let is_complete = !seen.has_start_fallen && !self.was_truncated(seen.last.as_ref())? && self.replay(seen)? == Progress::AtEnd
-// New batches may come from a writer that has just started, so check the directory again.
-&& (self.published.end_offset() == end || self.has_entries_of(Some(before)));
-        if is_complete {
-            self.apply_checkpoints(seen);
+        if seen.has_start_fallen || self.was_truncated(seen.last.as_ref())? {
+            return Ok(false);
         }
-        Ok(is_complete)
+        if self.replay(seen)? != Progress::AtEnd {
+            return Ok(false);
+        }
+        // New batches may come from a writer that has just started, so check the directory again.
+        if self.published.end_offset() != end && !self.has_entries_of(Some(before)) {
+            return Ok(false);
+        }
+        self.apply_checkpoints(seen);
+        Ok(true)
     }
 
     /// A full refresh. Returns whether the log is up to date. If the files keep changing, the rest is left to the next refresh.
@@ -316,7 +315,8 @@ impl Refresher {
         places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
     ) -> Result<bool> {
         // Steps and failures are counted separately, so that one failure after many rolls does not fail the refresh.
-        let (mut steps, mut failures) = (0, 0);
+        let mut steps = 0;
+        let mut failures = 0;
         while steps < ATTEMPTS_MAX {
             let step = match self.stat_dir(seen)? {
                 Some(stat) => self.refresh_once(seen, &stat, steps + failures == 0),
@@ -332,7 +332,10 @@ impl Refresher {
                 other => other.map(drop),
             };
             match step {
-                Ok(()) => (steps, failures) = (steps + 1, 0),
+                Ok(()) => {
+                    steps += 1;
+                    failures = 0;
+                }
                 Err(e) if e.is_changed_meanwhile() && failures < ATTEMPTS_MAX => {
                     failures += 1;
                     seen.listed = Listed::NEVER;
@@ -372,7 +375,7 @@ impl Refresher {
         let mut is_relisted = false;
         let watch = self.watch();
         if !seen.listed.is_current(dir.modified, watch.is_some()) {
-            let listed = Listed::again(Some(seen.listed), dir.modified);
+            let listed = Listed::again_at(Some(seen.listed), dir.modified, SystemClock.monotonic());
             if !self.refresh_ids(seen)? {
                 return Ok(Attempt::Gone);
             }
@@ -426,7 +429,8 @@ impl Refresher {
             self.release_unused(seen);
         }
         self.apply_checkpoints(seen);
-        (seen.is_new, seen.has_start_fallen) = (false, false);
+        seen.is_new = false;
+        seen.has_start_fallen = false;
         Ok(match progress {
             Progress::AtEnd => Attempt::Done,
             Progress::Rolled => {
@@ -446,8 +450,8 @@ impl Refresher {
             // A restore has brought deleted segments back.
             return Ok(Some(Attempt::Reload(Offset::ZERO)));
         }
-        let below = seen.listing.below(now, active);
-        let is_unknown = below == Below::Unknown;
+        let difference = seen.listing.difference(now, active);
+        let is_unknown = difference == Difference::Unknown;
         if is_unknown && seen.listing.log(active) != now.log(active) {
             return Ok(Some(Attempt::Reload(Offset::ZERO)));
         }
@@ -461,7 +465,7 @@ impl Refresher {
             return Ok(Some(Attempt::Reload(active)));
         }
         // Even an unchanged listing can differ from the segments, because the load may have completed an interrupted swap in memory.
-        let is_same = below == Below::Unchanged
+        let is_same = difference == Difference::Unchanged
             && (now.is_replacing() || now.has_bases(&self.published.segments(), active));
         if !is_same && !self.refresh_closed(seen, now, active)? {
             return Ok(Some(Attempt::Reload(active)));
@@ -478,13 +482,15 @@ impl Refresher {
 
     /// Reads the log id and the topic id that the owner has stored. Returns false if they belong to a different log.
     fn refresh_ids(&self, seen: &mut Seen) -> Result<bool> {
-        let (fs, dir) = (self.local.fs(), self.local.dir());
+        let fs = self.local.fs();
+        let dir = self.local.dir();
         let mut properties = FileVersion::of(fs, &dir.join(log_properties::FILE))?;
         if properties == FileVersion::MISSING {
             // A new log keeps its properties under this name until its first flush.
             properties = FileVersion::of(fs, &dir.join(log_properties::NEW_FILE))?;
         }
-        let (known, found) = (self.ids(seen), Ids::read(fs, &dir)?);
+        let known = self.ids(seen);
+        let found = Ids::read(fs, &dir)?;
         if known.matches(&found) == Some(false) {
             return Ok(false);
         }
@@ -492,7 +498,8 @@ impl Refresher {
         if let (None, Some(id)) = (known.topic, found.topic) {
             self.local.mirror_topic_id(id);
         }
-        if std::mem::replace(&mut seen.properties, properties) != properties {
+        if seen.properties != properties {
+            seen.properties = properties;
             self.mark_properties_changed();
         }
         Ok(true)
@@ -511,7 +518,8 @@ impl Refresher {
         if offset <= Offset::ZERO {
             return Ok(offset);
         }
-        let (fs, path) = (self.local.fs(), dir.with_file_name(name));
+        let fs = self.local.fs();
+        let path = dir.with_file_name(name);
         let Some(Ok(entries)) = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, checkpoint::parse)?
         else {
             return Ok(offset);
@@ -535,9 +543,9 @@ impl Refresher {
         for base in listing.bases_below(active) {
             let known = list.floor(base).filter(|s| s.base_offset() == base);
             let is_same = seen.listing.log(base) == listing.log(base);
-            let segment = match known.filter(|_| is_same) {
-                Some(known) => Arc::clone(known),
-                None => match self.open_closed(base)? {
+            let segment = match known {
+                Some(known) if is_same => Arc::clone(known),
+                _ => match self.open_closed(base)? {
                     Some(opened) => opened,
                     None => return Ok(false),
                 },
@@ -563,13 +571,8 @@ impl Refresher {
     fn open_closed(&self, base: Offset) -> Result<Option<Arc<Segment>>> {
         let options = segment_options(&self.local.config());
         let fs = overlay(self.local.shared_fs());
-        let segment = Segment::open(
-            &fs,
-            &self.local.dir(),
-            base,
-            options,
-            self.local.clock().now(),
-        )?;
+        let dir = self.local.dir();
+        let segment = Segment::open(&fs, &dir, base, options, self.local.clock().now())?;
         match segment.check_index_files() {
             Ok(IndexFiles::Sane) => Ok(Some(segment)),
             Ok(IndexFiles::OffsetIndexMissing | IndexFiles::Wrong) => Ok(None),
@@ -633,11 +636,8 @@ mod tests {
     #[test]
     fn a_directory_is_taken_for_unchanged_only_when_its_time_can_tell() {
         let at = |before, modified, now| {
-            Some(Listed::again_at(
-                before,
-                TimestampMs(modified),
-                TimestampMs(now),
-            ))
+            let modified = TimestampMs(modified);
+            Some(Listed::again_at(before, modified, TimestampMs(now)))
         };
         let is_current = |listed: Option<Listed>, modified| {
             listed.is_some_and(|listed| listed.is_current(TimestampMs(modified), false))

@@ -24,7 +24,8 @@ impl Refresher {
     /// Marks the log as gone and closes all its files, even if handles to the log remain. Later calls do nothing, because a new log
     /// may have the same directory by then.
     pub(super) fn release_all(&self, seen: &mut Seen) {
-        if seen.outcome.replace(Refreshed::Gone) != Some(Refreshed::Gone) {
+        if seen.outcome != Some(Refreshed::Gone) {
+            seen.outcome = Some(Refreshed::Gone);
             self.stop_watching();
             self.local.fs().release_below(&self.local.dir());
         }

@@ -152,13 +152,7 @@ impl Refresher {
             spare_threads: Arc::default(),
             new_name: None,
         };
-        let Load {
-            loaded,
-            listing,
-            writers,
-            overlay,
-            last,
-        } = load(Source {
+        let new = load(Source {
             fs: self.local.shared_fs(),
             clock: self.local.clock(),
             dir: &dir,
@@ -180,20 +174,21 @@ impl Refresher {
             // The directory holds a different log now, which the next attempt detects.
             return Err(gone(&dir));
         }
-        let first_removed = self.first_removed(seen, &loaded, &writers)?;
-        seen.last = last;
-        seen.listing = listing;
-        seen.overlay = overlay;
-        seen.writers = writers;
-        (seen.is_new, seen.has_start_fallen) = (true, false);
-        if loaded.end == Offset::ZERO {
+        let first_removed = self.first_removed(seen, &new.loaded, &new.writers)?;
+        seen.last = new.last;
+        seen.listing = new.listing;
+        seen.overlay = new.overlay;
+        seen.writers = new.writers;
+        seen.is_new = true;
+        seen.has_start_fallen = false;
+        if new.loaded.end == Offset::ZERO {
             // A restored log may be a copy from before it had an id.
             seen.log_id = ids.log;
         }
-        let topic_id = loaded.topic_id;
+        let topic_id = new.loaded.topic_id;
         self.writer
             .lock()
-            .reload(loaded, &options, first_removed, place);
+            .reload(new.loaded, &options, first_removed, place);
         if let Some(id) = topic_id {
             self.local.mirror_topic_id(id);
         }

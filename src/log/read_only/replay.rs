@@ -43,7 +43,7 @@ enum Tail {
 }
 
 /// A valid batch that is not published yet, with its bytes if it is a transaction marker.
-struct Found {
+struct PendingBatch {
     scanned: Scanned,
     control: Option<Vec<u8>>,
 }
@@ -116,41 +116,35 @@ impl Refresher {
         if unwritten == Some(position) {
             return Ok(Tail::Unfinished);
         }
-        let scan = BatchScan::new(
-            Arc::clone(segment.file()),
-            position..unwritten.unwrap_or(len),
-        );
+        let bytes = position..unwritten.unwrap_or(len);
+        let scan = BatchScan::new(Arc::clone(segment.file()), bytes);
         let offsets = expected..next_base.unwrap_or(Offset::MAX);
         // Check the real files, because the load has rebuilt the indexes in its overlay.
         let end = if written > expected {
-            proven_end(
-                self.local.fs(),
-                &self.local.dir(),
-                &(base..offsets.end),
-                written,
-            )?
+            let range = base..offsets.end;
+            proven_end(self.local.fs(), &self.local.dir(), &range, written)?
         } else {
             Offset::NONE
         };
         let mut reader =
             BatchReader::new(scan, offsets, Consumer::Recovery).with_recovery_point(end);
-        let mut found = Vec::new();
+        let mut pending: Vec<PendingBatch> = Vec::new();
         loop {
             let step = reader.step()?;
             let fits = matches!(&step, Step::Batch(batch) if batch.header.last_offset.relative_to(base).is_some());
-            if let Some(Found { scanned, .. }) =
-                found.last().filter(|_| !fits || found.len() == BATCHES_MAX)
+            if (!fits || pending.len() == BATCHES_MAX)
+                && let Some(last) = pending.last()
             {
-                seen.last = Some(*scanned);
-                self.publish_batches(&found)?;
-                found.clear();
+                seen.last = Some(last.scanned);
+                self.publish_batches(&pending)?;
+                pending.clear();
             }
             match step {
                 Step::Batch(scanned) if fits => {
                     let control = reader
                         .marker_of(&scanned)?
                         .map(|marker| marker.bytes().to_vec());
-                    found.push(Found { scanned, control });
+                    pending.push(PendingBatch { scanned, control });
                 }
                 Step::Batch(_) => return Ok(Tail::Overflow),
                 Step::Corrupt(lost) => {
@@ -171,14 +165,14 @@ impl Refresher {
         }
     }
 
-    fn publish_batches(&self, found: &[Found]) -> Result<()> {
+    fn publish_batches(&self, pending: &[PendingBatch]) -> Result<()> {
         let mut writer = self.writer.lock();
-        for Found { scanned, control } in found {
+        for PendingBatch { scanned, control } in pending {
             let control = control.as_deref().map(Batch::new).transpose()?;
             writer.replay(&scanned.header, control.as_ref());
         }
         self.published.set_blocked(None);
-        let headers: Vec<BatchHeader> = found.iter().map(|found| found.scanned.header).collect();
+        let headers: Vec<BatchHeader> = pending.iter().map(|batch| batch.scanned.header).collect();
         writer.mirror_append(&headers);
         Ok(())
     }
@@ -188,21 +182,15 @@ impl Refresher {
     fn roll_to(&self, base: Offset) -> Result<()> {
         let options = segment_options(&self.local.config());
         let now = self.local.clock().now();
-        let next = Segment::follow(
-            &overlay(self.local.shared_fs()),
-            &self.local.dir(),
-            base,
-            options,
-            now,
-        )?;
+        let fs = overlay(self.local.shared_fs());
+        let next = Segment::follow(&fs, &self.local.dir(), base, options, now)?;
         let before = Arc::clone(self.writer.lock().active());
         let aborts = |segment: &Segment| {
             let txns = segment.aborted_txns().ok()?;
-            Some(
-                txns.iter()
-                    .map(|txn| (txn.producer_id, txn.first_offset, txn.last_offset))
-                    .collect::<Vec<_>>(),
-            )
+            let keys = txns
+                .iter()
+                .map(|txn| (txn.producer_id, txn.first_offset, txn.last_offset));
+            Some(keys.collect::<Vec<_>>())
         };
         let closed = self
             .open_closed(before.base_offset())

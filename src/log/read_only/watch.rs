@@ -71,10 +71,8 @@ impl Watching {
 
     /// Returns the versions and checkpoints of the last refresh, and the present versions, if no change of the log was reported since.
     fn quiet(&self) -> Option<(Versions, Stored, Versions)> {
-        let ((then, stored), now) = (
-            self.settled?,
-            self.watch.as_ref()?.versions(AsOf::LastCheck)?,
-        );
+        let (then, stored) = self.settled?;
+        let now = self.watch.as_ref()?.versions(AsOf::LastCheck)?;
         (now.has_entries_of(&then) && now.file == then.file).then_some((then, stored, now))
     }
 }
@@ -93,8 +91,8 @@ impl Refresher {
         }
         watching.watch = DirWatch::open(&self.local.dir(), watching.dir).map(Arc::new);
         if watching.watch.is_none() {
-            (watching.next_attempt, watching.next_poll) =
-                (Deadline::within(PERIOD), Deadline::AT_ONCE);
+            watching.next_attempt = Deadline::within(PERIOD);
+            watching.next_poll = Deadline::AT_ONCE;
         }
         watching.watch.as_ref()?.versions(AsOf::LastCheck)
     }
@@ -110,14 +108,17 @@ impl Refresher {
 
     pub(crate) fn stop_watching(&self) {
         let mut watching = self.watching.lock();
-        (watching.watch, watching.next_attempt) = (None, Deadline::NEVER);
+        watching.watch = None;
+        watching.next_attempt = Deadline::NEVER;
     }
 
     /// Signals `bell` at the next reported change. Returns false if the log is not watched.
     pub(crate) fn ring_on_change(&self, bell: &Arc<Bell>) -> bool {
         self.expect_refreshes();
         let watch = self.versions(AsOf::LastCheck).and_then(|_| self.watch());
-        watch.map(|watch| watch.ring_on_change(bell)).is_some()
+        let Some(watch) = watch else { return false };
+        watch.ring_on_change(bell);
+        true
     }
 
     /// Returns the versions at the start of the last refresh, if it was complete.
@@ -168,11 +169,11 @@ impl Refresher {
         let watching = &mut *self.watching.lock();
         let earlier = watching.settled.take().map(|(versions, _)| versions);
         // The watch is useless once the log is in another directory. Create a new one, unless watching was stopped for good.
-        if std::mem::replace(&mut watching.dir, seen.dir) != seen.dir
-            && watching.next_attempt < Deadline::NEVER
-        {
-            (watching.watch, watching.next_attempt) = (None, Deadline::AT_ONCE);
+        if watching.dir != seen.dir && watching.next_attempt < Deadline::NEVER {
+            watching.watch = None;
+            watching.next_attempt = Deadline::AT_ONCE;
         }
+        watching.dir = seen.dir;
         let active = self.published.ends().0.segment_base;
         let (Some(watch), Some(before), Some(file)) =
             (&watching.watch, before, seen.listing.log(active))
@@ -180,7 +181,9 @@ impl Refresher {
             watching.next_poll = Deadline::within(POLL);
             return;
         };
-        if watching.followed.replace(file) != Some(file)
+        let is_other_file = watching.followed != Some(file);
+        watching.followed = Some(file);
+        if is_other_file
             || before.file.is_none()
             || earlier.is_none_or(|earlier| earlier.entries != before.entries)
         {
@@ -203,6 +206,7 @@ impl Refresher {
         } else {
             before.expires
         };
-        (watching.settled, watching.has_tail) = (Some((before, seen.stored)), seen.has_tail);
+        watching.settled = Some((before, seen.stored));
+        watching.has_tail = seen.has_tail;
     }
 }

@@ -95,12 +95,12 @@ pub(in crate::log) fn end_marker(txn: &OpenTxn, commit: bool, offset: Offset) ->
     };
     let mut builder = BatchBuilder::new();
     let coordinator_epoch = txn.coordinator_epoch.max(0);
-    Ok(control::write_end_marker(
+    let marker = control::write_end_marker(
         &mut builder,
         commit,
         coordinator_epoch,
         txn.timestamp,
         &options,
-    )?
-    .to_vec())
+    )?;
+    Ok(marker.to_vec())
 }

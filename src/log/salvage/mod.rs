@@ -69,7 +69,7 @@ impl Salvage {
         let shadowed = check_layout(&segments)?;
         segments.retain(|segment| !shadowed.contains(&segment.base_offset()));
         let epochs = EpochFile::open(fs, &dir)?.0.cache().clone();
-        let mut walk = Walk {
+        let mut planner = Planner {
             fs: &**fs,
             dir: &dir,
             segments: &segments,
@@ -94,17 +94,17 @@ impl Salvage {
             loop {
                 match reader.step()? {
                     Step::Batch(scanned) => {
-                        walk.keep(index, &scanned, reader.marker_of(&scanned)?.as_ref());
+                        planner.keep(index, &scanned, reader.marker_of(&scanned)?.as_ref());
                     }
                     Step::Corrupt(mut lost) => {
                         lost.offsets.end = known_end(&lost, segment, recovery_point);
-                        walk.drop_range(index, &lost)?;
+                        planner.drop_range(index, &lost)?;
                     }
                     Step::End => break,
                 }
             }
         }
-        Ok(walk.plan)
+        Ok(planner.plan)
     }
 }
 
@@ -118,17 +118,13 @@ pub(super) fn known_end(lost: &Corruption, segment: &Segment, recovery_point: Of
         }
         _ => recovery_point,
     };
-    let reach = Offset(
-        segment
-            .base_offset()
-            .0
-            .saturating_add(i64::from(MAX_RELATIVE_OFFSET)),
-    );
-    end.min(reach).max(lost.offsets.start)
+    let base = segment.base_offset();
+    let highest = Offset(base.0.saturating_add(i64::from(MAX_RELATIVE_OFFSET)));
+    end.min(highest).max(lost.offsets.start)
 }
 
 /// Builds a [`Salvage`] from the batches and corrupt ranges of a log, in offset order.
-struct Walk<'a> {
+struct Planner<'a> {
     fs: &'a dyn FileSystem,
     dir: &'a Path,
     segments: &'a [Arc<Segment>],
@@ -146,7 +142,7 @@ fn records(header: &BatchHeader) -> u64 {
     u64::try_from(header.record_count).unwrap_or(1)
 }
 
-impl Walk<'_> {
+impl Planner<'_> {
     /// Accounts for an intact batch of the segment at `index`.
     fn keep(&mut self, index: usize, scanned: &Scanned, marker: Option<&Batch<'_>>) {
         let header = &scanned.header;
@@ -205,13 +201,8 @@ impl Walk<'_> {
         index: usize,
         lost: &Range<Offset>,
     ) -> Result<SortedMap<Offset, Vec<u8>>> {
-        let mut outcomes = outcome::of_each(
-            self.fs,
-            self.dir,
-            &self.segments[index..],
-            self.txns.open(),
-            lost,
-        )?;
+        let segments = &self.segments[index..];
+        let mut outcomes = outcome::of_each(self.fs, self.dir, segments, self.txns.open(), lost)?;
         outcomes.order_by_key(|(_, outcome)| *outcome);
         let mut markers = SortedMap::new();
         let mut free = (lost.start.0..lost.end.0).map(Offset);
@@ -225,11 +216,8 @@ impl Walk<'_> {
                 .txn_batches
                 .remove(&txn.producer_id)
                 .unwrap_or_default();
-            let marker = end_marker(
-                &txn,
-                outcome == Outcome::Committed,
-                offset.unwrap_or(lost.start),
-            )?;
+            let commit = outcome == Outcome::Committed;
+            let marker = end_marker(&txn, commit, offset.unwrap_or(lost.start))?;
             self.end_txn(&marker)?;
             if outcome == Outcome::Unknown || offset.is_none() {
                 self.plan.aborted += batches

@@ -42,11 +42,11 @@ pub(super) fn of_each(
         return Ok(Vec::new());
     }
     let open_later = open_in_snapshot(fs, dir, lost.end)?;
-    let judge = |txn: OpenTxn| match open_later.get(&txn.producer_id) {
+    let with_outcome = |txn: OpenTxn| match open_later.get(&txn.producer_id) {
         Some(first) if *first <= txn.first_offset => Ok((txn, Outcome::StillOpen)),
         _ => Ok((txn, by_indexes(segments, &txn, lost)?)),
     };
-    txns.into_iter().map(judge).collect()
+    txns.into_iter().map(with_outcome).collect()
 }
 
 /// Searches the transaction indexes for the first abort, at or after `lost`, that shows what happened to `txn`.
@@ -103,11 +103,9 @@ fn open_in_snapshot(
         let read =
             snapshot::read_entries(len, &mut |to, at| file.read_at(to, at), &mut |stored| {
                 let entry = stored.entry();
-                open.extend(
-                    entry
-                        .txn_first_offset
-                        .map(|first| (entry.producer_id, first)),
-                );
+                if let Some(first) = entry.txn_first_offset {
+                    open.insert(entry.producer_id, first);
+                }
             })?;
         if read.is_err() {
             open.clear();

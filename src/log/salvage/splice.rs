@@ -20,7 +20,8 @@ use crate::types::to_usize;
 #[derive(Debug)]
 pub(crate) struct Rewrite {
     pub(in crate::log) segment: Arc<Segment>,
-    /// The replaced ranges, by their start position in the old file. They do not overlap.
+    /// The replaced ranges, which do not overlap. The key is the start position in the old file, and the value has the end
+    /// position and the new bytes.
     edits: SortedMap<u64, (u64, Vec<u8>)>,
 }
 
@@ -47,7 +48,7 @@ impl Rewrite {
         let segment = Arc::clone(&self.segment);
         let path = segment.path(SegmentFileKind::Log);
         if let Some(len) = self.kept_prefix()? {
-            return self.cut(fs, len);
+            return self.truncate(fs, len);
         }
         // After a crash, loading removes a leftover `.cleaned` file.
         let staged = path.with_extension("log.cleaned");
@@ -72,7 +73,7 @@ impl Rewrite {
 
     /// Truncates the file in place. A repair plan lists such a change as a truncation and saves only the lost end, so it does not
     /// allow replacing the file.
-    fn cut(&self, fs: &dyn FileSystem, len: u64) -> Result<()> {
+    fn truncate(&self, fs: &dyn FileSystem, len: u64) -> Result<()> {
         let path = self.segment.path(SegmentFileKind::Log);
         let file = fs.open(&path, OpenMode::ReadWrite)?;
         remove_index(fs, &self.segment)?;
@@ -91,18 +92,18 @@ fn remove_index(fs: &dyn FileSystem, segment: &Segment) -> Result<()> {
 impl File for Rewrite {
     fn read_at(&self, buf: &mut [u8], position: u64) -> Result<usize> {
         let size = self.segment.size_bytes();
+        // A final empty edit makes the loop also copy the bytes after the last real one.
         let last = (size, Vec::new());
-        let (mut skip, mut kept_from, mut done) = (position, 0, 0);
+        // The bytes of the new content that are still to be skipped before `position` is reached.
+        let mut skip = position;
+        let mut kept_from = 0;
+        let mut done = 0;
         for (start, (end, bytes)) in self.edits.iter().chain([(&size, &last)]) {
+            // First the old bytes before the edit, then its new bytes.
             let kept = start - kept_from;
             let n = to_usize(kept.saturating_sub(skip)).min(buf.len() - done);
-            if n > 0
-                && self
-                    .segment
-                    .file()
-                    .read_at(&mut buf[done..done + n], kept_from + skip)?
-                    < n
-            {
+            let target = &mut buf[done..done + n];
+            if n > 0 && self.segment.file().read_at(target, kept_from + skip)? < n {
                 break;
             }
             done += n;
@@ -118,12 +119,11 @@ impl File for Rewrite {
     }
 
     fn len(&self) -> Result<u64> {
-        let edits = self.edits.iter();
-        Ok(
-            edits.fold(self.segment.size_bytes(), |len, (start, (end, bytes))| {
-                len - (end - start) + bytes.len() as u64
-            }),
-        )
+        let mut len = self.segment.size_bytes();
+        for (start, (end, bytes)) in &self.edits {
+            len = len - (end - start) + bytes.len() as u64;
+        }
+        Ok(len)
     }
 
     fn identity(&self) -> Result<FileIdentity> {
