@@ -2,7 +2,7 @@
 //!
 //! They make the same checks as the general path in `mod.rs`. A batch that fails a check is left to that path, which reports the error.
 
-use super::{Cursor, Given, Group};
+use super::{BatchInfo, Cursor, DecodedRecord};
 use crate::error::Result;
 use crate::format::batch::BatchHeader;
 use crate::format::decoder;
@@ -37,10 +37,10 @@ impl Cursor {
         let mut extent = end.extent_of(segment, later.first());
         extent.limit = extent.limit.min(upper);
         let found = segment.read_point(self.next, extent, self.point_bytes, &mut self.buffer);
+        if !log.published.is_unchanged_since(truncations) {
+            return Ok(false);
+        }
         let point = match found {
-            _ if !log.published.is_unchanged_since(truncations) => {
-                return Ok(false);
-            }
             Ok(Some(point))
                 if !point.is_transactional || self.options.isolation != Isolation::TxnCommitted =>
             {
@@ -52,7 +52,8 @@ impl Cursor {
         log.counters.gave(point.bytes.len());
         self.point_bytes = point.bytes.len();
         self.origin = (segment.base_offset(), point.position);
-        (self.batch_at, self.filled) = (point.bytes.start, point.bytes.end);
+        self.batch_at = point.bytes.start;
+        self.filled = point.bytes.end;
         self.last_read_bytes = 1;
         self.has_reported_end = false;
         Ok(true)
@@ -61,22 +62,25 @@ impl Cursor {
     /// Decodes whole plain batches from the buffer, as long as the call's records do not exceed `max`. A plain batch is an
     /// uncompressed data batch of magic 2 outside any transaction. Returns whether any batch was decoded.
     #[inline(never)]
-    pub(super) fn give_plain_batches(&mut self, max: usize) -> bool {
-        let (first, buffer, given) = (self.batch_at, &self.buffer[..self.filled], &mut self.given);
+    pub(super) fn decode_plain_batches(&mut self, max: usize) -> bool {
+        let first = self.batch_at;
+        let buffer = &self.buffer[..self.filled];
+        let decoded = &mut self.decoded;
         let mut next = self.next.max(self.wanted_from);
         while let Some(rest) = buffer.get(self.batch_at..)
             && let Some(header) = BatchHeader::parse(rest)
             && header.base_offset >= next
-            && usize::try_from(header.record_count).is_ok_and(|count| count <= max - given.len())
+            && usize::try_from(header.record_count).is_ok_and(|count| count <= max - decoded.len())
             && let Some(bytes) = rest.get(..header.size_bytes as usize)
-            && let Ok(group) = u32::try_from(self.groups.len())
+            && let Ok(batch_index) = u32::try_from(self.batch_infos.len())
         {
-            let before = given.len();
-            if !decoder::decode_plain(&header, bytes, |parts| given.push(Given { parts, group })) {
-                given.truncate(before);
+            let before = decoded.len();
+            let push = |parts| decoded.push(DecodedRecord { parts, batch_index });
+            if !decoder::decode_plain(&header, bytes, push) {
+                decoded.truncate(before);
                 break;
             }
-            self.groups.push(Group {
+            self.batch_infos.push(BatchInfo {
                 header,
                 facts: BatchFacts::of(&header),
                 batch_start: Some(self.batch_at),

@@ -77,11 +77,11 @@ pub struct Cursor {
     /// The offset at which the isolation makes the cursor stop, if that is inside the batch in `buffer`.
     inner_bound: Option<Offset>,
     /// The records that were decoded for the last call.
-    given: Vec<Given>,
+    decoded: Vec<DecodedRecord>,
     /// The batches that these records belong to.
-    groups: Vec<Group>,
+    batch_infos: Vec<BatchInfo>,
     /// How many of these records the caller has received and not given back. The next call returns the rest.
-    given_again: usize,
+    returned: usize,
     /// An error that the next call returns, because the last call had valid records before it, and the position until then.
     pending: Option<(Error, Offset)>,
     /// The base offset of the segment, and the position in it, that `buffer` was read from.
@@ -105,16 +105,16 @@ struct Current {
     next_offset: Offset,
 }
 
-/// A decoded record, and the index of its batch in `groups`.
+/// A decoded record, and the index of its batch in `batch_infos`.
 #[derive(Clone, Copy)]
-struct Given {
+struct DecodedRecord {
     parts: RecordParts,
-    group: u32,
+    batch_index: u32,
 }
 
 /// What the records of one batch share.
 #[derive(Clone, Copy)]
-struct Group {
+struct BatchInfo {
     header: BatchHeader,
     facts: BatchFacts,
     /// The position of the batch in the buffer; `None` if its records were decompressed.
@@ -124,8 +124,8 @@ struct Group {
 /// The records of one call of a cursor. They borrow its buffers, so they are valid until its next call.
 #[derive(Clone, Copy)]
 pub struct RecordSlice<'c> {
-    given: &'c [Given],
-    groups: &'c [Group],
+    decoded: &'c [DecodedRecord],
+    batch_infos: &'c [BatchInfo],
     buffer: &'c [u8],
     inflated: &'c [u8],
 }
@@ -134,19 +134,19 @@ impl<'c> RecordSlice<'c> {
     /// Returns the number of records.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.given.len()
+        self.decoded.len()
     }
 
     /// Whether there are no records.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.given.is_empty()
+        self.decoded.is_empty()
     }
 
     /// Returns the record at `index`, or `None` if that is out of range.
     #[must_use]
     pub fn get(&self, index: usize) -> Option<Record<'c>> {
-        self.given.get(index).map(|given| self.record(given))
+        self.decoded.get(index).map(|decoded| self.record(decoded))
     }
 
     /// Iterates over the records in order.
@@ -154,17 +154,17 @@ impl<'c> RecordSlice<'c> {
         let slice = *self;
         // The records of a batch are adjacent, so the batch is looked up only when it changes.
         let mut at = None;
-        self.given.iter().map(move |given| {
+        self.decoded.iter().map(move |decoded| {
             let (source, facts) = match at {
-                Some((group, source, facts)) if group == given.group => (source, facts),
+                Some((index, source, facts)) if index == decoded.batch_index => (source, facts),
                 _ => {
-                    let group = slice.group(given);
-                    let source = slice.source(group);
-                    at = Some((given.group, source, &group.facts));
-                    (source, &group.facts)
+                    let info = slice.batch_info(decoded);
+                    let source = slice.source(info);
+                    at = Some((decoded.batch_index, source, &info.facts));
+                    (source, &info.facts)
                 }
             };
-            given.parts.of(source, facts)
+            decoded.parts.of(source, facts)
         })
     }
 
@@ -173,48 +173,51 @@ impl<'c> RecordSlice<'c> {
         &self,
     ) -> impl Iterator<Item = impl ExactSizeIterator<Item = Record<'c>> + use<'c>> + use<'c> {
         let slice = *self;
-        let batches = self.given.chunk_by(|one, next| one.group == next.group);
+        let batches = self
+            .decoded
+            .chunk_by(|one, next| one.batch_index == next.batch_index);
         batches.map(move |batch| {
-            let group = slice.group(&batch[0]);
-            let (source, facts) = (slice.source(group), group.facts);
+            let info = slice.batch_info(&batch[0]);
+            let source = slice.source(info);
+            let facts = info.facts;
             batch
                 .iter()
-                .map(move |given| given.parts.of(source, &facts))
+                .map(move |decoded| decoded.parts.of(source, &facts))
         })
     }
 
     /// Returns the total number of record headers.
     #[must_use]
     pub fn header_count(&self) -> usize {
-        let count = |given: &Given| given.parts.header_count() as usize;
-        self.given.iter().map(count).sum()
+        let count = |record: &DecodedRecord| record.parts.header_count() as usize;
+        self.decoded.iter().map(count).sum()
     }
 
     /// Returns the header of the batch that holds the record at `index`.
     #[must_use]
     pub fn batch_of(&self, index: usize) -> Option<&'c BatchHeader> {
-        let given = self.given.get(index)?;
-        Some(&self.group(given).header)
+        let decoded = self.decoded.get(index)?;
+        Some(&self.batch_info(decoded).header)
     }
 
     #[inline]
-    fn group(&self, given: &Given) -> &'c Group {
-        let Some(group) = self.groups.get(given.group as usize) else {
+    fn batch_info(&self, decoded: &DecodedRecord) -> &'c BatchInfo {
+        let Some(info) = self.batch_infos.get(decoded.batch_index as usize) else {
             unreachable!("a record is given with its batch")
         };
-        group
+        info
     }
 
     #[inline]
-    fn record(&self, given: &Given) -> Record<'c> {
-        let group = self.group(given);
-        given.parts.of(self.source(group), &group.facts)
+    fn record(&self, decoded: &DecodedRecord) -> Record<'c> {
+        let info = self.batch_info(decoded);
+        decoded.parts.of(self.source(info), &info.facts)
     }
 
     /// Returns the bytes that the records of a batch point into.
     #[inline]
-    fn source(&self, group: &Group) -> &'c [u8] {
-        match group.batch_start {
+    fn source(&self, info: &BatchInfo) -> &'c [u8] {
+        match info.batch_start {
             Some(start) => self.buffer.get(start..).unwrap_or_default(),
             None => self.inflated,
         }
@@ -241,9 +244,9 @@ impl Log {
             aborted: Aborted::default(),
             current: None,
             inner_bound: None,
-            given: Vec::new(),
-            groups: Vec::new(),
-            given_again: 0,
+            decoded: Vec::new(),
+            batch_infos: Vec::new(),
+            returned: 0,
             pending: None,
             origin: (Offset::NONE, 0),
             has_reported_end: false,
@@ -256,9 +259,8 @@ impl Log {
 }
 
 fn set_limits(decoder: &mut RecordDecoder, log: &Log, options: CursorOptions) {
-    decoder.set_max_body_bytes(to_usize(u64::from(
-        log.local.config().max_decompressed_message_bytes,
-    )));
+    let max_body_bytes = log.local.config().max_decompressed_message_bytes;
+    decoder.set_max_body_bytes(to_usize(u64::from(max_body_bytes)));
     if options.batch_bytes_max > 0 {
         decoder.bound_memory(options.batch_bytes_max);
     }
@@ -270,9 +272,9 @@ impl Cursor {
     pub fn position(&self) -> Offset {
         // The position passes a corrupt range only once the caller has seen its error.
         let next = self.pending.as_ref().map_or(self.next, |(_, at)| *at);
-        self.given
-            .get(self.given_again)
-            .map_or(next, |again| again.parts.offset)
+        self.decoded
+            .get(self.returned)
+            .map_or(next, |record| record.parts.offset)
     }
 
     /// How many offsets [`crate::Manager::resume`] skipped because retention had deleted the group's position. A group in
@@ -311,7 +313,7 @@ impl Cursor {
     #[must_use]
     #[doc(hidden)]
     pub fn has_read_ahead(&self) -> bool {
-        self.given_again < self.given.len()
+        self.returned < self.decoded.len()
             || self.current.is_some()
             || self.pending.is_some()
             || self.batch_at < self.filled
@@ -340,8 +342,8 @@ impl Cursor {
         self.inner_bound = None;
         self.pending = None;
         self.has_reported_end = false;
-        self.given.clear();
-        self.given_again = 0;
+        self.decoded.clear();
+        self.returned = 0;
     }
 
     /// Moves to `offset` in another log, and keeps the buffers.
@@ -356,17 +358,21 @@ impl Cursor {
     /// Keeps only the first `used` records of the last call. The next call returns the others again.
     #[doc(hidden)]
     pub fn give_back(&mut self, used: usize) {
-        let unused = self.given.len().saturating_sub(used);
-        self.given_again = self.given.len() - unused;
+        self.returned = used.min(self.decoded.len());
     }
 
     /// Returns the records of the last call of [`Self::next_records`] again, as long as they are valid.
     #[must_use]
     #[doc(hidden)]
     pub fn given_last(&self) -> RecordSlice<'_> {
+        self.slice(self.decoded.get(..self.returned).unwrap_or_default())
+    }
+
+    #[inline]
+    fn slice<'c>(&'c self, decoded: &'c [DecodedRecord]) -> RecordSlice<'c> {
         RecordSlice {
-            given: self.given.get(..self.given_again).unwrap_or_default(),
-            groups: &self.groups,
+            decoded,
+            batch_infos: &self.batch_infos,
             buffer: &self.buffer,
             inflated: self.decoder.inflated(),
         }
@@ -389,38 +395,35 @@ impl Cursor {
         if self.log.published.truncations() != self.truncations || self.log.local.is_deleted() {
             self.handle_truncation()?;
         }
-        if self.given_again < self.given.len() {
-            self.given.drain(..self.given_again);
-            let rest = self.given.get(..max).unwrap_or(&self.given);
-            self.given_again = rest.len();
-            return Ok(RecordSlice {
-                given: rest,
-                groups: &self.groups,
-                buffer: &self.buffer,
-                inflated: self.decoder.inflated(),
-            });
+        if self.returned < self.decoded.len() {
+            self.decoded.drain(..self.returned);
+            let rest = self.decoded.get(..max).unwrap_or(&self.decoded);
+            self.returned = rest.len();
+            return Ok(self.slice(rest));
         }
-        self.given.clear();
-        self.groups.clear();
+        self.decoded.clear();
+        self.batch_infos.clear();
         self.decoder.discard_consumed();
-        if let Some((error, _)) = self.pending.take_if(|_| max > 0) {
+        if max > 0
+            && let Some((error, _)) = self.pending.take()
+        {
             return Err(error);
         }
-        while self.given.len() < max && self.decoder.inflated().len() < INFLATED_BYTES_MAX {
+        while self.decoded.len() < max && self.decoder.inflated().len() < INFLATED_BYTES_MAX {
             // The decoded records point into the buffer, so once there are any, it is not refilled before the next call.
             let at_end_of_buffer = self.current.is_none() && self.batch_at >= self.filled;
-            if at_end_of_buffer && (!self.given.is_empty() || !self.fill(max)?) {
+            if at_end_of_buffer && (!self.decoded.is_empty() || !self.fill(max)?) {
                 break;
             }
-            if self.current.is_none() && self.give_plain_batches(max) {
+            if self.current.is_none() && self.decode_plain_batches(max) {
                 continue;
             }
-            if let Err(error) = self.give(max) {
-                if self.given.is_empty() {
+            if let Err(error) = self.decode_batch(max) {
+                if self.decoded.is_empty() {
                     return Err(error);
                 }
                 let at = self
-                    .given
+                    .decoded
                     .last()
                     .map_or(self.next, |last| last.parts.offset.saturating_next());
                 self.pending = Some((error, at.max(self.wanted_from).min(self.next)));
@@ -430,19 +433,14 @@ impl Cursor {
         if let Some(bound) = self.inner_bound.take() {
             self.stop_at(bound);
         }
-        self.given_again = self.given.len();
-        Ok(RecordSlice {
-            given: &self.given,
-            groups: &self.groups,
-            buffer: &self.buffer,
-            inflated: self.decoder.inflated(),
-        })
+        self.returned = self.decoded.len();
+        Ok(self.slice(&self.decoded))
     }
 
     /// Drops the decoded records from the offset `bound` on. The next call reads their batch again.
     #[cold]
     fn stop_at(&mut self, bound: Offset) {
-        self.given.retain(|given| given.parts.offset < bound);
+        self.decoded.retain(|decoded| decoded.parts.offset < bound);
         self.next = self.next.min(bound);
         self.wanted_from = self.next;
         self.current = None;
@@ -450,7 +448,7 @@ impl Cursor {
     }
 
     /// Fills the buffer with batches from the offset `next` on. Returns whether there were any.
-    fn read_on(&mut self) -> Result<bool> {
+    fn read_batches(&mut self) -> Result<bool> {
         let wanted = if self.options.read_bytes == 0 {
             self.last_read_bytes
                 .saturating_mul(4)
@@ -547,7 +545,7 @@ impl Cursor {
 
     /// Adds the file, the position and the offset to resume at to an error about the batch at position `start` of the buffer.
     #[cold]
-    fn locate(&self, error: Error, start: usize) -> Error {
+    fn add_location(&self, error: Error, start: usize) -> Error {
         if !error.is_corrupt_data() && error.kind() != ErrorKind::UnsupportedCompressionType {
             return error;
         }
@@ -579,7 +577,7 @@ impl Cursor {
 
     /// Decodes records of the current batch, or else of the next batch in the buffer, until there are `max`. After an error, the
     /// cursor is positioned after that batch.
-    fn give(&mut self, max: usize) -> Result<()> {
+    fn decode_batch(&mut self, max: usize) -> Result<()> {
         let current = match self.current {
             Some(current) => current,
             None => match self.begin_batch()? {
@@ -589,31 +587,28 @@ impl Cursor {
         };
         self.current = None;
         self.next = self.next.max(current.next_offset);
-        let batch = Batch::new(
-            self.buffer
-                .get(current.start..current.end)
-                .unwrap_or_default(),
-        )?;
+        let bytes = self.buffer.get(current.start..current.end);
+        let batch = Batch::new(bytes.unwrap_or_default())?;
         let batch_start = (!self.decoder.is_inflating()).then_some(current.start);
-        let group = u32::try_from(self.groups.len()).unwrap_or(u32::MAX);
-        self.groups.push(Group {
+        let batch_index = u32::try_from(self.batch_infos.len()).unwrap_or(u32::MAX);
+        self.batch_infos.push(BatchInfo {
             header: *batch.header(),
             facts: *self.decoder.facts(),
             batch_start,
         });
         loop {
-            let room = max - self.given.len();
-            give_usual(
+            let remaining = max - self.decoded.len();
+            decode_fast(
                 &mut self.decoder,
                 &batch,
-                room,
+                remaining,
                 self.wanted_from,
-                group,
-                &mut self.given,
+                batch_index,
+                &mut self.decoded,
             );
-            if self.given.len() >= max || self.decoder.inflated().len() >= INFLATED_BYTES_MAX {
+            if self.decoded.len() >= max || self.decoder.inflated().len() >= INFLATED_BYTES_MAX {
                 self.current = Some(current);
-                self.next = self.given.last().map_or(current.next_offset, |last| {
+                self.next = self.decoded.last().map_or(current.next_offset, |last| {
                     last.parts
                         .offset
                         .next()
@@ -624,17 +619,21 @@ impl Cursor {
             let Some(parts) = self
                 .decoder
                 .next_parts(&batch)
-                .map_err(|e| self.locate(e, current.start))?
+                .map_err(|e| self.add_location(e, current.start))?
             else {
                 // Forget a batch that has yielded no record. Millions of those may precede the next wanted record.
-                if self.given.last().is_none_or(|last| last.group != group) {
-                    self.groups.pop();
+                if self
+                    .decoded
+                    .last()
+                    .is_none_or(|last| last.batch_index != batch_index)
+                {
+                    self.batch_infos.pop();
                 }
                 return Ok(());
             };
             if parts.offset >= self.wanted_from {
-                self.given.push(Given { parts, group });
-            } else if batch_start.is_none() && self.given.is_empty() {
+                self.decoded.push(DecodedRecord { parts, batch_index });
+            } else if batch_start.is_none() && self.decoded.is_empty() {
                 self.decoder.discard_consumed();
             }
         }
@@ -647,7 +646,8 @@ impl Cursor {
             .get(self.batch_at..self.filled)
             .unwrap_or_default();
         let size = BatchHeader::parse(rest).map_or(rest.len(), |header| header.size_bytes as usize);
-        let (start, end) = (self.batch_at, (self.batch_at + size).min(self.filled));
+        let start = self.batch_at;
+        let end = (start + size).min(self.filled);
         self.batch_at = end;
         let batch = Batch::new(self.buffer.get(start..end).unwrap_or_default())?;
         let header = *batch.header();
@@ -658,7 +658,7 @@ impl Cursor {
             // Check the file too. If the batch is valid there now, the next call reads it again.
             let range = self.log.check_batch_at(self.next).err();
             let error = range.unwrap_or_else(|| {
-                self.locate(
+                self.add_location(
                     Error::corrupt("the batch was corrupt when it was read"),
                     start,
                 )
@@ -674,7 +674,7 @@ impl Cursor {
         }
         self.decoder
             .begin_behind(&batch)
-            .map_err(|e| self.locate(e.at_offset(header.base_offset), start))?;
+            .map_err(|e| self.add_location(e.at_offset(header.base_offset), start))?;
         Ok(Some(Current {
             start,
             end,
@@ -683,21 +683,21 @@ impl Cursor {
     }
 }
 
-/// Decodes up to `max` records from the offset `wanted_from` on with the decoder's fast path, and adds them to `given`. It is not
+/// Decodes up to `max` records from the offset `wanted_from` on with the decoder's fast path, and adds them to `decoded`. It is not
 /// inlined, so that its loop can use all registers.
 #[inline(never)]
-fn give_usual(
+fn decode_fast(
     decoder: &mut RecordDecoder,
     batch: &Batch<'_>,
     max: usize,
     wanted_from: Offset,
-    group: u32,
-    given: &mut Vec<Given>,
+    batch_index: u32,
+    decoded: &mut Vec<DecodedRecord>,
 ) {
     decoder.skip_usual(batch, wanted_from);
     decoder.give_usual(batch, max, |parts| {
         if parts.offset >= wanted_from {
-            given.push(Given { parts, group });
+            decoded.push(DecodedRecord { parts, batch_index });
         }
     });
 }

@@ -35,7 +35,8 @@ impl Cursor {
         if self.log.local.is_deleted() {
             self.log.local.check_open()?;
         }
-        let (position, has_reported_end) = (self.position(), self.has_reported_end);
+        let position = self.position();
+        let has_reported_end = self.has_reported_end;
         let published = &self.log.published;
         // Repeat until no truncation overlaps these reads, so that the values are consistent.
         let (truncations, removed, resume) = loop {
@@ -69,11 +70,12 @@ impl Cursor {
     /// meanwhile. Returns whether there were any batches.
     #[inline]
     pub(super) fn fill(&mut self, max_records: usize) -> Result<bool> {
-        let (mut failures, mut may_refresh) = (0, self.refreshes);
+        let mut failures = 0;
+        let mut may_refresh = self.refreshes;
         loop {
             let from = self.next;
             let mut filled = match self.read_one_batch(max_records) {
-                Ok(false) => self.read_on(),
+                Ok(false) => self.read_batches(),
                 other => other,
             };
             if self.log.refresher.is_some()
@@ -84,10 +86,12 @@ impl Cursor {
                 filled = Err(error);
             }
             if self.log.published.truncations() == self.truncations {
-                if !matches!(filled, Ok(false))
-                    || !std::mem::take(&mut may_refresh)
-                    || !self.log.refresh_at_end()?
-                {
+                if !matches!(filled, Ok(false)) || !may_refresh {
+                    return filled;
+                }
+                // At the end of a consumer's log, refresh it once and read again.
+                may_refresh = false;
+                if !self.log.refresh_at_end()? {
                     return filled;
                 }
                 if self.log.published.truncations() == self.truncations {

@@ -59,11 +59,11 @@ impl Reader {
         options: &ReadOptions,
         aborted: Option<&mut Vec<AbortedTxn>>,
     ) -> Result<ReadResult> {
-        let (nothing, place) = self.locate(start, options, buffer)?;
+        let (empty, place) = self.locate(start, options, buffer)?;
         let Some(place) = place else {
-            return Ok(nothing);
+            return Ok(empty);
         };
-        let (mut found, has_txns) = read_segment(&place, buffer, options, &nothing)?;
+        let (mut found, has_txns) = read_segment(&place, buffer, options, &empty)?;
         if options.isolation == Isolation::TxnCommitted {
             let read_upto = found.position + found.bytes as u64;
             let Place { segments, end, .. } = &place;
@@ -137,7 +137,7 @@ impl Reader {
                 .at_offset(start));
         }
         let upper = options.isolation.limit(end, watermarks);
-        let nothing = ReadResult {
+        let empty = ReadResult {
             bytes: 0,
             batches: 0,
             first_offset: start,
@@ -156,10 +156,8 @@ impl Reader {
             if upper < watermarks.high_watermark {
                 self.check_no_lost_marker()?;
             }
-            return Ok((
-                nothing_at(start, nothing, end, &segments, options.cut)?,
-                None,
-            ));
+            let empty = with_position(start, empty, end, &segments, options.cut)?;
+            return Ok((empty, None));
         }
         let ahead = buffer.len().min(AHEAD_BYTES_MAX);
         let ahead = buffer.get_mut(..ahead).unwrap_or_default();
@@ -201,17 +199,15 @@ impl Reader {
                 segments: Arc::clone(&segments),
                 end,
             };
-            return Ok((nothing, Some(place)));
+            return Ok((empty, Some(place)));
         }
         // There is no readable batch: compaction has removed all records from `start` up to `next_offset`.
-        let nothing = ReadResult {
+        let empty = ReadResult {
             next_offset,
-            ..nothing
+            ..empty
         };
-        Ok((
-            nothing_at(end.offset, nothing, end, &segments, options.cut)?,
-            None,
-        ))
+        let empty = with_position(end.offset, empty, end, &segments, options.cut)?;
+        Ok((empty, None))
     }
 }
 
@@ -262,13 +258,13 @@ impl Place {
             && options.first_batch == FirstBatch::IfItFits
     }
 
-    fn empty_result(&self, options: &ReadOptions, nothing: &ReadResult) -> ReadResult {
+    fn empty_result(&self, options: &ReadOptions, empty: &ReadResult) -> ReadResult {
         ReadResult {
             segment_base_offset: self.segment.base_offset(),
             position: self.first.position,
             // As in Kafka, a read of 0 bytes does not set this flag (tests/spec/log.md 2.12).
             is_first_larger: self.is_first_left_out(options) && options.max_bytes > 0,
-            ..*nothing
+            ..*empty
         }
     }
 
@@ -284,15 +280,15 @@ impl Place {
 
 /// Completes the result of an empty read. With [`ReadCut::AtMaxBytes`] it has, as in Kafka, the segment and the position at which
 /// `start` is or will be stored.
-fn nothing_at(
+fn with_position(
     start: Offset,
-    nothing: ReadResult,
+    empty: ReadResult,
     end: LogEnd,
     segments: &SegmentList,
     cut: ReadCut,
 ) -> Result<ReadResult> {
     if cut == ReadCut::BehindBatch {
-        return Ok(nothing);
+        return Ok(empty);
     }
     let mut place = (end.segment_base, end.position);
     if start < end.offset {
@@ -307,7 +303,7 @@ fn nothing_at(
     Ok(ReadResult {
         segment_base_offset: place.0,
         position: place.1,
-        ..nothing
+        ..empty
     })
 }
 
@@ -328,10 +324,10 @@ fn read_segment(
     place: &Place,
     buffer: &mut [u8],
     options: &ReadOptions,
-    nothing: &ReadResult,
+    empty: &ReadResult,
 ) -> Result<(ReadResult, bool)> {
     let Place { segment, first, .. } = place;
-    let mut found = place.empty_result(options, nothing);
+    let mut found = place.empty_result(options, empty);
     let wanted = place.wanted_bytes(options);
     let needed = match options.cut {
         // Exactly the bytes that Kafka returns, which may end inside a batch.

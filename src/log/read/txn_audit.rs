@@ -57,7 +57,8 @@ impl Reader {
         if audit.replaced != replaced {
             audit.checked.clear();
             audit.lost_markers.clear();
-            (audit.replaced, audit.reloaded_below) = (replaced, self.published.end_offset());
+            audit.replaced = replaced;
+            audit.reloaded_below = self.published.end_offset();
         }
         let loaded_below = self.loaded_below.max(audit.reloaded_below);
         if offsets.start >= loaded_below && audit.unindexed.is_empty() {
@@ -88,7 +89,10 @@ impl Reader {
         let lost = audit
             .as_ref()
             .and_then(|audit| audit.lost_markers.range(stable..).next());
-        lost.map_or(Ok(()), |(_, error)| Err(error.clone().at_offset(stable)))
+        match lost {
+            Some((_, error)) => Err(error.clone().at_offset(stable)),
+            None => Ok(()),
+        }
     }
 
     /// Checks the first of `segments`: follows each transaction with records in it to its marker, which may be in a later segment,
@@ -109,12 +113,8 @@ impl Reader {
             let known = unindexed.len();
             let indexed = segment.aborted_txns()?;
             let offsets = segment.base_offset()..limit;
-            let mut reader = BatchReader::of_file(
-                segment.file(),
-                end.bytes_of(segment),
-                offsets,
-                Consumer::Lookup,
-            );
+            let len = end.bytes_of(segment);
+            let mut reader = BatchReader::of_file(segment.file(), len, offsets, Consumer::Lookup);
             while i == 0 || txns.first_open().is_some() {
                 let scanned = match reader.step()? {
                     Step::Batch(scanned) => scanned,

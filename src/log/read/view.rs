@@ -114,11 +114,11 @@ impl View {
 impl Reader {
     /// Makes one attempt to open a view from the offset `start`. The caller checks for a truncation afterwards.
     pub(crate) fn view(&self, start: Offset, options: &ReadOptions) -> Result<View> {
-        let (nothing, place) = self.locate(start, options, &mut [])?;
-        let readable_upto = nothing.readable_upto(options.isolation);
+        let (empty, place) = self.locate(start, options, &mut [])?;
+        let readable_upto = empty.readable_upto(options.isolation);
         let (found, end) = match &place {
-            None => (nothing, None),
-            Some(place) => place.view_of(options, &nothing)?,
+            None => (empty, None),
+            Some(place) => place.view_of(options, &empty)?,
         };
         let pinned = match (&place, end) {
             (Some(place), Some(end)) if end > found.position => place
@@ -147,9 +147,9 @@ impl Place {
     fn view_of(
         &self,
         options: &ReadOptions,
-        nothing: &ReadResult,
+        empty: &ReadResult,
     ) -> Result<(ReadResult, Option<u64>)> {
-        let mut found = self.empty_result(options, nothing);
+        let mut found = self.empty_result(options, empty);
         if options.cut == ReadCut::BehindBatch && self.is_first_left_out(options) {
             return Ok((found, None));
         }

@@ -23,7 +23,7 @@ pub(super) enum OffsetRule {
 }
 
 /// A summary of the records so far. The errors of single records are kept in a separate [`Findings`], so that this fits in registers.
-struct Walk {
+struct Summary {
     /// The index of the next record.
     index: i64,
     max_timestamp: TimestampMs,
@@ -31,27 +31,29 @@ struct Walk {
     misplaced: Option<i64>,
 }
 
-impl Walk {
+impl Summary {
     const START: Self = Self {
         index: 0,
         max_timestamp: TimestampMs::NONE,
         misplaced: None,
     };
 
-    /// Checks the next record, given as (has a key, timestamp, offset), and adds it to the summary.
+    /// Checks the next record, and adds it to the summary.
     #[inline(always)]
-    fn meet(
+    fn add(
         &mut self,
-        (has_key, timestamp, offset): (bool, TimestampMs, Offset),
-        judge: &Judge<'_>,
+        has_key: bool,
+        timestamp: TimestampMs,
+        offset: Offset,
+        checks: &Checks<'_>,
         findings: &mut Findings,
     ) {
-        let finding = judge
+        let finding = checks
             .rules
-            .finding(has_key, timestamp, judge.declares_append_time);
+            .finding(has_key, timestamp, checks.declares_append_time);
         if let Some(finding) = finding {
             let index = to_index(self.index);
-            findings.add(finding, index, timestamp, offset, judge.rules);
+            findings.add(finding, index, timestamp, offset, checks.rules);
         }
         if offset.0 != self.index && self.misplaced.is_none() {
             self.misplaced = Some(self.index);
@@ -66,7 +68,7 @@ fn to_index(index: i64) -> usize {
 }
 
 /// The topic's rules, and whether the batch has the timestamp type LogAppendTime.
-struct Judge<'r> {
+struct Checks<'r> {
     rules: &'r Rules,
     declares_append_time: bool,
 }
@@ -80,24 +82,24 @@ pub(super) fn keep(
     decoder: &mut RecordDecoder,
 ) -> Result<Vec<u8>> {
     let header = batch.header();
-    let judge = Judge {
+    let checks = Checks {
         rules,
         declares_append_time: header.attributes.is_log_append_time(),
     };
-    let walk = if header.attributes.is_compressed() {
-        walk_compressed(batch, &judge, decoder)?
+    let summary = if header.attributes.is_compressed() {
+        check_compressed(batch, &checks, decoder)?
     } else {
-        walk_plain(batch, &judge)?
+        check_uncompressed(batch, &checks)?
     };
     // The leader derives the base offset from the last offset. With a wrong delta, the batch would cover offsets of other batches.
-    if i64::from(header.last_offset_delta()) + 1 != walk.index {
+    if i64::from(header.last_offset_delta()) + 1 != summary.index {
         return Err(Error::invalid_record(format!(
             "a batch of {} records has the last offset delta {}",
-            walk.index,
+            summary.index,
             header.last_offset_delta()
         )));
     }
-    if let Some(index) = walk.misplaced
+    if let Some(index) = summary.misplaced
         && offsets == OffsetRule::FromZero
     {
         return Err(Error::invalid_record(format!(
@@ -109,42 +111,46 @@ pub(super) fn keep(
     if header.attributes.is_control() && header.has_producer_id() {
         read_control_batch(batch, decoder)?;
     }
-    let mut own = batch.bytes().to_vec();
-    stamp(&mut own, Offset::ZERO, header.leader_epoch);
+    let mut copy = batch.bytes().to_vec();
+    stamp(&mut copy, Offset::ZERO, header.leader_epoch);
     let append_time = rules.append_time();
-    set_max_timestamp(
-        &mut own,
-        append_time.is_some(),
-        append_time.unwrap_or(walk.max_timestamp),
-    );
-    Ok(own)
+    let max_timestamp = append_time.unwrap_or(summary.max_timestamp);
+    set_max_timestamp(&mut copy, append_time.is_some(), max_timestamp);
+    Ok(copy)
 }
 
-fn walk_plain(batch: &Batch<'_>, judge: &Judge<'_>) -> Result<Walk> {
+fn check_uncompressed(batch: &Batch<'_>, checks: &Checks<'_>) -> Result<Summary> {
     let header = *batch.header();
-    let mut walk = Walk::START;
+    let mut summary = Summary::START;
     let mut findings = Findings::default();
     skim(batch.records_bytes(), header.record_count, |brief| {
-        let (timestamp, offset) = (brief.timestamp(&header), brief.offset(&header));
-        walk.meet((brief.has_key, timestamp, offset), judge, &mut findings);
+        let timestamp = brief.timestamp(&header);
+        let offset = brief.offset(&header);
+        summary.add(brief.has_key, timestamp, offset, checks, &mut findings);
         true
     })?;
     findings.into_result()?;
-    Ok(walk)
+    Ok(summary)
 }
 
-fn walk_compressed(
+fn check_compressed(
     batch: &Batch<'_>,
-    judge: &Judge<'_>,
+    checks: &Checks<'_>,
     decoder: &mut RecordDecoder,
-) -> Result<Walk> {
-    let mut walk = Walk::START;
+) -> Result<Summary> {
+    let mut summary = Summary::START;
     let mut findings = Findings::default();
     decoder.begin(batch)?;
     while let Some(record) = decoder.next(batch)? {
-        let met = (record.key.is_some(), record.timestamp, record.offset);
-        walk.meet(met, judge, &mut findings);
+        let has_key = record.key.is_some();
+        summary.add(
+            has_key,
+            record.timestamp,
+            record.offset,
+            checks,
+            &mut findings,
+        );
     }
     findings.into_result()?;
-    Ok(walk)
+    Ok(summary)
 }

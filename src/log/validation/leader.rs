@@ -29,7 +29,7 @@ pub(in crate::log) struct Validated {
 }
 
 /// How the stored batch is produced.
-enum Way {
+enum Strategy {
     /// The batch that was sent is kept.
     Keep(OffsetRule),
     /// A new batch is built from the records.
@@ -81,21 +81,21 @@ pub(in crate::log) fn validate_leader(
             batch_at(range)
         })
     };
-    let stored = with_scratch(config, |scratch| match way(analysis, origin, config) {
-        Way::Keep(offsets) => match batches().next() {
+    let stored = with_scratch(config, |scratch| match strategy(analysis, origin, config) {
+        Strategy::Keep(offsets) => match batches().next() {
             Some(batch) => keep(&batch?, offsets, &rules, &mut scratch.decoder),
             None => Err(Error::invalid_record("an append has no batch")),
         },
-        Way::Rebuild(target) => {
+        Strategy::Rebuild(target) => {
             if analysis.source_codec == Codec::None && target.codec == Codec::None {
                 let all = analysis.batches.iter().map(|(range, _)| batch_at(range));
                 check_structure(all, &mut scratch.decoder)?;
             }
             let limit = config.max_message_bytes;
-            let made = rebuild(batches(), first, target, &rules, limit, scratch)?;
-            let size_bytes = Batch::new(&made)?.header().size_bytes;
+            let rebuilt = rebuild(batches(), first, target, &rules, limit, scratch)?;
+            let size_bytes = Batch::new(&rebuilt)?.header().size_bytes;
             ensure_batch_size(size_bytes, limit)?;
-            Ok(made)
+            Ok(rebuilt)
         }
     })?;
     let header = *Batch::new(&stored)?.header();
@@ -107,7 +107,7 @@ pub(in crate::log) fn validate_leader(
 }
 
 /// Decides between keeping and rebuilding (tests/spec/state.md 3.2). A batch is kept if it has magic 2 and the topic's codec.
-fn way(analysis: &Analysis, origin: Origin, config: &LogConfig) -> Way {
+fn strategy(analysis: &Analysis, origin: Origin, config: &LogConfig) -> Strategy {
     let source = analysis.source_codec;
     let codec = target_codec(config.compression, source);
     let mut headers = analysis.batches.iter().map(|(_, header)| header);
@@ -123,10 +123,11 @@ fn way(analysis: &Analysis, origin: Origin, config: &LogConfig) -> Way {
     if !keeps {
         // The configured level applies only if the topic names a codec.
         let level = config.compression_level();
-        return Way::Rebuild(Target { codec, level });
+        return Strategy::Rebuild(Target { codec, level });
     }
-    let is_free = origin != Origin::Client && source == Codec::None && codec == Codec::None;
-    Way::Keep(if is_free {
+    let allows_any_offsets =
+        origin != Origin::Client && source == Codec::None && codec == Codec::None;
+    Strategy::Keep(if allows_any_offsets {
         OffsetRule::Any
     } else {
         OffsetRule::FromZero

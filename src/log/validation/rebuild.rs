@@ -39,11 +39,11 @@ pub(super) fn rebuild<'a>(
     scratch: &mut Scratch,
 ) -> Result<Vec<u8>> {
     let Scratch { decoder, builder } = scratch;
-    let mut made = Made {
+    let mut new = NewBatch {
         builder,
         codec: target.codec,
         max_message_bytes,
-        refused: None,
+        rejected: None,
         is_too_large: false,
     };
     for batch in batches {
@@ -63,7 +63,7 @@ pub(super) fn rebuild<'a>(
                 Some(finding) => {
                     findings.add(finding, index, record.timestamp, record.offset, rules);
                 }
-                None if findings.is_empty() => made.push(index, &record)?,
+                None if findings.is_empty() => new.push(index, &record)?,
                 None => {}
             }
             index += 1;
@@ -71,11 +71,11 @@ pub(super) fn rebuild<'a>(
         // As in Kafka, record errors end the append after their batch, and later batches are not checked (tests/spec/state.md 3.5).
         findings.into_result()?;
     }
-    if let Some(error) = made.refused {
+    if let Some(error) = new.rejected {
         return Err(error);
     }
     check_producer(first)?;
-    if made.is_too_large {
+    if new.is_too_large {
         return Err(too_large(max_message_bytes));
     }
     let options = BatchOptions {
@@ -88,7 +88,7 @@ pub(super) fn rebuild<'a>(
         transactional: first.attributes.is_transactional(),
         ..BatchOptions::default()
     };
-    Ok(made.builder.finish(&options)?.to_vec())
+    Ok(new.builder.finish(&options)?.to_vec())
 }
 
 /// Checks the producer fields. Kafka's validation accepts these combinations, but its batch builder rejects them.
@@ -109,23 +109,23 @@ fn check_producer(first: &BatchHeader) -> Result<()> {
 }
 
 /// The batch that is being built.
-struct Made<'b> {
+struct NewBatch<'b> {
     builder: &'b mut BatchBuilder,
     codec: Codec,
     max_message_bytes: u32,
     /// The error of the first record that cannot be encoded. It is deferred, because violations of the topic's rules take precedence.
-    refused: Option<Error>,
+    rejected: Option<Error>,
     /// Whether the batch has exceeded `max.message.bytes`. No more records are added then.
     is_too_large: bool,
 }
 
-impl Made<'_> {
+impl NewBatch<'_> {
     fn push(&mut self, index: usize, record: &Record<'_>) -> Result<()> {
-        if self.refused.is_some() {
+        if self.rejected.is_some() {
             return Ok(());
         }
         if record.timestamp < TimestampMs::NONE {
-            self.refused = Some(negative(index, record.timestamp));
+            self.rejected = Some(negative(index, record.timestamp));
         } else if !self.is_too_large {
             self.builder
                 .push(record.timestamp, record.key, record.value, record.headers)?;

@@ -34,9 +34,9 @@ pub(super) fn with_scratch<T>(config: &LogConfig, work: impl FnOnce(&mut Scratch
     scratch.decoder.set_max_body_bytes(max_body_bytes);
     scratch.decoder.set_inner_rule(InnerRule::AsLeader);
     scratch.builder.clear();
-    let done = work(&mut scratch);
+    let result = work(&mut scratch);
     if scratch.decoder.capacity_bytes() + scratch.builder.capacity_bytes() <= KEPT_BYTES {
         let _ = KEPT.try_with(|kept| kept.set(Some(scratch)));
     }
-    done
+    result
 }

@@ -45,53 +45,9 @@ impl Analysis {
         max_timestamp: TimestampMs::NONE,
         source_codec: Codec::None,
     };
-}
 
-/// Checks the header and the checksum of each batch in `bytes`. An error in any batch rejects the whole append. Bytes after the
-/// last whole batch are ignored, and input without a batch is not an error.
-pub(in crate::log) fn analyze(
-    bytes: &[u8],
-    origin: Origin,
-    leader_epoch: Option<LeaderEpoch>,
-    max_message_bytes: u32,
-) -> Result<Analysis> {
-    let mut found = Analysis::NOTHING;
-    let mut at = 0;
-    let mut is_skipping = false;
-    loop {
-        let rest = bytes.get(at..).unwrap_or_default();
-        let Next::Batch(size) = next_in_memory(rest)? else {
-            return Ok(found);
-        };
-        let Some(one) = rest.get(..size as usize) else {
-            return Ok(found);
-        };
-        let range = at..at + one.len();
-        at = range.end;
-        // A skipped batch must still have a valid size and magic, and so must the batches after it.
-        if is_skipping {
-            continue;
-        }
-        let header = parse(one)?;
-        let epoch = header.leader_epoch;
-        let is_later = leader_epoch.is_some_and(|leader_epoch| epoch > leader_epoch);
-        // A follower skips the first batch with a newer leader epoch than its own, and all batches after it.
-        if origin == Origin::Replication && epoch != LeaderEpoch::NONE && is_later {
-            is_skipping = true;
-            continue;
-        }
-        let is_rising = found.last_offset < header.last_offset;
-        check(one, &header, origin, leader_epoch, max_message_bytes)?;
-        let codec = header.attributes.codec()?;
-        if !is_rising && origin.brings_offsets() {
-            return Err(out_of_order(&header, found.last_offset));
-        }
-        found.count(range, header, codec);
-    }
-}
-
-impl Analysis {
-    fn count(&mut self, range: Range<usize>, header: BatchHeader, codec: Codec) {
+    /// Adds an accepted batch.
+    fn add(&mut self, range: Range<usize>, header: BatchHeader, codec: Codec) {
         if self.batches.is_empty() {
             self.last_offset_of_first_batch = header.last_offset;
             if header.is_v2() {
@@ -110,22 +66,65 @@ impl Analysis {
     }
 }
 
-/// Parses the header of the batch `one`. If the batch is shorter than a header, the missing bytes are read as zeros. [`check`]
+/// Checks the header and the checksum of each batch in `bytes`. An error in any batch rejects the whole append. Bytes after the
+/// last whole batch are ignored, and input without a batch is not an error.
+pub(in crate::log) fn analyze(
+    bytes: &[u8],
+    origin: Origin,
+    leader_epoch: Option<LeaderEpoch>,
+    max_message_bytes: u32,
+) -> Result<Analysis> {
+    let mut found = Analysis::NOTHING;
+    let mut at = 0;
+    let mut is_skipping = false;
+    loop {
+        let rest = bytes.get(at..).unwrap_or_default();
+        let Next::Batch(size) = next_in_memory(rest)? else {
+            return Ok(found);
+        };
+        let Some(batch) = rest.get(..size as usize) else {
+            return Ok(found);
+        };
+        let range = at..at + batch.len();
+        at = range.end;
+        // A skipped batch must still have a valid size and magic, and so must the batches after it.
+        if is_skipping {
+            continue;
+        }
+        let header = parse(batch)?;
+        let epoch = header.leader_epoch;
+        let is_later = leader_epoch.is_some_and(|leader_epoch| epoch > leader_epoch);
+        // A follower skips the first batch with a newer leader epoch than its own, and all batches after it.
+        if origin == Origin::Replication && epoch != LeaderEpoch::NONE && is_later {
+            is_skipping = true;
+            continue;
+        }
+        let is_rising = found.last_offset < header.last_offset;
+        check(batch, &header, origin, leader_epoch, max_message_bytes)?;
+        let codec = header.attributes.codec()?;
+        if !is_rising && origin.brings_offsets() {
+            return Err(out_of_order(&header, found.last_offset));
+        }
+        found.add(range, header, codec);
+    }
+}
+
+/// Parses the header of `batch`. If the batch is shorter than a header, the missing bytes are read as zeros. [`check`]
 /// rejects such a batch, but errors in its first fields take precedence.
-fn parse(one: &[u8]) -> Result<BatchHeader> {
-    if let Some(header) = BatchHeader::parse(one) {
+fn parse(batch: &[u8]) -> Result<BatchHeader> {
+    if let Some(header) = BatchHeader::parse(batch) {
         return Ok(header);
     }
     let mut padded = [0; HEADER_BYTES];
-    for (place, &byte) in padded.iter_mut().zip(one) {
-        *place = byte;
+    for (target, &byte) in padded.iter_mut().zip(batch) {
+        *target = byte;
     }
-    BatchHeader::parse(&padded).ok_or_else(|| too_short(one))
+    BatchHeader::parse(&padded).ok_or_else(|| too_short(batch))
 }
 
 /// Checks one batch, in Kafka's order: leader epoch, offsets, size limit, checksum (tests/spec/state.md 2.3, steps 1, 2, 5, 7 and 8).
 fn check(
-    one: &[u8],
+    batch: &[u8],
     header: &BatchHeader,
     origin: Origin,
     leader_epoch: Option<LeaderEpoch>,
@@ -142,7 +141,7 @@ fn check(
             header.base_offset
         )));
     }
-    let is_whole = !header.is_v2() || one.len() >= HEADER_BYTES;
+    let is_whole = !header.is_v2() || batch.len() >= HEADER_BYTES;
     if origin.brings_offsets() && is_whole && header.last_offset < header.base_offset {
         return Err(Error::corrupt(format!(
             "a batch has the base offset {} and the last offset {}",
@@ -154,9 +153,9 @@ fn check(
         ensure_batch_size(header.size_bytes, max_message_bytes)?;
     }
     if !is_whole {
-        return Err(too_short(one).with_flaws(WRONG_CHECKSUM));
+        return Err(too_short(batch).with_flaws(WRONG_CHECKSUM));
     }
-    Batch::new(one)?
+    Batch::new(batch)?
         .ensure_valid()
         .map_err(|e| e.with_flaws(WRONG_CHECKSUM))
 }
@@ -198,10 +197,10 @@ pub(in crate::log) fn ensure_batch_size(size_bytes: u32, max_message_bytes: u32)
 }
 
 #[cold]
-fn too_short(one: &[u8]) -> Error {
+fn too_short(batch: &[u8]) -> Error {
     Error::corrupt(format!(
         "a batch of magic 2 has {} bytes, fewer than its header of {HEADER_BYTES}",
-        one.len()
+        batch.len()
     ))
 }
 
