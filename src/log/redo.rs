@@ -118,6 +118,10 @@ impl Redo {
                     continue;
                 };
                 if !is_skipped && state != Presence::Deleted {
+                    debug_assert!(
+                        state == Presence::Present || !log.is_blocked,
+                        "no part is added to a log that lacks an earlier one"
+                    );
                     log.accepted = (part.segment, part.end());
                     self.accept(dir, part, state == Presence::Missing);
                     if state == Presence::Missing {
@@ -310,6 +314,11 @@ impl LogState {
 /// Returns the first position at which `on_disk` differs from `batches`, ignoring the base offsets of the batches. The checksum does
 /// not cover those, so a batch that has lost only its base offset to a torn write still looks intact.
 fn first_difference(on_disk: &[u8], batches: &[u8]) -> Option<usize> {
+    debug_assert_eq!(
+        on_disk.len(),
+        batches.len(),
+        "both slices cover the same range of the file"
+    );
     let mut start = 0;
     while start < batches.len() {
         let size = BatchHeader::parse(&batches[start..]).map(|header| header.size_bytes as usize);

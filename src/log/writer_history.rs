@@ -134,6 +134,7 @@ fn add(local: &LocalLog, starts: &[Offset]) -> Result<()> {
 
 /// Returns the content of the file with one new writer added, which has an entry at each of the `starts`.
 fn with_new_writer(local: &LocalLog, starts: &[Offset]) -> Result<Vec<u8>> {
+    debug_assert!(is_kept(local), "the offsets topic has no writer history");
     let mut history = load(local)?;
     let id = Uuid::random()?;
     for start in starts {

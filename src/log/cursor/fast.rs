@@ -63,6 +63,10 @@ impl Cursor {
     /// uncompressed data batch of magic 2 outside any transaction. Returns whether any batch was decoded.
     #[inline(never)]
     pub(super) fn decode_plain_batches(&mut self, max: usize) -> bool {
+        debug_assert!(
+            self.current.is_none(),
+            "a partly decoded batch is finished first"
+        );
         let first = self.batch_at;
         let buffer = &self.buffer[..self.filled];
         let decoded = &mut self.decoded;

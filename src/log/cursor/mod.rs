@@ -433,6 +433,10 @@ impl Cursor {
         if let Some(bound) = self.inner_bound.take() {
             self.stop_at(bound);
         }
+        debug_assert!(
+            self.decoded.len() <= max,
+            "a call returns at most `max` records"
+        );
         self.returned = self.decoded.len();
         Ok(self.slice(&self.decoded))
     }
@@ -578,6 +582,7 @@ impl Cursor {
     /// Decodes records of the current batch, or else of the next batch in the buffer, until there are `max`. After an error, the
     /// cursor is positioned after that batch.
     fn decode_batch(&mut self, max: usize) -> Result<()> {
+        debug_assert!(self.decoded.len() < max, "the call needs more records");
         let current = match self.current {
             Some(current) => current,
             None => match self.begin_batch()? {
@@ -641,6 +646,7 @@ impl Cursor {
 
     /// Validates the next batch in the buffer and starts decoding it. Returns `None` if the whole batch is skipped.
     fn begin_batch(&mut self) -> Result<Option<Current>> {
+        debug_assert!(self.batch_at < self.filled, "the buffer has another batch");
         let rest = self
             .buffer
             .get(self.batch_at..self.filled)

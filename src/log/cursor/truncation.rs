@@ -70,6 +70,10 @@ impl Cursor {
     /// meanwhile. Returns whether there were any batches.
     #[inline]
     pub(super) fn fill(&mut self, max_records: usize) -> Result<bool> {
+        debug_assert!(
+            self.decoded.is_empty() && self.current.is_none(),
+            "no record points into a buffer that is refilled"
+        );
         let mut failures = 0;
         let mut may_refresh = self.refreshes;
         loop {

@@ -32,6 +32,10 @@ pub(crate) fn open_all(fs: &Arc<dyn FileSystem>, dir: &Arc<Path>) -> Result<Vec<
 /// Returns the base offsets of the empty segments that start inside the offset range of an earlier segment. A failed roll leaves
 /// such segments, and the caller can delete them.
 pub(crate) fn check_layout(segments: &[Arc<Segment>]) -> Result<Vec<Offset>> {
+    debug_assert!(
+        segments.is_sorted_by_key(|segment| segment.base_offset()),
+        "segments are checked in offset order"
+    );
     let mut shadowed = Vec::new();
     // The segment with the highest end offset so far, and that offset. They are not one `Option`, because the compiler would then
     // compare the offset before it is initialized, which valgrind reports in users' programs.

@@ -39,6 +39,7 @@ pub(super) fn settle(
     mut files: Vec<SegmentFile>,
     notes: &mut LoadNotes,
 ) -> Result<bool> {
+    debug_assert!(files.is_sorted(), "a swap is completed in offset order");
     let mut changed = false;
     // Files are renamed from `.cleaned` to `.swap`, highest base offset first. So a `.cleaned` file proves that the `.swap` files
     // at its base offset and above are an incomplete set (KAFKA-6264).

@@ -44,6 +44,10 @@ impl Loader<'_> {
         ahead: Option<SegmentScan>,
     ) -> Result<(SegmentWriter, u64)> {
         let base = segment.base_offset();
+        debug_assert!(
+            base <= limit,
+            "the next segment does not start before this one"
+        );
         let proven_end = self.proven_end(&segment, limit)?;
         let mut producers = self.producers()?;
         let synced = match (&ahead, self.options.shutdown) {
@@ -111,6 +115,10 @@ impl Loader<'_> {
             && keeps_all_data
             && self.notes.segments_recovered == 0
         {
+            debug_assert!(
+                limit == Offset::MAX,
+                "only the last segment is recovered without syncs"
+            );
             self.files = LoadedFiles::Inherited;
         }
         let (writer, recovery) = segment.accept(verified, &aborted)?;
@@ -277,6 +285,10 @@ impl Loader<'_> {
         let (Some(progress), Some(next)) = (&self.options.progress, next) else {
             return Ok(());
         };
+        debug_assert!(
+            next.base_offset() >= self.recovered_below,
+            "the progress of a recovery never moves back"
+        );
         self.epochs.store()?;
         progress.recovered_below(next.base_offset())?;
         self.recovered_below = next.base_offset();

@@ -102,5 +102,9 @@ fn parts_of(segment: &Arc<Segment>) -> Result<Vec<Part>> {
     if let Some(last) = parts.last_mut() {
         last.end = size_bytes;
     }
+    debug_assert!(
+        parts.windows(2).all(|pair| pair[0].end == pair[1].start),
+        "a split loses no bytes between its parts"
+    );
     Ok(parts)
 }

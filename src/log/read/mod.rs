@@ -244,6 +244,10 @@ impl Place {
             ReadCut::AtMaxBytes if !run.is_blocked => len,
             _ => to_usize(run.end - first.position),
         };
+        debug_assert!(
+            found.bytes <= len,
+            "a read returns no more bytes than it has examined"
+        );
         if run.batches > 0 {
             found.batches = run.batches;
             found.first_offset = first.base_offset;

@@ -69,6 +69,10 @@ impl Reader {
             if !audit.checked.contains(&base) {
                 self.audit_first(segments.from_floor(base), self.published.ends().0, audit)?;
                 audit.checked.insert(base);
+                debug_assert!(
+                    audit.unindexed.is_sorted_by_key(|txn| txn.last_offset),
+                    "unindexed aborts are sorted by their markers"
+                );
             }
         }
         let overlaps =

@@ -314,6 +314,10 @@ impl Refresher {
         seen: &mut Seen,
         places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
     ) -> Result<bool> {
+        debug_assert!(
+            seen.outcome.is_none(),
+            "a running refresh has no outcome yet"
+        );
         // Steps and failures are counted separately, so that one failure after many rolls does not fail the refresh.
         let mut steps = 0;
         let mut failures = 0;

@@ -166,6 +166,10 @@ impl Refresher {
     }
 
     fn publish_batches(&self, pending: &[PendingBatch]) -> Result<()> {
+        debug_assert!(
+            (1..=BATCHES_MAX).contains(&pending.len()),
+            "the append lock is taken for a bounded, non-empty group of batches"
+        );
         let mut writer = self.writer.lock();
         for PendingBatch { scanned, control } in pending {
             let control = control.as_deref().map(Batch::new).transpose()?;

@@ -163,6 +163,10 @@ impl Planner<'_> {
 
     /// Plans to replace a corrupt range of the segment at `index` with fillers, and with the markers that it may have held.
     fn drop_range(&mut self, index: usize, lost: &Corruption) -> Result<()> {
+        debug_assert!(
+            lost.offsets.start <= lost.offsets.end,
+            "`known_end` has bounded the lost offsets"
+        );
         let segment = &self.segments[index];
         let path = segment.path(SegmentFileKind::Log);
         self.plan.notes.push(format!("{}: {lost}", path.display()));
@@ -227,6 +231,10 @@ impl Planner<'_> {
             }
             self.plan.notes.push(describe(&txn, outcome, offset));
             if let Some(offset) = offset {
+                debug_assert!(
+                    lost.contains(&offset),
+                    "a new marker takes one of the lost offsets"
+                );
                 markers.insert(offset, marker);
                 continue;
             }

@@ -35,6 +35,13 @@ impl Rewrite {
 
     /// Replaces `range` of the old file with `bytes`, which may differ in length.
     pub(super) fn replace(&mut self, range: Range<u64>, bytes: Vec<u8>) {
+        debug_assert!(
+            self.edits
+                .range(..range.start)
+                .next_back()
+                .is_none_or(|(_, (end, _))| *end <= range.start),
+            "replaced ranges do not overlap"
+        );
         self.edits.insert(range.start, (range.end, bytes));
     }
 

@@ -82,6 +82,10 @@ pub(super) fn keep(
     decoder: &mut RecordDecoder,
 ) -> Result<Vec<u8>> {
     let header = batch.header();
+    debug_assert!(
+        header.is_v2(),
+        "only a batch of magic 2 is stored as it was sent"
+    );
     let checks = Checks {
         rules,
         declares_append_time: header.attributes.is_log_append_time(),

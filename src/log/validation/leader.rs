@@ -15,7 +15,7 @@ use crate::config::{Compression, LogConfig};
 use crate::error::{Error, RecordFlaws, Result};
 use crate::format::batch::{Batch, BatchHeader};
 use crate::format::codec::Codec;
-use crate::types::TimestampMs;
+use crate::types::{Offset, TimestampMs};
 
 /// The one batch that a leader append stores. Only its base offset and leader epoch remain to be set, by [`crate::format::batch::stamp`].
 #[derive(Debug)]
@@ -99,6 +99,10 @@ pub(in crate::log) fn validate_leader(
         }
     })?;
     let header = *Batch::new(&stored)?.header();
+    debug_assert!(
+        header.is_v2() && header.base_offset == Offset::ZERO,
+        "a leader stores a batch of magic 2 whose offsets are not assigned yet"
+    );
     Ok(Validated {
         bytes: stored,
         header,

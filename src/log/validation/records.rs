@@ -152,6 +152,11 @@ impl Findings {
         if self.count == 0 {
             return Ok(());
         }
+        debug_assert_eq!(
+            self.listed.len(),
+            self.count.min(LISTED_MAX),
+            "every invalid record is listed, up to the limit"
+        );
         let error = if self.has_timestamp {
             Error::new(
                 ErrorKind::InvalidTimestamp,

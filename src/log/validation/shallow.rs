@@ -48,6 +48,10 @@ impl Analysis {
 
     /// Adds an accepted batch.
     fn add(&mut self, range: Range<usize>, header: BatchHeader, codec: Codec) {
+        debug_assert_eq!(
+            range.start, self.valid_bytes,
+            "the accepted batches are a prefix of the input"
+        );
         if self.batches.is_empty() {
             self.last_offset_of_first_batch = header.last_offset;
             if header.is_v2() {
