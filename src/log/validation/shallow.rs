@@ -7,29 +7,17 @@ use super::Origin;
 use crate::error::{Error, ErrorKind, RecordFlaws, Result};
 use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES, Next, next_in_memory};
 use crate::format::codec::Codec;
-use crate::types::{LeaderEpoch, Offset, TimestampMs};
+use crate::types::{LeaderEpoch, Offset};
 
 /// A summary of the accepted batches of an append (tests/spec/state.md 2.5).
 #[derive(Clone, Debug, PartialEq)]
-#[allow(
-    dead_code,
-    reason = "some fields are for appends that bring their offsets"
-)]
 pub(in crate::log) struct Analysis {
     /// The total size of the accepted batches, which are a prefix of the input.
     pub(in crate::log) valid_bytes: usize,
     /// The byte range in the input and the header of each accepted batch, in order.
     pub(in crate::log) batches: Vec<(Range<usize>, BatchHeader)>,
-    /// The base offset of the first batch. It is -1 for magic 0 and 1, where only the records reveal it.
-    pub(in crate::log) first_offset: Offset,
     /// The last offset of the last batch.
     pub(in crate::log) last_offset: Offset,
-    /// The last offset of the first batch.
-    pub(in crate::log) last_offset_of_first_batch: Offset,
-    /// The leader epoch of the last batch, if it has one.
-    pub(in crate::log) last_leader_epoch: Option<LeaderEpoch>,
-    /// The largest max timestamp in the headers, or -1 if there is none.
-    pub(in crate::log) max_timestamp: TimestampMs,
     /// The codec of the last compressed batch.
     pub(in crate::log) source_codec: Codec,
 }
@@ -38,11 +26,7 @@ impl Analysis {
     const NOTHING: Self = Self {
         valid_bytes: 0,
         batches: Vec::new(),
-        first_offset: Offset::NONE,
         last_offset: Offset::NONE,
-        last_offset_of_first_batch: Offset::NONE,
-        last_leader_epoch: None,
-        max_timestamp: TimestampMs::NONE,
         source_codec: Codec::None,
     };
 
@@ -52,17 +36,8 @@ impl Analysis {
             range.start, self.valid_bytes,
             "the accepted batches are a prefix of the input"
         );
-        if self.batches.is_empty() {
-            self.last_offset_of_first_batch = header.last_offset;
-            if header.is_v2() {
-                self.first_offset = header.base_offset;
-            }
-        }
         self.valid_bytes = range.end;
         self.last_offset = header.last_offset;
-        self.last_leader_epoch =
-            Some(header.leader_epoch).filter(|&epoch| epoch != LeaderEpoch::NONE);
-        self.max_timestamp = self.max_timestamp.max(header.max_timestamp);
         if codec != Codec::None {
             self.source_codec = codec;
         }

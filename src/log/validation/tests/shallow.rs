@@ -115,7 +115,7 @@ fn rule_2_3_3_followers_skip_from_the_first_batch_of_a_later_epoch_on() {
     let found = look(&bytes, Origin::Replication).unwrap();
     assert_eq!((found.batches.len(), found.valid_bytes), (1, first));
     assert_eq!(
-        (found.first_offset, found.last_offset),
+        (found.batches[0].1.base_offset, found.last_offset),
         (Offset(8), Offset(8))
     );
     // In a skipped batch the length is checked, but the checksum is not.
@@ -135,12 +135,8 @@ fn rule_2_3_3_followers_skip_from_the_first_batch_of_a_later_epoch_on() {
         0
     );
     // A batch without a leader epoch is not skipped.
-    assert_eq!(
-        look(&stored(9, -1, 1), Origin::Replication)
-            .unwrap()
-            .last_leader_epoch,
-        None
-    );
+    let found = look(&stored(9, -1, 1), Origin::Replication).unwrap();
+    assert_eq!(found.batches[0].1.leader_epoch, LeaderEpoch::NONE);
 }
 
 #[test]
@@ -227,13 +223,12 @@ fn rule_2_5_the_result_tells_of_first_and_last() {
     bytes.extend([0; 5]);
     let found = look(&bytes, Origin::Replication).unwrap();
     assert_eq!(found.valid_bytes, valid);
-    assert_eq!(
-        (found.first_offset, found.last_offset),
-        (Offset(3), Offset(9))
-    );
-    assert_eq!(found.last_offset_of_first_batch, Offset(4));
-    assert_eq!(found.last_leader_epoch, Some(LeaderEpoch(5)));
-    assert_eq!(found.max_timestamp, TimestampMs(T0 + 2));
+    let [first, last] = [0, 1].map(|index| found.batches[index].1);
+    assert_eq!(first.base_offset, Offset(3));
+    assert_eq!(first.last_offset, Offset(4));
+    assert_eq!(found.last_offset, Offset(9));
+    assert_eq!(last.leader_epoch, LeaderEpoch(5));
+    assert_eq!(last.max_timestamp, TimestampMs(T0 + 2));
     assert_eq!(found.source_codec, Codec::None);
     let ranges: Vec<_> = found
         .batches
@@ -244,10 +239,8 @@ fn rule_2_5_the_result_tells_of_first_and_last() {
     // With magic 1, the header does not have the first offset.
     let old = super::legacy::messages(1, 2);
     let found = look(&old, Origin::Replication).unwrap();
-    assert_eq!(
-        (found.first_offset, found.last_offset_of_first_batch),
-        (Offset::NONE, Offset(0))
-    );
+    assert!(!found.batches[0].1.is_v2());
+    assert_eq!(found.batches[0].1.last_offset, Offset(0));
     assert_eq!(found.last_offset, Offset(1));
 }
 
