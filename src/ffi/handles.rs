@@ -402,46 +402,32 @@ pub(crate) fn wrong_object() -> Error {
 }
 
 pub(crate) fn add_config(config: ConfigSet) -> Result<klog_config> {
-    Ok(klog_config {
-        id: add(Kind::Config, Object::Config(Mutex::new(config)))?,
-    })
+    add(Kind::Config, Object::Config(Mutex::new(config))).map(|id| klog_config { id })
 }
 
 pub(crate) fn add_manager(manager: OpenManager) -> Result<klog_manager> {
-    Ok(klog_manager {
-        id: add(Kind::Manager, Object::Manager(manager))?,
-    })
+    add(Kind::Manager, Object::Manager(manager)).map(|id| klog_manager { id })
 }
 
 pub(crate) fn add_log(log: OpenLog) -> Result<klog_log> {
-    Ok(klog_log {
-        id: add(Kind::Log, Object::Log(log))?,
-    })
+    add(Kind::Log, Object::Log(log)).map(|id| klog_log { id })
 }
 
 pub(crate) fn add_cursor(cursor: OpenCursor, poison: Arc<AtomicBool>) -> Result<klog_cursor> {
-    Ok(klog_cursor {
-        id: add(
-            Kind::Cursor,
-            Object::Cursor(Box::new(CursorSlot {
-                cursor: Mutex::new(cursor),
-                poison,
-                ending: Ending::default(),
-            })),
-        )?,
-    })
+    let slot = CursorSlot {
+        cursor: Mutex::new(cursor),
+        poison,
+        ending: Ending::default(),
+    };
+    add(Kind::Cursor, Object::Cursor(Box::new(slot))).map(|id| klog_cursor { id })
 }
 
 pub(crate) fn add_events(events: EventStream, poison: Arc<AtomicBool>) -> Result<klog_events> {
-    Ok(klog_events {
-        id: add(Kind::Events, Object::Events(events, poison))?,
-    })
+    add(Kind::Events, Object::Events(events, poison)).map(|id| klog_events { id })
 }
 
 pub(crate) fn add_job(job: Job) -> Result<klog_job> {
-    Ok(klog_job {
-        id: add(Kind::Job, Object::Job(job))?,
-    })
+    add(Kind::Job, Object::Job(job)).map(|id| klog_job { id })
 }
 
 pub(crate) fn add_table(table: Table, poison: Arc<AtomicBool>) -> Result<klog_table> {
@@ -483,15 +469,11 @@ pub(crate) fn with_table_cursor<T>(
 }
 
 pub(crate) fn add_view(view: View) -> Result<klog_view> {
-    Ok(klog_view {
-        id: add(Kind::View, Object::View(view))?,
-    })
+    add(Kind::View, Object::View(view)).map(|id| klog_view { id })
 }
 
 pub(crate) fn add_waiter(waiter: OpenWaiter, poison: Arc<AtomicBool>) -> Result<klog_waiter> {
-    Ok(klog_waiter {
-        id: add(Kind::Waiter, Object::Waiter(waiter, poison))?,
-    })
+    add(Kind::Waiter, Object::Waiter(waiter, poison)).map(|id| klog_waiter { id })
 }
 
 pub(crate) fn with_waiter<T>(
@@ -500,19 +482,15 @@ pub(crate) fn with_waiter<T>(
     work: impl FnOnce(&OpenWaiter) -> Result<T>,
 ) -> Result<T> {
     let entry = find(Kind::Waiter, waiter.id)?;
-    match &entry.object {
-        Object::Waiter(open, poison) => {
-            let _poison = check_poison(call, poison, Access::Look)?;
-            work(open)
-        }
-        _ => Err(wrong_object()),
-    }
+    let Object::Waiter(open, poison) = &entry.object else {
+        return Err(wrong_object());
+    };
+    let _poison = check_poison(call, poison, Access::Look)?;
+    work(open)
 }
 
 pub(crate) fn add_appender(appender: Appender, poison: Arc<AtomicBool>) -> Result<klog_appender> {
-    Ok(klog_appender {
-        id: add(Kind::Appender, Object::Appender(appender, poison))?,
-    })
+    add(Kind::Appender, Object::Appender(appender, poison)).map(|id| klog_appender { id })
 }
 
 pub(crate) fn with_appender<T>(
@@ -521,13 +499,11 @@ pub(crate) fn with_appender<T>(
     work: impl FnOnce(&Appender) -> Result<T>,
 ) -> Result<T> {
     let entry = find(Kind::Appender, appender.id)?;
-    match &entry.object {
-        Object::Appender(open, poison) => {
-            let _poison = check_poison(call, poison, Access::Change)?;
-            work(open)
-        }
-        _ => Err(wrong_object()),
-    }
+    let Object::Appender(open, poison) = &entry.object else {
+        return Err(wrong_object());
+    };
+    let _poison = check_poison(call, poison, Access::Change)?;
+    work(open)
 }
 
 pub(crate) fn add_write_batch(open: OpenWriteBatch) -> Result<klog_write_batch> {
@@ -581,18 +557,16 @@ pub(crate) fn with_manager<T>(
     work: impl FnOnce(&OpenManager) -> Result<T>,
 ) -> Result<T> {
     let entry = find(Kind::Manager, manager.id)?;
-    match &entry.object {
-        Object::Manager(open) => {
-            // These calls may continue with the manager after `work`.
-            call.works_on(&open.poison);
-            let _poison = check_poison(call, &open.poison, access)?;
-            if open.closing.get().is_some() {
-                return Err(Error::new(ErrorKind::Closed, "the manager is closing"));
-            }
-            work(open)
-        }
-        _ => Err(wrong_object()),
+    let Object::Manager(open) = &entry.object else {
+        return Err(wrong_object());
+    };
+    // These calls may continue with the manager after `work`.
+    call.works_on(&open.poison);
+    let _poison = check_poison(call, &open.poison, access)?;
+    if open.closing.get().is_some() {
+        return Err(Error::new(ErrorKind::Closed, "the manager is closing"));
     }
+    work(open)
 }
 
 pub(crate) fn with_log<T>(
@@ -602,13 +576,11 @@ pub(crate) fn with_log<T>(
     work: impl FnOnce(&OpenLog) -> Result<T>,
 ) -> Result<T> {
     let entry = find(Kind::Log, log.id)?;
-    match &entry.object {
-        Object::Log(open) => {
-            let _poison = check_poison(call, &open.poison, access)?;
-            work(open)
-        }
-        _ => Err(wrong_object()),
-    }
+    let Object::Log(open) = &entry.object else {
+        return Err(wrong_object());
+    };
+    let _poison = check_poison(call, &open.poison, access)?;
+    work(open)
 }
 
 pub(crate) fn with_cursor<T>(
@@ -617,14 +589,12 @@ pub(crate) fn with_cursor<T>(
     work: impl FnOnce(&mut OpenCursor, &Ending) -> Result<T>,
 ) -> Result<T> {
     let entry = find(Kind::Cursor, cursor.id)?;
-    match &entry.object {
-        Object::Cursor(slot) => {
-            let _poison = check_poison(call, &slot.poison, Access::Look)?;
-            let mut open = slot.cursor.try_lock().ok_or_else(|| busy(Kind::Cursor))?;
-            work(&mut open, &slot.ending)
-        }
-        _ => Err(wrong_object()),
-    }
+    let Object::Cursor(slot) = &entry.object else {
+        return Err(wrong_object());
+    };
+    let _poison = check_poison(call, &slot.poison, Access::Look)?;
+    let mut open = slot.cursor.try_lock().ok_or_else(|| busy(Kind::Cursor))?;
+    work(&mut open, &slot.ending)
 }
 
 pub(crate) fn with_events<T>(
@@ -633,11 +603,9 @@ pub(crate) fn with_events<T>(
     work: impl FnOnce(&EventStream) -> Result<T>,
 ) -> Result<T> {
     let entry = find(Kind::Events, events.id)?;
-    match &entry.object {
-        Object::Events(stream, poison) => {
-            let _poison = check_poison(call, poison, Access::Look)?;
-            work(stream)
-        }
-        _ => Err(wrong_object()),
-    }
+    let Object::Events(stream, poison) = &entry.object else {
+        return Err(wrong_object());
+    };
+    let _poison = check_poison(call, poison, Access::Look)?;
+    work(stream)
 }
