@@ -316,6 +316,8 @@ mod tests {
                 assert_eq!(sink.0, [base, Offset(base.0 + 4)]);
             }
         });
-        assert!(spare.take().is_some() && spare.take().is_some());
+        // Both threads are available again, and a failed request adds none.
+        let taken = [(); 4].map(|()| spare.take());
+        assert_eq!(taken.iter().flatten().count(), 2);
     }
 }

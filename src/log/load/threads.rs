@@ -15,12 +15,11 @@ impl SpareThreads {
 
     /// Reserves one thread until the returned guard is dropped. Returns `None` if none is available.
     pub(super) fn take(&self) -> Option<Reservation<'_>> {
+        let one_less = |free: usize| free.checked_sub(1);
         self.0
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |free| {
-                free.checked_sub(1)
-            })
-            .is_ok()
-            .then_some(Reservation(self))
+            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_less)
+            .ok()?;
+        Some(Reservation(self))
     }
 }
 
