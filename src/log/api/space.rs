@@ -145,7 +145,8 @@ impl Log {
     /// Whether this log is compacted, and the batch has only tombstones.
     pub(super) fn only_deletes(&self, batch: &[u8]) -> bool {
         let has_value = || -> Result<bool> {
-            let (batch, mut decoder) = (Batch::new(batch)?, RecordDecoder::new());
+            let batch = Batch::new(batch)?;
+            let mut decoder = RecordDecoder::new();
             decoder.begin(&batch)?;
             while let Some(record) = decoder.next(&batch)? {
                 if record.value.is_some() {

@@ -50,7 +50,7 @@ impl Incoming<'_> {
 /// The outcome of one attempt under the append lock.
 pub(crate) enum Attempt {
     Appended(AppendResult),
-    /// Nothing was appended. The caller runs `step` without the append lock, and tries again. `is_roll` is true if the step is part of a roll.
+    /// Nothing was appended. The caller runs `step` without the append lock, and tries again. `is_roll` marks a step of a roll.
     Again {
         step: RollStep,
         is_roll: bool,
@@ -230,7 +230,8 @@ impl WriterGuard<'_> {
         Ok(Attempt::Appended(self.result_of(stamped)))
     }
 
-    /// Rolls if necessary, and adds this writer to the writer history at its first append. Returns the step that the caller must take first, if there is one.
+    /// Rolls if necessary, and adds this writer to the writer history at its first append.
+    /// Returns the step that the caller must take first, if there is one.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "it is on the path of every append")]
     pub(super) fn prepare_write(
@@ -403,7 +404,7 @@ impl WriterGuard<'_> {
             };
             let text = format!("{error}; the records may be stored, because {cause}");
             self.mark_broken(cause);
-            // Only this kind tells the caller that the outcome is unknown.
+            // Only this kind reports to the caller that the outcome is unknown.
             if may_be_stored && error.kind() != ErrorKind::KafkaStorage {
                 return Err(self.local.error(ErrorKind::KafkaStorage, text));
             }
