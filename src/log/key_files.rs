@@ -22,7 +22,7 @@ use crate::types::TimestampMs;
 const PAUSE_MS: i64 = 600_000;
 /// The files leave the directory's size limit divided by this number free. That exceeds the margin that a queue keeps for its
 /// consumers.
-const LIMIT_PER_SPARE_BYTE: u64 = 5;
+const MARGIN_DIVISOR: u64 = 5;
 
 /// The key index files of one log.
 #[derive(Debug)]
@@ -103,7 +103,7 @@ impl KeyFiles {
 
     /// Adds the space that must stay free to a size.
     fn with_margin(&self, bytes: u64) -> u64 {
-        bytes + self.local.health().space().limit().unwrap_or(0) / LIMIT_PER_SPARE_BYTE
+        bytes + self.local.health().space().limit().unwrap_or(0) / MARGIN_DIVISOR
     }
 
     /// Whether a file of this size may be written now.

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn locks_are_taken_in_their_order_and_may_be_taken_again() {
+    fn locks_may_be_taken_in_order_and_again_after_their_release() {
         for _ in 0..2 {
             let flush = (Held::enter(Level::Flush), Box::new(1));
             let append = (Held::enter(Level::Append), Box::new(2));
@@ -85,7 +85,7 @@ mod tests {
     #[test]
     #[cfg(debug_assertions)]
     #[should_panic(expected = "lock order")]
-    fn the_flush_lock_under_the_append_lock_is_found_out() {
+    fn taking_the_flush_lock_under_the_append_lock_panics() {
         let _append = Held::enter(Level::Append);
         let _flush = Held::enter(Level::Flush);
     }

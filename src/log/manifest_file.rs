@@ -197,9 +197,9 @@ fn read_reconciled(fs: &dyn FileSystem, dir: &Path, evidence: Evidence) -> Resul
 /// Describes the losses that no repair has accepted, in a sentence whose subject "it" is the log. Returns `None` if there are none.
 #[must_use]
 pub fn describe_losses(lost: &[LostSegment]) -> Option<String> {
-    let mut open = lost.iter().filter(|lost| !lost.is_accepted);
-    let first = open.next()?;
-    let more = match open.count() {
+    let mut unaccepted = lost.iter().filter(|lost| !lost.is_accepted);
+    let first = unaccepted.next()?;
+    let more = match unaccepted.count() {
         0 => String::new(),
         count => format!(" and {count} more"),
     };

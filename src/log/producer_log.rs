@@ -358,10 +358,10 @@ impl ProducerLog {
         let mut snapshot_at = [base_from_last(1), base_from_last(0)];
         // After a clean shutdown without snapshots, Kafka assumes that there are no producers, and writes empty snapshots. klog writes
         // the same files, but with the producers that it finds in the batches (docs/reference/compatibility.md D49).
-        let believed_empty = self.snapshots.is_empty() && shutdown == Shutdown::Clean;
-        let was_empty = !believed_empty && self.producers.is_empty() && self.map_end >= range.end;
+        let lacks_snapshots = self.snapshots.is_empty() && shutdown == Shutdown::Clean;
+        let was_empty = !lacks_snapshots && self.producers.is_empty() && self.map_end >= range.end;
         self.drop_out_of_range(range)?;
-        if believed_empty {
+        if lacks_snapshots {
             self.producers.clear();
             self.last_snapshot = Offset::ZERO;
             // As in Kafka, these are at the base offsets even if the log start offset is higher. The replay would skip them.

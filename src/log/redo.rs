@@ -275,7 +275,7 @@ impl LogState {
         }
         let is_same_log = CommitIdentity::parse(part.identity)
             .is_some_and(|then| then.valid_below(&self.identity, end) == Some(end));
-        let follows =
+        let leaves_no_hole =
             self.accepted == (part.segment, part.position) || file.len()? >= part.position;
         // A torn write leaves zeros, or on some file systems stale data, but never another intact batch.
         let has_data = on_disk.iter().any(|byte| *byte != 0);
@@ -285,7 +285,7 @@ impl LogState {
             }
             _ => false,
         };
-        if is_same_log && follows && !self.is_blocked && !is_overwritten {
+        if is_same_log && leaves_no_hole && !self.is_blocked && !is_overwritten {
             Ok(Presence::Missing)
         } else {
             Ok(Presence::Conflict)

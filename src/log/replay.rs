@@ -65,7 +65,7 @@ pub(super) fn open_txns(producers: &Producers) -> impl Iterator<Item = OpenTxn> 
 pub(crate) struct TxnReplay {
     producers: Producers,
     /// The number of producers that remained when idle producers were last dropped.
-    kept: usize,
+    survivors: usize,
 }
 
 impl TxnReplay {
@@ -86,9 +86,9 @@ impl TxnReplay {
         );
         // To bound the memory, forget completed transactions at once, and idle producers whenever their number has doubled.
         self.producers.transactions.on_high_watermark(Offset::MAX);
-        if self.producers() > 2 * self.kept + 1024 {
+        if self.producers() > 2 * self.survivors + 1024 {
             self.producers.expire(TimestampMs(i64::MAX / 2), 0);
-            self.kept = self.producers();
+            self.survivors = self.producers();
         }
         aborted
     }

@@ -237,7 +237,7 @@ impl EventHub {
         let event = Arc::new(event());
         let mut state = self.state.lock();
         if !state.deliver(&event) && kind.is_warning() {
-            state.keep(event);
+            state.add_undelivered(event);
         }
     }
 
@@ -254,12 +254,12 @@ impl EventHub {
     pub(crate) fn listen(
         &self,
         listener: &Arc<dyn EventListener>,
-        before: impl Iterator<Item = Event>,
+        startup: impl Iterator<Item = Event>,
     ) {
         let mut state = self.state.lock();
         let wanted = listener.wanted();
         let standing = state.standing.clone();
-        for event in before.map(Arc::new).chain(standing) {
+        for event in startup.map(Arc::new).chain(standing) {
             if event.kind.bit() & wanted != 0 {
                 listener.receive(&event);
             }
@@ -271,7 +271,7 @@ impl EventHub {
             listener.end();
         } else {
             state.listeners.push(Arc::downgrade(listener));
-            self.wanted.store(state.wanted(), Ordering::Relaxed);
+            self.wanted.store(state.prune_to_mask(), Ordering::Relaxed);
         }
     }
 
@@ -279,7 +279,7 @@ impl EventHub {
     /// The next subscription or drop then removes them.
     pub(crate) fn tidy(&self) {
         if let Some(mut state) = self.state.try_lock() {
-            self.wanted.store(state.wanted(), Ordering::Relaxed);
+            self.wanted.store(state.prune_to_mask(), Ordering::Relaxed);
         }
     }
 
@@ -310,7 +310,7 @@ impl HubState {
     }
 
     /// Keeps a warning for a later listener, or counts it as dropped if too many are kept already.
-    fn keep(&mut self, warning: Arc<Event>) {
+    fn add_undelivered(&mut self, warning: Arc<Event>) {
         if self.undelivered.len() < UNDELIVERED_MAX {
             self.undelivered.push(warning);
         } else {
@@ -336,7 +336,7 @@ impl HubState {
     }
 
     /// Removes the listeners that were dropped, and returns the union of the other listeners' masks.
-    fn wanted(&mut self) -> u64 {
+    fn prune_to_mask(&mut self) -> u64 {
         self.listeners
             .retain(|listener| listener.strong_count() > 0);
         self.listeners
@@ -351,9 +351,9 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Default)]
-    struct Heard(Mutex<Vec<EventKind>>);
+    struct Recorder(Mutex<Vec<EventKind>>);
 
-    impl EventListener for Heard {
+    impl EventListener for Recorder {
         fn wanted(&self) -> u64 {
             EventKind::Rolled.bit() | EventKind::DirOffline.bit()
         }
@@ -372,37 +372,37 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_wants_is_not_even_made() {
+    fn an_event_that_no_listener_wants_is_not_created() {
         let hub = EventHub::default();
-        hub.publish(EventKind::Rolled, || unreachable!("nobody listens"));
-        let heard = Arc::new(Heard::default());
+        hub.publish(EventKind::Rolled, || unreachable!("no listener yet"));
+        let recorder = Arc::new(Recorder::default());
         hub.listen(
-            &(Arc::clone(&heard) as Arc<dyn EventListener>),
+            &(Arc::clone(&recorder) as Arc<dyn EventListener>),
             std::iter::empty(),
         );
-        hub.publish(EventKind::LogCreated, || unreachable!("nobody wants it"));
+        hub.publish(EventKind::LogCreated, || unreachable!("unwanted kind"));
         hub.publish(EventKind::Rolled, || event(EventKind::Rolled));
-        assert_eq!(*heard.0.lock(), [EventKind::Rolled]);
-        drop(heard);
+        assert_eq!(*recorder.0.lock(), [EventKind::Rolled]);
+        drop(recorder);
         hub.tidy();
         hub.publish(EventKind::Rolled, || {
-            unreachable!("nobody listens any more")
+            unreachable!("the only listener was dropped")
         });
     }
 
     #[test]
-    fn who_comes_late_hears_what_is_still_so_once() {
+    fn a_late_listener_receives_startup_and_standing_events_once() {
         let hub = EventHub::default();
         hub.publish_standing(event(EventKind::DirOffline));
-        let heard = Arc::new(Heard::default());
-        let before = [event(EventKind::Config), event(EventKind::Rolled)];
+        let recorder = Arc::new(Recorder::default());
+        let startup = [event(EventKind::Config), event(EventKind::Rolled)];
         hub.listen(
-            &(Arc::clone(&heard) as Arc<dyn EventListener>),
-            before.into_iter(),
+            &(Arc::clone(&recorder) as Arc<dyn EventListener>),
+            startup.into_iter(),
         );
         hub.publish_standing(event(EventKind::DirOffline));
         assert_eq!(
-            *heard.0.lock(),
+            *recorder.0.lock(),
             [
                 EventKind::Rolled,
                 EventKind::DirOffline,
@@ -410,18 +410,18 @@ mod tests {
             ]
         );
         hub.end();
-        assert!(heard.0.lock().is_empty(), "it heard the end");
-        let late = Arc::new(Heard::default());
+        assert!(recorder.0.lock().is_empty(), "`end` was called");
+        let late = Arc::new(Recorder::default());
         late.0.lock().push(EventKind::Rolled);
         hub.listen(
             &(Arc::clone(&late) as Arc<dyn EventListener>),
             std::iter::empty(),
         );
-        assert!(late.0.lock().is_empty(), "so does who comes after it");
+        assert!(late.0.lock().is_empty(), "a late listener is ended at once");
     }
 
     #[test]
-    fn a_line_has_nine_fields_and_every_kind_a_name_and_a_bit_of_its_own() {
+    fn an_event_prints_as_nine_fields_and_each_kind_has_its_own_bit() {
         let full = Event {
             dir: Some(PathBuf::from("/a\tb")),
             partition: Some(TopicPartition::new("t", 3)),

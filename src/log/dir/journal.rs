@@ -113,7 +113,7 @@ impl Journal<'_> {
         // Power loss frees the unsynced space that the segments have reserved for the write, and another program may take it before
         // the replay. So the directory's space reserve must be durable first.
         health.space().sync_reserve().map_err(judge)?;
-        let _kept = open.file.keep_open().map_err(judge)?;
+        let _stays_open = open.file.keep_open().map_err(judge)?;
         let bytes = entry.len().next_multiple_of(ALIGNMENT) as u64;
         open.make_space(bytes, health).map_err(judge)?;
         debug_assert!(
@@ -124,7 +124,7 @@ impl Journal<'_> {
             open.position.is_multiple_of(ALIGNMENT as u64),
             "a replay finds only aligned entries"
         );
-        let is_older_obsolete = open.recycle_step(bytes).map_err(judge)?;
+        let is_older_obsolete = open.retire_older_step(bytes).map_err(judge)?;
         health
             .check_still_owns(&health.path().join(journal::FILE))
             .map_err(|e| health.fail(e))?;
@@ -331,7 +331,7 @@ impl JournalFile {
     /// Syncs some of the older targets: enough that all are synced when the current half is full, if further entries also have
     /// `bytes`. After the last one, it writes a header that makes the other half obsolete, and returns true. The caller's sync makes
     /// that header durable.
-    fn recycle_step(&mut self, bytes: u64) -> Result<bool> {
+    fn retire_older_step(&mut self, bytes: u64) -> Result<bool> {
         if self.older.is_empty() {
             return Ok(false);
         }
@@ -367,7 +367,7 @@ impl JournalFile {
             return Ok(());
         }
         self.sync_older(usize::MAX)?;
-        let _kept = self.file.keep_open()?;
+        let _stays_open = self.file.keep_open()?;
         self.write_header(first)?;
         self.file.sync()?;
         self.forget_older();

@@ -360,9 +360,9 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Default)]
-    struct Heard(Mutex<Vec<Arc<Event>>>);
+    struct Recorder(Mutex<Vec<Arc<Event>>>);
 
-    impl EventListener for Heard {
+    impl EventListener for Recorder {
         fn wanted(&self) -> u64 {
             EventKind::DirOffline.bit()
         }
@@ -376,7 +376,7 @@ mod tests {
 
     /// A second caller may have waited while the first sync failed, and the kernel reports such a failure only once.
     #[test]
-    fn names_whose_sync_failed_are_not_synced_again() {
+    fn a_failed_sync_of_the_log_directory_is_not_retried() {
         use crate::io::SimFs;
         use crate::io::sim::{Fault, OpKind};
         let fs = SimFs::new();
@@ -398,10 +398,10 @@ mod tests {
 
     /// Several threads may fail in one directory at the same time.
     #[test]
-    fn the_first_failure_is_remembered_and_told_and_no_other() {
+    fn only_the_first_failure_of_a_directory_is_stored_and_published() {
         let health = DirHealth::new(PathBuf::from("/d"));
-        let heard = Arc::new(Heard::default());
-        let listener = Arc::clone(&heard) as Arc<dyn EventListener>;
+        let recorder = Arc::new(Recorder::default());
+        let listener = Arc::clone(&recorder) as Arc<dyn EventListener>;
         let events = health.monitor().events();
         events.listen(&listener, std::iter::empty());
         for text in ["first", "second"] {
@@ -409,10 +409,10 @@ mod tests {
             assert!(failed.took_dir_offline());
         }
         assert_eq!(health.failure().unwrap().message(), "first");
-        let heard = heard.0.lock();
-        assert_eq!(heard.len(), 1, "{heard:?}");
+        let received = recorder.0.lock();
+        assert_eq!(received.len(), 1, "{received:?}");
         assert_eq!(
-            (heard[0].dir.as_deref(), &*heard[0].text),
+            (received[0].dir.as_deref(), &*received[0].text),
             (Some(Path::new("/d")), "first")
         );
     }

@@ -83,14 +83,14 @@ impl SegmentScan {
         mut on_batch: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
         loop {
-            let heard = self.bell.listen();
+            let ticket = self.bell.listen();
             match self.receiver.try_recv() {
                 Ok(Message::Batch(header, control)) => {
                     let control = control.as_deref().map(Batch::new).transpose()?;
                     on_batch(&header, control.as_ref())?;
                 }
                 Ok(Message::Done(verified)) => return verified,
-                Err(TryRecvError::Empty) => self.bell.sleep(heard, Deadline::NEVER),
+                Err(TryRecvError::Empty) => self.bell.sleep(ticket, Deadline::NEVER),
                 Err(TryRecvError::Disconnected) => {
                     return Err(Error::new(
                         ErrorKind::Bug,
@@ -165,10 +165,10 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
             let batches = to_usize(segment.size_bytes()) / HEADER_BYTES + 1;
             let (sender, scan) = SegmentScan::new(batches.min(WAITING_MAX));
             let progress = self.progress;
-            let own = Arc::clone(segment);
+            let scanned = Arc::clone(segment);
             let is_cancelled = Arc::clone(&self.is_cancelled);
             let work = move || {
-                scan_segment(&own, limit, &sender, &is_cancelled, progress);
+                scan_segment(&scanned, limit, &sender, &is_cancelled, progress);
                 drop(spare);
             };
             let worker = thread::builder("klog-recovery-ahead");
@@ -234,9 +234,9 @@ mod tests {
     use crate::types::TimestampMs;
     use std::path::Path;
 
-    struct Bases(Vec<Offset>);
+    struct BaseOffsets(Vec<Offset>);
 
-    impl RecoverySink for Bases {
+    impl RecoverySink for BaseOffsets {
         fn batch(
             &mut self,
             header: &BatchHeader,
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn free_threads_look_at_what_comes_next_and_tell_what_counts() {
+    fn spare_threads_scan_later_segments_and_send_only_the_needed_batches() {
         let spare = SpareThreads::default();
         spare.add(2);
         let segments: Vec<_> = [0, 5, 10, 15].map(segment).into();
@@ -303,7 +303,7 @@ mod tests {
                     continue;
                 };
                 let base = segment.base_offset();
-                let mut sink = Bases(Vec::new());
+                let mut sink = BaseOffsets(Vec::new());
                 let verified = scan
                     .verify(segment, |header, marker| {
                         sink.batch(header, marker).map(drop)

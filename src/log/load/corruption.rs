@@ -99,7 +99,7 @@ impl Loader<'_> {
             && (is_flushed || !lost.is_tail || lost.has_intact_bytes)
         {
             let quarantine = Quarantine::of(&**self.fs, self.dir);
-            text = match quarantine.save(segment, removed) {
+            text = match quarantine.save_range(segment, removed) {
                 Ok(()) => format!(
                     "{text}; the bytes are saved in {}",
                     quarantine.dir.display()
@@ -134,7 +134,7 @@ impl Loader<'_> {
         );
         if matches!(self.rules.custody, Custody::Quarantine) && segment.size_bytes() > 0 {
             let quarantine = Quarantine::of(&**self.fs, self.dir);
-            text = match quarantine.take(segment, self.notes.bytes_truncated) {
+            text = match quarantine.save_segment(segment, self.notes.bytes_truncated) {
                 Ok(()) => format!("{text}; it is saved in {}", quarantine.dir.display()),
                 Err(e) if e.kind() == ErrorKind::NoSpace => {
                     format!("{text}; the unflushed bytes could not be saved: {e}")
@@ -184,7 +184,7 @@ pub(super) fn salvage(
         for range in rewrite.dropped() {
             dropped_bytes += range.end - range.start;
             if overlay.is_none() {
-                quarantine.save(&rewrite.segment, range)?;
+                quarantine.save_range(&rewrite.segment, range)?;
             }
         }
         rewrite.install(&**fs, overlay)?;

@@ -40,20 +40,20 @@ pub(crate) fn check_layout(segments: &[Arc<Segment>]) -> Result<Vec<Offset>> {
     // The segment with the highest end offset so far, and that offset. They are not one `Option`, because the compiler would then
     // compare the offset before it is initialized, which valgrind reports in users' programs.
     let mut furthest: Option<&Arc<Segment>> = None;
-    let mut reach = Offset(i64::MIN);
+    let mut max_end = Offset(i64::MIN);
     for (segment, limit) in with_limits(segments, Offset::MAX) {
         let base = segment.base_offset();
         match furthest {
-            Some(_) if reach == base => {}
-            Some(_) if reach > base && segment.size_bytes() == 0 => shadowed.push(base),
-            Some(earlier) if reach > base && valid_end(segment, limit)? < reach.min(limit) => {
+            Some(_) if max_end == base => {}
+            Some(_) if max_end > base && segment.size_bytes() == 0 => shadowed.push(base),
+            Some(earlier) if max_end > base && valid_end(segment, limit)? < max_end.min(limit) => {
                 return Err(layout_error(
                     segment,
                     &format!(
                         "it overlaps segment {}, which holds offsets up to {}; run `klog repair`, \
                      or move the segment that does not belong to this log out of the directory",
                         earlier.base_offset(),
-                        reach + -1
+                        max_end + -1
                     ),
                 ));
             }
@@ -64,9 +64,9 @@ pub(crate) fn check_layout(segments: &[Arc<Segment>]) -> Result<Vec<Offset>> {
             if end > limit {
                 end = valid_end(segment, limit)?;
             }
-            if end >= reach {
+            if end >= max_end {
                 furthest = Some(segment);
-                reach = end;
+                max_end = end;
             }
         }
     }

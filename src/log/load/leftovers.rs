@@ -43,23 +43,23 @@ pub(super) fn settle(
     let mut changed = false;
     // Files are renamed from `.cleaned` to `.swap`, highest base offset first. So a `.cleaned` file proves that the `.swap` files
     // at its base offset and above are an incomplete set (KAFKA-6264).
-    let unfinished = in_state(&files, FileState::Cleaned).map(|f| f.offset).min();
-    let is_of_unfinished =
-        |f: &SegmentFile| f.state == FileState::Swap && unfinished.is_some_and(|u| f.offset >= u);
+    let min_cleaned = in_state(&files, FileState::Cleaned).map(|f| f.offset).min();
+    let is_incomplete_swap =
+        |f: &SegmentFile| f.state == FileState::Swap && min_cleaned.is_some_and(|c| f.offset >= c);
     for file in files
         .iter()
-        .filter(|f| f.state == FileState::Cleaned || is_of_unfinished(f))
+        .filter(|f| f.state == FileState::Cleaned || is_incomplete_swap(f))
     {
         notes.note(
             FindingKind::Repaired,
             format!("removed {}: its replacement was not complete", file.name()),
         );
     }
-    changed |= remove_all(fs, dir, files.iter().filter(|f| is_of_unfinished(f)))?;
+    changed |= remove_all(fs, dir, files.iter().filter(|f| is_incomplete_swap(f)))?;
     changed |= remove_all(fs, dir, in_state(&files, FileState::Cleaned))?;
     files.retain(|f| match f.state {
         FileState::Live | FileState::Deleted => true,
-        FileState::Swap => !is_of_unfinished(f),
+        FileState::Swap => !is_incomplete_swap(f),
         FileState::Cleaned => false,
     });
 
@@ -90,7 +90,7 @@ pub(super) fn settle(
                 ),
             );
             // An old segment with the base offset of a new one is always deleted, even if the new one is empty and covers no offset.
-            let has_new = |old: &SegmentFile| {
+            let has_replacement = |old: &SegmentFile| {
                 old.kind != SegmentFileKind::Snapshot
                     && files.contains(&SegmentFile {
                         kind: SegmentFileKind::Log,
@@ -99,7 +99,7 @@ pub(super) fn settle(
                     })
             };
             let old = in_state(&files, FileState::Live)
-                .filter(|f| range.contains(&f.offset) || has_new(f));
+                .filter(|f| range.contains(&f.offset) || has_replacement(f));
             changed |= remove_all(fs, dir, old)?;
         }
     }
@@ -133,14 +133,14 @@ fn apply_start_marker(
     let Some(&marker) = files.iter().find(|f| **f == start_marker(f.offset)) else {
         return Ok(false);
     };
-    let empty = SegmentFile {
+    let segment = SegmentFile {
         kind: SegmentFileKind::Log,
         ..marker
     };
-    let is_empty = files.contains(&empty) && fs.stat(&dir.join(empty.name()))?.len == 0;
+    let is_empty = files.contains(&segment) && fs.stat(&dir.join(segment.name()))?.len == 0;
     if is_empty {
-        remove_all(fs, dir, [&empty])?;
-        files.retain(|f| *f != empty);
+        remove_all(fs, dir, [&segment])?;
+        files.retain(|f| *f != segment);
     }
     remove_all(fs, dir, [&marker])?;
     files.retain(|f| *f != marker);
@@ -159,10 +159,10 @@ fn originals_of(files: &[SegmentFile]) -> Vec<SegmentFile> {
         return Vec::new();
     };
     let later = bases(FileState::Live).filter(|&base| base > first);
-    let next = later.min().unwrap_or(first);
+    let next_live = later.min().unwrap_or(first);
     in_state(files, FileState::Deleted)
         .filter(|f| f.kind != SegmentFileKind::Snapshot)
-        .filter(|f| first <= f.offset && f.offset < next)
+        .filter(|f| first <= f.offset && f.offset < next_live)
         .filter(|f| !files.contains(&f.in_state(FileState::Live)))
         .copied()
         .collect()

@@ -123,14 +123,14 @@ fn lacks_any(fs: &dyn FileSystem, path: &Path, open: &OpenTransactions) -> Resul
     let Some(Ok((file, len))) = open_bounded(fs, path, snapshot::BYTES_MAX)? else {
         return Ok(false);
     };
-    let mut known = 0;
+    let mut matched = 0;
     let read = snapshot::read_entries(len, &mut |to, at| file.read_at(to, at), &mut |stored| {
         let entry = stored.entry();
         if let (Some(stored_first), Some(first)) =
             (entry.txn_first_offset, open.get(&entry.producer_id))
         {
-            known += usize::from(stored_first <= *first);
+            matched += usize::from(stored_first <= *first);
         }
     })?;
-    Ok(read.is_ok() && known < open.len())
+    Ok(read.is_ok() && matched < open.len())
 }

@@ -149,7 +149,7 @@ pub(super) struct Source<'a> {
 pub(super) fn load(source: Source<'_>) -> Result<Loaded> {
     let loaded = match &source.rules.custody {
         Custody::DryRun(overlay) => load_beside_owner(source, overlay),
-        _ => load_whole(source),
+        _ => load_with_restarts(source),
     };
     if let Some(progress) = &source.options.progress {
         progress.ends();
@@ -163,7 +163,7 @@ fn load_beside_owner(source: Source<'_>, overlay: &OverlayFs) -> Result<Loaded> 
     let mut loads = 0;
     loop {
         loads += 1;
-        match load_whole(source) {
+        match load_with_restarts(source) {
             Err(e) if e.is_changed_meanwhile() && overlay.revert_dir(source.dir)? => {
                 if loads == LOADS_MAX {
                     let text = format!(
@@ -178,7 +178,7 @@ fn load_beside_owner(source: Source<'_>, overlay: &OverlayFs) -> Result<Loaded> 
 }
 
 /// Loads the log, and starts again after a split or a salvage. The same cause twice in a row is an error, so that this ends.
-fn load_whole(source: Source<'_>) -> Result<Loaded> {
+fn load_with_restarts(source: Source<'_>) -> Result<Loaded> {
     let Source {
         fs, dir, options, ..
     } = source;
@@ -448,7 +448,7 @@ impl Loader<'_> {
         {
             return self.rebuild_indexes(segment);
         }
-        self.expect(std::slice::from_ref(&segment));
+        self.announce_scan(std::slice::from_ref(&segment));
         let (mut writer, _) = self.recover_segment(segment, limit, &why, None)?;
         finish_recovered(&mut writer)?;
         Ok(writer.close())
@@ -476,7 +476,7 @@ impl Loader<'_> {
             format!("rebuilt the indexes of segment {base}"),
         );
         self.notes.indexes_rebuilt += 1;
-        self.expect(std::slice::from_ref(&segment));
+        self.announce_scan(std::slice::from_ref(&segment));
         segment.rebuild_indexes()?;
         segment.sync_index_files()?;
         if let Some(progress) = &self.options.progress {
@@ -487,7 +487,7 @@ impl Loader<'_> {
     }
 
     /// Reports to the progress listener that these segments will be scanned.
-    fn expect(&self, segments: &[Arc<Segment>]) {
+    fn announce_scan(&self, segments: &[Arc<Segment>]) {
         if let Some(progress) = &self.options.progress {
             let bytes = segments.iter().map(|segment| segment.size_bytes()).sum();
             progress.expects(segments.len() as u64, bytes);
@@ -620,11 +620,11 @@ impl Loader<'_> {
             ProducerLog::open(self.fs, self.dir, self.options.producer_expiration_ms, None)?;
         // Until the next checkpoint, another recovery needs the same snapshot.
         let bases = segments.iter().map(|s| s.base_offset());
-        let mut kept: Vec<Offset> = bases.collect();
-        let is_in_last = |at: &Offset| kept.last() < Some(at) && *at < end;
+        let mut needed: Vec<Offset> = bases.collect();
+        let is_in_last = |at: &Offset| needed.last() < Some(at) && *at < end;
         let resumed_at = self.resumed_at.filter(is_in_last);
-        kept.extend(resumed_at);
-        producers.remove_known_strays(&kept)?;
+        needed.extend(resumed_at);
+        producers.remove_known_strays(&needed)?;
         let range = RebuildRange {
             log_start,
             end,

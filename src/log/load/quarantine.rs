@@ -28,7 +28,7 @@ impl<'a> Quarantine<'a> {
     }
 
     /// Copies a range of a segment file durably. A copy that an earlier load has left is reused, and completed if necessary.
-    pub(super) fn save(&self, segment: &Segment, range: Range<u64>) -> Result<()> {
+    pub(super) fn save_range(&self, segment: &Segment, range: Range<u64>) -> Result<()> {
         let source = &**segment.file();
         for path in self.paths(segment, range.start) {
             let saved = match self.fs.open(&path, OpenMode::ReadWrite) {
@@ -65,10 +65,10 @@ impl<'a> Quarantine<'a> {
     ///
     /// A copy is preferred, because on some file systems a rename between directories is not atomic across a power loss. The file
     /// is moved instead if much was removed already or the disk is full, so that the copies of a long log do not fill the disk.
-    pub(super) fn take(&self, segment: &Segment, earlier_bytes: u64) -> Result<()> {
+    pub(super) fn save_segment(&self, segment: &Segment, earlier_bytes: u64) -> Result<()> {
         const COPIED_BYTES_MAX: u64 = 1 << 30;
         if earlier_bytes < COPIED_BYTES_MAX {
-            match self.save(segment, 0..segment.size_bytes()) {
+            match self.save_range(segment, 0..segment.size_bytes()) {
                 Err(e) if e.kind() == ErrorKind::NoSpace => {}
                 saved => return saved,
             }

@@ -209,7 +209,7 @@ impl Loader<'_> {
                 from_floor.to_vec()
             }
         };
-        self.expect(&unflushed);
+        self.announce_scan(&unflushed);
         std::thread::scope(|scope| {
             let options = self.options;
             let progress = options.progress.as_deref();

@@ -95,9 +95,9 @@ impl Loader<'_> {
         // A truncation lowers the checkpoint too, but removes the offset index before it shortens the segment. So the checkpoint is
         // a proof only if the index exists.
         let is_proof = is_flushed && self.last_indexed == Some(base);
-        let is_inherited =
+        let is_after_crash =
             self.options.shutdown == Shutdown::Unclean && self.options.new_name.is_none();
-        (is_last && is_inherited && is_owner && is_only_unflushed && is_proof).then_some(point)
+        (is_last && is_after_crash && is_owner && is_only_unflushed && is_proof).then_some(point)
     }
 
     /// Whether the load advances the recovery point past the records that recovery has synced. In Kafka only the next flush does.
