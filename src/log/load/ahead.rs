@@ -35,8 +35,8 @@ enum Message {
 /// Receives the results for one segment from the helper thread that scans it.
 pub(super) struct SegmentScan {
     receiver: Receiver<Message>,
-    /// Signaled after each message, and after the sender is dropped. Recovery waits on this, because a blocking receive would park
-    /// its thread, which [`thread::join_all`] explains must be avoided.
+    /// A wake-up signal, rung after each message and after the sender is dropped. Recovery waits on this, because a blocking receive
+    /// would call `std::thread::park` in the application's thread. [`thread::join_all`] explains why klog avoids that.
     bell: Arc<Bell>,
 }
 
@@ -83,6 +83,7 @@ impl SegmentScan {
         mut on_batch: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
         loop {
+            // Taken before the channel is checked, so that `sleep` returns at once if a message arrives in between.
             let ticket = self.bell.listen();
             match self.receiver.try_recv() {
                 Ok(Message::Batch(header, control)) => {
@@ -173,6 +174,7 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
             };
             let worker = thread::builder("klog-recovery-ahead");
             let spawned = thread::with_signals_blocked(|| worker.spawn_scoped(self.scope, work));
+            // If no thread can be started, recovery scans the segment itself.
             let Ok(spawned) = spawned else { return };
             self.threads.push(spawned);
             self.scans.insert(segment.base_offset(), scan);
@@ -180,8 +182,8 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
     }
 }
 
-/// The body of a helper thread: scans a segment and sends the batches that recovery needs. Stops early if recovery has ended or has
-/// dropped the receiver.
+/// The body of a helper thread: scans a segment, whose offsets are below `limit`, and sends the batches that recovery needs. Stops early
+/// if recovery has ended or has dropped the receiver.
 fn scan_segment(
     segment: &Segment,
     limit: Offset,
@@ -191,6 +193,7 @@ fn scan_segment(
 ) {
     let cancelled = || Error::new(ErrorKind::Cancelled, "the recovery went another way");
     let mut epoch: Option<LeaderEpoch> = None;
+    // The latest batch, if it was not sent.
     let mut last = None;
     let verified = segment.verify_within(limit, Offset::NONE, |header, control| {
         if is_cancelled.load(Ordering::SeqCst) {
@@ -234,6 +237,7 @@ mod tests {
     use crate::types::TimestampMs;
     use std::path::Path;
 
+    /// Collects the base offsets of the batches that it receives.
     struct BaseOffsets(Vec<Offset>);
 
     impl RecoverySink for BaseOffsets {
@@ -247,6 +251,7 @@ mod tests {
         }
     }
 
+    /// Returns a segment with five batches of one record each, from the offset `base` on.
     fn segment(base: i64) -> Arc<Segment> {
         let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
         let dir: Arc<Path> = Path::new("/").into();

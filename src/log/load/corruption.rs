@@ -1,7 +1,11 @@
 //! Applies `klog.on.corruption` and `klog.verify.on.open` while a log is loaded.
 //!
-//! Invalid bytes count as corruption if they had been flushed, or if intact data follows them. Otherwise they are the torn write of
-//! a crash. The policy is applied before anything is truncated, and an owner saves flushed bytes in the quarantine first.
+//! Invalid bytes count as corruption if they had been flushed, or if intact data follows them. Otherwise they are the torn write of a
+//! crash. The policy is applied before anything is truncated.
+//!
+//! `Custody` says what kind of load this is. A normal load (`Custody::Quarantine`) first saves flushed bytes in the *quarantine*, a
+//! subdirectory of the partition. `klog repair` has saved them itself, and a dry run or a read-only load changes no file. To *salvage* a
+//! segment is to rewrite it without its corrupt batches, instead of truncating the log there.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -42,9 +46,12 @@ impl Loader<'_> {
             .iter()
             .rev()
             .take_while(|s| s.base_offset() > segment.base_offset());
-        // If a roll has deferred the sync of this segment, later segments do not prove that its tail ever reached the disk.
+        // A roll may start a new segment before the old one is synced. From `unsynced_from` on, later segments therefore do not prove
+        // that the tail of this one ever reached the disk.
         let was_synced = segment.base_offset() < self.unsynced_from;
         let has_intact = !lost.is_tail || was_synced && later.any(|s| s.size_bytes() > 0);
+        // The writer history (`klog.writers`) records offset gaps. The recovery point may be beyond a gap although no bytes were flushed
+        // for it. After a clean shutdown, all data was flushed.
         let history = read_writer_history(&**self.fs, self.dir)?;
         let is_flushed = history.has_flushed_from(
             lost.offsets.start,
@@ -54,9 +61,10 @@ impl Loader<'_> {
         // Anything else is the torn write of a crash.
         let is_corruption = is_flushed || has_intact;
         let is_strict = self.rules.is_strict(&**self.fs, self.dir)?;
-        // An empty arm allows the truncation.
+        // An empty arm allows the truncation. In a *strict* load, only a torn write may be truncated, whatever the policy is.
         match (self.rules.policy, &self.rules.custody) {
             (_, Custody::Repair) => {}
+            // A command that works on other logs must not change this one.
             _ if is_corruption && self.rules.is_spared => {
                 let text = format!(
                     "{}: {lost}; this command does not recover the log, so it is unchanged; run `klog repair` to see the choices",
@@ -74,6 +82,7 @@ impl Loader<'_> {
                 let advice = "the log is unchanged because klog.on.corruption=fail; run `klog repair` to see the choices";
                 return Err(lost.error(&path).context(advice));
             }
+            // This error ends only the current attempt. The load salvages the log and starts again.
             (OnCorruption::Salvage, Custody::Quarantine | Custody::DryRun(_)) if is_corruption => {
                 *self.restart = Some(Restart::Salvage { is_flushed });
                 return Err(lost.error(&path));
@@ -86,7 +95,7 @@ impl Loader<'_> {
         let is_unused = !is_corruption
             && self.options.shutdown != Shutdown::Clean
             && match lost.is_zero_tail(&**segment.file()) {
-                // A running owner has just trimmed the zeros.
+                // This load only reads, and the process that owns the log has just trimmed the zeros.
                 Err(e) if e.is_changed_meanwhile() => true,
                 is_zero => is_zero?,
             };
@@ -95,6 +104,7 @@ impl Loader<'_> {
         } else {
             format!("truncated {bytes} bytes: {lost}")
         };
+        // An unflushed tail without any intact batch is not worth saving.
         if matches!(self.rules.custody, Custody::Quarantine)
             && (is_flushed || !lost.is_tail || lost.has_intact_bytes)
         {
@@ -104,6 +114,7 @@ impl Loader<'_> {
                     "{text}; the bytes are saved in {}",
                     quarantine.dir.display()
                 ),
+                // Only unflushed bytes may be dropped without a copy, and only on a full disk.
                 Err(e) if is_flushed || e.kind() != ErrorKind::NoSpace => {
                     let path = path.display();
                     return Err(e.context(format_args!(
@@ -121,7 +132,7 @@ impl Loader<'_> {
         })
     }
 
-    /// Removes a segment that follows a truncation from the log. An owner saves it in the quarantine first.
+    /// Deletes a segment that follows a truncation. A normal load saves it in the quarantine first, unless the disk is full.
     pub(super) fn retire_after_truncation(&mut self, segment: &Arc<Segment>) -> Result<()> {
         let cause = if segment.base_offset() > self.unsynced_from {
             "lost records"

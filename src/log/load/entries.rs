@@ -23,7 +23,8 @@ pub(in crate::log) fn list_segment_files(
     Ok(segment_files(&fs.list(dir)?))
 }
 
-/// Returns the segment files among `entries`, sorted by offset and kind.
+/// Returns the segment files among `entries`, sorted by offset and kind. It omits two files of klog's own that are *disguised*, that is,
+/// named like deleted indexes.
 pub(super) fn segment_files(entries: &[DirEntry]) -> Vec<SegmentFile> {
     let mut files: Vec<SegmentFile> = entries
         .iter()
@@ -108,7 +109,7 @@ pub(super) fn check_links(fs: &dyn FileSystem, dir: &Path, entries: &[DirEntry])
     Ok(())
 }
 
-/// Fails if an entry of `dir` is a dangling symbolic link.
+/// Fails if an entry of `dir` is a dangling symbolic link. A listing reports such a link as [`EntryKind::Other`].
 pub(crate) fn check_link(fs: &dyn FileSystem, dir: &Path, entry: &DirEntry) -> Result<()> {
     if entry.kind != EntryKind::Other {
         return Ok(());

@@ -16,6 +16,7 @@ use crate::types::{Offset, TimestampMs};
 
 /// Opens the segments in `dir` without checking or recovering them, for a sequential read of their batches.
 pub(crate) fn open_all(fs: &Arc<dyn FileSystem>, dir: &Arc<Path>) -> Result<Vec<Arc<Segment>>> {
+    // A sequential read needs no index settings.
     let options = SegmentOptions {
         index_interval_bytes: 0,
         index_bytes_max: 0,
@@ -27,7 +28,8 @@ pub(crate) fn open_all(fs: &Arc<dyn FileSystem>, dir: &Arc<Path>) -> Result<Vec<
         .collect()
 }
 
-/// Fails if a segment was renamed to a higher base offset, or if it hides offsets of an earlier segment.
+/// Fails if a segment was renamed to a higher base offset, or if it hides offsets of an earlier segment: it starts within that segment's
+/// offsets, but ends before them.
 ///
 /// Returns the base offsets of the empty segments that start inside the offset range of an earlier segment. A failed roll leaves
 /// such segments, and the caller can delete them.
@@ -44,8 +46,10 @@ pub(crate) fn check_layout(segments: &[Arc<Segment>]) -> Result<Vec<Offset>> {
     for (segment, limit) in with_limits(segments, Offset::MAX) {
         let base = segment.base_offset();
         match furthest {
+            // The usual case: an earlier segment ends exactly at this base offset, which confirms the name.
             Some(_) if max_end == base => {}
             Some(_) if max_end > base && segment.size_bytes() == 0 => shadowed.push(base),
+            // Reads of the overlapping offsets go to this segment, so those that it lacks would be unreachable.
             Some(earlier) if max_end > base && valid_end(segment, limit)? < max_end.min(limit) => {
                 return Err(layout_error(
                     segment,
@@ -59,8 +63,10 @@ pub(crate) fn check_layout(segments: &[Arc<Segment>]) -> Result<Vec<Offset>> {
             }
             _ => check_name(segment, limit)?,
         }
+        // `limit` is the next base offset. The last segment has none, and its end is not needed.
         if limit < Offset::MAX {
             let mut end = segment.estimate_next_offset()?;
+            // The estimate comes from unchecked headers, so an apparent overlap is confirmed by a scan.
             if end > limit {
                 end = valid_end(segment, limit)?;
             }
@@ -87,6 +93,7 @@ fn check_name(segment: &Segment, limit: Offset) -> Result<()> {
         return Ok(());
     }
     let mut scan = BatchScan::headers(Arc::clone(segment.file()), 0..segment.size_bytes());
+    // A missing or corrupt first batch says nothing about the name.
     let Ok(first) = scan.frame_at(0)? else {
         return Ok(());
     };
@@ -94,8 +101,8 @@ fn check_name(segment: &Segment, limit: Offset) -> Result<()> {
     if !(Offset::ZERO..base).contains(&offset) || !scan.has_valid_crc(&first)? {
         return Ok(());
     }
-    // The CRC does not cover a batch's base offset. If the batch fits between the offset in the file name and the next batch, then
-    // its own base offset is corrupt, and the name is right.
+    // The CRC does not cover a batch's base offset. If there are enough offsets for the batch between the one in the file name and the
+    // next batch, then the batch's base offset is corrupt, and the name is right.
     let next = scan.offset_field_at(first.end())?.unwrap_or(limit);
     if next < Offset::MAX && check::slack(&first.header, &(base..next)) >= 0 {
         return Ok(());

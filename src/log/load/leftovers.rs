@@ -1,10 +1,14 @@
-//! Cleans up after an interrupted replacement or deletion of segments. A replacement (a swap) is completed if its new segments are
-//! complete, and is undone otherwise.
+//! Cleans up after an interrupted replacement or deletion of segments.
 //!
-//! A crash can interrupt this cleanup too, and the next load has only the file names to decide by. So the order matters, and a
+//! A replacement (a *swap*) works as in Kafka's cleaner. The new segments are written as `.cleaned` files and renamed to `.swap`. Then
+//! the old segments are renamed to `.deleted`, and the new ones get their final, *live* names. An interrupted swap is completed if its
+//! new segments are complete, and is undone otherwise.
+//!
+//! A crash can interrupt this cleanup too, and the next load has only the remaining files to decide by. So the order matters, and a
 //! directory sync separates the steps:
-//! - The file that proves a set of `.swap` files to be unusable is deleted after the rest of the set.
-//! - The old segments are deleted before the `.swap` files that replace them get their final names.
+//! - When a swap is undone, its `.cleaned` files or its corrupt `.swap` file are deleted last. Without them, the other `.swap` files
+//!   would look like a complete swap.
+//! - When a swap is completed, the old segments are deleted before the `.swap` files get their live names.
 //!
 //! Implements tests/spec/log.md 8.1-8.3 and W9, and tests/spec/hard-cases.md HC15 and HC16.
 
@@ -25,8 +29,13 @@ pub(crate) fn settle_swaps(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     settle(fs, dir, files, &mut LoadNotes::default()).map(drop)
 }
 
-/// Names the start marker: an empty `.snapshot.swap` file that makes a swap drop its lowest segment, at `base`, when it completes.
-/// Kafka never swaps a snapshot, so the name has no other meaning.
+/// Returns the file name of the *start marker* for the segment at `base`. The marker is an empty `.snapshot.swap` file. Kafka never swaps
+/// a snapshot, so the name has no other meaning.
+///
+/// A backup writes the marker (`src/backup/install.rs`) when one swap must also delete the first segments of the copied log. A swap
+/// deletes only old segments within its own offsets, so the backup extends it downwards with an empty segment at `base`. The marker says
+/// to delete that empty segment too. Otherwise the log would still start at `base`, and the deleted records would look like an offset
+/// gap.
 pub(crate) fn start_marker(base: Offset) -> SegmentFile {
     SegmentFile::live(base, SegmentFileKind::Snapshot).in_state(FileState::Swap)
 }
@@ -123,8 +132,8 @@ pub(super) fn settle(
     Ok(changed)
 }
 
-/// Removes a [`start_marker`] and its empty segment, whose only purpose was to extend the swap over segments that are to be
-/// deleted. The log then starts after those. Returns whether there was a marker.
+/// Removes a [`start_marker`] and the empty segment at its offset, so that the log starts at the next segment. Call this once the old
+/// segments are deleted. Returns whether there was a marker.
 fn apply_start_marker(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -137,6 +146,8 @@ fn apply_start_marker(
         kind: SegmentFileKind::Log,
         ..marker
     };
+    // The segment is missing if an interrupted load has removed it already. A backup never marks a segment that has records. If this one
+    // has any, only the marker is removed.
     let is_empty = files.contains(&segment) && fs.stat(&dir.join(segment.name()))?.len == 0;
     if is_empty {
         remove_all(fs, dir, [&segment])?;
@@ -147,8 +158,8 @@ fn apply_start_marker(
     Ok(true)
 }
 
-/// Returns the `.deleted` files to restore when a set of `.swap` files is broken: those from the first new segment up to the next
-/// live segment. Other `.deleted` files do not belong to this swap, and stay deleted.
+/// Returns the `.deleted` files to restore when a swap is undone because of a corrupt `.swap` file: those from the first new segment up
+/// to the next live segment. Other `.deleted` files do not belong to this swap, and stay deleted.
 fn originals_of(files: &[SegmentFile]) -> Vec<SegmentFile> {
     let bases = |state| {
         in_state(files, state)
@@ -159,6 +170,8 @@ fn originals_of(files: &[SegmentFile]) -> Vec<SegmentFile> {
         return Vec::new();
     };
     let later = bases(FileState::Live).filter(|&base| base > first);
+    // Without a later live segment the range is empty, and nothing is restored. A swap of the cleaner always has such a segment, because
+    // the cleaner never replaces the active one.
     let next_live = later.min().unwrap_or(first);
     in_state(files, FileState::Deleted)
         .filter(|f| f.kind != SegmentFileKind::Snapshot)

@@ -1,4 +1,7 @@
-//! Finds the segments that are missing although klog has not deleted them, so that a load does not mistake a loss for retention.
+//! Decides how a load detects *lost* segments: those that are missing although klog has not deleted them. Without this check, a loss
+//! would look like retention.
+//!
+//! The usual evidence is the *manifest*, a klog file that lists the segments which must exist (`src/log/manifest_file.rs`).
 
 use super::Source;
 use crate::format::manifest;
@@ -6,17 +9,19 @@ use crate::io::DirEntry;
 use crate::log::manifest_file::Evidence;
 use crate::log::{Custody, Shutdown};
 
-/// What can show that a segment is lost. If there is such evidence, the load records the losses and maintains the manifest.
+/// Returns the evidence to use for the partition directory with these `entries`. With `None`, the load neither records losses nor
+/// maintains the manifest.
 pub(super) fn evidence_of_losses(source: Source<'_>, entries: &[DirEntry]) -> Option<Evidence> {
-    // Beside a running owner, the listing may be older than the manifest.
+    // These loads only read, and the process that owns the log may be running. It may have listed a new segment in the manifest since
+    // `entries` was read.
     if matches!(source.rules.custody, Custody::ReadOnly | Custody::DryRun(_)) {
         return None;
     }
     if entries.iter().any(|entry| entry.name == manifest::FILE) {
         return Some(Evidence::Manifest);
     }
-    // An earlier release wrote no manifest, so an index without its segment is the only evidence. That needs a clean shutdown,
-    // because a crash can leave the indexes of a deleted segment.
+    // If the log should have a manifest, an earlier klog release wrote none. Then an index without its segment is the only evidence. It
+    // is used only after a clean shutdown, because a crash can leave the indexes of a deleted segment.
     let is_clean = source.options.shutdown == Shutdown::Clean;
     (source.options.config.rules.keeps_manifest && is_clean).then_some(Evidence::LeftoverIndexes)
 }

@@ -1,9 +1,11 @@
 //! Repairs the producer snapshots of a log whose log start offset was lost with its checkpoint file.
 //!
-//! A snapshot that was rebuilt from the log start offset lacks the transactions that were open before that offset. Once their
-//! records are readable again, a committed read would return them. So such a snapshot is deleted. That loses nothing, because it
-//! has already forgotten the producers of deleted segments. Every other snapshot is kept, because it may be the only record of such
-//! a producer.
+//! Without the checkpoint, the log start offset falls back to the first segment's base offset, and deleted records become readable again.
+//! A snapshot that was rebuilt from the former log start offset lacks the transactions that were open before that offset, so a
+//! `read_committed` fetch would return their records.
+//!
+//! Such an *incomplete* snapshot is deleted. That loses nothing, because the rebuild had already dropped the producers of deleted
+//! segments from it. Every other snapshot stays, because it may be the only record of such a producer.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -63,7 +65,8 @@ pub(crate) fn incomplete_snapshots(
         loop {
             let scanned = match reader.step()? {
                 Step::Batch(scanned) => scanned,
-                // Corrupt bytes may hide a marker, whose outcome only the later snapshots know.
+                // Corrupt bytes may hide a transaction marker. So the transactions that were open here may have ended, and a later
+                // snapshot that lacks them is not incomplete.
                 Step::Corrupt(lost) => {
                     check_until(lost.offsets.start, &open)?;
                     open.clear();
@@ -78,6 +81,7 @@ pub(crate) fn incomplete_snapshots(
             if !header.attributes.is_transactional() {
                 continue;
             }
+            // A batch with a wrong CRC may be any producer's marker, so it is treated like the corrupt bytes above.
             if !reader.has_valid_crc(&scanned)? {
                 open.clear();
             } else if header.attributes.is_control() {
@@ -91,7 +95,7 @@ pub(crate) fn incomplete_snapshots(
     Ok(incomplete)
 }
 
-/// Durably removes all snapshots in `dir`. This is for a copy of a log, which gets the snapshots of its source instead.
+/// Durably removes all snapshots in `dir`. This is for a backup of a log, which gets the snapshots of its source instead.
 pub(crate) fn remove_snapshots(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     remove(fs, dir, snapshot_offsets(fs, dir)?)
 }

@@ -11,10 +11,16 @@
 //! 4. Trim the leader epochs. Load the newest producer snapshot and replay the batches after it.
 //! 5. Create an active segment if there is none.
 //!
-//! Recovered segments are synced and checkpointed, so an interrupted recovery resumes. After a kill, readable bytes may be unsynced.
-//! So recovery skips the syncs only for a log that ends at its checkpointed recovery point, which was written after a sync, and whose
-//! last segment has its offset index. A truncation also lowers that point, but removes the index first. The directory of such a log
-//! is synced before its first change. A clean shutdown syncs only the files that have changed since the load (`writer/close.rs`).
+//! Recovered segments are synced and checkpointed, so an interrupted recovery resumes. The syncs are needed because a killed process may
+//! leave bytes that are readable but only in the page cache.
+//!
+//! Recovery skips the syncs only if the log ends at its checkpointed recovery point, which was written after a sync, and its last segment
+//! has an offset index. The index matters because a truncation lowers the recovery point without that guarantee, but removes the index
+//! first. The files of such a log are *inherited*: its directory is synced before its first change. A clean shutdown syncs only the files
+//! that have changed since the load (`src/log/writer/close.rs`).
+//!
+//! The *owner* of a log is the process that writes it. A read-only load or a dry run may run beside the owner, and changes nothing on the
+//! disk. To *salvage* a log is to rewrite its corrupt segments without their corrupt batches.
 
 mod ahead;
 mod corruption;
@@ -70,10 +76,10 @@ pub use progress::RecoveryProgress;
 /// How the high watermark of a log advances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum HighWatermark {
-    /// It is the log end after every append.
+    /// The high watermark is the log end offset after every append.
     #[default]
     FollowsEnd,
-    /// The caller moves it. It starts at the given offset, or at the log start offset.
+    /// The caller moves the high watermark. It starts at the given offset, or with `None` at the log start offset.
     SetByCaller(Option<Offset>),
 }
 
@@ -103,7 +109,7 @@ pub struct LoadOptions {
 /// What power loss may still do to the files of a loaded log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LoadedFiles {
-    /// Nothing, unless the log is new.
+    /// Power loss changes nothing, unless the log has just been created.
     Durable,
     /// The records are durable, so recovery has synced nothing. The directory entries, the length of the last segment and its
     /// indexes may be as a killed owner has left them.
@@ -123,7 +129,9 @@ pub(super) struct Loaded {
     pub(super) producers: ProducerLog,
     pub(super) epochs: EpochFile,
     pub(super) topic_id: Option<Uuid>,
+    /// Whether the partition directory has the subdirectory of a key index.
     pub(super) has_key_files: bool,
+    /// Whether the log maintains a manifest, the klog file that lists the segments which must exist.
     pub(super) has_manifest: bool,
     /// Describes the segments that are missing although klog has not deleted them.
     pub(super) loss: Option<String>,
@@ -157,7 +165,8 @@ pub(super) fn load(source: Source<'_>) -> Result<Loaded> {
     loaded
 }
 
-/// Starts again if a running owner removes or shortens a file. Fails with "not found" only if the whole log is gone.
+/// Loads the log for a dry run, whose changes go to the in-memory `overlay`. Discards them and starts again if the running owner removes
+/// or shortens a file. Fails with "not found" only if the whole log is gone.
 fn load_beside_owner(source: Source<'_>, overlay: &OverlayFs) -> Result<Loaded> {
     const LOADS_MAX: usize = 20;
     let mut loads = 0;
@@ -177,7 +186,7 @@ fn load_beside_owner(source: Source<'_>, overlay: &OverlayFs) -> Result<Loaded> 
     }
 }
 
-/// Loads the log, and starts again after a split or a salvage. The same cause twice in a row is an error, so that this ends.
+/// Loads the log, and starts again after a split or a salvage. The same cause twice in a row is an error, so that the loop ends.
 fn load_with_restarts(source: Source<'_>) -> Result<Loaded> {
     let Source {
         fs, dir, options, ..
@@ -234,10 +243,13 @@ fn load_with_restarts(source: Source<'_>) -> Result<Loaded> {
 /// What has to be done to the files before loading starts again.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Restart {
+    /// Split the segment with this base offset.
     Split(Offset),
+    /// Salvage the log. `is_flushed` says whether the corrupt bytes had been flushed.
     Salvage { is_flushed: bool },
 }
 
+/// Runs the steps of a load once. If it fails and sets `restart`, the caller can repair the files and try again.
 fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded> {
     let Source {
         fs, dir, options, ..
@@ -270,6 +282,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
 
     let (mut epochs, epoch_state) = EpochFile::open(fs, dir)?;
     if options.new_name.is_none() && may_never_have_been_flushed(options) {
+        // The file may be unsynced, so it is written again even if its epochs do not change.
         epochs.distrust();
     }
     let mut loader = Loader {
@@ -296,12 +309,15 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         restart,
     };
     changed |= loader.open_segments(files)?;
+    // A store (klog's API for applications) writes the first leader epoch of a new log in advance. While the log is unused, the file is
+    // left as it is, which saves a write.
     let is_unused = |only: &Segment| only.base_offset() == Offset::ZERO && only.size_bytes() == 0;
     if options.config.rules.keeps_unused_epoch_file
         && matches!(&loader.segments[..], [only] if is_unused(only))
     {
         loader.epochs.forget_first();
     }
+    // A roll marker says that segments were rolled before they were synced, and names the first of them.
     let has_marker = entries.iter().any(|entry| entry.name == roll_marker::FILE);
     if has_marker && options.shutdown == Shutdown::Unclean {
         loader.unsynced_from = marker_file::unsynced_from(&**fs, dir)?.unwrap_or(Offset::MAX);
@@ -325,6 +341,7 @@ fn may_never_have_been_flushed(options: &LoadOptions) -> bool {
     options.shutdown == Shutdown::Unclean && options.recovery_point <= options.log_start
 }
 
+/// The state of one attempt to load a log.
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct Loader<'a> {
     fs: &'a Arc<dyn FileSystem>,
@@ -339,12 +356,13 @@ struct Loader<'a> {
     has_lost_start: bool,
     /// The offsets of the producer snapshots, once the directory has been listed for them.
     snapshots: Option<SortedSet<Offset>>,
-    /// Snapshots above a recovered segment that are still to be removed.
+    /// The producer snapshots that are beyond a recovered segment's start, and that recovery has yet to remove.
     outdated: SortedSet<Offset>,
     /// See [`Loaded::retired`].
     retired: Vec<Offset>,
     /// Whether a segment was found that reaches the checkpointed log start offset.
     had_segments: bool,
+    /// See [`Loaded::has_manifest`].
     has_manifest: bool,
     /// Whether a read-only log ends at corruption. A refresh reports or skips the corruption, even below the log start offset.
     is_blocked: bool,
@@ -355,7 +373,8 @@ struct Loader<'a> {
     resumed_at: Option<Offset>,
     /// The last segment that had an offset index file before the load.
     last_indexed: Option<Offset>,
-    /// From this segment on, a gap before the next segment is a lost tail.
+    /// The base offset of the first segment that may have been rolled without a sync, or `MAX`. From there on, an offset gap before the
+    /// next segment means that power loss has removed records.
     unsynced_from: Offset,
     rules: &'a CorruptionRules,
     /// Set together with an error that a repair and a new load can resolve.
@@ -386,6 +405,7 @@ impl Loader<'_> {
         self.last_indexed = indexes.map(|f| f.offset).max();
         let open = |&base| Segment::open(self.fs, self.dir, base, self.segment_options(), self.now);
         let mut segments = logs.iter().map(open).collect::<Result<Vec<_>>>()?;
+        // The empty segments that start within the offsets of an earlier one.
         let shadowed = check_layout(&segments)?;
         let mut changed = !shadowed.is_empty();
         for segment in segments.extract_if(.., |segment| shadowed.contains(&segment.base_offset()))
@@ -427,6 +447,9 @@ impl Loader<'_> {
         Ok(changed)
     }
 
+    /// Checks the indexes of a segment that is known to be flushed, and repairs them. `limit` is the next base offset, or `MAX` for the
+    /// last segment. Wrong indexes are rebuilt from the batches. In the other cases, such as a missing offset index, the segment is
+    /// recovered as in Kafka, which may truncate it.
     fn repair_indexes(&mut self, segment: Arc<Segment>, limit: Offset) -> Result<Arc<Segment>> {
         let why = match segment.check_index_files() {
             Ok(IndexFiles::Sane) => return Ok(segment),
@@ -436,12 +459,13 @@ impl Loader<'_> {
             {
                 return self.rebuild_indexes(segment);
             }
+            // The last segment is itself corrupt, which a rebuild would not repair.
             Ok(IndexFiles::Wrong) => "its indexes contradict it".to_owned(),
             Ok(IndexFiles::OffsetIndexMissing) => "its offset index is missing".to_owned(),
             Err(e) if e.kind() == ErrorKind::CorruptIndex => e.to_string(),
             Err(e) => return Err(e),
         };
-        // Truncating an earlier segment would leave a hole that readers take for compaction.
+        // A read-only log does not truncate a segment before the last: that would leave an offset gap, which readers take for compaction.
         if matches!(self.rules.custody, Custody::ReadOnly)
             && limit < Offset::MAX
             && self.is_corrupt(&segment, limit, Consumer::Recovery)?
@@ -454,7 +478,7 @@ impl Loader<'_> {
         Ok(writer.close())
     }
 
-    /// See [`Segment::proven_end`].
+    /// Returns the recovery point if a batch is known to have ended there, and otherwise `Offset::NONE`; see [`Segment::proven_end`].
     fn proven_end(&self, segment: &Segment, limit: Offset) -> Result<Offset> {
         match self.options.shutdown {
             Shutdown::Clean => Ok(self.options.recovery_point),
@@ -594,7 +618,10 @@ impl Loader<'_> {
             self.verify_all(end)?;
         }
         let first_base = segments.first().map_or(end, |s| s.base_offset());
+        // The checkpoint may be outside the offsets that the segments have now.
         let log_start = self.options.log_start.min(end).max(first_base);
+        // The whole log is durable after a clean shutdown, and after recovery. But after recovery, only a store advances the recovery
+        // point. Other logs leave that to the next flush, as in Kafka.
         let recovery_point = match self.options.shutdown {
             Shutdown::Clean if self.had_segments => end,
             Shutdown::Unclean if self.had_segments && self.trusts_recovered() => end,
@@ -618,7 +645,8 @@ impl Loader<'_> {
 
         let mut producers =
             ProducerLog::open(self.fs, self.dir, self.options.producer_expiration_ms, None)?;
-        // Until the next checkpoint, another recovery needs the same snapshot.
+        // The snapshots at base offsets stay. So does the one from which the last segment was recovered, because until the next
+        // checkpoint another recovery needs it too.
         let bases = segments.iter().map(|s| s.base_offset());
         let mut needed: Vec<Offset> = bases.collect();
         let is_in_last = |at: &Offset| needed.last() < Some(at) && *at < end;
@@ -630,7 +658,8 @@ impl Loader<'_> {
             end,
             now: self.now,
         };
-        // After a clean shutdown, Kafka gives a log without records a snapshot, which the next load removes.
+        // After a clean shutdown, Kafka gives a log without records a snapshot, which the next load removes. Rebuilding as after a crash
+        // avoids that snapshot.
         let omits_snapshot = self.options.config.rules.omits_needless_snapshots && log_start == end;
         let shutdown = if omits_snapshot {
             Shutdown::Unclean
@@ -654,11 +683,13 @@ impl Loader<'_> {
             }
         }
         if self.options.new_name.is_none() {
-            // Closes the files, because few of thousands of logs are used soon. The pool searches from its newest file, hence the order.
+            // Closes the file descriptors, because few of thousands of logs are used soon. The pool of descriptors searches from its
+            // newest file, so the reverse order is the fastest.
             for segment in segments.iter().rev() {
                 segment.file().rest();
             }
         }
+        // Inherited files get their directory sync before their first change, and a new log at its first flush.
         let is_changed =
             changed || (self.notes.segments_recovered > 0 && self.files == LoadedFiles::Durable);
         if is_changed && self.options.new_name.is_none() {

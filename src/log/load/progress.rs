@@ -15,7 +15,7 @@ pub trait RecoveryProgress: std::fmt::Debug + Send + Sync {
     fn begins(&self) {}
     /// Reports that this many more segments, with this total size in bytes, will be scanned.
     fn expects(&self, _segments: u64, _bytes: u64) {}
-    /// Reports that this many more bytes of those segments were scanned. Helper threads may call it concurrently.
+    /// Reports that this many more bytes of those segments were scanned. Several threads may scan one log, and call this concurrently.
     fn has_read(&self, _bytes: u64) {}
     /// Reports that one of those segments is finished, or was removed because the log was truncated in an earlier segment.
     fn segment_done(&self) {}

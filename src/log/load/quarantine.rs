@@ -27,7 +27,8 @@ impl<'a> Quarantine<'a> {
         }
     }
 
-    /// Copies a range of a segment file durably. A copy that an earlier load has left is reused, and completed if necessary.
+    /// Copies a range of a segment file durably, and leaves the segment unchanged. If an earlier load has already saved these bytes, or
+    /// the first of them, that copy is reused and completed.
     pub(super) fn save_range(&self, segment: &Segment, range: Range<u64>) -> Result<()> {
         let source = &**segment.file();
         for path in self.paths(segment, range.start) {
@@ -40,13 +41,17 @@ impl<'a> Quarantine<'a> {
             };
             let len = saved.len()?;
             if len <= range.end - range.start && has_same_bytes(&*saved, source, range.start)? {
+                // On failure, the copy is truncated to its previous length.
                 append_range(source, range.start + len..range.end, &*saved)
                     .inspect_err(|_| drop(saved.set_len(len)))?;
+                // The earlier load may have crashed before its directory syncs. The first sync here makes the quarantine durable in the
+                // partition directory, and the second makes the copy durable in the quarantine.
                 sync_name(self.fs, &self.dir)?;
                 return self.fs.sync_dir(&self.dir);
             }
         }
         self.add(segment, range.start, |path| {
+            // `Audience` is the set of users who may read a file. The copy must not be more widely readable than the segment.
             let audience = Audience::of(self.fs, [segment.path(SegmentFileKind::Log)])?;
             copy_to_file(self.fs, source, range, path, audience)
         })
@@ -61,10 +66,11 @@ impl<'a> Quarantine<'a> {
         })
     }
 
-    /// Saves a whole segment file. `earlier_bytes` is how much this load has already removed from the log.
+    /// Saves a whole segment file that the caller is about to delete. `earlier_bytes` is how much this load has already removed from the
+    /// log.
     ///
-    /// A copy is preferred, because on some file systems a rename between directories is not atomic across a power loss. The file
-    /// is moved instead if much was removed already or the disk is full, so that the copies of a long log do not fill the disk.
+    /// A copy is preferred, because on some file systems a rename between directories is not atomic across a power loss. The file is
+    /// moved instead if `earlier_bytes` has reached 1 GiB or the disk is full, so that the copies of a long log do not fill the disk.
     pub(super) fn save_segment(&self, segment: &Segment, earlier_bytes: u64) -> Result<()> {
         const COPIED_BYTES_MAX: u64 = 1 << 30;
         if earlier_bytes < COPIED_BYTES_MAX {
@@ -88,7 +94,7 @@ impl<'a> Quarantine<'a> {
         create_dir_all(self.fs, &self.dir)?;
         for path in self.paths(segment, position) {
             if !exists(self.fs, &path)? {
-                // Removing the directory succeeds only if it is still empty.
+                // After a failure, leave no empty quarantine. `remove_dir` fails harmlessly if the quarantine has other files.
                 write(&path).inspect_err(|_| drop(self.fs.remove_dir(&self.dir)))?;
                 break;
             }
@@ -112,6 +118,7 @@ pub(crate) fn copy_quarantine(fs: &dyn FileSystem, current: &Path, future: &Path
     for entry in entries.iter().filter(|entry| entry.kind == EntryKind::File) {
         let path = from.join(&entry.name);
         let file = fs.open(&path, OpenMode::Read)?;
+        // Only users who can both enter the old quarantine and read the file may read the copy.
         let audience = Audience::of(fs, [&from, &path])?;
         copy_to_file(fs, &*file, 0..file.len()?, &to.join(&entry.name), audience)?;
     }

@@ -3,6 +3,9 @@
 //!
 //! Segments are recovered in offset order. The segments after a truncation are durably removed before the invalid bytes are.
 //! Progress is reported only for records that are durable.
+//!
+//! *Helper threads* may scan later segments in advance (`ahead.rs`). The scan of the active segment may skip its *synced part*, which
+//! ends at a producer snapshot below the recovery point (`synced.rs`).
 
 use std::sync::Arc;
 
@@ -28,6 +31,7 @@ struct ScanStart {
     log_start: Offset,
     /// The start of the segment that the scan skips, with its index entries. It may be empty.
     prefix: Prefix,
+    /// The entries of the transaction index below `known_below`.
     aborted: Vec<AbortedTxn>,
 }
 
@@ -62,6 +66,8 @@ impl Loader<'_> {
             prefix,
             mut aborted,
         } = self.scan_start(&segment, synced, &producers);
+        // The snapshots above the start of the scan may describe records that recovery truncates. The rebuild must not use them, but they
+        // are deleted only further down.
         self.outdated.extend(producers.set_aside_above(known_below));
         let range = RebuildRange {
             log_start,
@@ -97,8 +103,8 @@ impl Loader<'_> {
         let truncation = lost
             .map(|lost| self.allow_truncation(&segment, lost))
             .transpose()?;
-        // Delete the outdated snapshots, but keep those of later segments until these are recovered. Salvage may need them, and a
-        // failed load must not lose them.
+        // Delete the outdated snapshots. If recovery continues with later segments, their snapshots stay for now: a salvage (which
+        // rewrites corrupt segments) may need them, and a failed load must not lose them.
         let last_base = self.segments.last().map(|last| last.base_offset());
         let continues = truncation.is_none() && last_base > Some(base);
         while let Some(&offset) = self.outdated.first()
@@ -108,7 +114,8 @@ impl Loader<'_> {
             self.outdated.pop_first();
         }
         let keeps_all_data = truncation.as_ref().is_none_or(|t| t.is_unused);
-        // If the log ends exactly where a sync is known to have reached, and has no producer state, recovery needs no syncs.
+        // If the log ends exactly where a sync is known to have reached, and has no producer state, recovery needs no syncs. The files
+        // are then *inherited*: used as the previous process has left them.
         if verified.is_synced
             && producers.producers().is_empty()
             && aborted.is_empty()
@@ -148,7 +155,8 @@ impl Loader<'_> {
         if let Some(synced) = synced {
             return ScanStart {
                 known_below: synced.end,
-                // The snapshot is used even if the log start offset has passed it.
+                // The rebuild deletes snapshots at or below its log start offset. This one is needed even if the real log start offset
+                // has passed it.
                 log_start: log_start.min(synced.end + -1),
                 prefix: synced.prefix,
                 aborted: synced.aborted,
@@ -156,7 +164,7 @@ impl Loader<'_> {
         }
         let base = segment.base_offset();
         let is_first = self.segments.first().map(|first| first.base_offset()) == Some(base);
-        // Nothing precedes the first segment, so it needs no new snapshot.
+        // Nothing precedes the first segment, so it needs no new snapshot. The rebuild writes none if it starts at `base`.
         let needs_no_snapshot = is_first && producers.snapshot_until(base).is_none();
         ScanStart {
             known_below: base,
@@ -203,6 +211,7 @@ impl Loader<'_> {
         let unflushed: Vec<Arc<Segment>> = {
             let list = self.list();
             let from_floor = list.from_floor(self.options.recovery_point);
+            // It is empty if the recovery point is below the first segment.
             if from_floor.is_empty() {
                 list.iter().cloned().collect()
             } else {
@@ -235,6 +244,7 @@ impl Loader<'_> {
             let limit = next.map_or(Offset::MAX, |next| next.base_offset());
             let (mut writer, truncated) =
                 self.recover_segment(segment, limit, "not known to be flushed", scan)?;
+            // This is the last segment, it has lost no data, and it needs no sync.
             if self.files == LoadedFiles::Inherited {
                 writer.finish()?;
                 return Ok(Some(writer));
@@ -263,7 +273,8 @@ impl Loader<'_> {
         Ok(active)
     }
 
-    /// Whether a segment whose sync was deferred at a roll ends before `limit`, the base offset of the next one. If so, adds a finding.
+    /// Whether power loss has removed whole batches from the end of a segment that was rolled before it was synced. Such a segment is
+    /// valid, but ends before `limit`, the base offset of the next one. If so, adds a finding.
     fn has_lost_tail(&mut self, segment: &Arc<Segment>, limit: Offset) -> Result<bool> {
         let base = segment.base_offset();
         if base < self.unsynced_from || limit == Offset::MAX {

@@ -16,7 +16,8 @@ pub(super) struct Sink<'a> {
     pub(super) producers: &'a mut ProducerLog,
     pub(super) epochs: &'a mut EpochCache,
     pub(super) notes: &'a mut LoadNotes,
-    /// Receives the size of each batch. `None` if there is no listener, or if a helper thread has already reported the sizes.
+    /// Receives the size of each batch. `None` if there is no listener, or if another thread has scanned the segment in advance
+    /// (`ahead.rs`) and has already reported the sizes.
     pub(super) progress: Option<&'a dyn RecoveryProgress>,
 }
 
@@ -33,8 +34,8 @@ impl RecoverySink for Sink<'_> {
             .producers
             .apply(self.epochs, header, control, self.notes);
         if control.is_some() {
-            // Forget completed transactions at once, because a segment may hold millions. This state is only used to write a
-            // producer snapshot, which does not store them.
+            // Forget completed transactions at once, because a segment may hold millions. A high watermark of `MAX` does that. This state
+            // is only used to write a producer snapshot, which does not store them.
             let transactions = &mut self.producers.producers_mut().transactions;
             transactions.on_high_watermark(Offset::MAX);
         }

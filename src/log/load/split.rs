@@ -1,8 +1,9 @@
 //! Splits a segment whose offsets are too far from its base offset for the 32-bit entries of an index. Old versions of Kafka could
 //! write such segments. Implements tests/spec/log.md 8.6, 11.1 and 11.4.
 //!
-//! The new files replace the old segment like in any other swap, so a crash leaves either the old segment or all new ones
-//! ([`super::leftovers`]). The new segments have no indexes yet. The load that requested the split starts again and recovers them.
+//! The new files replace the old segment as in compaction, through the names `.cleaned` and `.swap`. So after a crash, loading finds
+//! either the old segment or all new ones ([`super::leftovers`]). The new segments have no indexes yet. The load that requested the split
+//! starts again and recovers them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -40,9 +41,11 @@ pub(super) fn split(
         let file = SegmentFile::live(base, SegmentFileKind::Log);
         dir.join(file.in_state(state).name())
     };
+    // The parts inherit the modification time, which retention uses for segments without timestamps.
     let modified = segment.modified()?;
     for part in &parts {
         let cleaned = path(part.base, FileState::Cleaned);
+        // Only users who may read the old segment may read its parts.
         let audience = Audience::of(&**fs, [segment.path(SegmentFileKind::Log)])?;
         copy_to_file(
             &**fs,
@@ -74,8 +77,8 @@ pub(super) fn split(
     Ok(parts.iter().map(|part| part.base).collect())
 }
 
-/// Divides a segment into parts. Each part takes batches as long as their offsets fit relative to its base offset. Invalid bytes at
-/// the end of the file stay with the last part, where recovery handles them.
+/// Divides a segment into parts. Each part takes batches as long as their offsets are at most `MAX_RELATIVE_OFFSET` above its base
+/// offset. Invalid bytes at the end of the file stay with the last part, where recovery handles them.
 fn parts_of(segment: &Arc<Segment>) -> Result<Vec<Part>> {
     let size_bytes = segment.size_bytes();
     let mut scan = BatchScan::headers(Arc::clone(segment.file()), 0..size_bytes);

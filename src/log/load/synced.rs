@@ -1,11 +1,13 @@
 //! Decides when a load may skip the synced part of the active segment, although the log was not shut down cleanly. After a clean
 //! shutdown, every load skips it.
 //!
-//! While the owner is running, a read-only load starts its scan at the newest producer snapshot below the recovery point, and takes
-//! the earlier index entries from the index files. Recovery does the same for a log without producers.
+//! The *owner* of a log is the process that writes it; its loads have `Custody::Quarantine`. While the owner is running, a read-only load
+//! in another process starts its scan at the newest producer snapshot below the recovery point. It takes the earlier index entries from
+//! the index files. The owner's recovery does the same for a log without producers.
 //!
-//! The owner provides these files: once another 4 MiB of the active segment are durable, a checkpoint writes them and flushes the
-//! log (`writer/summary.rs`). A store requests a checkpoint after every 12 MiB.
+//! The owner keeps the snapshot and the index files recent: once another 4 MiB of the active segment are durable, the next checkpoint of
+//! the recovery points writes them and flushes the log (`src/log/writer/summary.rs`). A store (klog's API for applications) requests such
+//! a checkpoint after every 12 MiB.
 
 use super::Loader;
 use crate::error::{ErrorKind, Result};
@@ -32,8 +34,8 @@ pub(super) struct Synced {
 }
 
 impl Loader<'_> {
-    /// Returns the part of `segment` that the scan may skip, or `None` if the whole segment must be scanned. An inspection of a
-    /// directory without a running owner scans all of it too.
+    /// Returns the part of `segment` that the scan may skip, or `None` if the whole segment must be scanned. `limit` is the base offset
+    /// of the next segment. A read-only load of a directory without a running owner scans all of it too.
     pub(super) fn synced_part(
         &self,
         segment: &Segment,
@@ -49,7 +51,9 @@ impl Loader<'_> {
             ActiveScan::LeftToCaller => true,
             ActiveScan::AfterCrash | ActiveScan::Always => false,
         };
+        // The offset below which the index files can be trusted.
         let indexed = match self.rules.custody {
+            // A locked `.lock` file shows that the owner is running.
             Custody::ReadOnly | Custody::DryRun(_)
                 if segment.size_bytes() >= SEGMENT_BYTES_MIN
                     && self.fs.is_locked(&self.dir.with_file_name(".lock"))? =>
@@ -77,6 +81,7 @@ impl Loader<'_> {
             }))
         });
         match synced {
+            // If the owner has just changed the files, or an index is corrupt, the whole segment is scanned.
             Err(e) if e.is_changed_meanwhile() || e.kind() == ErrorKind::CorruptIndex => Ok(None),
             synced => synced,
         }
@@ -88,6 +93,7 @@ impl Loader<'_> {
         let point = self.options.recovery_point;
         let base = segment.base_offset();
         let is_last = limit == Offset::MAX;
+        // No earlier segment needs recovery, and no roll has left one unsynced.
         let is_only_unflushed = point >= base && self.unsynced_from == Offset::MAX;
         let is_owner = matches!(self.rules.custody, Custody::Quarantine);
         // Deleting records raises the recovery point to the log start offset without a sync.
@@ -95,12 +101,14 @@ impl Loader<'_> {
         // A truncation lowers the checkpoint too, but removes the offset index before it shortens the segment. So the checkpoint is
         // a proof only if the index exists.
         let is_proof = is_flushed && self.last_indexed == Some(base);
+        // A log with a `new_name` has just been created.
         let is_after_crash =
             self.options.shutdown == Shutdown::Unclean && self.options.new_name.is_none();
         (is_last && is_after_crash && is_owner && is_only_unflushed && is_proof).then_some(point)
     }
 
-    /// Whether the load advances the recovery point past the records that recovery has synced. In Kafka only the next flush does.
+    /// Whether the load advances the recovery point past the records that recovery has synced. Only a store's own load does. In Kafka
+    /// that is left to the next flush.
     pub(super) fn trusts_recovered(&self) -> bool {
         matches!(self.rules.strict, StrictRecovery::Always)
             && matches!(self.rules.custody, Custody::Quarantine)

@@ -1,4 +1,5 @@
-//! Counts the idle recovery threads, so that the load of one log can start helper threads in their place (`ahead.rs`).
+//! Counts the recovery threads that have no log left to load. For each of them, a load that is still running may start a *helper thread*,
+//! which scans one of its segments in advance (`ahead.rs`).
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
