@@ -1,7 +1,7 @@
-//! Writes the checkpoint files of a log directory, skipping unchanged ones and postponing those that do not fit on the disk.
+//! Writes the checkpoint files of a log directory. It skips unchanged files, and may *postpone* a write when the disk is full.
 //!
-//! A stale checkpoint is harmless until records are appended or a log is created, which it would then describe wrongly. So
-//! both write the postponed files first.
+//! A stale checkpoint is harmless until records are appended or a log is created, because it would describe those wrongly. So an append
+//! and the creation of a log first write the postponed files.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,21 +23,25 @@ pub(crate) enum Urgency {
     IfChanged,
     /// As `IfChanged`, but the caller syncs the directory, and writes no further checkpoint if that fails.
     AtClose,
-    /// Now or, without space or descriptors, before the next change of a log in the directory. A lack of descriptors is also
-    /// an error.
+    /// Now if possible. Without disk space or file descriptors, the write is postponed until the next change of a log in the directory.
+    /// The call then succeeds if space was lacking, and returns the error if descriptors were.
     BeforeAppend,
 }
 
+/// What is known about one directory's checkpoint files.
 #[derive(Debug, Default)]
 pub(super) struct CheckpointFiles {
     state: Mutex<State>,
+    /// Whether `State::postponed` has entries, so that an append can check without the lock.
     has_postponed: AtomicBool,
     has_lost_log_starts: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 struct State {
+    /// The files that have been read or written, by name.
     stored: SortedMap<&'static str, Durable>,
+    /// The content that is still to be written, by file name.
     postponed: SortedMap<&'static str, Vec<u8>>,
 }
 
@@ -51,7 +55,8 @@ enum Durable {
 }
 
 impl State {
-    /// Reads a file that this process has not written. Startup has synced the directory, so what is found is durable.
+    /// Returns the durable state of a file, and reads the file if this process has not read or written it yet. Startup has synced the
+    /// directory, so what is read is durable.
     fn durable(&mut self, fs: &dyn FileSystem, dir: &Path, name: &'static str) -> Result<&Durable> {
         if !self.stored.contains_key(name) {
             let content = read_file(fs, &dir.join(name))?;
@@ -63,7 +68,7 @@ impl State {
 }
 
 impl DirHealth {
-    /// The durable entries of the checkpoint file `name`, if they are known.
+    /// Returns the durable entries of the checkpoint file `name`, or `None` if the file is malformed or its last write has failed.
     pub(crate) fn stored_offsets(
         &self,
         fs: &dyn FileSystem,
@@ -88,7 +93,8 @@ impl DirHealth {
     ) -> Result<()> {
         let mut state = self.checkpoints.state.lock();
         if matches!(urgency, Urgency::IfChanged | Urgency::AtClose) {
-            // An empty file also means no entries. By default it is replaced, so that the bytes are those of Kafka.
+            // A file of zero bytes also means "no entries". By default it is replaced with Kafka's form of an empty list. The rule
+            // `accepts_empty_checkpoints` saves that write.
             let may_stay_empty = || {
                 self.rules().accepts_empty_checkpoints
                     && content == checkpoint::write(&Offsets::default())
@@ -98,7 +104,7 @@ impl DirHealth {
             match state.durable(fs, self.path(), name) {
                 Ok(Durable::Content(stored)) if is_equal(stored) => return Ok(()),
                 Err(e) if urgency == Urgency::AtClose => return Err(e),
-                // An unreadable file is replaced too.
+                // Except at the close, an unreadable file is replaced too.
                 _ => {}
             }
         }
@@ -139,6 +145,7 @@ impl DirHealth {
         Ok(())
     }
 
+    /// Replaces the file, and records its content. An I/O error takes the directory offline.
     fn replace(
         &self,
         fs: &dyn FileSystem,
@@ -148,6 +155,7 @@ impl DirHealth {
         urgency: Urgency,
     ) -> Result<()> {
         state.stored.insert(name, Durable::Unknown);
+        // `replace_file_unnamed` omits the directory sync, which the close does once for all files.
         let replace = if urgency == Urgency::AtClose {
             replace_file_unnamed
         } else {

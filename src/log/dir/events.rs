@@ -1,7 +1,12 @@
 //! Events about logs and directories, and their delivery to listeners.
 //!
-//! Publishing never waits for a listener: the listener queues the event, or counts it as lost. A warning that no listener wants is
-//! kept for the first listener that does. Other unwanted events are not even created.
+//! A manager has one *hub* ([`EventHub`]), through which its logs and directories publish events. A *listener* subscribes to the hub with
+//! a bit mask of the kinds that it wants. The event stream that an application reads is one such listener.
+//!
+//! Publishing never waits for a listener: the listener queues the event, or counts it as lost. If no listener wants an event, it is not
+//! even created, with two exceptions:
+//! - A warning is stored until the first listener that wants it subscribes.
+//! - A *standing* event describes a lasting condition, such as an offline directory. Every later listener receives it.
 //!
 //! The only lock that may be taken while the hub's lock is held is a listener's own.
 
@@ -41,12 +46,12 @@ macro_rules! event_kinds {
 }
 
 event_kinds! {
-    /// `count` events were dropped at this point, because the stream was full. It is delivered regardless of the mask.
+    /// `count` events were dropped at this point, because a queue of events was full. It is delivered regardless of the mask.
     Lost = 0, "lost";
     /// Unflushed bytes were checked at startup; some may have been truncated.
     Recovered = 1, "recovered";
-    /// A derived file was missing or invalid and was rebuilt, or a checkpoint or metadata file was replaced. Also: a
-    /// committed offset no longer fits its log, and was lowered to `offset`.
+    /// A derived file, such as an index, was missing or invalid and was rebuilt, or a checkpoint or metadata file was replaced. This kind
+    /// also reports that a committed offset was lowered to `offset`, because its log was shortened or its records were replaced.
     Repaired = 2, "repaired";
     /// Something unexpected was found and left unchanged, such as a file that is not part of Kafka's format.
     Ignored = 3, "ignored";
@@ -87,8 +92,8 @@ impl EventKind {
         Self::ALL.iter().fold(0, |bits, kind| bits | kind.bit())
     }
 
-    /// Whether an operator should be told of such an event. Warnings are kept until a stream receives them, and remain readable after
-    /// the manager has closed.
+    /// Whether an operator should be told of such an event. Warnings are stored until a listener, such as an event stream, receives them,
+    /// and remain readable after the manager has closed.
     #[must_use]
     pub const fn is_warning(self) -> bool {
         matches!(
@@ -218,7 +223,7 @@ pub(crate) struct EventHub {
 #[derive(Debug, Default)]
 struct HubState {
     listeners: Vec<Weak<dyn EventListener>>,
-    /// The events about lasting conditions, such as an offline directory. Every new listener receives them.
+    /// The standing events, which every new listener receives.
     standing: Vec<Arc<Event>>,
     /// Warnings that no listener has received, oldest first.
     undelivered: Vec<Arc<Event>>,
@@ -241,7 +246,7 @@ impl EventHub {
         }
     }
 
-    /// Publishes an event about a lasting condition. Listeners that subscribe later receive it too.
+    /// Publishes a standing event, which listeners that subscribe later receive too.
     pub(crate) fn publish_standing(&self, event: Event) {
         let event = Arc::new(event);
         let mut state = self.state.lock();
@@ -249,8 +254,8 @@ impl EventHub {
         state.standing.push(event);
     }
 
-    /// Subscribes a listener until it is dropped. It first receives the events of `before`, the lasting conditions and the undelivered
-    /// warnings, as far as it wants their kinds.
+    /// Subscribes a listener until the caller drops it. The listener first receives the earlier events whose kinds it wants, in this
+    /// order: `startup` (the findings from opening the manager), the standing events, and the undelivered warnings.
     pub(crate) fn listen(
         &self,
         listener: &Arc<dyn EventListener>,
@@ -275,8 +280,10 @@ impl EventHub {
         }
     }
 
-    /// Removes the listeners that were dropped. Does nothing if the lock is held, because in a forked child it may never be released.
-    /// The next subscription or drop then removes them.
+    /// Unsubscribes the listeners that no longer exist. Call this when a listener is dropped.
+    ///
+    /// It does nothing if the hub's lock is held, and leaves the work to the next `listen` or `tidy`. Waiting could hang: after a `fork`,
+    /// the child process inherits a held lock, but not the thread that would release it.
     pub(crate) fn tidy(&self) {
         if let Some(mut state) = self.state.try_lock() {
             self.wanted.store(state.prune_to_mask(), Ordering::Relaxed);
@@ -350,6 +357,8 @@ impl HubState {
 mod tests {
     use super::*;
 
+    /// A listener for `Rolled` and `DirOffline` that records the kinds it receives. `end` clears the list, so that a test can see the
+    /// call.
     #[derive(Debug, Default)]
     struct Recorder(Mutex<Vec<EventKind>>);
 
@@ -395,6 +404,7 @@ mod tests {
         let hub = EventHub::default();
         hub.publish_standing(event(EventKind::DirOffline));
         let recorder = Arc::new(Recorder::default());
+        // The listener does not want `Config`. It gets `Rolled`, then the earlier `DirOffline`, then the one published below.
         let startup = [event(EventKind::Config), event(EventKind::Rolled)];
         hub.listen(
             &(Arc::clone(&recorder) as Arc<dyn EventListener>),
@@ -411,6 +421,7 @@ mod tests {
         );
         hub.end();
         assert!(recorder.0.lock().is_empty(), "`end` was called");
+        // A listener that subscribes after the end. Its list gets an entry for `end` to clear.
         let late = Arc::new(Recorder::default());
         late.0.lock().push(EventKind::Rolled);
         hub.listen(

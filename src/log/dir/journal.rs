@@ -44,8 +44,9 @@ struct Target {
 pub(super) struct JournalFile {
     file: Arc<dyn File>,
     len: u64,
-    /// The random value with which each entry of this file starts.
+    /// The random, nonzero value with which each entry of this file starts. A replay finds the entries by it.
     salt: u64,
+    /// The size of each half.
     half_bytes: u64,
     /// The file position of the next entry.
     position: u64,
@@ -81,8 +82,8 @@ impl DirHealth {
 }
 
 impl Journal<'_> {
-    /// Returns the space that an entry of `bytes` needs: the least by which the file must grow, and how much of that [`Self::trim`]
-    /// frees again.
+    /// Returns the disk space that an entry of `bytes` needs: the least by which the file must grow (`bytes`), how much of that
+    /// [`Self::trim`] frees again (`transient`), and the present size of the file (`reused`).
     pub(crate) fn request_for(&self, bytes: u64) -> Request {
         let len = self.open.as_ref().map_or(0, |open| open.len);
         let growth = (ENTRIES_AT + bytes).saturating_sub(len);
@@ -104,15 +105,18 @@ impl Journal<'_> {
         targets: impl Iterator<Item = (&'t TopicPartition, &'t Arc<Segment>)>,
     ) -> Result<()> {
         let health = self.health;
+        // `judge` takes the directory offline if an error may have lost data.
         let judge = |e| health.judge(e);
         health.check()?;
         let open = match &mut *self.open {
             Some(open) => open,
             none => none.insert(JournalFile::create(fs, health).map_err(judge)?),
         };
-        // Power loss frees the unsynced space that the segments have reserved for the write, and another program may take it before
-        // the replay. So the directory's space reserve must be durable first.
+        // The segments have allocated disk space for this write, but power loss frees that space, and another program may take it before
+        // the replay. The replay then depends on the directory's *reserve*, the space that klog sets aside for a full disk. So the
+        // reserve must be durable first.
         health.space().sync_reserve().map_err(judge)?;
+        // The pool of file descriptors must not close the file between the write and the sync.
         let _stays_open = open.file.keep_open().map_err(judge)?;
         let bytes = entry.len().next_multiple_of(ALIGNMENT) as u64;
         open.make_space(bytes, health).map_err(judge)?;
@@ -131,7 +135,8 @@ impl Journal<'_> {
         journal::seal(entry, open.salt, open.next);
         let written = open.file.write_at(entry, open.position);
         if let Err(error) = written.and_then(|()| open.file.sync()) {
-            // The entry may have reached the disk. Unless its salt can be erased durably, the outcome of the write is unknown.
+            // The entry may have reached the disk. Zeroing its salt hides it from a replay. Unless that succeeds durably, the outcome of
+            // the write is unknown.
             let erased = open.file.write_at(&[0; ALIGNMENT], open.position);
             if !error.is_disk_failure() && erased.and_then(|()| open.file.sync()).is_ok() {
                 return Err(judge(error));
@@ -225,7 +230,7 @@ impl Journal<'_> {
     }
 }
 
-/// Durably records that the logs of a directory may hold atomic writes.
+/// Durably records that the logs of a directory may hold atomic writes, so that a backup updates these logs together.
 pub(crate) fn note_atomic_writes(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     let path = dir.join(journal::USED_FILE);
     if exists(fs, &path)? {
@@ -243,6 +248,7 @@ impl JournalFile {
             return Err(Error::new(ErrorKind::Busy, text).in_file(&path));
         };
         note_atomic_writes(fs, health.path())?;
+        // The lowest bit is set, so that zeros never look like an entry.
         let salt = Uuid::random()?
             .0
             .last_chunk()
@@ -279,6 +285,8 @@ impl JournalFile {
     /// Moves `position` to a range of `bytes` that is within the file and holds only obsolete entries. Grows the file if necessary.
     fn make_space(&mut self, bytes: u64, health: &DirHealth) -> Result<()> {
         let half_end = self.half_at + self.half_bytes;
+        // An entry that is larger than a half is written at the start of the file. Both it and the entry after it need a checkpoint
+        // first.
         if bytes > self.half_bytes || self.position > half_end {
             self.checkpoint()?;
         } else if self.position + bytes > half_end {
@@ -300,6 +308,7 @@ impl JournalFile {
             .min(self.capacity())
             .max(needed);
         let space = health.space();
+        // Growing by more than is needed is optional: it is skipped if space is short, and only a disk failure is an error.
         match space.if_spare(wanted - self.len, || self.grow(wanted)) {
             Some(Err(e)) if !e.is_disk_failure() => {}
             Some(grown) => return grown,
@@ -310,7 +319,8 @@ impl JournalFile {
         self.grow(ENTRIES_AT + bytes)
     }
 
-    /// Extends the file to `len` with zeros. Later entries then overwrite existing blocks, and their syncs need no metadata update.
+    /// Extends the file to `len` with zeros, or on failure restores its length. Later entries then overwrite existing blocks, and their
+    /// syncs need no metadata update.
     fn grow(&mut self, len: u64) -> Result<()> {
         write_zeros(&*self.file, self.len..len, Pages::Small)
             .inspect_err(|_| drop(self.file.set_len(self.len)))?;
@@ -328,9 +338,11 @@ impl JournalFile {
         self.half_first = self.next;
     }
 
-    /// Syncs some of the older targets: enough that all are synced when the current half is full, if further entries also have
-    /// `bytes`. After the last one, it writes a header that makes the other half obsolete, and returns true. The caller's sync makes
-    /// that header durable.
+    /// Syncs this entry's share of the older targets. The share is chosen so that all are synced when the current half is full, assuming
+    /// that further entries also have the size `bytes`.
+    ///
+    /// Once all are synced, this writes a header that makes the other half obsolete, and returns true. The caller's sync makes that
+    /// header durable.
     fn retire_older_step(&mut self, bytes: u64) -> Result<bool> {
         if self.older.is_empty() {
             return Ok(false);

@@ -38,10 +38,10 @@ pub(crate) use sync_requests::SyncRequests;
 
 /// How long a directory is treated as full after a lack of space: two default retention check intervals.
 const FULL_FOR_MS: i64 = 600_000;
-/// A sync that takes this long is worth starting a thread.
+/// If a sync takes at least this long, running the syncs of several logs on separate threads is worth its cost.
 const SLOW_SYNC_NS: u64 = 500_000;
 
-/// A waiter. `wake` must not block.
+/// Something that waits for a change, and can be woken. `wake` must not block.
 pub(crate) trait Wake: Debug + Send + Sync {
     fn wake(&self);
 }
@@ -57,9 +57,11 @@ impl Wake for Bell {
 pub(crate) struct Shared {
     monitor: Arc<Monitor>,
     corruption: CorruptionRules,
+    /// The indexes and other derived files that are in memory because the disk is full.
     spilled: Arc<SpilledFiles>,
     syncs: SyncRequests,
     removals: Removals,
+    /// The size limit and the free space of each directory.
     spaces: Arc<Spaces>,
     may_start_threads: bool,
 }
@@ -117,9 +119,11 @@ impl Shared {
 #[derive(Debug)]
 pub struct DirHealth {
     path: PathBuf,
+    /// The failure that took the directory offline.
     failure: OnceBox<Error>,
     /// The first failure after which one of its logs rejects appends until it is loaded again.
     broken_log: OnceBox<Error>,
+    /// The file lock by which this process owns the directory.
     lock: OnceLock<Weak<dyn FileLock>>,
     shared: Arc<Shared>,
     /// Woken when the directory goes offline.
@@ -129,7 +133,7 @@ pub struct DirHealth {
     full_at: Mutex<Option<TimestampMs>>,
     checkpoints: CheckpointFiles,
     space: Arc<Space>,
-    /// `None` until the first atomic write.
+    /// The redo journal, which makes an *atomic write* (one append to several logs) durable. `None` until the first such write.
     journal: Mutex<Option<journal::JournalFile>>,
     /// Held while an atomic write publishes its records, log by log. That needs no I/O.
     visibility: Mutex<()>,
@@ -139,17 +143,20 @@ pub struct DirHealth {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NewName(u64);
 
-/// How many partition directories were created since the log directory was opened, and how many of them are durable.
+/// Numbers the creations and removals of partition directories, so that one sync of the log directory can cover several. A *name* is the
+/// entry of a partition directory in the log directory.
 #[derive(Debug, Default)]
 struct NewNames {
+    /// The sequence number of the last change.
     made: AtomicU64,
+    /// The changes up to this sequence number are synced.
     durable: Mutex<u64>,
-    /// The sequence number that covers the last removal.
+    /// The sequence number of the last removal, or 0.
     removed: AtomicU64,
 }
 
 impl DirHealth {
-    /// An online directory that belongs to no manager.
+    /// Creates the state of an online directory that belongs to no manager.
     #[must_use]
     pub fn new(path: PathBuf) -> Self {
         let shared = Shared {
@@ -164,14 +171,15 @@ impl DirHealth {
         Self::watched(path, Arc::new(shared))
     }
 
-    /// Lets loads skip the synced part of a large active segment. No manager may share the directory.
+    /// Lets loads skip the synced part of a large active segment, because the caller (a backup) verifies every batch itself. It has no
+    /// effect on a directory of a manager.
     pub(crate) fn leave_verifying_to_caller(&mut self) {
         if let Some(shared) = Arc::get_mut(&mut self.shared) {
             shared.corruption.active_scan = super::corruption_rules::ActiveScan::LeftToCaller;
         }
     }
 
-    /// An online directory of a manager.
+    /// Creates the state of an online directory of a manager.
     pub(crate) fn watched(path: PathBuf, shared: Arc<Shared>) -> Self {
         Self {
             space: shared.spaces.add(&path),
@@ -205,14 +213,15 @@ impl DirHealth {
         std::sync::atomic::fence(Ordering::Acquire);
     }
 
-    /// Records the directory's lock, which the caller keeps.
+    /// Records the directory's file lock for [`Self::check_still_owns`]. The lock is held until the caller drops the result.
     pub(crate) fn locked_by(&self, lock: Box<dyn FileLock>) -> Arc<dyn FileLock> {
         let lock = Arc::from(lock);
         self.lock.get_or_init(|| Arc::downgrade(&lock));
         lock
     }
 
-    /// Fails if a restart would not find what was just synced in `file`: it was removed, or the directory has another owner.
+    /// Fails if a restart would not find what was just synced in `file`: the file was removed, or another process has taken over the
+    /// directory.
     pub(super) fn check_still_owns(&self, file: &Path) -> Result<()> {
         let lock = self.lock.get().and_then(Weak::upgrade);
         lock.map_or(Ok(()), |lock| lock.check_covers(file))
@@ -269,13 +278,13 @@ impl DirHealth {
         &self.shared.monitor
     }
 
-    /// The directory.
+    /// Returns the path of the log directory.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The failure that took it offline.
+    /// Returns the failure that took the directory offline, or `None` if it is online.
     #[must_use]
     pub fn failure(&self) -> Option<Error> {
         self.failure.get().cloned()
@@ -285,7 +294,7 @@ impl DirHealth {
         self.broken_log.get_or_init(|| Box::new(cause.clone()));
     }
 
-    /// A failure that lasts until the directory is opened again.
+    /// Returns the failure that took the directory offline, or else the first one that made one of its logs reject appends.
     pub(crate) fn lasting_failure(&self) -> Option<&Error> {
         self.failure.get().or_else(|| self.broken_log.get())
     }
@@ -330,7 +339,8 @@ impl DirHealth {
         error.taking_dir_offline()
     }
 
-    /// Registers the wait list of a log. The caller checks the directory afterwards.
+    /// Registers the waiters of a log, to be woken when the directory goes offline. The caller must call [`Self::check`] afterwards,
+    /// because the directory may be offline already.
     pub(super) fn wake_when_offline(&self, list: Weak<dyn Wake>) {
         let mut waits = self.waits.lock();
         // Drops the lists of deleted logs, at amortised constant cost.
@@ -340,8 +350,10 @@ impl DirHealth {
         waits.push(list);
     }
 
-    /// As [`Self::fail`] for failures that may have lost data: I/O errors, and any failed sync. A failed read, a rejected
-    /// operation, a full disk and a lack of descriptors lose nothing and fail only the one call.
+    /// Takes the directory offline, like [`Self::fail`], if `error` may have lost data: an I/O error in a change, or any failed sync.
+    /// Returns the error.
+    ///
+    /// A failed read, a rejected operation, a full disk and a lack of file descriptors lose nothing, and fail only the one call.
     #[must_use]
     pub fn judge(&self, error: Error) -> Error {
         if error.is_no_space() {
@@ -359,6 +371,7 @@ impl DirHealth {
 mod tests {
     use super::*;
 
+    /// A listener that records the `DirOffline` events.
     #[derive(Debug, Default)]
     struct Recorder(Mutex<Vec<Arc<Event>>>);
 
@@ -384,7 +397,7 @@ mod tests {
         fs.create_dir(dir).unwrap();
         let health = DirHealth::new(dir.to_path_buf());
         let (first, second) = (health.name_made(), health.name_made());
-        // Without a descriptor nothing was synced, and nothing failed.
+        // Without a file descriptor the sync does not start, so the directory stays online.
         fs.inject(Fault::once(OpKind::SyncDir, "/d", libc::EMFILE));
         let refused = health.sync_name(&fs, first).unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::NoFiles);

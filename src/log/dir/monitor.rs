@@ -1,4 +1,7 @@
-//! The events and statistics that all logs of a manager share: flush times, and the bytes that views (zero-copy reads) pin.
+//! The events and statistics that all logs of a manager share: flush times, and the number of pinned bytes.
+//!
+//! A *view* is a zero-copy read. It *pins* its range of a segment file: those bytes stay readable until the view is dropped, even if the
+//! log is truncated or the segment deleted.
 //!
 //! Implements tests/spec/manager.md 14 (LogFlushStats).
 
@@ -9,7 +12,7 @@ use super::events::EventHub;
 use crate::io::{Clock, Stopwatch};
 use crate::types::TimestampMs;
 
-/// The event hub and the statistics of a manager. All its directories and logs share one monitor.
+/// The statistics of a manager, and its event hub, which delivers events to listeners. All its directories and logs share one monitor.
 #[derive(Debug)]
 pub(crate) struct Monitor {
     clock: Arc<dyn Clock>,
@@ -90,7 +93,8 @@ impl Monitor {
         result
     }
 
-    /// Runs syncs that do not count as a flush, and records their duration, because it also shows how slow the disk is.
+    /// Runs syncs that do not count as a flush, and records their duration, because [`Self::last_flush_ns`] is used to estimate how slow
+    /// the disk is.
     pub(crate) fn time_syncs<T>(&self, sync: impl FnOnce() -> T) -> T {
         let watch = Stopwatch::start();
         let result = sync();

@@ -6,7 +6,8 @@ use parking_lot::Mutex;
 use crate::sorted::SortedSet;
 use crate::types::{TimestampMs, TopicPartition};
 
-/// The logs that have `.deleted` files, ordered by the monotonic time at which those are due. An entry may outlive its files.
+/// The logs that have `.deleted` files, ordered by the monotonic time at which those are due. An entry may remain after its files have
+/// been removed.
 #[derive(Debug, Default)]
 pub(crate) struct Removals(Mutex<SortedSet<(TimestampMs, TopicPartition)>>);
 

@@ -1,7 +1,7 @@
 //! Keeps derived files in memory while the disk has no space for them.
 //!
-//! Indexes, producer snapshots and the leader epoch file can be rebuilt from the segments, yet loading and retention write
-//! them before any space is freed. Inside [`allow`], such a file that does not fit is *spilled*: [`SpillFs`] serves it
+//! Indexes, producer snapshots and the leader epoch file can be rebuilt from the segments, yet loading and retention write them before
+//! any space is freed. Inside [`allow`], if the disk has no space for such a *derived* file, the file is *spilled*: [`SpillFs`] serves it
 //! from memory until [`SpillFs::write_out`] succeeds.
 //!
 //! Three rules make a crash in between safe:
@@ -125,6 +125,7 @@ impl SpilledFiles {
 pub(crate) struct SpillFs {
     disk: Arc<dyn FileSystem>,
     spilled: Arc<SpilledFiles>,
+    /// The accounting of free space for the manager's directories.
     spaces: Arc<Spaces>,
 }
 
@@ -142,6 +143,7 @@ impl SpillFs {
         fs
     }
 
+    /// Returns the underlying file system, which does not show the spilled files.
     pub(crate) fn disk(&self) -> &dyn FileSystem {
         &*self.disk
     }
@@ -176,6 +178,7 @@ impl SpillFs {
                 continue;
             };
             let content = file.0.lock();
+            // The leader epoch file still has its previous content on the disk, so it is replaced atomically.
             if kind_of(&path).is_none() {
                 replace_file(&*self.disk, &path, &content)?;
             } else {
@@ -218,6 +221,7 @@ impl SpillFs {
         let file = Arc::new(MemoryFile(Mutex::new(content)));
         self.spilled
             .change(|files| files.insert(path.to_path_buf(), Arc::clone(&file)));
+        // For `has_spilled`. Outside `allow`, the value stays `None`.
         SCOPE.set(SCOPE.get().map(|_| true));
         if remove_file_if_exists(&*self.disk, path)?
             && let Some(dir) = path.parent()
@@ -237,8 +241,8 @@ impl FileSystem for SpillFs {
                 let is_new_segment =
                     || kind_of(path) == Some(SegmentFileKind::Log) && self.disk.stat(path).is_err();
                 return match self.disk.open(path, mode) {
-                    // A new segment may use the reserved space, because the active segment can be deleted only once it has a
-                    // successor.
+                    // `essential` lets the call use the space that klog has set aside for a full disk. A new segment may do that, because
+                    // retention can delete the active segment only once it has a successor.
                     Err(e) if e.is_no_space() && is_new_segment() => {
                         self.spaces.essential(|| self.disk.open(path, mode))
                     }
@@ -353,7 +357,7 @@ impl FileSystem for SpillFs {
     }
 }
 
-/// A derived file that is being written to the disk, and moves into memory if it does not fit.
+/// A derived file that is being written to the disk, and is spilled if the disk runs out of space.
 #[derive(Debug)]
 struct SpillingFile {
     fs: SpillFs,
@@ -432,6 +436,7 @@ impl File for MemoryFile {
     }
 
     fn identity(&self) -> Result<FileIdentity> {
+        // No real file has this device number, and the address distinguishes the spilled files.
         Ok(FileIdentity {
             device: u64::MAX,
             inode: std::ptr::from_ref(self) as u64,

@@ -1,5 +1,8 @@
-//! The syncs that logs request from the manager: those of deferred rolls, and flushes for `flush.ms`. The manager runs them in a tick,
-//! which the application or the background thread calls.
+//! The syncs that logs request from the manager. The manager runs them in `tick`, which the application or the background thread calls.
+//! There are two kinds: the syncs of deferred rolls, and flushes for `flush.ms`.
+//!
+//! A *deferred roll* starts a new segment without waiting for the sync of the old one. It needs a *roll marker*, a file that tells
+//! recovery which segments may be unsynced.
 //!
 //! The first unflushed append schedules a flush of its log, `flush.ms` later. If `log.flush.scheduler.interval.ms` is set, nothing is
 //! scheduled, and Kafka's periodic check applies instead.
@@ -22,6 +25,7 @@ pub(crate) struct SyncRequests {
     defer_bytes_min: u64,
     /// Whether a log has a rolled segment to sync, or needs a roll marker.
     has_rolls: AtomicBool,
+    /// False if `log.flush.scheduler.interval.ms` is set.
     schedules_flushes: bool,
     /// The scheduled flushes, ordered by the time at which they are due.
     flushes: Mutex<SortedSet<(TimestampMs, TopicPartition)>>,
@@ -61,7 +65,7 @@ impl SyncRequests {
         self.wake.ring();
     }
 
-    /// Keeps a failed request for the next tick, without waking the background thread.
+    /// Sets the roll request without waking the background thread. After a failed sync, this leaves the retry to the next tick.
     pub(crate) fn keep_roll_request(&self) {
         self.has_rolls.store(true, Ordering::SeqCst);
     }
