@@ -55,21 +55,22 @@ pub struct TxnMarker {
     pub producer_epoch: i16,
     /// Whether the transaction is committed, not aborted.
     pub commit: bool,
-    /// The coordinator's epoch. A marker with a lower one than the producer's last marker is fenced.
+    /// The coordinator's epoch. A marker with a lower coordinator epoch than the producer's last marker is fenced.
     pub coordinator_epoch: i32,
 }
 
 /// The options of an append.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AppendOptions {
-    /// The source of the batches. An append of records that are not encoded yet must come from a client.
+    /// Where the batches come from, such as a client or the leader. If the caller passes records for klog to encode, it must be a client.
     pub origin: Origin,
     /// The producer of the records. Encoded batches have their own producer fields.
     pub producer: Option<ProducerStamp>,
-    /// Appends only if this is the log end offset. Otherwise the error is LOG_END_MISMATCH, and has the actual one. With this,
-    /// several writers can safely append records that depend on what they have read.
+    /// Appends only if this is the log end offset. Otherwise the error is LOG_END_MISMATCH, and carries the actual log end offset. With
+    /// this, several writers can safely append records that depend on what they have read.
     pub expected_log_end: Option<Offset>,
-    /// The version of the transaction protocol for the markers among encoded batches: 0, 1 or 2. A follower need not set it.
+    /// The version of the transaction protocol for the transaction markers in batches that the caller passes already encoded: 0, 1 or 2.
+    /// A follower need not set it.
     pub txn_version: Option<i16>,
     /// The leader epoch that the batch gets. The default is the log's latest, or 0 if it has none. A follower passes the epoch of its
     /// leader, and batches of a later epoch are then not appended.
@@ -91,7 +92,7 @@ pub struct AppendResult {
     pub first_offset: Offset,
     /// The last offset, or -1 if nothing was appended.
     pub last_offset: Offset,
-    /// The first offset that can be read.
+    /// The log start offset.
     pub log_start_offset: Offset,
     /// The time of the append if `message.timestamp.type` is `LogAppendTime`, and otherwise -1.
     pub log_append_time: TimestampMs,

@@ -1,4 +1,7 @@
-//! `klog.on.corruption` and `klog.verify.on.open`, as loading applies them.
+//! The settings that decide how loading treats corruption: `klog.on.corruption`, `klog.verify.on.open`, and the kind of load.
+//!
+//! Loading can fail at corruption, truncate the log there, or *salvage* it: rewrite the segment without its corrupt batches. A *store* is
+//! klog's API for applications. Its logs have no replicas, so it has stricter defaults than a broker.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,7 +24,8 @@ pub(crate) struct CorruptionRules {
     pub(crate) active_scan: ActiveScan,
     pub(crate) strict: StrictRecovery,
     pub(crate) custody: Custody,
-    /// Whether corruption fails the load with CANCELLED, whatever the policy is.
+    /// Whether the log is outside [`Custody::Only`]. Corruption then leaves it unchanged, and fails the load with CANCELLED, whatever the
+    /// policy is.
     pub(crate) is_spared: bool,
 }
 
@@ -32,10 +36,10 @@ pub(crate) enum ActiveScan {
     Unsynced,
     /// As `Unsynced`, in a read-only log too, because the caller verifies every batch.
     LeftToCaller,
-    /// Recovery scans all of it.
+    /// Recovery after a crash scans the whole segment.
     #[default]
     AfterCrash,
-    /// It is scanned after a clean shutdown too, which finds what an earlier recovery has skipped.
+    /// The whole segment is scanned after a clean shutdown too. That finds corruption which an earlier recovery has skipped.
     Always,
 }
 
@@ -46,9 +50,11 @@ impl CorruptionRules {
         custody: Custody,
         strict: StrictRecovery,
     ) -> Self {
+        // `strict` is `Never` unless `klog.on.corruption` has its default: unset, or `fail` in a store.
         let has_default_policy = !matches!(strict, StrictRecovery::Never);
         let salvages_active =
             broker.rules.salvages_active_segments && broker.on_corruption == OnCorruption::Salvage;
+        // `Purpose::Program` is an application, as opposed to a run of the command-line tool.
         let active_scan = if salvages_active && matches!(custody, Custody::Quarantine) {
             ActiveScan::Always
         } else if has_default_policy && !broker.verify_on_open && purpose == Purpose::Program {
@@ -99,30 +105,31 @@ impl CorruptionRules {
     }
 }
 
-/// Where loading truncates only what a crash may have torn, and fails at other corruption. This protects logs without a replica that
-/// could restore the intact records after a corrupt batch.
+/// Selects the logs that are recovered *strictly*: loading truncates only what a crash may have torn, and fails at other corruption. This
+/// protects logs that have no replica from which the intact records after a corrupt batch could be restored.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) enum StrictRecovery {
-    /// `klog.on.corruption` decides.
+    /// No log. `klog.on.corruption` decides.
     #[default]
     Never,
-    /// In the log directories for which the function returns true. It is called only when loading finds corruption.
+    /// The logs in the log directories for which the function returns true. The function is called only when loading finds corruption.
     Where(fn(&dyn FileSystem, &Path) -> Result<bool>),
+    /// All logs.
     Always,
 }
 
-/// Where the bytes stay that loading removes from a corrupt log.
+/// The kind of load, which determines who preserves the bytes that loading removes from a corrupt log.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Custody {
-    /// Loading saves them in the partition directory.
+    /// A normal load. It saves the bytes in the *quarantine*, a subdirectory of the partition directory.
     #[default]
     Quarantine,
-    /// As `Quarantine` for these logs and the committed offsets. Any other corrupt log is not loaded.
+    /// A command that works on these logs. As `Quarantine` for them and for `__consumer_offsets`. Any other corrupt log is not loaded.
     Only(Arc<SortedSet<TopicPartition>>),
-    /// A repair has saved them and has chosen truncation.
+    /// `klog repair`, which has already saved the bytes and has chosen truncation.
     Repair,
-    /// They stay on disk, because loading changes only this overlay.
+    /// A dry run. The bytes stay on disk, because loading changes only this in-memory overlay of the file system.
     DryRun(Arc<OverlayFs>),
-    /// They stay on disk, and a read-only log reports them to its readers.
+    /// A read-only load. The bytes stay on disk, and the log reports the corruption to its readers.
     ReadOnly,
 }

@@ -46,7 +46,7 @@ pub struct LogCounts {
     pub bytes_rejected: u64,
     /// The number of records that a compacted topic rejected because they had no key.
     pub no_key_records: u64,
-    /// The number of records and batches that were rejected because their magic byte differed from that of their container.
+    /// The number of records and batches that were rejected because their magic byte differed from that of the enclosing batch.
     pub invalid_magic_records: u64,
     /// The number of rejections for a wrong checksum.
     pub invalid_checksum_records: u64,
@@ -71,8 +71,8 @@ impl AddAssign for LogCounts {
 }
 
 impl LogCounters {
-    /// Counts a successful leader append. As in a broker, a duplicate counts too, and the number of records is taken from the range of
-    /// offsets.
+    /// Counts a successful leader append. As in a broker, an idempotent producer's duplicate batch counts too, and the number of records
+    /// is taken from the range of offsets.
     pub(super) fn appended(&self, done: &AppendResult, bytes: u64) {
         let records = done.last_offset.next() - done.first_offset;
         let records = u64::try_from(records).unwrap_or(0);
@@ -86,6 +86,7 @@ impl LogCounters {
         if error.kind() == ErrorKind::MessageTooLarge {
             self.bytes_rejected.fetch_add(bytes, Ordering::Relaxed);
         }
+        // How many records or batches of the append were invalid, by cause.
         let flaws = error.flaws();
         for (counter, count) in [
             (&self.no_key, flaws.no_key),
@@ -97,7 +98,7 @@ impl LogCounters {
         }
     }
 
-    /// Counts offsets that were deleted before a group had consumed them.
+    /// Counts offsets that were deleted before a group in `klog.retention.groups` had committed past them.
     pub(super) fn deleted_unread(&self, offsets: u64) {
         self.unread_deleted.fetch_add(offsets, Ordering::Relaxed);
     }

@@ -68,6 +68,7 @@ impl EpochFile {
         match epoch_checkpoint::parse(&content) {
             Ok(lines) => {
                 opened.cache = EpochCache::from_lines(&lines);
+                // A line that conflicts with earlier ones drops them from the cache. The file must then be rewritten.
                 let as_stored = opened.cache.entries() == lines.as_slice();
                 opened.stored = as_stored.then(|| opened.cache.clone());
                 Ok((opened, EpochFileState::Readable))
@@ -104,7 +105,7 @@ impl EpochFile {
         self.store_as(self.cache.clone())
     }
 
-    /// Whether the file's content is known. It is not after a failed write, or if the loaded file was invalid.
+    /// Whether the file's content is known. It is unknown after a failed write, or if the loaded file was invalid.
     #[must_use]
     pub(super) fn is_stored(&self) -> bool {
         self.stored.is_some()
@@ -118,7 +119,7 @@ impl EpochFile {
         Ok(())
     }
 
-    /// As [`Self::store_as`], but power loss may restore the old file until the directory is synced.
+    /// As [`Self::store_as`], but does not sync the directory. Until the caller does, power loss may restore the old file.
     pub(super) fn store_unnamed(&mut self, next: EpochCache) -> Result<()> {
         self.store_by(next, replace_file_unnamed)
     }
@@ -130,7 +131,8 @@ impl EpochFile {
         self.store_by(next, replace_file_loosely)
     }
 
-    /// Stores the epoch of a new log's first append in advance. The log's first flush syncs the file's directory entry.
+    /// Stores the epoch of a new log's first append in advance, so that this append need not write the file. The log's first flush syncs
+    /// the file's directory entry.
     pub(super) fn store_first(&mut self) -> Result<()> {
         debug_assert!(
             self.cache.is_empty(),

@@ -1,7 +1,9 @@
 //! Reads and copies the group files of a partition directory.
 //!
-//! A group file holds the offset that a consumer in another process has committed. It has two *slots*, which commits overwrite in turn
-//! (`format/group_file.rs`). The consumer may be writing a slot while the file is read here.
+//! A *group file* holds the offset that a consumer group has committed for this partition. A consumer in another process commits there,
+//! because only the process that owns the log directory can write `__consumer_offsets`. The file has two *slots*, which commits overwrite
+//! in turn, so that a torn write leaves the previous commit (`src/format/group_file.rs`). The consumer may be writing a slot while the
+//! file is read here.
 
 use std::path::{Path, PathBuf};
 
@@ -49,7 +51,7 @@ fn read_open(file: &dyn File, path: &Path) -> Result<Content> {
     }
 }
 
-/// Reads a group file. Returns `None` if it does not exist; finding that out needs no file descriptor.
+/// Reads a group file. Returns `None` if it does not exist. The `stat` finds that out even if the process has no file descriptor left.
 pub(crate) fn read(fs: &dyn FileSystem, path: &Path) -> Result<Option<Content>> {
     match fs.stat(path).and_then(|_| fs.open(path, OpenMode::Read)) {
         Err(e) if e.is_not_found() => Ok(None),
@@ -94,6 +96,7 @@ pub(crate) fn store_all(
         if let Some(path) = path(dir, group)
             && read(fs, &path)?.is_none_or(|held| held.has_corruption || held.latest != *slot)
         {
+            // A file of zeros holds no commit.
             let content = slot
                 .as_ref()
                 .map_or_else(|| vec![0; FILE_BYTES], Slot::write_file);

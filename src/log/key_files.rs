@@ -1,5 +1,5 @@
-//! Manages the files of a log's key index, which are stored in a subdirectory of the partition directory. Each file holds one sorted
-//! *run* of the index.
+//! Manages the files of a log's *key index*, which finds the latest record of a key. The files are stored in a subdirectory of the
+//! partition directory. Each holds one *run*: a sorted part of the index.
 //!
 //! The files are only a cache. They are never synced, are written only if the directory has space to spare, and are removed when
 //! records need that space.
@@ -20,8 +20,8 @@ use crate::types::TimestampMs;
 
 /// How long no file is written after a lack of space or a failure. Without this pause, the index would be rebuilt again and again.
 const PAUSE_MS: i64 = 600_000;
-/// The files leave the directory's size limit divided by this number free. That exceeds the margin that a queue keeps for its
-/// consumers.
+/// The files must leave a fifth of the log directory's size limit free. That is more than a work queue keeps free for its consumers, so
+/// the index never takes their space.
 const MARGIN_DIVISOR: u64 = 5;
 
 /// The key index files of one log.
@@ -30,7 +30,8 @@ pub(crate) struct KeyFiles {
     local: Arc<LocalLog>,
     /// Whether the index's subdirectory may exist.
     is_present: AtomicBool,
-    /// The version of the log that the files reflect: the version at the load, or the last one that an index has applied to them.
+    /// The version of the log that the files reflect: the version at the load, or that of the last [`Self::note_updated`]. A log's
+    /// version changes whenever records are removed.
     updated_for: Mutex<Version>,
     /// No file is written before this time on the monotonic clock.
     paused_until_ms: AtomicI64,
@@ -84,7 +85,8 @@ impl KeyFiles {
 
     /// Returns the ids of the existing files, in order. A directory that cannot be listed is treated as empty.
     pub(crate) fn list(&self) -> Vec<RunId> {
-        // A read-only log lists the directory in any case, because its owner may have created it since the load.
+        // A read-only log lists the directory in any case, because the process that writes the log may have created the directory since
+        // the load.
         if !self.is_present() && self.local.check_owned().is_ok() {
             return Vec::new();
         }
@@ -101,12 +103,13 @@ impl KeyFiles {
         self.local.fs().open(&self.path(id), OpenMode::Read)
     }
 
-    /// Adds the space that must stay free to a size.
+    /// Returns `bytes` plus the space that must stay free.
     fn with_margin(&self, bytes: u64) -> u64 {
         bytes + self.local.health().space().limit().unwrap_or(0) / MARGIN_DIVISOR
     }
 
-    /// Whether a file of this size may be written now.
+    /// Whether a file of this size may be written now. `if_spare` runs its closure only if the space is available, so an empty closure
+    /// makes it a test.
     pub(crate) fn has_space(&self, bytes: u64) -> bool {
         let health = self.local.health();
         self.now().0 >= self.paused_until_ms.load(SeqCst)
@@ -153,7 +156,7 @@ impl KeyFiles {
         }
     }
 
-    /// Removes all files, and pauses the writing of new ones. Returns whether the removal succeeded.
+    /// Removes all files without a sync, and pauses the writing of new ones. Returns whether the removal succeeded.
     pub(crate) fn discard(&self) -> bool {
         let _changing = self.changing.lock();
         self.pause();
@@ -163,7 +166,7 @@ impl KeyFiles {
         is_gone
     }
 
-    /// Removes all files durably.
+    /// Removes all files durably, so that power loss cannot bring back the keys of erased records.
     pub(crate) fn erase(&self) -> Result<()> {
         let _changing = self.changing.lock();
         if remove_all(self.local.fs(), &self.local.dir())? {

@@ -1,4 +1,7 @@
 //! A log's partition directory, its configuration and topic id, and whether it may be used.
+//!
+//! The *owner* of a log is the process that writes it. Other processes can open the log read-only. When the disk is full, the owner may
+//! keep indexes and other files that can be rebuilt in memory. Such files are *spilled* (`dir/spill.rs`).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,11 +20,12 @@ use crate::format::uuid::Uuid;
 use crate::io::{Clock, FileSystem, replace_file};
 use crate::types::{Offset, TopicPartition};
 
+// The values of `LocalLog::status`.
 const OPEN: u8 = 0;
 const CLOSED: u8 = 1;
 const DELETED: u8 = 2;
 
-/// Where a log is stored and what it shares with the others.
+/// Where a log is stored, and what it shares with the other logs of its manager.
 #[derive(Clone, Debug)]
 pub struct LogPlace {
     /// Its topic and partition.
@@ -43,13 +47,14 @@ pub(super) struct LocalLog {
     home: ArcSwap<Home>,
     shared: Arc<Shared>,
     fs: Arc<dyn FileSystem>,
-    /// The same object as `fs`; `None` for a read-only log.
+    /// The same object as `fs`, with the methods for spilled files. `None` for a read-only log.
     spill_fs: Option<Arc<SpillFs>>,
     clock: Arc<dyn Clock>,
     config: ArcSwap<LogConfig>,
     status: AtomicU8,
     topic_id: Mutex<Option<Uuid>>,
-    /// A cache of the files that identify the records. Only `topic_id` is locked after it.
+    /// The cached *identity*: the log id, topic id and writer history, which show whether an offset still refers to the same record
+    /// (`identity.rs`). The only lock that may be taken while this one is held is `topic_id`.
     identity: Mutex<Option<Arc<LogIdentity>>>,
 }
 
@@ -131,7 +136,7 @@ impl LocalLog {
         self.config.swap(config)
     }
 
-    /// Switches to the directory of `copy`, at the end of a move.
+    /// Switches to the directory of `copy`, the future log, at the end of a move between log directories.
     pub(super) fn move_to(&self, copy: &Self) {
         self.discard_spilled();
         self.home.store(copy.home.load_full());
@@ -145,7 +150,8 @@ impl LocalLog {
         }));
     }
 
-    /// Ensures that no replay of the journal writes to its segments below `base`.
+    /// Ensures that recovery does not rewrite this log's segments below `base` from the directory's journal of atomic writes. Call this
+    /// before those segments are truncated, replaced or moved.
     pub(super) fn leave_journal(&self, base: Offset) -> Result<()> {
         self.health().journal().release(&self.partition, base)
     }
@@ -195,7 +201,7 @@ impl LocalLog {
         Ok(cached.clone())
     }
 
-    /// Must follow each change of the files that identify the records.
+    /// Clears the cached identity. Call this after each change of a file from which the identity is read.
     pub(super) fn forget_identity(&self) {
         *self.identity.lock() = None;
     }
@@ -215,6 +221,7 @@ impl LocalLog {
         Err(self.error(kind, format!("the log {} {what}", self.partition)))
     }
 
+    /// Fails if the log is read-only.
     pub(super) fn check_owned(&self) -> Result<()> {
         if !self.is_read_only() {
             return Ok(());
@@ -233,7 +240,8 @@ impl LocalLog {
         self.check_owned()
     }
 
-    /// Fails if the directory is offline, or was renamed for deletion: missing files are then not a disk failure.
+    /// Fails if the log was deleted or its log directory is offline. This keeps the missing files of a deleted log from being taken for a
+    /// disk failure.
     pub(super) fn check_has_dir(&self) -> Result<()> {
         if self.is_deleted() {
             return self.check_open();
@@ -271,12 +279,13 @@ impl LocalLog {
         }
     }
 
-    /// Writes the files that are waiting for free space, under the append lock. A deletion proceeds without them.
+    /// Writes the spilled files, and the checkpoint files that were postponed on a full disk. The caller holds the append lock.
     #[cold]
     pub(super) fn write_spilled(&self) -> Result<()> {
         let Some(fs) = self.spill_fs() else {
             return Ok(());
         };
+        // This thread may spill files, for example to delete segments. It must proceed on a full disk, so it writes none.
         if spill::is_allowed() {
             return Ok(());
         }

@@ -1,5 +1,7 @@
-//! Checks the lock order in debug builds: a thread takes the locks of a store's owner first, and then those of a log. A violation
-//! panics. Release builds check nothing. docs/internals/locks.md describes the locks.
+//! Checks the lock order in debug builds. A violation panics. Release builds check nothing. docs/internals/locks.md describes the locks.
+//!
+//! The first six levels belong to the *store*, klog's API of topics, timers and work queues for applications. A thread takes those before
+//! the locks of a log.
 
 #[cfg(debug_assertions)]
 use std::cell::RefCell;
@@ -8,11 +10,11 @@ use std::cell::RefCell;
 /// the variant says so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Level {
-    /// The gate of the store's engine, which is shared during a request.
+    /// The lock that keeps the store open: each request holds it shared, and closing takes it exclusively.
     Gate,
-    /// Held during a round of firing timers.
+    /// Held while the store delivers the timers that are due.
     FiringRound,
-    /// The claims on timers, and then the claims on keys.
+    /// The locks on single timer ids, and then those on single record keys. A write may hold several.
     Claims,
     /// The locks of consumer groups. A transaction takes several, in the order of their names.
     Groups,
@@ -22,12 +24,13 @@ pub(crate) enum Level {
     TopicState,
     /// A log's flush lock, or the refresh lock of a read-only log.
     Flush,
-    /// A log's append lock. An atomic write takes several, which are recorded as one.
+    /// A log's append lock. An atomic write to several logs takes several, which are recorded as one.
     Append,
 }
 
 #[cfg(debug_assertions)]
 thread_local! {
+    /// The levels of the locks that this thread holds.
     static HELD: RefCell<Vec<Level>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -76,6 +79,7 @@ mod tests {
     #[test]
     fn locks_may_be_taken_in_order_and_again_after_their_release() {
         for _ in 0..2 {
+            // Each box stands for the guard of a real lock.
             let flush = (Held::enter(Level::Flush), Box::new(1));
             let append = (Held::enter(Level::Append), Box::new(2));
             assert_eq!(*flush.1 + *append.1, 3);

@@ -1,7 +1,8 @@
 //! Reads and writes a log's [`Manifest`], and detects lost segments.
 //!
-//! The manifest lists the segments that must exist. klog *unlists* a segment before it deletes it, so a listed segment that is missing
-//! or empty has been *lost*. The manifest also records these losses, and whether `klog repair` has accepted them.
+//! The manifest is a klog file in the partition directory that lists the segments which must exist. klog *unlists* a segment before it
+//! deletes it, so a listed segment that is missing or empty has been *lost*. The manifest also records these losses, and whether `klog
+//! repair` has accepted them.
 
 use std::path::Path;
 
@@ -42,8 +43,8 @@ pub(crate) fn store(fs: &dyn FileSystem, dir: &Path, manifest: &Manifest) -> Res
 /// Durably removes the segments for which `is_deleted` returns true from the manifest. Call this before deleting them. It needs no
 /// free space: if the manifest cannot be written, the file is removed.
 ///
-/// `is_synced` says that the last call for this log succeeded. A call that failed or was killed may have unlisted the segments only in
-/// the page cache, and power loss would list them again.
+/// `is_synced` says that the last call for this log succeeded. Only then is the write skipped if none of the segments is listed. A call
+/// that failed or was killed may have unlisted them only in the page cache, and power loss would list them again.
 pub(super) fn unlist(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -61,6 +62,7 @@ pub(super) fn unlist(
             stored => return stored,
         }
     }
+    // The manifest is empty or invalid, or there is no space to write it.
     remove_file_if_exists(fs, &dir.join(FILE))?;
     fs.sync_dir(dir)
 }
@@ -82,6 +84,7 @@ fn reconciled(
         .map(|file| file.offset)
         .collect();
     let last = present.last().copied();
+    // An interrupted swap of segments can also leave an index without its `.log`, so indexes prove nothing while `.swap` files exist.
     if evidence == Evidence::LeftoverIndexes
         && files.iter().all(|file| file.state != FileState::Swap)
     {
@@ -127,7 +130,8 @@ fn has_bytes(fs: &dyn FileSystem, dir: &Path, base: Offset) -> Result<bool> {
     Ok(false)
 }
 
-/// Stores the losses of a log that is being loaded and has these `files`, before the load removes the evidence. Returns all losses.
+/// Stores the losses of a log that is being loaded and has these `files`, before the load removes the leftover indexes that show them.
+/// Returns all losses.
 pub(super) fn record_losses(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -160,11 +164,12 @@ pub(crate) fn accept_losses(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
 pub enum Evidence {
     /// Only the manifest, which is conclusive.
     Manifest,
-    /// The manifest, and after its last segment also a leftover offset index that no deletion or swap explains.
+    /// The manifest, and also leftover files: beyond the last listed segment, an offset index without its `.log` shows a lost segment,
+    /// unless a deletion or a swap explains it.
     LeftoverIndexes,
 }
 
-/// Returns the lost segments of the log in the partition directory `dir`. The log's owner may be running.
+/// Returns the lost segments of the log in the partition directory `dir`. The process that writes the log (its owner) may be running.
 pub fn lost_segments(
     fs: &dyn FileSystem,
     dir: &Path,

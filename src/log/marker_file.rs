@@ -1,7 +1,8 @@
 //! Reads and writes a log's [`roll_marker`] file.
 //!
-//! A deferred roll starts a new segment before the old one is synced. The marker holds the base offset of the first segment that may
-//! be unsynced, so that recovery knows where power loss may have removed the end of a segment. `writer/sync_state.rs` has the rules.
+//! A *deferred roll* starts a new segment before the old one is synced. The *roll marker* is a file that holds the base offset of the
+//! first segment that may be unsynced. It tells recovery where power loss may have removed the end of a segment.
+//! `src/log/writer/sync_state.rs` says when the marker is written and removed.
 
 use std::path::Path;
 
@@ -10,9 +11,11 @@ use crate::format::roll_marker;
 use crate::io::{FileSystem, OpenMode, read_file, remove_file_if_exists};
 use crate::types::Offset;
 
-/// Returns the base offset of the first segment in `dir` that may have lost its tail. Returns [`Offset::MAX`] if the marker is
-/// incomplete or corrupt, and `None` if there is no marker. A reader in another process must open the segments before it calls this,
-/// because the owner may compact them.
+/// Returns the base offset of the first segment in `dir` that may have lost its tail, or `None` if there is no marker. For an incomplete
+/// or corrupt marker it returns [`Offset::MAX`], which means that no segment is treated as unsynced.
+///
+/// A reader in another process must open the segments before it calls this. Otherwise the writing process could sync and compact them in
+/// between, and the reader would take the offset gaps for lost records.
 pub(super) fn unsynced_from(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Offset>> {
     let path = dir.join(roll_marker::FILE);
     let Some(content) = read_file(fs, &path)? else {

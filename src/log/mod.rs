@@ -1,7 +1,7 @@
 //! One partition's log. Implements tests/spec/log.md 1 and 3-10.
 //!
-//! An append that has returned is visible to readers and survives a crash of the process. A failed one changes nothing.
-//! Flushed records survive power loss.
+//! An append that has returned is visible to readers and survives a crash of the process. A failed append changes nothing. Flushed
+//! records survive power loss.
 //!
 //! A [`Log`] consists of parts, each of which calls only those above it in the table. `api` has the methods of `Log`.
 //! docs/internals/locks.md has the lock order.
@@ -10,9 +10,9 @@
 //! |---|---|---|
 //! | `dir` | `DirHealth`, `Shared` | What logs share: whether a directory is offline or full, its checkpoint files and journal, events, requests for syncs, and files *spilled* to memory on a full disk |
 //! | `local.rs` | `LocalLog` | The partition directory, configuration, topic id and cached identity; whether the log is open, closed or deleted |
-//! | `published` | `Published` | What readers see: the segment list, log start offset, log end, watermarks, recovery point, truncation counter and recent truncations. The waiters |
-//! | `read` | `Reader` | The audit of the transaction indexes |
-//! | `writer` | `Writer` | The append lock, and under it the active segment, producers, leader epochs, `SyncState` and the check of the size limits |
+//! | `published` | `Published` | What readers see: the segment list, log start offset, log end, watermarks, recovery point, truncation counter and recent truncations. The readers that wait for a change |
+//! | `read` | `Reader` | The check that the transaction indexes agree with the segments |
+//! | `writer` | `Writer` | The append lock, and under it the active segment, producers, leader epochs, what is still unsynced (`SyncState`) and the check of the size limits |
 //! | `flush` | `Flusher` | The flush lock, group commit, the time of the last flush, an unsynced `klog.properties` |
 //! | `read_only` | `Refresher` | What the last refresh of a read-only log saw |
 //! | `key_files.rs` | `KeyFiles` | Whether the log has files of a key index, and may write them |
@@ -20,6 +20,14 @@
 //!
 //! `load`, `redo`, `salvage` and `validation` keep no state between calls. A log calls up to its manager only through the traits in
 //! `api/link.rs`, with no lock held.
+//!
+//! The table uses these terms of klog:
+//! - The *manager* opens the logs of a set of log directories, like Kafka's `LogManager`. The process that writes a log is its *owner*.
+//!   Another process can open the log *read-only*, and *refreshes* it to see the owner's changes.
+//! - The *journal* of a directory makes one append to several logs atomic. `redo` replays it after a crash.
+//! - A log's *identity* shows whether an offset still refers to the same record (`identity.rs`).
+//! - The *key index* finds the latest record of a key.
+//! - To *salvage* a segment is to rewrite it without its corrupt batches.
 
 mod api;
 mod append_options;
@@ -155,10 +163,12 @@ impl Log {
         let fs = Arc::new(SpillFs::new(place.fs, &place.health, &dir));
         place.fs = fs.clone();
         let load = || load::load(place.source(&dir, options));
+        // An existing log must open even on a full disk, so its load may spill files to memory. A new log may not.
         let mut loaded = match options.new_name {
             Some(_) => load(),
             None => spill::allow(load).inspect_err(|_| fs.discard(&dir)),
         }?;
+        // The segments that the load has renamed to `.deleted`.
         let retired = std::mem::take(&mut loaded.retired);
         let (log, notes) = Self::assemble(place, Some(fs), options, loaded);
         log.writer.lock().check_stable_offset()?;
@@ -220,12 +230,12 @@ impl Log {
         (log, notes)
     }
 
-    /// The part that waiters register with. Only the log can change it.
+    /// Returns the state that readers see, on which they can also wait for changes. Only the log can change it.
     pub(crate) fn published(&self) -> &Published {
         &self.published
     }
 
-    /// Counts bytes that were read from a segment directly.
+    /// Adds to the `bytes_out` metric, for a caller that has read from a segment directly.
     pub(crate) fn count_read(&self, bytes: usize) {
         self.counters.gave(bytes);
     }
@@ -234,6 +244,7 @@ impl Log {
         &self.key_files
     }
 
+    /// Returns the log's version, which changes whenever records are removed.
     pub(crate) fn version(&self) -> Version {
         self.published.version()
     }
@@ -271,8 +282,10 @@ impl Log {
             self.flusher.shorten_interval(after.flush_ms);
         }
         if before.cleanup_policy != after.cleanup_policy || before.rules != after.rules {
+            // These settings determine how much free space the log needs for its own maintenance.
             self.writer.lock_frozen().update_demand();
         }
+        // An append that waits for space may be possible with the new limits.
         self.space_waiters().wake();
     }
 
@@ -282,20 +295,21 @@ impl Log {
         self.local.topic_id()
     }
 
-    /// Stores the topic id. INCONSISTENT_TOPIC_ID if the log has a different one.
+    /// Stores the topic id. Fails with INCONSISTENT_TOPIC_ID if the log has a different one.
     #[doc(hidden)]
     pub fn assign_topic_id(&self, id: Uuid) -> Result<()> {
         self.local.assign_topic_id(id)?;
+        // The id may have been stored by a previous owner that was killed before it synced the directory.
         self.sync_inherited_dir()
     }
 
-    /// CLOSED once the log or its manager is closed; UNKNOWN_TOPIC_OR_PARTITION once the log is deleted.
+    /// Fails with CLOSED once the log or its manager is closed, and with UNKNOWN_TOPIC_OR_PARTITION once the log is deleted.
     #[doc(hidden)]
     pub fn check_open(&self) -> Result<()> {
         self.local.check_open()
     }
 
-    /// READ_ONLY for a read-only log.
+    /// Fails with READ_ONLY if the log is read-only.
     #[doc(hidden)]
     pub fn check_owned(&self) -> Result<()> {
         self.local.check_owned()

@@ -24,7 +24,7 @@ use crate::state::epochs::EpochCache;
 use crate::state::producers::Producers;
 use crate::types::{Offset, TimestampMs};
 
-/// One page; see [`ProducerLog::needs_no_snapshot`].
+/// The largest log that may omit its snapshot: one page. See [`ProducerLog::needs_no_snapshot`].
 const REPLAYED_BYTES_MAX: u64 = 4096;
 
 /// Whether a file is durable when the call returns.
@@ -52,7 +52,8 @@ pub(super) struct ProducerLog {
     unsynced: Option<Arc<dyn File>>,
     /// The offset of that snapshot.
     unsynced_offset: Offset,
-    /// A snapshot without producers that was loaded after a crash, and may be unsynced.
+    /// The offset of the *inherited* snapshot: one without producers that was loaded after a crash. The load has skipped its sync, so it
+    /// may be unsynced.
     inherited: Option<Offset>,
 }
 
@@ -122,7 +123,7 @@ impl ProducerLog {
         &self.producers
     }
 
-    /// The producers, for settling transactions.
+    /// Returns the producers for a change, such as forgetting the transactions that the high watermark has passed.
     pub(super) fn producers_mut(&mut self) -> &mut Producers {
         &mut self.producers
     }
@@ -169,7 +170,8 @@ impl ProducerLog {
         self.unsynced_offset = self.map_end;
     }
 
-    /// Takes the snapshot of a roll, which the next flush syncs. It may be the loaded one, whose sync the load has skipped.
+    /// Takes the snapshot of a roll, which the next flush syncs. If the inherited snapshot is already at this offset, the flush syncs
+    /// that one.
     pub(super) fn take_roll_snapshot(&mut self) -> Result<()> {
         if let Some(path) = self.current_snapshot()
             && self.inherited == Some(self.map_end)
@@ -183,7 +185,7 @@ impl ProducerLog {
         self.take_snapshot(Durability::Later)
     }
 
-    /// Syncs the loaded snapshot if the load has skipped that.
+    /// Syncs the inherited snapshot, if there is one.
     pub(super) fn sync_inherited(&mut self) -> Result<()> {
         let path = self.inherited.take().map(|offset| self.path(offset));
         path.map_or(Ok(()), |path| sync_if_exists(&*self.fs, &path))
@@ -197,8 +199,9 @@ impl ProducerLog {
         }
     }
 
-    /// Takes a snapshot by renaming the last one, if that is above `base` and neither has producers. Returns whether there is a
-    /// snapshot of the present state. It is valid under either name, so nothing needs a sync.
+    /// Takes a snapshot cheaply, by renaming the last one to the present offset. That requires that the last one is above `base`, and
+    /// that neither it nor the present state has producers. The file is then valid under either name, so nothing needs a sync. Returns
+    /// whether there is now a snapshot of the present state.
     pub(super) fn reuse_snapshot(&mut self, base: Offset) -> Result<bool> {
         let last = self.last_snapshot;
         if self.map_end <= last {
@@ -253,7 +256,7 @@ impl ProducerLog {
         Ok(())
     }
 
-    /// Forgets a deleted snapshot. It needs no sync, and an open descriptor would keep its blocks.
+    /// Forgets a deleted snapshot, and closes it if it awaits a sync: an open descriptor would keep its disk blocks.
     fn forget(&mut self, offset: Offset) {
         self.snapshots.remove(&offset);
         if self.unsynced_offset == offset {
@@ -296,8 +299,8 @@ impl ProducerLog {
         Ok(())
     }
 
-    /// Lists the directory again, and removes the snapshots that are not at the base offset of a segment. The newest of them stays
-    /// if it is beyond every base offset (tests/spec/state.md 6.4).
+    /// Lists the directory again, and removes the snapshots that are not at the base offset of a segment. The newest of these *strays*
+    /// stays if it is beyond every base offset (tests/spec/state.md 6.4).
     pub(super) fn remove_strays(&mut self, segment_bases: &[Offset]) -> Result<()> {
         self.snapshots = self.list_snapshots()?;
         self.remove_known_strays(segment_bases)
@@ -324,7 +327,8 @@ impl ProducerLog {
     }
 
     /// Removes the snapshots that the next load would remove. Call it once there is a snapshot at the log end. A log without records
-    /// keeps those that are out of range: if none were left, Kafka's load would assume that they were lost, and write new ones.
+    /// keeps the snapshots that are outside its offsets: if none were left, Kafka's load would assume that they were lost, and write new
+    /// ones.
     pub(super) fn tidy(&mut self, segment_bases: &[Offset], range: RebuildRange) -> Result<()> {
         self.remove_strays(segment_bases)?;
         if range.end > range.log_start {
@@ -359,12 +363,14 @@ impl ProducerLog {
         // After a clean shutdown without snapshots, Kafka assumes that there are no producers, and writes empty snapshots. klog writes
         // the same files, but with the producers that it finds in the batches (docs/reference/compatibility.md D49).
         let lacks_snapshots = self.snapshots.is_empty() && shutdown == Shutdown::Clean;
+        // A state that has no producers at or beyond `range.end` is taken to have none at `range.end`, so it needs no replay.
         let was_empty = !lacks_snapshots && self.producers.is_empty() && self.map_end >= range.end;
         self.drop_out_of_range(range)?;
         if lacks_snapshots {
             self.producers.clear();
             self.last_snapshot = Offset::ZERO;
-            // As in Kafka, these are at the base offsets even if the log start offset is higher. The replay would skip them.
+            // As in Kafka, these snapshots are at the base offsets even if the log start offset is higher. They are written here, because
+            // the replay starts at the log start offset.
             for pending in &mut snapshot_at {
                 if let Some(base) = pending.take_if(|base| *base <= range.log_start) {
                     self.map_end = base;
@@ -376,6 +382,7 @@ impl ProducerLog {
             self.producers.clear();
             self.load_newest(range, shutdown, notes)?;
         } else {
+            // The state is already at `range.end`.
             self.raise_start(range.log_start);
         }
         if range.end > self.map_end && !was_empty {
@@ -385,6 +392,7 @@ impl ProducerLog {
         Ok(())
     }
 
+    /// Removes the snapshots at or below the log start offset, and those beyond `range.end`.
     fn drop_out_of_range(&mut self, range: RebuildRange) -> Result<()> {
         let last_kept = range.end.max(range.log_start);
         let below = self.snapshots.range(..=range.log_start);
@@ -395,6 +403,8 @@ impl ProducerLog {
         out.into_iter().try_for_each(|offset| self.remove(offset))
     }
 
+    /// Loads the newest valid snapshot, and removes the corrupt ones after it. If there is none, the state starts empty at the log start
+    /// offset.
     fn load_newest(
         &mut self,
         range: RebuildRange,
@@ -403,7 +413,9 @@ impl ProducerLog {
     ) -> Result<()> {
         while let Some(&newest) = self.snapshots.last() {
             if shutdown == Shutdown::Unclean {
-                // A roll leaves its sync to the next flush, which may not have come or may have failed.
+                // A roll leaves the sync of its snapshot to the next flush, which may not have come or may have failed. So `drop_cache`
+                // syncs the file, and makes the read below see what the disk holds. Losing an empty snapshot loses nothing, so its sync
+                // is left for later.
                 match self.fs.open(&self.path(newest), OpenMode::Read) {
                     Err(e) if e.is_not_found() => {}
                     Err(e) => return Err(e),
@@ -436,6 +448,7 @@ impl ProducerLog {
     /// Loads the producers of a snapshot. The outer error is an I/O error. The inner one reports corruption, and nothing is loaded then.
     fn load_snapshot(&mut self, offset: Offset, now: TimestampMs) -> Result<Result<()>> {
         let (file, len) = match open_bounded(&*self.fs, &self.path(offset), snapshot::BYTES_MAX)? {
+            // A missing file is reported like an empty one, which is corrupt.
             None => return Ok(snapshot::parse(&[]).map(drop)),
             Some(Err(e)) => return Ok(Err(e)),
             Some(Ok(opened)) => opened,
@@ -446,12 +459,14 @@ impl ProducerLog {
         });
         drop(loading);
         if !matches!(read, Ok(Ok(()))) {
-            // The owner of the directory may have truncated the file after its checksum was verified, so some entries may be loaded.
+            // If this load is read-only, the process that writes the log may have truncated the file after its checksum was verified, so
+            // some entries may be loaded.
             self.producers.clear();
         }
         read
     }
 
+    /// Replays the batches from `map_end` to `range.end`. Takes a snapshot before each segment whose base offset is in `snapshot_at`.
     fn replay(
         &mut self,
         segments: &[Arc<Segment>],
@@ -542,7 +557,9 @@ impl ProducerLog {
     ) -> Result<()> {
         let markers = match LostMarkers::of(segment, lost)? {
             LostMarkers::None => Vec::new(),
+            // The range was one marker, which could be reconstructed.
             LostMarkers::Restored(marker) => vec![marker],
+            // The transaction index may still prove that some of the open transactions ended in the range.
             LostMarkers::Unknown => {
                 let open = replay::open_txns(&self.producers).collect();
                 proven_markers(&*self.fs, &self.dir, segment, open, &lost.offsets)?
@@ -575,7 +592,8 @@ impl ProducerLog {
         self.snapshots.range(..=offset).next_back().copied()
     }
 
-    /// Hides the snapshots above `offset`, which a rebuild would delete. The caller removes them.
+    /// Forgets the snapshots above `offset` without deleting their files, so that a rebuild neither uses nor deletes them. Returns their
+    /// offsets. The caller deletes them later.
     pub(super) fn set_aside_above(&mut self, offset: Offset) -> SortedSet<Offset> {
         self.snapshots.split_off(&offset.saturating_next())
     }

@@ -1,10 +1,12 @@
-//! Reads and writes a log's `klog.properties`, which holds the log id and the topic's configuration overrides.
+//! Reads and writes a log's `klog.properties`. The file holds the topic's configuration overrides and the *log id*, a random id that
+//! distinguishes the log from an earlier one of the same name.
 //!
-//! Creating a log costs no sync. The file is written under a provisional name, and the first flush syncs and renames it before it
-//! syncs any record.
+//! Creating a log costs no sync. The file is written under a provisional name (`NEW_FILE`), and the first flush syncs and renames it
+//! before it syncs any record.
 //!
 //! Later changes replace the file atomically. Until such a change is durable, an empty file under the provisional name serves as a
-//! *change marker*. It makes the next load sync the directory, so that power loss cannot undo a configuration that is already in use.
+//! *change marker*. If the process is killed, the marker makes the next load sync the directory, so that power loss cannot undo a
+//! configuration that is already in use.
 
 use std::path::Path;
 
@@ -75,6 +77,7 @@ impl PropertiesFile {
     ) -> Result<()> {
         let has = |name: &str| entries.iter().any(|entry| entry.name == name);
         for marker in [NEW_FILE, FIRST_CHANGE_MARKER] {
+            // Without the final file, `NEW_FILE` is the provisional file of a new log, not a marker.
             if has(FILE) && has(marker) {
                 fs.sync_dir(dir)?;
                 remove_file_if_exists(fs, &dir.join(marker))?;
@@ -88,6 +91,7 @@ impl PropertiesFile {
         let path = dir.join(FILE);
         let provisional = dir.join(NEW_FILE);
         if !self.is_new {
+            // A change of an existing log: create the change marker, replace the file durably, and remove the marker.
             let is_first = fs.stat(&path).is_err();
             let marker = dir.join(if is_first {
                 FIRST_CHANGE_MARKER
@@ -99,10 +103,11 @@ impl PropertiesFile {
             if is_first {
                 fs.remove_file(&marker)?;
             }
+            // This is the change marker, or with `is_first` a provisional file that is now outdated.
             return remove_file_if_exists(fs, &provisional).map(drop);
         }
-        // The content is written again, because a write-back error of a closed file may never be reported. It is overwritten in place,
-        // so that neither a kill nor a full disk can lose it.
+        // A new log. The content is written again, because a write-back error of a closed file may never be reported. It is overwritten
+        // in place, so that neither a kill nor a full disk can lose it.
         let opened = fs.open(&provisional, OpenMode::Create)?;
         opened.write_at(&self.content, 0)?;
         opened.sync()?;

@@ -1,12 +1,16 @@
-//! Replays the journal of atomic writes that a crashed owner has left in a log directory. This runs before the logs are loaded.
+//! Replays the journal that a crashed *owner*, the process that was writing a log directory, has left there. This runs before the logs
+//! are loaded. The journal makes an *atomic write*, one append to several logs, all-or-nothing.
 //!
 //! A journal *entry* is one atomic write. It consists of *parts*, each with the batches for one log and their position in a
 //! segment. The replay writes each part to its position, and ordinary recovery does the rest.
 //!
-//! The owner makes entries obsolete before it truncates, compacts, moves or deletes a log. Other programs, such as a Kafka broker,
-//! do not. So a whole entry is skipped if one of its logs lacks its part and shows that another program has used it since the
-//! crash. The signs of that are a clean-shutdown marker, a producer snapshot between two entries, a different log id or writer, and
-//! a different intact batch at the part's position.
+//! Before the owner truncates, compacts, moves or deletes a log, it marks the entries as obsolete, so that they are not replayed. Other
+//! programs, such as a Kafka broker, do not. So a whole entry is skipped if one of its logs lacks its part, and another program has used
+//! that log since the crash. The signs of such use are:
+//! - A clean-shutdown marker.
+//! - A producer snapshot between two entries.
+//! - A changed identity: the log was re-created, or records were appended after a later load (`identity.rs`).
+//! - A different intact batch at the part's position.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -95,6 +99,7 @@ impl Redo {
         // An owner removes its journal before it writes the clean-shutdown marker, so a marker comes from another program.
         let mut had_other_owner = exists(fs, &dir.join(marker::FILE))?;
         let mut logs = SortedMap::<&str, Option<LogState>>::new();
+        // `run` yields the consecutive entries from the first one that is not obsolete.
         for part in content.run(content.first).flatten() {
             let read = || LogState::read(fs, &dir.join(part.dir), part.offsets.start);
             let found = logs.entry(part.dir).or_try_insert_with(read)?;
@@ -147,6 +152,7 @@ impl Redo {
             );
             self.note(FindingKind::Recovered, dir, Some(part), text);
         }
+        // The number of valid entries after a missing one. A crash can tear only the last entry, so any such entry proves corruption.
         match content.after_gap(content.first) {
             0 if content.has_invalid => {
                 let text = format!("the last entry of {FILE} is torn or corrupt, and is ignored");
@@ -260,6 +266,7 @@ impl LogState {
     /// Compares `part` with the bytes at its position in the log.
     fn presence(&mut self, fs: &dyn FileSystem, dir: &Path, part: &Part<'_>) -> Result<Presence> {
         let end = part.offsets.end;
+        // The part belongs in the last segment that starts below its end offset.
         match self.segments.range(..end).next_back() {
             None => return Ok(Presence::Deleted),
             Some(base) if *base != part.segment => return Ok(Presence::Conflict),
@@ -273,8 +280,10 @@ impl LogState {
         if file.read_at(&mut on_disk, part.position)? == on_disk.len() && on_disk == part.bytes {
             return Ok(Presence::Present);
         }
+        // `part.identity` is the log's identity at the time of the write. It must still hold for all offsets below `end`.
         let is_same_log = CommitIdentity::parse(part.identity)
             .is_some_and(|then| then.valid_below(&self.identity, end) == Some(end));
+        // The part must continue the previous accepted part, or start within the file or at its end.
         let leaves_no_hole =
             self.accepted == (part.segment, part.position) || file.len()? >= part.position;
         // A torn write leaves zeros, or on some file systems stale data, but never another intact batch.
@@ -339,9 +348,10 @@ fn check_not_dangling(fs: &dyn FileSystem, path: &Path) -> Result<()> {
     named.try_for_each(|entry| super::check_link(fs, dir, entry))
 }
 
-/// Completes the atomic writes in a directory that the caller has locked, and removes the journal. If acknowledged writes may be
-/// lost, the journal is kept under another name, or with `is_strict` the call fails without a change. An interrupted call can be
-/// repeated.
+/// Completes the atomic writes in a directory that the caller has locked, and removes the journal. An interrupted call can be repeated.
+///
+/// If entries are skipped, acknowledged writes may be lost. The journal is then renamed instead of removed. With `is_strict`, the call
+/// fails in that case, and changes nothing.
 pub(crate) fn complete_writes(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -351,7 +361,8 @@ pub(crate) fn complete_writes(
     if !exists(fs, &path)? {
         return Ok(Vec::new());
     }
-    // A killed process may not have synced its last entry. The entry must be durable before any of its parts is.
+    // A killed process may not have synced its last entry. The entry must be durable before any of its parts is. `drop_cache` syncs the
+    // file.
     fs.open(&path, OpenMode::ReadWrite)?.drop_cache()?;
     let redo = Redo::read(fs, dir)?.unwrap_or_default();
     let rejection = redo.rejections().next();

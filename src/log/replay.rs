@@ -1,6 +1,8 @@
-//! Replays stored batches into producer state and aborted transactions, for recovery, refresh, verify and salvage.
+//! Replays stored batches into producer state and aborted transactions. It is used by recovery, by a read-only log that catches up with
+//! its files, and by the verification and repair of a log.
 //!
-//! A replay never rejects a batch, because the batch is already in the log. An irregular batch is reported as a finding.
+//! A replay never rejects a batch, because the batch is already in the log. An irregular batch is reported as a *finding*, a line of the
+//! load report.
 
 use std::collections::HashMap;
 
@@ -64,7 +66,7 @@ pub(super) fn open_txns(producers: &Producers) -> impl Iterator<Item = OpenTxn> 
 #[derive(Default)]
 pub(crate) struct TxnReplay {
     producers: Producers,
-    /// The number of producers that remained when idle producers were last dropped.
+    /// The number of producers that remained when the idle ones, those without an open transaction, were last dropped.
     survivors: usize,
 }
 
@@ -84,9 +86,11 @@ impl TxnReplay {
             marker,
             &mut LoadNotes::default(),
         );
-        // To bound the memory, forget completed transactions at once, and idle producers whenever their number has doubled.
+        // To bound the memory, forget completed transactions at once, as a high watermark of `MAX` does. Forget idle producers whenever
+        // the number of producers has doubled, but not for a mere 1024.
         self.producers.transactions.on_high_watermark(Offset::MAX);
         if self.producers() > 2 * self.survivors + 1024 {
+            // At this time in the far future, every producer without an open transaction has expired.
             self.producers.expire(TimestampMs(i64::MAX / 2), 0);
             self.survivors = self.producers();
         }
@@ -103,6 +107,7 @@ impl TxnReplay {
         self.producers.transactions.first_unstable_offset()
     }
 
+    /// Returns the open transactions.
     pub(super) fn open(&self) -> Vec<OpenTxn> {
         open_txns(&self.producers).collect()
     }
@@ -147,6 +152,7 @@ impl Replay {
         control: Option<&Batch<'_>>,
         notes: &mut LoadNotes,
     ) -> Option<CompletedTxn> {
+        // The header already shows that this control batch is no commit or abort marker.
         if header.attributes.is_control() && !control::is_marker(header) {
             notes.note(
                 FindingKind::Ignored,

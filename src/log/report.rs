@@ -1,4 +1,5 @@
-//! The findings of the load report: what loading has found, and what it has done about it.
+//! The load report, which a manager collects while it opens its logs. Each *finding* says what loading has found, and what it has done
+//! about it.
 //!
 //! A finding is printed as one line of tab-separated fields. klog.h documents this format.
 
@@ -94,11 +95,13 @@ pub struct LoadNotes {
     ignored: u64,
 }
 
-/// The most [`FindingKind::Ignored`] findings that are listed for one log. Every batch of a log could cause one.
+/// The most [`FindingKind::Ignored`] findings that are listed for one log. The limit is needed because every batch of a log could cause
+/// one.
 const IGNORED_LISTED_MAX: u64 = 1000;
 
 impl LoadNotes {
-    /// Adds a finding. After 1,000 of the kind [`FindingKind::Ignored`], one more says that the rest of that kind are not listed.
+    /// Adds a finding. Only the first 1,000 findings of the kind [`FindingKind::Ignored`] are listed, followed by a note that there were
+    /// more.
     pub fn note(&mut self, kind: FindingKind, text: impl Into<String>) {
         self.ignored += u64::from(kind == FindingKind::Ignored);
         if kind != FindingKind::Ignored || self.ignored <= IGNORED_LISTED_MAX {

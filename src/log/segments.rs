@@ -1,6 +1,6 @@
 //! The list of a log's segments, sorted by base offset, and the creation of a segment from the log's configuration.
 //!
-//! A list is immutable. Readers keep using the one that they hold, while the writer publishes a new one. Implements
+//! A list is immutable. Readers keep using the list that they hold, while a roll or a deletion publishes a new one. Implements
 //! tests/spec/log.md 2.25.
 
 use std::path::Path;
@@ -148,6 +148,7 @@ impl SegmentList {
     /// cached, so repeated lookups rarely examine a segment again. No segment after the result is examined.
     pub fn first_reaching(&self, target: TimestampMs) -> Result<Option<&Arc<Segment>>> {
         let segments = &self.0.segments;
+        // `known` is the number of segments that the cache covers.
         let (known, mut largest) = {
             let cached = self.0.max_timestamps.lock();
             let largest = cached.last().copied().unwrap_or(TimestampMs::NONE);
@@ -165,6 +166,7 @@ impl SegmentList {
                 largest = largest.max(max);
                 more.push(largest);
             }
+            // As in Kafka, a segment without timestamps uses the modification time of its file.
             if max >= target || (!max.is_some() && segment.modified()? >= target) {
                 found = Some(segment);
                 break;

@@ -1,8 +1,11 @@
 //! Reads and writes a log's writer history, the file `klog.writers`.
 //!
-//! A *writer* is a random id with the offset at which it started to append. A log gets a new writer after each load or truncation.
-//! The invariant is that an offset and its writer never identify two different records. So a commit, a push or the key index can
-//! detect that a truncation, a crash or a restore has replaced the record that it refers to.
+//! A *writer* is a random id with the offset at which it started to append. A log gets a new writer after each load or truncation. The
+//! invariant is that an offset and its writer never identify two different records. So whatever stores an offset can store its writer
+//! too, and detect later that a truncation, a crash or a restore has replaced the record. Offset commits, `klog push` and the index of
+//! record keys do that.
+//!
+//! A *store*, below, is klog's API for applications, and a *send* is an append through it.
 //!
 //! A writer's entry is durable before its first record is written, so no crash leaves a record with another writer's id. That costs
 //! two syncs after each load, of the file and of its directory. Each way to avoid them would break something:
@@ -16,13 +19,17 @@
 //!   would use the same id as the original.
 //! - One file for all logs: klog 0.5.0 and a copy of one partition would not see it.
 //!
-//! So these syncs cannot be avoided, only run earlier. A store handle that defers its syncs runs them for all partitions when it
-//! declares or opens a topic. On a slow disk they overlap. If the file cannot be written then, the error is left to the first send,
-//! because the handle may be used only for consuming. A failed sync of the directory starts a recovery, as it always does.
+//! So these syncs cannot be avoided, only run earlier. If a store is set not to sync each send, it runs them for all partitions when it
+//! declares or opens a topic ([`add_writer_early`]). On a slow disk it runs them in parallel. If the file cannot be written then, only
+//! the first send reports the error, because the application may only want to consume. A failed sync of the directory starts a recovery,
+//! as it always does.
 //!
-//! A new log needs no entry, because its log id identifies its first writer. A store writes the first leader epoch of a log before
-//! the flush that creates the log. Each load of an empty log drops that epoch, so declaring the topic stores it again, with two
-//! more syncs. A retention pass that empties a store's log also syncs the directory entry of the new segment.
+//! A new log needs no entry, because the random log id that it gets at its creation identifies its first writer.
+//!
+//! A store also runs other syncs before the first send:
+//! - It writes the first leader epoch of a log before the flush that creates the log. Each load of an empty log drops that epoch, so
+//!   declaring the topic stores it again, with two more syncs.
+//! - A retention pass that empties a log also syncs the directory entry of the new segment.
 
 use std::ops::Range;
 use std::path::Path;
@@ -38,7 +45,8 @@ use crate::io::{
 };
 use crate::types::Offset;
 
-/// Reads the history in the partition directory `dir`. A missing file is an empty history, and an invalid file a lost one.
+/// Reads the history in the partition directory `dir`. A missing file is an empty history, and an invalid file yields a history that is
+/// marked as lost: its earlier writers are unknown.
 pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<WriterHistory> {
     let path = dir.join(FILE);
     let found = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, WriterHistory::parse)?;
@@ -68,6 +76,7 @@ pub(super) fn is_kept(local: &LocalLog) -> bool {
     *local.partition().topic != *OFFSETS_TOPIC
 }
 
+/// Reads the history of an open log. For a log that keeps none, returns a history in which every writer is unknown.
 pub(super) fn load(local: &LocalLog) -> Result<WriterHistory> {
     if is_kept(local) {
         read(local.fs(), &local.dir())
@@ -89,19 +98,21 @@ pub(super) fn replace_if_corrupt(local: &LocalLog) -> Result<()> {
     }
 }
 
-/// Stores a new writer that starts at `end`.
+/// Durably stores a new writer that starts at `end`, the log end offset.
 #[cold]
 pub(super) fn add_writer(local: &LocalLog, end: Offset) -> Result<()> {
     add(local, &[end])
 }
 
-/// Stores a new writer that skips the offsets of `gap`, so that they are not mistaken for lost or consumed records.
+/// Stores a new writer that skips the offsets of `gap`, so that they are not mistaken for lost or consumed records. The file records a
+/// gap as two consecutive entries of the same writer.
 #[cold]
 pub(super) fn add_gap(local: &LocalLog, gap: Range<Offset>) -> Result<()> {
     add(local, &[gap.start, gap.end])
 }
 
-/// Like [`add_gap`], for a gap that is preceded by more offsets without records, from `hole` to `gap.start`.
+/// Like [`add_gap`], but also records that the offsets from `hole` to `gap.start` have no records. A truncation uses this if the last
+/// remaining batch ends before the truncated offsets start.
 #[cold]
 pub(super) fn add_gap_after_hole(local: &LocalLog, hole: Offset, gap: Range<Offset>) -> Result<()> {
     add(local, &[hole, gap.start, gap.end])
@@ -122,6 +133,7 @@ pub(super) fn add_writer_early(local: &LocalLog, end: Offset) -> Result<()> {
     local.fs().sync_dir(&dir).map_err(|e| local.record_error(e))
 }
 
+/// Durably stores a new writer with an entry at each of the `starts`. An I/O error takes the log directory offline.
 fn add(local: &LocalLog, starts: &[Offset]) -> Result<()> {
     if !is_kept(local) {
         return Ok(());
