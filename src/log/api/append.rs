@@ -2,6 +2,9 @@
 //!
 //! Every append enters through [`Log::append_records`] or [`Log::append_encoded`], which validate without a lock. [`Log::write`] then
 //! repeats one attempt under the append lock until it succeeds, or until [`Log::recover`] gives up. The flush follows without the lock.
+//!
+//! A log directory keeps a *reserve* of space for the writes that free space, such as tombstones. The *rank* of a write says how much of
+//! that space it may use; an append starts with the lowest, `Plain`. The *listener* is the manager's set of hooks (`link.rs`).
 
 use crate::config::{LogConfig, TimestampType};
 use crate::error::{Error, ErrorKind, Result};
@@ -26,7 +29,7 @@ pub(crate) struct AppendContext<'a> {
     /// Whether the caller runs the sync of a synced append, so that several appends can share it.
     pub(crate) caller_syncs: bool,
     pub(crate) precondition: Option<&'a mut dyn Precondition>,
-    /// Only a leader append calls it.
+    /// A callback that receives the assigned offsets before the write, and may reject it. Only a leader append calls it.
     pub(crate) witness: Option<&'a dyn Witness>,
     /// What the caller has already decided about the space of this append.
     pub(crate) admitted: Option<Admitted>,
@@ -47,8 +50,8 @@ impl<'a> AppendContext<'a> {
 
 /// A condition on the records of a log, which is checked under the append lock before each attempt to write.
 pub(crate) trait Precondition: std::fmt::Debug + Send + Sync {
-    /// The log ends at `end`, and the batches in `pending` will precede the write. An error ends the write. WOULD_BLOCK means
-    /// that the condition must be evaluated again without the lock.
+    /// Checks the condition. The log ends at `end`, and `pending` has the encoded batches that other writes will append before this one.
+    /// An error ends the write. WOULD_BLOCK means that the condition must be evaluated again without the lock.
     fn check(&mut self, end: Offset, pending: &[u8]) -> Result<()>;
 }
 
@@ -56,6 +59,7 @@ pub(crate) trait Precondition: std::fmt::Debug + Send + Sync {
 struct Retry {
     /// How far the next attempt may fill the directory.
     rank: Rank,
+    /// Whether unconsumed records were already deleted to free space for this append.
     losses: Losses,
     /// Whether an attempt has taken part in a roll, which the manager must be notified of.
     has_rolled: bool,
@@ -84,7 +88,7 @@ impl Log {
         self.append_records(builder, self.now(), AppendContext::new(options))
     }
 
-    /// As [`Self::append`] with `KLOG_APPEND_NONBLOCK`.
+    /// As [`Self::append`], but fails with WOULD_BLOCK instead of waiting for the disk (`KLOG_APPEND_NONBLOCK`).
     #[doc(hidden)]
     pub fn try_append(
         &self,
@@ -155,11 +159,12 @@ impl Log {
         if !is_open {
             return append();
         }
-        // Consumers cannot pass the transaction until it ends, so they could never free space.
+        // Consumers cannot pass the transaction until it ends, so they could never free space. The marker may therefore use all reserved
+        // space.
         self.essential(append)
     }
 
-    /// The entry for records. `now` is a parameter because most callers have just read the clock.
+    /// Appends records that are not encoded yet. `now` is a parameter because most callers have just read the clock.
     pub(crate) fn append_records(
         &self,
         builder: &mut BatchBuilder,
@@ -189,7 +194,7 @@ impl Log {
         Ok(done)
     }
 
-    /// The entry for encoded batches. `config` is the log's configuration, or a copy with higher limits.
+    /// Appends encoded batches. `config` is the log's configuration, or a copy with higher limits.
     pub(crate) fn append_encoded(
         &self,
         bytes: &[u8],
@@ -211,6 +216,7 @@ impl Log {
         if analysis.batches.is_empty() {
             return Ok(self.nothing_appended());
         }
+        // Batches of the other origins, such as a follower's, already have offsets, and are stored unchanged.
         if !matches!(origin, Origin::Client | Origin::Coordinator) {
             let incoming = Incoming::Kept {
                 bytes: bytes.get(..analysis.valid_bytes).unwrap_or_default(),
@@ -247,7 +253,8 @@ impl Log {
         }
         self.prepare_first_append()?;
         if may_flush {
-            // The flush would store `klog.properties` after the write, when a failure could no longer leave the log unchanged.
+            // A changed `klog.properties` (the log's stored configuration) is synced now. The flush would store it after the write, when
+            // a failure could no longer leave the log unchanged.
             while let Err(error) = self.flusher.sync_properties() {
                 self.retry_if_space_is_freed(error, Need::of(self, Request::of(0)))?;
             }
@@ -262,6 +269,7 @@ impl Log {
             if context.blocking == Blocking::Refused {
                 let result =
                     self.attempt_without_blocking(&mut incoming, version, config, options)?;
+                // `flush.messages` is not set here, so the number of unflushed records does not matter.
                 break (result, 0);
             }
             let mut writer = self.writer.lock();
@@ -293,6 +301,7 @@ impl Log {
             self.recover(error, &incoming, context.admitted, &mut retry)?;
         };
 
+        // A duplicate appends no bytes, and does not trigger `flush.messages`.
         let is_due = result.bytes_appended > 0 && unflushed >= config.flush_messages;
         if (is_synced && !context.caller_syncs) || is_due {
             self.sync_appended(result.last_offset.next())?;
@@ -321,7 +330,7 @@ impl Log {
         admitted: Option<Admitted>,
         retry: &mut Retry,
     ) -> Result<()> {
-        // An unfinished swap or truncation rejects appends until it is completed.
+        // A segment swap or a truncation that has failed halfway rejects appends until it is completed.
         let Err(error) = self.retry_if_resumed(error) else {
             return Ok(());
         };
@@ -337,7 +346,7 @@ impl Log {
         Ok(())
     }
 
-    /// The only attempt under [`Blocking::Refused`]. Failures that other appends recover from become WOULD_BLOCK.
+    /// Runs the only attempt of a non-blocking append. Failures that a blocking append would retry become WOULD_BLOCK.
     #[inline(never)]
     fn attempt_without_blocking(
         &self,
@@ -361,6 +370,8 @@ impl Log {
         let error = match attempt {
             Ok(Attempt::Appended(result)) => return Ok(result),
             Ok(Attempt::Again { .. }) => refusal(),
+            // The write itself failed and was truncated away. That must be durable before the caller sees the error, even though the sync
+            // blocks.
             Err(error) if has_rollback && error.kind() != ErrorKind::WouldBlock => {
                 self.flusher.sync_rollback(error)
             }
@@ -409,6 +420,7 @@ impl Log {
         let topic_codec = validation::target_codec(config.compression, Codec::None);
         let codec = options.codec.unwrap_or(topic_codec);
         let mut level = options.level;
+        // The topic's compression level applies only to the topic's codec.
         if level.is_none() && codec == topic_codec {
             level = config.compression_level();
         }
@@ -443,7 +455,8 @@ impl Log {
         self.writer.lock().store_first_epoch()
     }
 
-    /// Whether the next append must add an entry to the writer history.
+    /// Whether the next append must first add an entry to the *writer history* (`klog.writers`), as it must after each load or
+    /// truncation. That costs syncs.
     pub(crate) fn lacks_writer(&self) -> bool {
         self.writer.lock().lacks_writer()
     }
@@ -460,7 +473,7 @@ impl Log {
         }
     }
 
-    /// Runs the sync that an attempt has asked for.
+    /// Runs the sync that an attempt has asked for. After `Done` and `Deferred` the log has already rolled, and needs none.
     pub(super) fn take_step(&self, step: RollStep) -> Result<()> {
         match step {
             RollStep::FlushFirst => self.flusher.flush_before_append(),

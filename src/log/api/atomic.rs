@@ -1,12 +1,23 @@
-//! Appends to several logs of one directory, all or nothing, with one sync of its journal.
+//! An *atomic write* appends to several logs of one directory, all or nothing. It syncs only the *journal*, the directory's write-ahead
+//! log, which the next startup replays into the segments. `manager/atomic.rs` has the queue of writes, and this file works on the logs.
 //!
-//! 1. The calling thread validates and encodes its records, syncs the consumed ones, and joins the directory's queue.
-//! 2. A leader takes all waiting writes. It holds the swap lock, the committed offsets and the append locks of all their logs, and
-//!    checks the conditions. A write that is refused leaves the group and is tried alone afterwards.
-//! 3. Each log rolls if necessary, keeps its descriptor and writes zeros where its batches go. Earlier records that are neither
-//!    synced nor in the journal join the entry; if they are many, the segment is synced instead.
+//! 1. The calling thread validates and encodes its records. If the write also commits offsets, the thread syncs the consumed records. It
+//!    then joins the directory's queue.
+//! 2. One thread, the leader, takes all waiting writes as a group. It holds the manager's swap lock (so that no log moves), the lock of
+//!    the committed offsets and the append locks of all their logs, and checks the writes' conditions. A write that is refused leaves the
+//!    group and is tried alone afterwards.
+//! 3. Each log rolls if necessary, keeps its file descriptor open and writes zeros where its batches go, so that step 5 cannot lack
+//!    space.
 //! 4. One journal entry is written and synced. From here on the writes are committed, and a failure takes the directory offline.
-//! 5. The batches are written to all segments, unsynced, and then published.
+//! 5. The batches are written to all segments, unsynced, and then made visible to readers.
+//!
+//! Terms:
+//!
+//! - A log's *share* is the batches that all writes of the group add to that log.
+//! - A log's *tail* is its last records that are neither synced nor in the journal. A replay writes directly after them, so they must be
+//!   durable too. The entry *carries* (includes) a short tail; for a long one, step 3 syncs the segment instead.
+//! - A *witness* is a callback of the caller that receives the assigned offsets before step 4, and may still reject the write.
+//! - The *rank* of a write says how much of the directory's reserved space it may use. `Plain` writes use none.
 //!
 //! The append locks are held across the sync of step 4, because the entry names the position of each batch. Those bytes cannot be
 //! written before the sync, or a power cut could keep only some of them, and no later append can be written before them. So appends
@@ -31,9 +42,9 @@ use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
 /// An upper bound for the bytes that a journal entry stores about one log, apart from its topic name and its batches.
 const PART_BYTES_MAX: usize = 256;
-/// An entry can carry earlier, unsynced records, which saves the syncs of their segments. Together with the write's own batches, they
-/// may take this many bytes, and one byte for every [`JOURNAL_PER_CARRIED_BYTE`] of the journal.
+/// The most bytes that the tails and the new batches of an entry may have together, if it is to carry the tails.
 const CARRIED_BYTES_MAX: u64 = 256 << 10;
+/// Those bytes are also limited to the journal's size divided by this number.
 const JOURNAL_PER_CARRIED_BYTE: u64 = 8;
 
 /// A batch for a log, or a condition on it.
@@ -48,9 +59,11 @@ pub(crate) struct WriteItem {
     pub(crate) rank: Rank,
     /// Set once its batch is stored.
     pub(crate) result: Option<AppendResult>,
+    /// The encoded batch.
     bytes: Vec<u8>,
     /// The header of the encoded batch, and its log append time.
     batch: Option<(BatchHeader, TimestampMs)>,
+    /// Whether this item has rolled its log, which [`Self::finish`] reports to the manager.
     has_rolled: bool,
 }
 
@@ -58,9 +71,9 @@ pub(crate) struct WriteItem {
 #[derive(Clone, Debug)]
 pub(crate) struct Refusal {
     pub(crate) error: Error,
-    /// The indexes of the write and of its item.
+    /// The index of the failed write in its group, and that of the item in the write. `None` if no single item caused the failure.
     pub(crate) at: Option<(usize, usize)>,
-    /// The space that was needed: in the log of that item if it has met its own limit, and otherwise in the directory.
+    /// The space that was needed: in the log of that item if that log has reached its own size limit, and otherwise in the directory.
     pub(crate) request: Request,
 }
 
@@ -140,7 +153,7 @@ impl Log {
         self.local.health()
     }
 
-    /// Must precede an atomic write to this log. The caller holds no lock.
+    /// Runs the work that may sync and must precede an atomic write to this log. The caller holds no lock.
     pub(crate) fn prepare_atomic(&self) -> Result<()> {
         self.resume()?;
         self.prepare_first_append()?;
@@ -155,11 +168,12 @@ struct Share<'l> {
     bytes: Vec<u8>,
     headers: Vec<BatchHeader>,
     tail: Tail,
-    /// The indexes of its last write and item, which a failure is attributed to.
+    /// The indexes of the last write and item that added a batch. A failure in this log is attributed to them.
     last: (usize, usize),
 }
 
 impl Share<'_> {
+    /// The log end offset after the batches that the share has so far.
     fn end(&self) -> Offset {
         self.headers
             .last()
@@ -182,7 +196,7 @@ impl Share<'_> {
         }
     }
 
-    /// Adds its part to a journal entry.
+    /// Adds the share to a journal entry, with the log's identity, by which a replay recognizes the log. `identity` is a scratch buffer.
     fn describe(&self, entry: &mut Vec<u8>, identity: &mut String) -> Result<()> {
         let dir = self.log.dir();
         let segment = self.writer.active();
@@ -226,9 +240,10 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
             .all(|log| Arc::ptr_eq(&log.dir_health(), &logs[0].dir_health())),
         "an atomic write stays in one directory, whose journal covers it"
     );
+    // If a log needs a sync before it can take its share, all locks are released, the sync runs, and the attempt starts again.
     loop {
         let mut shares = assign(&logs, writes)?;
-        // Logs with only a condition stay locked too.
+        // Logs with only a condition get no batch, but stay locked too.
         let mut written: Vec<_> = shares
             .iter_mut()
             .filter(|share| !share.headers.is_empty())
@@ -252,7 +267,8 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
         if steps.is_empty() {
             let health = Arc::clone(&claim.health);
             announce(writes)?;
-            // In an offline directory the write may be complete, and no other follows it.
+            // If the failure took the directory offline, the write may be in the journal, and no other write can reuse its offsets. So
+            // they stay announced.
             commit(&mut written, claim).inspect_err(|_| {
                 if health.check().is_ok() {
                     retract(writes);
@@ -306,6 +322,7 @@ fn announce(writes: &[Vec<&mut WriteItem>]) -> Outcome<()> {
     Ok(())
 }
 
+/// Reports to the witnesses that the announced offsets were not used.
 fn retract(writes: &[Vec<&mut WriteItem>]) {
     for witness in writes.iter().filter_map(|items| witness_of(items)) {
         witness.retract();
@@ -330,6 +347,8 @@ fn assign<'l>(logs: &'l [Arc<Log>], writes: &mut [Vec<&mut WriteItem>]) -> Outco
     };
     let mut shares: Vec<_> = logs.iter().zip(writers).map(new).collect();
     let index = |log: &Log| logs.partition_point(|other| order(other) < order(log));
+    // The conditions of a write see the batches of the earlier writes, but none of its own. So all are checked before its first batch
+    // gets offsets.
     for (write, items) in writes.iter_mut().enumerate() {
         for (at, item) in items.iter().enumerate() {
             if item.expected_end.is_none() {
@@ -374,7 +393,8 @@ fn assign<'l>(logs: &'l [Arc<Log>], writes: &mut [Vec<&mut WriteItem>]) -> Outco
     Ok(shares)
 }
 
-/// Chooses for each log whether the entry carries its unsynced records. A write that is short of space carries none.
+/// Finds the tail of each log, and chooses whether the entry carries it. If space is short (the disk is full, or the rank is above
+/// `Plain`), the entry carries none.
 fn find_tails(shares: &mut [&mut Share<'_>], rank: Rank) -> Outcome<()> {
     let Some(first) = shares.first() else {
         return Ok(());
@@ -399,11 +419,13 @@ fn find_tails(shares: &mut [&mut Share<'_>], rank: Rank) -> Outcome<()> {
 struct Claim {
     health: Arc<DirHealth>,
     request: Request,
+    /// The bytes that are still set aside.
     held: u64,
 }
 
 impl Claim {
-    /// Returns `None` if nothing is written.
+    /// Checks that each log accepts its share, and sets aside space for all shares and the journal entry. Returns `None` if there are no
+    /// shares.
     fn new(shares: &mut [&mut Share<'_>], rank: Rank) -> Outcome<Option<Self>> {
         let Some(first) = shares.first() else {
             return Ok(None);
@@ -414,6 +436,7 @@ impl Claim {
             rank,
             ..Request::default()
         };
+        // The bytes that the journal entry has besides the new batches.
         let mut descriptions = 0;
         for share in &mut *shares {
             let checked = share.writer.check_atomic(
@@ -440,6 +463,7 @@ impl Claim {
             request,
             ..Refusal::of(at, health.judge(e))
         })?;
+        // A later compaction or split may copy these batches, so the directory must keep enough space free for that.
         if request.rewrite > 0 {
             for share in shares {
                 let rewrite = share.request().rewrite;
@@ -467,7 +491,7 @@ impl Drop for Claim {
     }
 }
 
-/// Runs steps 3 to 5.
+/// Runs steps 3 to 5 of the module comment. The logs have already rolled.
 fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
     let Some(local) = shares.first().map(|share| &share.log.local) else {
         return Ok(());
@@ -504,6 +528,7 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
                 .map_err(|e| share.refusal(e))
         })
         .collect();
+    // The zeros now occupy the space of the batches. The rest of the claim is needed until the journal entry is written.
     claim.release(batch_bytes as u64);
     let committed = secured.and_then(|open| {
         let targets = shares
@@ -515,7 +540,7 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
             .map_err(refusal)
     });
     drop(claim);
-    // Returns the space of a failed write, unless the directory is offline and must not change.
+    // Free the zeros of a failed write, unless the directory is offline and must not change.
     if committed.is_err() {
         for share in &mut *shares {
             if health.check().is_ok() {
@@ -523,6 +548,7 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
             }
         }
     }
+    // The file descriptors stay open until the batches are written.
     let _open = committed?;
     for share in &mut *shares {
         share.writer.store_journaled(&share.bytes).map_err(|e| {
@@ -537,6 +563,7 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
             share.writer.publish_journaled(&share.headers, end);
         }
     });
+    // An oversized entry may have grown the journal file.
     journal.trim();
     Ok(())
 }

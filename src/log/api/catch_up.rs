@@ -60,7 +60,8 @@ impl Log {
         // Before format v2, the base offset of a compressed message is stored inside it, so the first readable offset is used instead.
         let first = BatchHeader::parse(batches).filter(BatchHeader::is_v2);
         let first = first.map_or(readable, |first| first.base_offset.min(readable));
-        // If the source's log start offset is inside a batch, the copy begins with that whole batch.
+        // The copy also starts over if it has no record that the source still has, unless it ends exactly where the source's first batch
+        // begins. If the source's log start offset is inside a batch, the copy begins with that whole batch.
         if starts_elsewhere || (own_end <= readable && own_end != first) {
             return Ok(CopyStep::BeginAt { first, start });
         }
@@ -156,6 +157,7 @@ struct Batches<'l> {
     buffer: Vec<u8>,
     /// The part of the buffer that was not returned yet.
     left: std::ops::Range<usize>,
+    /// The offset after the last returned batch.
     next: Offset,
 }
 

@@ -1,5 +1,5 @@
-//! The methods of a log that support offset commits by a consumer in another process. Such a consumer opens the log read-only, and
-//! writes its commits to a group file in the partition directory.
+//! The methods of a log that support offset commits by a consumer in another process. Such a consumer opens the log read-only, and writes
+//! its commits to a file of its consumer group in the partition directory.
 
 use std::path::Path;
 
@@ -10,8 +10,9 @@ use crate::types::Offset;
 impl Log {
     /// Returns the offset to commit, and the identity of the records below it. Returns `None` unless the log is read-only.
     ///
-    /// The identity describes the records as of the last refresh, even if the owner has replaced them since. The offset is `offset`,
-    /// lowered to the first offset that a truncation has removed since the truncation counter was `truncations`.
+    /// The *identity* is stored with a commit, and shows later whether the offset still refers to the same records. It describes them as
+    /// of the last refresh, even if the process that owns the log has replaced them since. The offset is `offset`, lowered to the first
+    /// offset that a truncation has removed since the log's truncation counter was `truncations`.
     pub(crate) fn identify_seen(
         &self,
         offset: Offset,

@@ -49,6 +49,7 @@ impl Log {
             let base = segment.base_offset();
             for kind in SegmentFileKind::OF_SEGMENT {
                 let from = path_of(&self.dir(), base, kind);
+                // An index file may be absent.
                 if kind != SegmentFileKind::Log && !exists(self.local.fs(), &from)? {
                     continue;
                 }

@@ -1,4 +1,4 @@
-//! The methods that flush, roll and close a log, and that store its `klog.properties`.
+//! The methods that flush, roll and close a log, and that store its `klog.properties`, the file with its configuration.
 //!
 //! `klog_append_many`, `klog_flush_all` and the manager's close start the write-back of all their logs before they sync the first one.
 //! If the last sync was slow, the syncs run in parallel threads.
@@ -60,7 +60,7 @@ impl Log {
         outcomes.into_iter().collect()
     }
 
-    /// Whether a flush would sync anything.
+    /// Whether a flush would sync anything: records or directory entries.
     pub(crate) fn needs_flush(&self) -> bool {
         self.recovery_point() < self.end_offset() || self.flusher.has_unsynced_entries()
     }
@@ -95,14 +95,15 @@ impl Log {
         self.flusher.flush_scheduled()
     }
 
-    /// Syncs the segments whose rolls have deferred their sync, or creates a requested roll marker.
+    /// Syncs the segments whose rolls have deferred their sync. If an append has requested the *roll marker*, the file that tells
+    /// recovery which segments may be unsynced, creates that instead.
     pub(crate) fn sync_deferred_rolls(&self) -> Result<()> {
         self.flusher.sync_deferred_rolls()
     }
 
-    /// Stores the indexes and a producer snapshot of a large active segment. From the next checkpoint on, recovery and readers in
-    /// other processes can skip its synced part. If this fails, they scan more. A failure that may have lost data takes the directory
-    /// offline.
+    /// Stores the indexes and a producer snapshot of a large active segment. From the next checkpoint on, recovery and readers in other
+    /// processes can skip its synced part. A failure is not returned, because they then only scan more. A failure that may have lost data
+    /// takes the directory offline.
     pub(crate) fn summarize(&self) {
         if self.published.ends().0.position >= crate::log::writer::SUMMARY_BYTES_MIN
             && let Err(error) = self.flusher.summarize()
@@ -121,8 +122,8 @@ impl Log {
         self.flusher.sync_if_new()
     }
 
-    /// Call this before reporting that the log's stored configuration is durable. A previous owner may have replaced the file, and
-    /// been killed before it synced the directory.
+    /// Call this before reporting that the log's stored configuration is durable. The process that last owned the log may have replaced
+    /// the file, and been killed before it synced the directory.
     pub(crate) fn sync_inherited_dir(&self) -> Result<()> {
         self.flusher.sync_inherited_dir()
     }
@@ -165,7 +166,7 @@ impl Log {
         Ok(base)
     }
 
-    /// As [`Self::roll`], for retention or compaction. This roll does not trigger `klog.retention.on.roll`.
+    /// As [`Self::roll`], for retention or compaction. This roll frees no space first, and does not trigger `klog.retention.on.roll`.
     pub(crate) fn roll_for_upkeep(&self) -> Result<Offset> {
         self.resume()?;
         self.flusher.roll()
@@ -179,7 +180,10 @@ impl Log {
             self.abandon();
             return Ok(());
         }
+        // Complete a segment swap or a truncation that has failed halfway. If that fails, the close fails too, and reports this first
+        // error.
         let resumed = self.resume();
+        // The files of the key index, which finds records by key, are deleted if they may still have the keys of removed records.
         if self.key_files.is_outdated(self.version()) {
             self.key_files.discard();
         }
@@ -187,6 +191,7 @@ impl Log {
         self.flusher
             .close()
             .map_err(|e| resumed.err().unwrap_or(e))?;
+        // The manifest, the file that lists the log's segments, may still be written by the call that closed the log.
         self.remover.list_new_segments(was_open);
         Ok(())
     }

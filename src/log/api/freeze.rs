@@ -21,7 +21,7 @@ pub struct Frozen<'l> {
     log: &'l Log,
     /// Excludes flushes, which would sync files that the move is about to abandon.
     _flush: FlushGuard<'l>,
-    /// Excludes changes to the log's manifest.
+    /// Excludes changes to the log's manifest, the file that lists its segments.
     _manifest: parking_lot::MutexGuard<'l, Option<Offset>>,
 }
 
@@ -36,12 +36,14 @@ impl Log {
             _flush: flush,
             _manifest: self.remover.freeze_manifest(),
         };
+        // No replay of the directory's journal of atomic writes may write to files that are about to be moved or deleted.
         self.local.leave_journal(Offset::MAX).map(|()| frozen)
     }
 
     /// Waits for running changes, and makes every later call report that the log was deleted.
     #[doc(hidden)]
     pub fn mark_deleted(&self) {
+        // A log that cannot be frozen, for example because it is already closed or deleted, stays as it is.
         if let Ok(frozen) = self.freeze() {
             frozen.mark_deleted();
         }
@@ -55,6 +57,7 @@ impl Frozen<'_> {
         let writer = self.log.writer.lock_frozen();
         let epochs = epoch_checkpoint::write(writer.epochs().entries());
         replace_file(fs, &dir.join(epoch_checkpoint::FILE), &epochs)?;
+        // No load uses a producer snapshot at or below the log start offset.
         if end <= self.log.start_offset() {
             return Ok(());
         }
@@ -77,6 +80,7 @@ impl Frozen<'_> {
         reason = "the copy is unusable afterwards"
     )]
     pub fn go_on_from(&self, copy: Log) {
+        // The interval of `flush.ms` starts again. The old `.deleted` files are removed with the old directory.
         self.log.flusher.note_flushed();
         self.log.remover.forget_retired();
         self.log

@@ -65,6 +65,7 @@ impl LastOfProducers {
         let at = self.by_id.binary_search_by_key(&producer_id, |of| of.0);
         let (_, data, epoch) = *self.by_id.get(at.ok()?)?;
         Some(LastOfProducer {
+            // -1 stands for an unknown offset.
             data: Some(data).filter(|data| data.0 >= 0),
             epoch,
         })
@@ -246,6 +247,7 @@ impl Log {
         Ok(raised)
     }
 
+    /// Takes the append lock. Fails unless the high watermark is manual.
     fn lock_manual_watermark(&self) -> Result<WriterGuard<'_>> {
         let writer = self.writer.lock();
         self.local.check_changeable()?;
@@ -305,7 +307,8 @@ impl Log {
         assigned.map_err(|e| self.local.record_error(e))
     }
 
-    /// Reads the writer history from the disk. For a read-only log it can be newer than the last refresh.
+    /// Reads the writer history from the disk. That file records where appends resumed after each load or truncation, so that a reused
+    /// offset can be detected. For a read-only log the result can be newer than the last refresh.
     #[doc(hidden)]
     pub fn writer_history(&self) -> Result<WriterHistory> {
         writer_history::load(&self.local)

@@ -1,4 +1,7 @@
 //! The calls from a log up to its manager: consumer positions, hooks into appends, and a read-only log's directories.
+//!
+//! A *position* is a consumer group's committed offset in this log. The groups in `klog.retention.groups` *hold* records: retention by
+//! age keeps what they have not consumed. The rule `expires_unconsumed` of a store (klog's `Store` API) lifts that hold.
 
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +27,8 @@ pub(crate) trait Consumers: Debug + Send + Sync {
     /// A group's position, made durable first.
     fn durable_position(&self, log: &Log, group: &str) -> Result<Option<Offset>>;
 
-    /// The first record that a group of a store keeps in place of a dead letter.
+    /// The first *dead job*: a record of a store's work queue that has failed for good, and that its group keeps in the log in place of a
+    /// dead letter.
     fn first_dead_job(&self, log: &Log) -> Option<Offset>;
 }
 
@@ -32,10 +36,10 @@ pub(crate) trait Consumers: Debug + Send + Sync {
 pub(crate) trait OwnerDirs: Debug + Send + Sync {
     /// The log's entries in the checkpoint files of its directory.
     fn stored(&self, log: &Log) -> Result<Stored>;
-    /// Whether a cursor at the log end refreshes the log.
+    /// Whether the manager was opened as a consumer. A cursor at the log end then refreshes the log.
     fn is_consumer(&self) -> bool;
 
-    /// The log's place in each directory, with its entries in the checkpoint files there.
+    /// Where the log would be in each log directory, with its entries in the checkpoint files there.
     fn places(&self, log: &Log) -> Result<Vec<(LogPlace, Stored)>>;
 }
 
@@ -44,21 +48,24 @@ pub(crate) trait LogListener: Debug + Send + Sync {
     /// The first append since the log was loaded is about to start.
     fn before_first_append(&self, log: &Log);
 
-    /// An append or the program has rolled the log.
+    /// An append or the application has rolled the log.
     fn rolled(&self, log: &Log);
 
-    /// A write has failed with `error`. Frees space if it lacks any, and returns the rank for the next attempt, or the final error.
+    /// A write has failed with `error`. If that is a lack of space, frees some. Returns the rank for the next attempt (how much reserved
+    /// space it may use), or the final error.
     fn free_space(&self, error: Error, need: Need<'_>) -> Result<Rank>;
 
     /// An append found that the flush for `flush.ms` has not run yet.
     fn flush_is_pending(&self);
 }
 
+/// A log's references to its manager. Each is set at most once, and a log without a manager has none.
 #[derive(Debug, Default)]
 pub(crate) struct Link {
     listener: OnceLock<Arc<dyn LogListener>>,
     consumers: OnceLock<Arc<dyn Consumers>>,
-    /// Whether a position may be beyond the log end, because a crash or a repair shortened the log.
+    /// Whether a position may be beyond the log end, because a crash or a repair shortened the log. The first append rewinds such
+    /// positions.
     is_unchecked: AtomicBool,
     owner: OnceLock<Arc<dyn OwnerDirs>>,
     /// The last write that found no space.
@@ -93,7 +100,8 @@ impl Log {
         self.local.identity(|| identity::read(&self.local))
     }
 
-    /// Replaces a corrupt writer history. A consumer in another process reads that file again only once it has been replaced.
+    /// Replaces a corrupt writer history (`klog.writers`), which is a part of the log's identity. A consumer in another process reads
+    /// that file again only once it has been replaced.
     pub(crate) fn replace_corrupt_history(&self) -> Result<()> {
         if self
             .identity()?
@@ -137,7 +145,8 @@ impl Log {
         self.link.is_unchecked.load(Ordering::SeqCst) && self.link.consumers.get().is_some()
     }
 
-    /// Must succeed before an append. A group whose position is beyond the log end would skip the new records.
+    /// Before the first append since the load, lowers the positions that are beyond the log end. Their groups would otherwise skip the
+    /// new records. This must succeed before any append.
     #[inline]
     pub(super) fn prepare_first_append(&self) -> Result<()> {
         if self.link.is_unchecked.load(Ordering::SeqCst)
@@ -174,7 +183,7 @@ impl Log {
         self.slowest_group_by(Consumers::durable_position)
     }
 
-    /// As [`Self::slowest_group`], without a sync.
+    /// As [`Self::slowest_group`], but without a sync, so power loss may still lower the position.
     pub(crate) fn holding_group(&self) -> Option<(Offset, String)> {
         self.slowest_group_by(Consumers::position)
     }
@@ -203,7 +212,7 @@ impl Log {
         positions.min()
     }
 
-    /// The offset from which `klog.retention.groups` keeps records.
+    /// The offset from which `klog.retention.groups` keeps records. [`Offset::MAX`] if it names no group.
     pub(crate) fn first_unconsumed(&self) -> Offset {
         self.slowest_group()
             .map_or(Offset::MAX, |(position, _)| position)
@@ -216,6 +225,7 @@ impl Log {
         };
         let start = self.start_offset();
         let end = self.end_offset();
+        // The end of the first segment that has readable records.
         let first_end = self
             .segments()
             .from_floor(start)
@@ -232,14 +242,15 @@ impl Log {
         slowest
     }
 
-    /// The offset from which `expires_unconsumed` deletes nothing, because a dead job there has no dead letter yet.
+    /// The offset from which `expires_unconsumed` deletes nothing, because a dead job there has no dead letter yet. [`Offset::MAX`] if
+    /// there is no such job.
     pub(crate) fn first_dead_job(&self) -> Offset {
         let consumers = self.link.consumers.get();
         let first = consumers.and_then(|consumers| consumers.first_dead_job(self));
         first.unwrap_or(Offset::MAX)
     }
 
-    /// Names the group that holds records back, if there is one.
+    /// Returns a sentence for an error message about the group that holds records, if there is one.
     pub(crate) fn describe_hold(&self) -> Option<String> {
         let (position, group) = self
             .holding_group()
@@ -249,7 +260,7 @@ impl Log {
         ))
     }
 
-    /// Describes what the slowest group loses if the limit `key` raises the log start offset to `start`.
+    /// Describes what the slowest group loses if the setting named `key` raises the log start offset to `start`.
     pub(crate) fn unconsumed_below(&self, start: Offset, key: &str) -> Option<String> {
         if start <= self.start_offset() {
             return None;
@@ -257,7 +268,7 @@ impl Log {
         let (position, group) = self
             .slowest_group()
             .filter(|(position, _)| *position < start)?;
-        // Under this rule, no size limit deletes unconsumed records.
+        // Under this rule, no size limit deletes unconsumed records, so the cause is their age.
         let key = if self.config().rules.expires_unconsumed {
             "the maximum age"
         } else {
@@ -269,7 +280,7 @@ impl Log {
         ))
     }
 
-    /// Counts the offsets that were just deleted, and that a group in `klog.retention.groups` had not consumed. Must follow
+    /// Adds to a metric the offsets that were just deleted, and that a group in `klog.retention.groups` had not consumed. Must follow
     /// each call that raises the log start offset, even a failed one. Passes on that call's `outcome`.
     pub(super) fn count_unread<T>(&self, outcome: T) -> T {
         let deleted = self.published.take_passed();
@@ -278,6 +289,8 @@ impl Log {
         {
             let position = |group: &String| consumers.position(self, group).ok().flatten();
             if let Some(slowest) = self.config().retention_groups.iter().map(position).min() {
+                // A group without a readable position has consumed nothing. The difference is negative if all groups are beyond the
+                // deleted offsets.
                 let first = slowest.unwrap_or(Offset::ZERO).max(deleted.start);
                 self.counters
                     .deleted_unread(u64::try_from(deleted.end - first).unwrap_or(0));

@@ -1,7 +1,7 @@
 //! The methods of [`super::Log`], one file per subject.
 //!
-//! They delegate to the parts of the log (the reader, writer, flusher and remover), and repeat an operation that asks to be tried
-//! again. They call back into the manager only with no lock held.
+//! They delegate to the parts of the log: the reader, writer, flusher and remover. If a part returns early because it needs a flush or
+//! free space, they provide that and call the part again. They call back into the manager only with no lock held.
 
 mod append;
 mod atomic;

@@ -77,7 +77,7 @@ impl Log {
         self.reader.unindexed_aborts(segments, offsets)
     }
 
-    /// Returns the first range within `offsets` whose records were dropped when a corrupt segment was salvaged.
+    /// Returns the first range within `offsets` whose records were dropped by *salvage*, the repair that removes corrupt batches.
     pub(crate) fn first_salvaged(&self, offsets: &Range<Offset>) -> Result<Option<Range<Offset>>> {
         self.consistently(|| self.reader.find_salvaged(offsets))
     }
@@ -100,6 +100,7 @@ impl Log {
                 let first = self.writer.lock().epochs().earliest();
                 (
                     start,
+                    // The epoch is unknown if the earliest one starts after the log start offset.
                     first.filter(|e| e.start_offset <= start).map(|e| e.epoch),
                 )
             }
@@ -136,7 +137,8 @@ impl Log {
         }
     }
 
-    /// Whether a read may have failed because it saw an outdated state of the log.
+    /// Whether a read may have failed because it saw an outdated state of the log. A concurrent deletion or truncation looks like a
+    /// missing file or corrupt data. A read-only log (one with a `refresher`) may also not know the latest appends yet.
     #[cold]
     fn may_be_stale(&self, error: &Error) -> bool {
         let is_beyond_end = self.refresher.is_some()
@@ -155,6 +157,7 @@ impl Log {
             let result = read();
             let lacks_data = result.as_ref().is_err_and(|e| self.may_be_stale(e));
             let is_outdated = lacks_data && !Arc::ptr_eq(&list, &self.segments());
+            // The result is final if no truncation overlapped the read, and neither a newer segment list nor a refresh could change it.
             if self.published.is_unchanged_since(truncations)
                 && !is_outdated
                 && !(lacks_data && self.refresh_for_read(&mut refreshes)?)

@@ -21,6 +21,8 @@ impl Log {
         let Some(refresher) = &self.refresher else {
             return Ok(Refreshed::UpToDate);
         };
+        // `stored` was read before these versions, so they cannot vouch for the log directory (`parent`), which has the checkpoint files.
+        // The version 0 means unknown.
         let before = refresher
             .versions(AsOf::Now)
             .map(|now| Versions { parent: 0, ..now });
@@ -68,12 +70,12 @@ impl Log {
         }
     }
 
-    /// Whether a read-only manager serves this log.
+    /// Whether the log belongs to a read-only manager.
     pub(crate) fn is_followed(&self) -> bool {
         self.owner_dirs().is_some()
     }
 
-    /// Returns whether a refresh has found a new `klog.properties` since the last call.
+    /// Returns whether a refresh has found a new `klog.properties`, the log's stored configuration, since the last call.
     pub(crate) fn take_properties_change(&self) -> bool {
         let refresher = self.refresher.as_ref();
         refresher.is_some_and(|refresher| refresher.take_properties_change())
@@ -101,8 +103,8 @@ impl Log {
             .map_or(Deadline::NEVER, |refresher| refresher.next_poll())
     }
 
-    /// Signals `bell` when the file system reports the owner's next change. Returns whether a reported change already awaits a
-    /// refresh.
+    /// Signals `bell`, a waiter's wake-up signal, when the file system reports the owner's next change. Returns whether a reported change
+    /// already awaits a refresh.
     pub(crate) fn ring_on_change(&self, bell: &Arc<Bell>) -> bool {
         self.refresher
             .as_ref()

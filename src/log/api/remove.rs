@@ -1,5 +1,8 @@
-//! The methods of a log that remove records: retention, truncation, the cleaner's swap and deletion on a full disk. Applications call
-//! the manager's methods instead, which also write the checkpoints.
+//! The methods of a log that remove records: retention, truncation, the cleaner's swap and deletion on a full disk. Applications call the
+//! manager's methods instead, which also write the checkpoints.
+//!
+//! A deleted segment is first *retired*: its files are renamed to `.deleted`, and removed later. A *swap* replaces old segments with the
+//! cleaner's new ones.
 
 use std::sync::Arc;
 
@@ -80,7 +83,7 @@ impl Log {
         self.remover.truncate_to(target)
     }
 
-    /// Runs [`Self::truncate_to`] only if it removes no record, and therefore needs no checkpoint. Returns whether that was the case.
+    /// Runs [`Self::truncate_to`] only if it removes no record, and therefore needs no checkpoint. Returns whether it ran.
     pub(crate) fn truncate_beyond_end(&self, target: Offset) -> Result<bool> {
         self.remover.truncate_beyond_end(target)
     }
@@ -136,7 +139,7 @@ impl Log {
         self.remover.remove_due(now)
     }
 
-    /// Returns the segments, and the token with which [`Self::replace_segments`] detects a truncation since this call.
+    /// Returns the segments, and a token, the `Shape`, with which [`Self::replace_segments`] detects a truncation since this call.
     #[must_use]
     #[doc(hidden)]
     pub fn segments_and_shape(&self) -> (Arc<SegmentList>, Shape) {
@@ -149,7 +152,7 @@ impl Log {
         self.remover.create_cleaned(base)
     }
 
-    /// Removes the files of a `.cleaned` segment, ignoring failures.
+    /// Removes the files of a `.cleaned` segment. A failure is ignored, because the next swap or load removes them.
     #[doc(hidden)]
     pub fn discard_cleaned(&self, base: Offset) {
         let _ = self.remover.discard_cleaned(base);
@@ -175,12 +178,13 @@ impl Log {
         Ok(())
     }
 
-    /// Adds the new segments to the log's manifest, if it has one or belongs to a store.
+    /// Adds the new segments to the log's *manifest*, the file by which a load notices a lost segment. Does nothing unless the log has a
+    /// manifest or belongs to a store (klog's `Store` API).
     pub(crate) fn list_new_segments(&self) {
         self.remover.list_new_segments(false);
     }
 
-    /// Returns the warning about segments that were missing when the owner loaded the log, if any were.
+    /// Returns the warning about segments that were missing when the process that owns the log loaded it, if any were.
     pub(crate) fn loss_at_load(&self) -> Option<&str> {
         self.remover.loss_at_load()
     }
@@ -204,6 +208,7 @@ impl Log {
     /// Runs the deletion `delete`. Derived files, such as indexes, that do not fit on the disk meanwhile are *spilled*: kept in
     /// memory.
     pub(crate) fn spilling<T>(&self, delete: impl FnOnce() -> T) -> T {
+        // A crash loses spilled files, so the checkpointed recovery point must not rise while they exist.
         self.published.limit_checkpoint();
         spill::allow(delete)
     }
@@ -217,6 +222,7 @@ impl Log {
         if !self.has_spilled_files() {
             return Ok(());
         }
+        // This check also writes the spilled files.
         let written = self.writer.lock().check_writable();
         written.or_else(|e| if e.is_no_space() { Ok(()) } else { Err(e) })
     }

@@ -1,4 +1,16 @@
 //! What a writer does at a size limit or on a full disk: it lets the manager free space, and tries again.
+//!
+//! A directory with a size limit does not let ordinary appends fill it (`io/space/mod.rs` has the rules). The terms are:
+//!
+//! - *Headroom*: space that is kept free for offset commits, rolls and *rewrites* (the compaction or split of a segment). A log's
+//!   *demand* is the headroom that it needs beyond the ordinary amount.
+//! - *Relief reserve*: further free space, for the writes that free at least what they add, such as tombstones.
+//! - *Rank*: how much of that space a write may use. `Plain` uses none. `Relief` and `Advance` may use the relief reserve, and a *loan*:
+//!   idle headroom that the manager grants for one attempt. An *essential* change may use everything.
+//! - *Request*: the bytes that a write needs, with its rank. *Budget*: the sizes of all these parts under one limit.
+//!
+//! The disk of a store (klog's `Store` API) counts as such a limit. Any other directory keeps only a small *disk reserve*, from which
+//! tombstones may *borrow* when the disk is full. A log's *own limit* is its `retention.bytes`, if that refuses appends.
 
 use std::cell::Cell;
 use std::sync::{Arc, Weak};
@@ -17,10 +29,11 @@ pub(crate) struct Need<'a> {
     pub(crate) log: Option<&'a Log>,
     /// The space that the change needs. The default request is that of a new log.
     pub(crate) request: Request,
-    /// A topic that must lose nothing, because its configuration is about to change.
+    /// A topic whose records must not be deleted, because its configuration is about to change.
     pub(crate) spared: Option<&'a str>,
     /// Whether to fail instead of waiting for a running compaction or move.
     pub(crate) is_impatient: bool,
+    /// Where the manager records that it has deleted unread records for this change.
     pub(crate) losses: Option<&'a Losses>,
     /// The encoded batches of a write that has only tombstones, with their logs.
     pub(crate) tombstones: &'a [(&'a Log, &'a [u8])],
@@ -35,11 +48,12 @@ pub(crate) struct Losses(Cell<bool>);
 pub(crate) struct Admitted {
     /// The rank for a second attempt, if a plain one finds no space.
     pub(crate) rank: Rank,
-    /// Whether unread records were deleted for it.
+    /// Whether unread records were already deleted to free space for the write.
     pub(crate) has_losses: bool,
 }
 
 impl Losses {
+    /// Starts with the losses that the caller has already caused.
     pub(crate) fn after(admitted: Option<Admitted>) -> Self {
         Self(Cell::new(admitted.is_some_and(|write| write.has_losses)))
     }
@@ -63,7 +77,7 @@ impl<'a> Need<'a> {
     }
 }
 
-/// A write that found no space.
+/// A write that found no space. The log remembers the last one for [`Log::free_space`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Refused {
     pub(crate) request: Request,
@@ -86,6 +100,7 @@ impl Log {
         losses: &Losses,
     ) -> Result<Rank> {
         let (bytes, batches) = incoming.batches();
+        // A higher rank is tried before anything is deleted: the caller's choice, or else `Relief` for a batch of tombstones.
         if rank == Rank::Plain && self.has_relief_for(&error) {
             match chosen {
                 None if batches == 1 && self.only_deletes(bytes) => {
@@ -107,7 +122,7 @@ impl Log {
         self.retry_if_space_is_freed(error, need)
     }
 
-    /// Whether an append that has failed with `error` only deletes keys, and should borrow from the reserve of a full disk.
+    /// Whether an append that has failed with `error` only deletes keys, and should borrow from the disk reserve.
     #[cold]
     pub(super) fn should_borrow(&self, error: &Error, incoming: &Incoming<'_>) -> bool {
         let (bytes, batches) = incoming.batches();
@@ -115,13 +130,14 @@ impl Log {
         is_disk_full && !is_borrowing() && batches == 1 && self.only_deletes(bytes)
     }
 
-    /// Whether `error` comes from a limit or a disk that has a *relief reserve*: space for the writes that free at least what they add.
+    /// Whether `error` comes from a size limit or from the disk of a store. Only those have a relief reserve.
     pub(crate) fn has_relief_for(&self, error: &Error) -> bool {
         error.kind() == ErrorKind::LogFull
             || (error.is_no_space() && self.local.health().rules().treats_disk_as_limit)
     }
 
-    /// Returns `error`, unless it is a lack of space and the manager has now freed some.
+    /// If `error` is a lack of space, asks the manager to free some, and returns the rank for the next attempt. Fails with any other
+    /// `error`, and if no space was freed.
     #[cold]
     pub(super) fn retry_if_space_is_freed(&self, error: Error, need: Need<'_>) -> Result<Rank> {
         if !error.lacks_space() {
@@ -137,12 +153,13 @@ impl Log {
         })
     }
 
+    /// Asks the manager to free space, and returns the rank for the next attempt. A log without a manager fails with `error`.
     fn ask_for_space(&self, error: Error, need: Need<'_>) -> Result<Rank> {
         let freed = self.notify_listener(|listener| listener.free_space(error.clone(), need));
         freed.unwrap_or(Err(error))
     }
 
-    /// Whether this log is compacted, and the batch has only tombstones.
+    /// Whether this log is compacted, and the batch has only tombstones. A batch that cannot be decoded does not qualify.
     pub(super) fn only_deletes(&self, batch: &[u8]) -> bool {
         let has_value = || -> Result<bool> {
             let batch = Batch::new(batch)?;
@@ -158,15 +175,17 @@ impl Log {
         self.config().cleanup_policy.compact && matches!(has_value(), Ok(false))
     }
 
-    /// Runs a change that may use the reserve and the headroom.
+    /// Runs an essential change, which may use all reserves and headroom.
     pub(crate) fn essential<T>(&self, change: impl FnOnce() -> T) -> T {
         self.local.shared().spaces().essential(change)
     }
 
+    /// The budget under the directory's size limit, if it has one.
     pub(crate) fn budget(&self) -> Option<Budget> {
         self.local.health().space().budget()
     }
 
+    /// The waiters for free space, which all logs of the manager share.
     pub(crate) fn space_waiters(&self) -> &Waiters {
         self.local.shared().spaces().waiters()
     }
@@ -176,7 +195,7 @@ impl Log {
         self.local.health().space().rewriting(bytes, rewrite)
     }
 
-    /// How many obsolete bytes a log of `__consumer_offsets` may hold without using up the headroom for commits.
+    /// How many bytes of superseded commits a log of `__consumer_offsets` may hold without using up the headroom for commits.
     pub(crate) fn obsolete_bytes_max(&self) -> u64 {
         self.local.health().space().obsolete_bytes_max()
     }
@@ -185,14 +204,15 @@ impl Log {
         self.writer.lock().check_own_limit(bytes, &self.config())
     }
 
-    /// Waits for a running append, and updates the log's headroom. Returns the bytes that the log can free without losing a record.
+    /// Waits for a running append, and updates the log's demand. Returns the bytes that the log can free without losing a record.
     pub(crate) fn slack(&self) -> Slack {
         let mut writer = self.writer.lock();
         writer.update_demand();
         writer.slack()
     }
 
-    /// See [`Demand::merging`](crate::io::Demand::merging).
+    /// Whether compaction will merge the last two segments, so that the directory need not keep space for another one. See
+    /// [`Demand::merging`](crate::io::Demand::merging).
     pub(crate) fn merges_when_compacted(&self, budget: Budget) -> bool {
         merges_when_compacted(&self.segments(), &self.config(), budget)
     }
@@ -204,6 +224,7 @@ impl Log {
         self.budget().map_or(0, added)
     }
 
+    /// Frees the zeros that were preallocated after the end of the active segment.
     pub(crate) fn trim_zeros(&self) -> Result<()> {
         self.writer.lock().trim_zeros()
     }
@@ -219,12 +240,13 @@ impl Log {
         self.writer.lock().remove_snapshots_before(base)
     }
 
-    /// The space request for a copy of this log in the directory that has the space `to`.
+    /// The space request for a copy of this log in another directory, whose space is `to`.
     pub(crate) fn request_to_copy(&self, to: &Space) -> Request {
         let all = self.segments();
         let start = self.start_offset();
         let config = self.config();
         let segments = all.from_floor(start);
+        // The bytes of the first segment that are below the log start offset, and are not copied.
         let deleted = segments.first().map_or(0, |first| {
             let position = first.position_of(start, first.size_bytes());
             position.ok().flatten().unwrap_or(first.size_bytes())
@@ -234,6 +256,7 @@ impl Log {
             .map(|segment| segment.size_bytes())
             .sum::<u64>()
             .saturating_sub(deleted);
+        // A segment with one batch cannot be split, so the largest such segment determines the headroom for rewrites.
         let batches = segments
             .iter()
             .skip(usize::from(deleted > 0))
@@ -256,12 +279,13 @@ impl Log {
             .map(|segment| segments_for(segment.size_bytes()));
         Request {
             bytes,
+            // Both counts are upper bounds.
             rolls: segments_for(bytes).min(one_by_one.sum()),
             ..request_for(largest, 1, &config, Rank::Plain)
         }
     }
 
-    /// Frees space for a roll that the program has requested, because such a roll must not use the headroom.
+    /// Frees space for a roll that the application has requested, because such a roll must not use the headroom.
     pub(super) fn free_space_to_roll(&self) -> Result<()> {
         let Some(budget) = self.budget() else {
             return Ok(());
@@ -273,6 +297,7 @@ impl Log {
         self.local.check_changeable()?;
         let mut request = Request {
             bytes: budget.roll_bytes(),
+            // This rank may use the relief reserve.
             rank: Rank::Advance { loan: 0 },
             ..Request::default()
         };
@@ -309,8 +334,9 @@ impl Log {
                 log: Weak::new(),
             }
         };
-        // A loan from the reserve is valid for one attempt only.
+        // The rank is capped at `Relief`. Its loan is dropped, because a loan is valid for one attempt only.
         request.rank = request.rank.min(Rank::Relief { loan: 0 }).with_loan(0);
+        // An atomic write may have failed at the limit of another log.
         let other = log.upgrade().filter(|log| log.check_open().is_ok());
         let log = other.as_deref().unwrap_or(self);
         while let Err(error) = log.check_space(&request, own_bytes) {
@@ -324,7 +350,8 @@ impl Log {
         Ok(true)
     }
 
-    /// Frees space in the directory for a plain write with its margin, and fails as that write would.
+    /// Frees space in the directory for a plain write, and fails as that write would. The request's *margin*, the bytes that the write
+    /// must leave free for others, is freed too.
     pub(crate) fn free_dir_space(&self, request: Request, losses: &Losses) -> Result<()> {
         let health = self.local.health();
         let need = Need {
@@ -337,6 +364,7 @@ impl Log {
         Ok(())
     }
 
+    /// Fails as a write would, if the log's own limit, the directory's limit or the disk has no space for it.
     fn check_space(&self, request: &Request, own_bytes: u64) -> Result<()> {
         let health = self.local.health();
         health.check()?;
