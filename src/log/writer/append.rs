@@ -1,8 +1,16 @@
 //! One attempt to append, under the append lock. Implements tests/spec/log.md 3 and tests/spec/state.md 1.
 //!
-//! Every check comes before the first change. Then the batches, their aborted transactions and a new leader epoch are
-//! written. Only if all that succeeds do the indexes, the end, the producers and the watermarks follow. Otherwise the segment
-//! is truncated to its previous size.
+//! Every check comes before the first change. Then the batches, their aborted transactions and a new leader epoch are written. Only if
+//! all that succeeds do the indexes, the end, the producers and the watermarks follow. Otherwise the segment is truncated to its previous
+//! size.
+//!
+//! Terms:
+//!
+//! - The *writer history* (`klog.writers`) lets a consumer detect that an offset was reused for another record. It needs a new entry, a
+//!   new *writer*, before the first append after each load or truncation.
+//! - A *witness* is a callback of the caller that receives the assigned offsets before the write, and may still reject it.
+//! - The *rank* of an append says how much of the directory's reserved space it may use.
+//! - `may_flush` is true if the append is synced or `flush.messages` is set, so that a flush may follow it.
 
 use std::ops::Range;
 
@@ -30,7 +38,7 @@ pub(crate) enum Incoming<'b> {
         header: BatchHeader,
         witness: Option<&'b dyn Witness>,
     },
-    /// A follower's batches, which keep their offsets, and the position of each.
+    /// A follower's batches, which keep their offsets. `batches` has the range of each in `bytes`, and its header.
     Kept {
         bytes: &'b [u8],
         batches: &'b [(Range<usize>, BatchHeader)],
@@ -109,7 +117,8 @@ impl WriterGuard<'_> {
         rank: Rank,
         blocking: Blocking,
     ) -> Result<Attempt> {
-        // Another thread can take the segment's descriptor after the check below.
+        // Another thread can take the segment's pooled file descriptor after the check below. This guard makes the write then reopen the
+        // file without syncing another one.
         let _borrowing = (blocking == Blocking::Refused).then(crate::io::BorrowingWrites::begin);
         if blocking == Blocking::Refused && !self.is_ready_for_plain_write()? {
             return Err(would_block(self.local));
@@ -191,6 +200,9 @@ impl WriterGuard<'_> {
     }
 
     /// Whether an unsynced append can write without other I/O first. Its batches may still need a roll or a new leader epoch.
+    ///
+    /// Such I/O would be: writing the checkpoints (reported by `check_online`) or the files that a full disk has left in memory,
+    /// refilling the disk reserve, syncing directory entries, adding to the writer history, or reopening the segment.
     fn is_ready_for_plain_write(&self) -> Result<bool> {
         let state = &*self.state;
         Ok(!self.local.check_online()?
@@ -242,6 +254,7 @@ impl WriterGuard<'_> {
     ) -> Result<Option<Attempt>> {
         let step = self.maybe_roll(stamped, config, may_flush)?;
         if step != RollStep::Done {
+            // `PrepareFirst` only asks for the syncs that allow a roll. With the other steps, a roll has begun or is complete.
             let is_roll = step != RollStep::PrepareFirst;
             return Ok(Some(Attempt::Again { step, is_roll }));
         }
@@ -256,6 +269,7 @@ impl WriterGuard<'_> {
             self.state.is_recorded = true;
         }
         if !may_flush {
+            // A later roll can defer its sync only if the roll marker file exists (`roll.rs`), so the file is requested early.
             self.request_marker(config);
         }
         Ok(None)
@@ -299,7 +313,7 @@ impl WriterGuard<'_> {
         }
     }
 
-    /// Returns [`RollStep::Done`] also if no roll is due.
+    /// Rolls if the batches need a new segment. Returns [`RollStep::Done`] also if no roll is due.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "it is on the path of every append")]
     fn maybe_roll(
@@ -311,7 +325,8 @@ impl WriterGuard<'_> {
         if !self.is_roll_due(stamped, config)? {
             return Ok(RollStep::Done);
         }
-        // A follower's offsets may begin above the log end (tests/spec/log.md 3.5).
+        // A follower's offsets may begin above the log end (tests/spec/log.md 3.5). If the first offset is unknown, the base is the
+        // lowest one from which the last offset can be stored as a relative offset.
         let lowest = stamped.last_offset() + -i64::from(MAX_RELATIVE_OFFSET);
         let base = stamped
             .known_first_offset()
@@ -329,6 +344,7 @@ impl WriterGuard<'_> {
         let reason = should_roll(&RollInput {
             base_offset: active.base_offset(),
             size_bytes: active.size_bytes(),
+            // An append that is larger than the roll size must still fit into an empty segment.
             max_size_bytes: state
                 .limits
                 .roll_bytes(config)
@@ -345,7 +361,8 @@ impl WriterGuard<'_> {
                 .unwrap_or_else(|| self.local.clock().now()),
             is_index_full: state.active.is_index_full(),
         });
-        // An append must help a pending roll to finish, or the flush of that roll would miss its records.
+        // An append must help a pending roll to finish, or the flush of that roll would miss its records. After a truncation has left an
+        // offset gap that the writer history lacks, recovery could misread batches in the same segment.
         Ok(reason.is_some() || state.sync.is_roll_pending() || state.has_unrecorded_gap)
     }
 
@@ -362,13 +379,15 @@ impl WriterGuard<'_> {
             changes.aborted(state.producers.producers())
         });
         let segment = state.active.segment();
+        // The length of the transaction index, for a rollback.
         let had_aborted = if aborted.is_empty() {
             0
         } else {
             segment.aborted_txns()?.len()
         };
         let has_epochs = state.has_epochs_of(stamped.headers);
-        // Opening another file must not take the descriptor that a rollback needs.
+        // If the append also writes the epoch file or the transaction index, opening those must not take the pooled descriptor that a
+        // rollback needs.
         let opened = if has_epochs && aborted.is_empty() {
             segment.file().ready().map(|()| None)
         } else {
@@ -386,13 +405,16 @@ impl WriterGuard<'_> {
             stored = state.store_epochs_of(stamped.headers);
         }
         if let Err(error) = stored {
+            // Roll back: truncate the file to its size before the append.
             let truncated = state.active.cut_back();
+            // If that fails, a whole batch may remain: the only one, or the first ones of a partial write.
             let may_be_stored = truncated.is_err() && (was_written || stamped.headers.len() > 1);
             // Another process may have read the batches, so their offsets need a new writer.
             state.is_recorded &= !was_written;
             let mut rolled_back = truncated;
             if rolled_back.is_ok() {
-                // This comes before the index, which may fail: without a sync, power loss could restore the batches.
+                // The need for a sync is recorded before the transaction index is rolled back, which may fail. Without a sync, power loss
+                // could restore the batches.
                 state.sync.append_rolled_back();
                 if !aborted.is_empty() {
                     rolled_back = state.active.segment().keep_aborted(had_aborted);
@@ -404,7 +426,7 @@ impl WriterGuard<'_> {
             };
             let text = format!("{error}; the records may be stored, because {cause}");
             self.mark_broken(cause);
-            // Only this kind reports to the caller that the outcome is unknown.
+            // Only `ErrorKind::KafkaStorage` reports to the caller that the outcome is unknown.
             if may_be_stored && error.kind() != ErrorKind::KafkaStorage {
                 return Err(self.local.error(ErrorKind::KafkaStorage, text));
             }
@@ -412,6 +434,7 @@ impl WriterGuard<'_> {
         }
         let end = stamped.last_offset().next();
         debug_assert!(end > state.end, "an append raises the log end offset");
+        // Nothing can fail from here on. The indexes, the producers and the log end follow.
         state.active.commit(stamped.headers);
         if let Some(changes) = changes {
             changes.merge_into(state.producers.producers_mut());
@@ -422,7 +445,7 @@ impl WriterGuard<'_> {
     }
 }
 
-/// The error of an append under [`Blocking::Refused`].
+/// The error of a non-blocking append that would have to wait.
 #[cold]
 pub(crate) fn would_block(local: &LocalLog) -> Error {
     let text = format!(
@@ -469,7 +492,8 @@ fn check_kept(headers: &[BatchHeader], end: Offset) -> Result<()> {
     }
     let mut expected = end;
     for header in headers {
-        // Kafka compares last offsets only. Recovery would end the log at a repeated offset.
+        // Kafka compares last offsets only. klog is stricter, because recovery would end the log at a repeated offset. A batch that ends
+        // at `Offset::MAX` is left to `check_range`, which rejects it as an overflow.
         if !header.follows(expected) && header.last_offset != Offset::MAX {
             return Err(Error::new(
                 ErrorKind::OffsetsOutOfOrder,

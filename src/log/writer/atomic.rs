@@ -1,4 +1,5 @@
-//! The steps that each log takes in an atomic write, which appends to several logs through the journal of their directory.
+//! The steps that each log takes in an atomic write, which appends to several logs at once. The write first goes into one entry of the
+//! *journal*, the write-ahead log of their directory. After a crash, a *replay* of the journal writes the batches to the segments again.
 //!
 //! `api/atomic.rs` calls them in this order: `tail`, `check_atomic`, `prepare_atomic`, `secure`, and, once the journal entry is
 //! durable, `store_journaled` and `publish_journaled`. After `secure`, only a disk failure can make `store_journaled` fail.
@@ -39,6 +40,7 @@ impl Tail {
 impl Writer {
     /// Takes the append locks of several different logs. In each log directory, only one thread at a time may call this.
     pub(crate) fn lock_all<'a>(writers: impl Iterator<Item = &'a Self>) -> Vec<WriterGuard<'a>> {
+        // The check of the lock order counts all these locks as one.
         let mut order = Some(Held::enter(Level::Append));
         writers.map(|writer| writer.lock_as(order.take())).collect()
     }
@@ -57,7 +59,8 @@ impl WriterGuard<'_> {
         self.check_writable()?;
         check_append_size(&stamped, config)?;
         check_range(&stamped, self.state.end)?;
-        // Only a store uses this rank, and it has already checked the write against the limit of the whole topic.
+        // Only a store (klog's `Store` API) uses this rank, for a write that frees as much as it adds. It has already checked the write
+        // against the limit of the whole topic.
         if matches!(rank, Rank::Settle { .. }) {
             return Ok(());
         }
@@ -72,17 +75,18 @@ impl WriterGuard<'_> {
         config: &LogConfig,
     ) -> Result<Option<Attempt>> {
         if self.state.sync.has_stray_snapshot() {
-            // A replay would mistake a producer snapshot between two journal entries for a sign that another program has changed the
-            // log. So the earlier entries are made obsolete.
+            // A producer snapshot may exist at an offset inside the active segment. A replay would mistake one between two journal
+            // entries for a sign that another program has changed the log. So the earlier entries are made obsolete.
             self.local.leave_journal(Offset::MAX)?;
             self.state.sync.set_stray_snapshot(false);
         }
+        // `true`: the write is durable when it returns, so it is prepared like a synced append.
         self.prepare_write(&Stamped { bytes, headers }, config, true)
     }
 
-    /// Finds the records that a replay at the log end offset would lack. They are included in the journal entry if they take at most
-    /// `bytes_max` bytes.
+    /// Returns the log's [`Tail`]. The journal entry includes it if it has at most `bytes_max` bytes.
     pub(crate) fn tail(&self, bytes_max: u64) -> Result<Tail> {
+        // After a failed append, only a sync ensures that its batch is gone from the segment.
         let Some(journaled) = self.state.sync.journaled_below() else {
             return Ok(Tail::NeedsSync);
         };

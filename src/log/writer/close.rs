@@ -1,6 +1,6 @@
 //! The writer's steps in a clean shutdown. Only what has changed is synced, so closing an unused log costs no sync.
 //!
-//! A shutdown does not sync the following, because the next load does not need them:
+//! A shutdown does not sync the following, because the next load does not need them. A *store* is a directory of klog's `Store` API.
 //!
 //! - An index file that has stayed empty.
 //! - The directory entry of a log's only producer snapshot, if the snapshot has no producers. In a store, a log of up to 4 KiB without
@@ -38,11 +38,12 @@ impl AtLoad {
 
 impl WriterGuard<'_> {
     /// Returns the changes to the files of the active segment, if nothing else in the log can be unsynced. `None` means that all files
-    /// need a sync. The active segment must be finished.
+    /// need a sync. The caller has already completed the segment's indexes with `finish_active`.
     pub(crate) fn only_changes(&self) -> Result<Option<FileChanges>> {
         let Some(at_load) = &self.state.at_load else {
             return Ok(None);
         };
+        // Since the load there was no roll, no removal of records, and no producer snapshot inside the active segment.
         let is_only_appended = at_load.active.as_ptr() == Arc::as_ptr(self.active())
             && at_load.version == self.published.version()
             && !self.state.sync.has_stray_snapshot()
@@ -69,7 +70,7 @@ impl WriterGuard<'_> {
         };
         if !is_snapshot_ready {
             match state.producers.current_snapshot() {
-                // The snapshot exists, but a recovery or a summary (`summary.rs`) may have left it unsynced.
+                // The snapshot exists, but may be unsynced if a recovery or a background task (`summary.rs`) has written it.
                 Some(path) => sync_if_exists(self.local.fs(), &path)?,
                 None => state.producers.take_snapshot(Durability::Synced)?,
             }

@@ -78,12 +78,14 @@ impl WriterGuard<'_> {
         if !epochs.truncate_from_start(start).is_change() {
             return Ok(());
         }
+        // `store_unnamed` replaces the file without a sync of the directory.
         let Err(error) = self.state.epochs.store_unnamed(epochs) else {
             return Ok(());
         };
         let error = self.local.record_error(error);
         if self.local.health().check().is_ok() {
-            // The new file may be in place although the call failed, so the old content is written again.
+            // The new file may be in place although the call failed, so the old content is written again, unless the directory has gone
+            // offline. The first error is the one to return.
             let restored = self.state.epochs.store();
             let _ = restored.map_err(|e| self.local.record_error(e));
         }

@@ -21,7 +21,8 @@ const STEP_BYTES_MIN: u64 = 4 << 10;
 const STEP_BYTES_MAX: u64 = 256 << 10;
 /// With `klog.dir.max.bytes`, a step is at most that limit divided by this number.
 const LIMIT_PARTS: u64 = 256;
-/// While the active segment is smaller than this, an atomic write reserves only the space that it needs.
+/// A log is *busy* once its active segment has this size. Until then, an atomic write (an append to several logs at once) reserves only
+/// the space that it needs.
 const BUSY_BYTES: u64 = 16 << 10;
 /// An append that is larger than this gains nothing from zeros or from a mapping.
 const APPEND_BYTES_MAX: u64 = 32 << 10;
@@ -42,6 +43,7 @@ impl Syncs {
     fn next_step(&mut self, now: TimestampMs) -> u64 {
         let mut step = STEP_BYTES_MIN;
         if let Some((last_bytes, at)) = self.last_step {
+            // The upper bound keeps the shift from overflowing.
             let periods = (now.0.saturating_sub(at.0) / STEP_MS).clamp(0, 32);
             step = ((2 * last_bytes) >> periods).clamp(STEP_BYTES_MIN, STEP_BYTES_MAX);
         }
@@ -79,6 +81,7 @@ impl State {
         let maps = config.maps_appends && is_small && !follows_sync && stamped.headers.len() == 1;
         if is_small && !self.active.has_zeros_for(bytes) {
             if maps {
+                // Large pages of the page cache are faster to map, and small ones are faster to sync.
                 self.fill(bytes, config, clock, Pages::Large)?;
             } else if self.syncs.since_fill >= SYNCS_PER_STEP && config.fills_for_syncs {
                 self.fill(bytes, config, clock, Pages::Small)?;
@@ -116,6 +119,7 @@ impl State {
         if upto < end {
             return Ok(());
         }
+        // The zeros only add speed, so they are skipped if they would take reserved space.
         let filled = space.if_spare(upto - end, || self.active.try_fill(upto, pages));
         filled.unwrap_or(Ok(()))
     }
@@ -149,6 +153,7 @@ impl WriterGuard<'_> {
             .map_err(|e| self.local.record_error(e))
     }
 
+    /// Records a sync of the active segment.
     pub(crate) fn count_sync(&mut self) {
         self.state.syncs.since_fill = self.state.syncs.since_fill.saturating_add(1);
         self.state.syncs.is_recent = true;

@@ -1,7 +1,11 @@
-//! Checks that an append fits under the log's own limit and under that of its directory, and leaves the reserve intact.
+//! Checks an append against two size limits: the log's *own limit* (`retention.bytes`, if that refuses appends), and the limit of its
+//! directory (`klog.dir.max.bytes`). `io/space/mod.rs` describes the whole mechanism. The terms are:
 //!
-//! A directory keeps *headroom*: space that only rolls, commits and rewrites of segments may use. Each log registers its *demand* for
-//! headroom here. `io/space/mod.rs` describes the whole mechanism.
+//! - *Headroom*: space that the directory keeps free for rolls, offset commits and *rewrites* (the compaction or split of a segment).
+//! - *Demand*: what a log needs beyond the ordinary headroom, such as space to rewrite an oversized segment. Each log registers it here.
+//! - *Reserve*: further free space, for the writes that free at least what they add, such as tombstones.
+//! - *Rank*: how much of the reserve and the headroom a write may use. An *essential* write, such as a commit, may use all.
+//! - *Budget*: the sizes of these parts under one limit. The disk of a store (klog's `Store` API) has a budget even without a limit.
 
 use super::WriterGuard;
 use crate::config::LogConfig;
@@ -15,9 +19,10 @@ use crate::types::Offset;
 
 #[derive(Debug)]
 pub(super) struct Limits {
-    /// At least the bytes of all segments but the active one. They are counted again only if an append seems not to fit.
+    /// An upper bound for the bytes of all segments but the active one; `u64::MAX` if they are unknown. They are counted again only if an
+    /// append seems to exceed the log's own limit.
     closed_bytes: u64,
-    /// The headroom that the directory keeps for this log.
+    /// The log's demand, as registered with its directory.
     hold: Hold,
 }
 
@@ -30,7 +35,8 @@ pub(crate) struct Slack {
     pub(crate) snapshots: u64,
 }
 
-/// The space request for a number of `batches` with a total of `bytes`. A later compaction or split may have to copy them all.
+/// The space request for a number of `batches` with a total of `bytes`. A later rewrite may have to copy them all: a compaction, or a
+/// split, which is possible only between batches.
 #[inline]
 pub(crate) fn request_for(bytes: u64, batches: usize, config: &LogConfig, rank: Rank) -> Request {
     let rewrite = if config.cleanup_policy.compact || batches > 1 {
@@ -58,6 +64,7 @@ impl Limits {
         self.hold.space()
     }
 
+    /// Makes the next check count the closed segments again.
     pub(super) fn segment_closed(&mut self) {
         self.closed_bytes = u64::MAX;
     }
@@ -69,7 +76,8 @@ impl Limits {
     }
 }
 
-/// The size at which a log rolls in the directory that has this `space`.
+/// The size at which a log rolls in the directory that has this `space`. For a log that is not compacted, the manager may choose a
+/// smaller size than the configured one.
 #[inline]
 pub(crate) fn roll_bytes_in(space: &Space, config: &LogConfig) -> u64 {
     let configured = u64::from(config.roll_bytes());
@@ -79,8 +87,9 @@ pub(crate) fn roll_bytes_in(space: &Space, config: &LogConfig) -> u64 {
     configured.min(space.roll_bytes(config.deletes_when_full()))
 }
 
-/// Whether compaction will merge the last two segments. They must fit into half a segment, which leaves the other half for the writes that
-/// use the reserve. This is false for a log with a maximum age, because retention may delete the first of the two at any time.
+/// Whether the directory may count on compaction to merge the last two segments, and so needs no space for another roll. They must fit
+/// into half a segment, which leaves the other half for the writes that use the reserve. This is false for a log with a maximum age,
+/// because retention may delete the first of the two at any time.
 pub(in crate::log) fn merges_when_compacted(
     segments: &SegmentList,
     config: &LogConfig,
@@ -114,6 +123,8 @@ impl WriterGuard<'_> {
             .space()
             .claim(&request)
             .map_err(|e| self.local.record_failure("append to", e))?;
+        // Nothing is claimed in a directory that does not track its space. Otherwise the append may enlarge a rewrite or the producer
+        // snapshot.
         if claimed > 0 && (request.rewrite > 0 || !self.producers().is_empty()) {
             self.raise_demand(request.rewrite);
         }
@@ -142,6 +153,7 @@ impl WriterGuard<'_> {
         })
     }
 
+    /// Registers the log's demand. `rewrite` is the size of its largest segment that may be rewritten.
     fn set_demand(&mut self, budget: Budget, rewrite: u64) {
         // The first block of the snapshot is part of each partition's fixed cost.
         let snapshots = snapshot::size_bytes(self.producers().len()) / budget.block * budget.block;
@@ -154,6 +166,7 @@ impl WriterGuard<'_> {
         };
         let dir_rules = self.state.limits.space().rules();
         let config = self.local.config();
+        // In a store, the reserve grows with each partition that only a rewrite can shrink, and by less if that rewrite merges segments.
         let is_rewritten = dir_rules.treats_disk_as_limit && config.rules.reserves_rewrite_space;
         let merges =
             is_rewritten && merges_when_compacted(&self.published.segments(), &config, budget);
@@ -166,7 +179,7 @@ impl WriterGuard<'_> {
         });
     }
 
-    /// Derives the headroom from the present segments, producers and cleanup policy.
+    /// Derives the demand from the present segments, producers and cleanup policy.
     pub(crate) fn update_demand(&mut self) {
         let Some(budget) = self.demand_budget() else {
             return;
@@ -178,6 +191,8 @@ impl WriterGuard<'_> {
         let mut largest = budget.segment_bytes();
         for segment in self.published.segments().iter() {
             let bytes = segment.size_bytes();
+            // Only a segment that can be compacted or split is rewritten. One that the budget does not cover is older than the limit, and
+            // gets no headroom.
             if bytes > largest
                 && budget.covers(bytes)
                 && (is_compacted || segment.has_several_batches())
@@ -193,6 +208,7 @@ impl WriterGuard<'_> {
         let block = budget.map_or(1, |budget| budget.block);
         let each = snapshot::size_bytes(self.producers().len()).next_multiple_of(block);
         let base = self.active().base_offset();
+        // One of the snapshots is needed for recovery.
         let count = self.state.producers.snapshots_upto(base).skip(1).count();
         Slack {
             zeros: self.state.active.zero_bytes() / block * block,

@@ -19,9 +19,10 @@ impl WriterGuard<'_> {
         let state = &mut *self.state;
         let epochs = state.epochs.cache_mut();
         if !header.is_v2() {
+            // As in an append, a batch in a format before v2 clears the leader epochs.
             let _ = epochs.clear();
         }
-        // Findings about the batch are discarded here. The next load reports them.
+        // Warnings about an invalid batch are discarded here. The next load reports them.
         if let Some(txn) = state
             .producers
             .apply(epochs, header, marker, &mut LoadNotes::default())
@@ -30,7 +31,7 @@ impl WriterGuard<'_> {
         }
     }
 
-    /// Indexes and publishes batches that have passed through [`Self::replay`].
+    /// Indexes and publishes (makes visible to readers) the batches that have passed through [`Self::replay`].
     pub(crate) fn mirror_append(&mut self, headers: &[BatchHeader]) {
         debug_assert!(
             self.local.is_read_only(),
@@ -54,7 +55,8 @@ impl WriterGuard<'_> {
             .into_iter()
             .chain([Arc::clone(next.segment())])
             .collect();
-        // The segments are published before the log end, so that a reader that sees the new end also finds its segment.
+        // The segments are published before the log end, so that a reader that sees the new end also finds its segment. None is selected
+        // for removal, because `closed` replaces the segment with the same base offset.
         self.published.replace_segments(|_| false, &new);
         self.state.active = next;
         self.publish_end(end);
@@ -80,6 +82,7 @@ impl WriterGuard<'_> {
         first_removed: Option<Offset>,
         place: Option<&LogPlace>,
     ) {
+        // To readers a reload counts as a truncation, so that a read which overlaps it starts again.
         let truncation = self.published.begin_truncation();
         if let Some(first) = first_removed {
             truncation.record(first, first);

@@ -6,6 +6,9 @@
 //!
 //! A change becomes visible to readers when it is *published*, that is, stored in [`Published`].
 //!
+//! The *writer history* (`klog.writers`) is a file that gets a new entry before the first append after each load or truncation. It lets a
+//! consumer detect that an offset was reused for another record, and it records offset gaps.
+//!
 //! Implements tests/spec/log.md 1.5-1.7 and tests/spec/state.md 5.1-5.3, 8.
 
 mod append;
@@ -78,18 +81,22 @@ struct State {
     /// Whether the application sets the high watermark. Otherwise it follows the log end offset, because klog is the only replica.
     is_watermark_manual: bool,
     producers: ProducerLog,
+    /// The transactions whose first batches may have been deleted. The last stable offset depends on where they now begin.
     partly_deleted: PartlyDeleted,
     epochs: EpochFile,
     /// The random part of `segment.jitter.ms` that was drawn for the active segment (tests/spec/log.md 2.3).
     roll_jitter_ms: i64,
+    /// What is not synced yet, and the progress of a roll.
     sync: SyncState,
     /// Lets a clean shutdown skip syncs. `None` unless all files were durable or empty after the load, and only appends have followed.
     at_load: Option<AtLoad>,
+    /// The state of the checks against size limits.
     limits: Limits,
+    /// The recent syncs, which decide whether zeros are preallocated ahead of the appends.
     syncs: fill::Syncs,
     /// The failure that left the files in a state which only loading the log again can repair.
     broken: Option<Error>,
-    /// Whether the writer history (`klog.writers`) already names the writer of the next append.
+    /// Whether the writer history already has the entry that covers the next append.
     is_recorded: bool,
     /// Whether a truncation has left the log end offset beyond the last batch, and the writer history does not record that gap.
     /// Recovery would mistake zeros or a torn batch after the gap for lost flushed records, so the next append rolls first.
@@ -104,6 +111,7 @@ pub(super) struct WriterGuard<'a> {
     published: &'a Published,
     is_suspended: &'a AtomicBool,
     state: MutexGuard<'a, State>,
+    /// Checks the lock order, if present.
     _order: Option<Held>,
 }
 
@@ -155,8 +163,8 @@ impl State {
     }
 }
 
-/// Returns the valid high watermark that is nearest to `wanted` (tests/spec/log.md 1.5). After a full truncation, `log_start` may
-/// exceed `end`.
+/// Returns the valid high watermark that is nearest to `wanted` (tests/spec/log.md 1.5). After a full truncation, `log_start` may exceed
+/// `end`.
 fn clamped(wanted: Offset, log_start: Offset, end: Offset) -> Offset {
     if wanted < log_start {
         log_start
@@ -173,7 +181,8 @@ impl Writer {
         loaded: Loaded,
         options: &LoadOptions,
     ) -> Self {
-        // The files of a new log are empty. They become durable with the sync of their directory entries, which precedes any close.
+        // Only a new log has a `new_name`. Its files are empty. They become durable with the sync of their directory entries, which
+        // precedes any close.
         let is_durable = options.new_name.is_some() || loaded.files == LoadedFiles::Durable;
         let writer = Self {
             local: Arc::clone(local),
@@ -239,6 +248,7 @@ impl Writer {
         Ok(())
     }
 
+    /// Whether a segment swap or a truncation has failed halfway, and blocks other changes.
     pub(super) fn is_suspended(&self) -> bool {
         self.is_suspended.load(Ordering::SeqCst)
     }
@@ -280,8 +290,10 @@ impl WriterGuard<'_> {
         &mut self.state.sync
     }
 
-    /// Fails unless the log accepts changes. Unless this thread is freeing space, also writes the checkpoints and spilled files
-    /// (`dir/spill.rs`) that are waiting for free space, and fails if they still do not fit.
+    /// Fails unless the log accepts changes.
+    ///
+    /// On a full disk, checkpoints are postponed, and derived files such as indexes are *spilled*: kept in memory (`dir/spill.rs`).
+    /// Unless this thread is freeing space, this call also writes those, and fails if there is still no space for them.
     pub(super) fn check_writable(&self) -> Result<()> {
         self.local.check_changeable()?;
         let has_postponed = self.local.check_online()?;
@@ -335,7 +347,7 @@ impl WriterGuard<'_> {
         self.published.publish_end(self.state.log_end(), watermarks);
     }
 
-    /// Repeats the search for the last stable offset, in case it failed during the load, where no event can report the failure.
+    /// Repeats [`Self::search_partly_deleted`], in case it failed during the load, where no event can report the failure.
     pub(super) fn check_stable_offset(&mut self) -> Result<()> {
         match self.prepare_start(self.published.start_offset()) {
             Ok(()) => self.publish(),
@@ -378,7 +390,7 @@ impl WriterGuard<'_> {
         self.state.is_watermark_manual
     }
 
-    /// Lets the application set the high watermark from now on. It resumes at the value that a checkpoint would store.
+    /// Lets the application set the high watermark from now on. It resumes at the value that a checkpoint would store now.
     pub(super) fn make_watermark_manual(&mut self) {
         if !self.state.is_watermark_manual {
             self.state.is_watermark_manual = true;
@@ -449,6 +461,7 @@ impl WriterGuard<'_> {
         }
     }
 
+    /// The offsets and the time for a rebuild of the producer state.
     fn rebuild_range(&self) -> RebuildRange {
         RebuildRange {
             log_start: self.published.start_offset(),
@@ -460,8 +473,10 @@ impl WriterGuard<'_> {
     /// Switches the log to the files of `copy`, which has the same records and is dropped afterwards. The log must be frozen.
     pub(super) fn move_to(&mut self, mut copy: WriterGuard<'_>) {
         debug_assert!(self.state.is_frozen, "only a frozen log can move");
+        // To readers a move counts as a truncation, so that a read which overlaps it starts again.
         let truncation = self.published.begin_truncation();
         truncation.move_to(copy.published);
+        // The log takes over the state of the copy. Whatever must stay as it is, such as the producers, is first put into that state.
         let state = &mut *self.state;
         let next = &mut *copy.state;
         std::mem::swap(

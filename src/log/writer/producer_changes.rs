@@ -43,6 +43,7 @@ pub(super) fn check(
     origin: Origin,
     version: Option<TxnVersion>,
 ) -> Result<Outcome> {
+    // A follower accepts old epochs, because its leader has checked them. Only a client's sequence numbers must be consecutive.
     let rules = Rules {
         fences: origin != Origin::Replication,
         follows_sequence: origin == Origin::Client,
@@ -86,6 +87,7 @@ pub(super) fn check(
         if let ControlBatch::EndTxn(marker, timestamp) = read {
             let version = match version {
                 Some(version) => version,
+                // Only a follower may omit the version. -1 is not a valid one, so this fails with INVALID_ARGUMENT.
                 None if rules.fences => TxnVersion::from_number(-1)?,
                 None => TxnVersion::Classic,
             };
@@ -115,6 +117,7 @@ impl Changes {
         if self.completed.iter().all(|txn| !txn.is_aborted) {
             return Vec::new();
         }
+        // The append is simulated on a copy, because the real state may change only after the write.
         let mut transactions = producers.transactions.clone();
         for staged in &self.staged {
             staged.begin_in(&mut transactions);

@@ -162,12 +162,14 @@ impl WriterGuard<'_> {
     fn active_ends_at(&self, offset: Offset) -> Result<bool> {
         match self.active().read_next_offset() {
             Ok(end) => Ok(end == offset),
+            // The end of a corrupt segment is unknown, so its roll is not deferred.
             Err(e) if e.is_corrupt_data() => Ok(false),
             Err(e) => Err(self.local.record_error(e)),
         }
     }
 
-    /// Asks the manager's next tick to create the roll marker, once the active segment is likely to need one.
+    /// Asks the manager's next *tick*, its periodic background work, to create the roll marker, once the active segment is likely to need
+    /// one.
     #[inline]
     pub(super) fn request_marker(&mut self, config: &LogConfig) {
         let bytes = self.active().size_bytes();
@@ -198,6 +200,7 @@ impl WriterGuard<'_> {
             return Ok(RollStep::FlushFirst);
         }
         if base > end {
+            // The writer history (`klog.writers`) records the gap, so that recovery does not mistake it for lost records.
             add_gap(self.local, end..base)?;
         }
         self.start_segment(base)
@@ -220,6 +223,8 @@ impl WriterGuard<'_> {
                 remove_file_if_exists(local.fs(), &path_of(&dir, base, kind))?;
             }
         }
+        // The producer snapshot is written before the segment. If the roll then fails, the snapshot is *stray*: its offset is inside the
+        // active segment.
         self.state.producers.set_map_end(base);
         self.state.sync.set_stray_snapshot(true);
         self.state.producers.take_roll_snapshot()?;
@@ -258,6 +263,7 @@ impl WriterGuard<'_> {
 mod tests {
     use super::*;
 
+    /// An append that fills the segment exactly, and has the timestamp of its first batch. No roll is due.
     fn input() -> RollInput {
         RollInput {
             base_offset: Offset(0),
@@ -347,6 +353,7 @@ mod tests {
             }),
             Some(RollReason::IndexFull)
         );
+        // A relative offset must fit in an `i32`.
         let far = Offset(0x8000_0000);
         assert_eq!(
             should_roll(&RollInput {

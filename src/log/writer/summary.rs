@@ -36,6 +36,7 @@ impl WriterGuard<'_> {
         let mut earlier: Vec<_> = snapshots.filter(is_summary).collect();
         // The last summary of this segment is kept, because the checkpointed recovery point does not cover the new one yet.
         let last = earlier.pop_if(|at| *at > segment.base_offset());
+        // The file position of an offset, as exact as the offset index has it.
         let position = |offset| {
             segment.with_indexes(|indexes| {
                 let entry = indexes.floor_offset(offset)?;
@@ -52,11 +53,14 @@ impl WriterGuard<'_> {
         if state.sync.needs_flush_before_append(true) {
             return Ok(None);
         }
+        // The files now change by more than appends, so a clean shutdown must sync them all.
         state.at_load = None;
         state.active.finish_indexes()?;
+        // Unlike the snapshot of a roll, this one is at an offset inside the segment.
         state.sync.set_stray_snapshot(true);
         state.producers.set_map_end(state.end);
         state.producers.take_snapshot(Durability::Later)?;
+        // The caller syncs the snapshot by its path, so its open file is dropped.
         state.producers.take_unsynced();
         for offset in earlier {
             state.producers.remove(offset)?;

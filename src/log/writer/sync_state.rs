@@ -6,12 +6,15 @@
 //! 3. `begin_roll` returns true. The writer calls `segment_created`, and creates the segment.
 //! 4. The flusher syncs the directory.
 //!
-//! A *deferred* roll leaves the sync of the old segment to a tick of the manager, a flush or the close. After power loss, such a
-//! segment may lack its tail although later segments survive. The *roll marker*, a file with the base offset of the first segment that
-//! may be unsynced, lets recovery detect this and end the log there. That relies on three rules:
+//! A *deferred* roll leaves the sync of the old segment to a *tick* (the manager's periodic background work), a flush or the close. After
+//! power loss, such a segment may lack its tail although later segments survive. The *roll marker*, a file with the base offset of the
+//! first segment that may be unsynced, lets recovery detect this and end the log there. That relies on three rules:
 //! 1. A roll is deferred only while a durable roll marker exists, and only if the roll leaves no offset gap.
 //! 2. The marker advances past a segment once that is durable, and before the recovery point, compaction or retention pass it.
 //! 3. A synchronous roll, a truncation and a close first sync all segments and remove the marker.
+//!
+//! Records are also durable once they are in the *journal*, the directory's write-ahead log for *atomic writes* (appends to several logs
+//! at once). After a crash, a *replay* of the journal writes them to the segments again.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -38,7 +41,8 @@ pub(crate) struct SyncState {
     /// The records below this offset are synced or in the journal. A rollback sets it to `None`, until an atomic write has synced the
     /// segment.
     journaled: Option<Offset>,
-    /// Whether a summary or a failed roll may have left a producer snapshot at an offset inside the active segment.
+    /// Whether there may be a *stray* producer snapshot: one at an offset inside the active segment. A failed roll or `summary.rs` leaves
+    /// one.
     has_stray_snapshot: bool,
 }
 
@@ -49,8 +53,8 @@ enum DirEntrySync {
     NoSyncDue,
     /// A synchronous roll has created a segment. Its entries are synced before the next append.
     NewSegment,
-    /// The log is *inherited*: its previous owner was killed, so its entries and the length of the active segment may be unsynced.
-    /// They are synced before the first change.
+    /// The log is *inherited*: the process that last owned it was killed, so its entries and the length of the active segment may be
+    /// unsynced. They are synced before the first change.
     Inherited,
     /// The log is new. Its first flush syncs the partition directory and all entries in it. Until then, power loss may remove the log.
     NewLog(NewName),
@@ -94,7 +98,7 @@ pub(crate) struct RolledSegment {
 pub(crate) struct EntrySync(DirEntrySync);
 
 impl EntrySync {
-    /// Returns the partition directory's own entry in the log directory, if that needs a sync too.
+    /// If the log is new, returns the token with which to sync the partition directory's own entry in the log directory.
     pub(crate) fn new_name(self) -> Option<NewName> {
         match self.0 {
             DirEntrySync::NewLog(name) | DirEntrySync::SyncingNewLog(name) => Some(name),
@@ -109,6 +113,7 @@ impl EntrySync {
 }
 
 impl SyncState {
+    /// `new_name` is present if the log was just created.
     pub(super) fn new(new_name: Option<NewName>, files: LoadedFiles) -> Self {
         Self {
             entries: match (new_name, files) {
@@ -125,8 +130,8 @@ impl SyncState {
         }
     }
 
-    /// Whether a flush must precede an append. If the append `may_flush`, everything else is synced first. Otherwise a failure of
-    /// those syncs would fail an append whose records are already in the log.
+    /// Whether a flush must precede an append. `may_flush` says that a flush may also follow the append. Everything else is then synced
+    /// first, because a later failure of those syncs would fail an append whose records are already in the log.
     pub(super) fn needs_flush_before_append(&self, may_flush: bool) -> bool {
         matches!(
             self.entries,
@@ -134,6 +139,7 @@ impl SyncState {
         ) || (may_flush && (self.is_new_log() || !self.unsynced.is_empty()))
     }
 
+    /// Records that a failed append was truncated away, without a sync.
     pub(super) fn append_rolled_back(&mut self) {
         self.has_unsynced_rollback = true;
         self.journaled = None;
@@ -246,7 +252,8 @@ impl SyncState {
         self.entries = DirEntrySync::NewSegment;
     }
 
-    /// Whether a roll may be deferred. If there is no durable marker yet, the caller must find the roll `worth_a_marker`.
+    /// Whether a roll may be deferred. Without a durable marker, that needs `worth_a_marker`: the caller's judgement that deferring is
+    /// worth the creation of one.
     pub(super) fn may_defer(&self, worth_a_marker: bool) -> bool {
         !self.is_roll_pending()
             && !self.has_unsynced_rollback

@@ -19,8 +19,9 @@ use crate::segment::{SegmentWriter, path_of};
 use crate::types::Offset;
 
 impl WriterGuard<'_> {
-    /// Publishes the truncated log, before any file changes. It ends at `offset`, and lacks the records from `first_removed` on.
-    /// `reopen` returns the new active segment, or `None` if no segment remains.
+    /// Makes the truncated log visible to readers, before any file changes. The log then ends at `offset`, and lacks the records from
+    /// `first_removed` on. `reopen` returns the new active segment, or `None` if no segment remains. If `reopen` fails, readers see no
+    /// change, and the log rejects changes until it is loaded again.
     pub(crate) fn begin_truncation(
         &mut self,
         segments: SegmentList,
@@ -42,6 +43,7 @@ impl WriterGuard<'_> {
             self.state.sync.truncated();
             self.state.end = offset;
             self.state.partly_deleted = PartlyDeleted::new(offset);
+            // The removed offsets will be reused, so the writer history needs a new entry (see `record_gap`).
             self.state.is_recorded = false;
             self.state.set_high_watermark(high_watermark);
             truncation.record(first_removed.max(self.published.start_offset()), offset);
@@ -65,7 +67,8 @@ impl WriterGuard<'_> {
             remove_file_if_exists(self.local.fs(), &path_of(&self.local.dir(), base, kind))?;
         }
         self.state.active.cut_back()?;
-        // If a view (a zero-copy read) pins truncated bytes, the segment has been replaced by a copy, which readers must get.
+        // If a view (a zero-copy read) still maps truncated bytes, `cut_back` has replaced the segment with a copy, which readers must
+        // get.
         let kept = self.active();
         self.published.add_segment(kept);
         kept.keep_aborted(aborted)?;
@@ -104,8 +107,10 @@ impl WriterGuard<'_> {
         state.producers.restart_at(state.end)
     }
 
-    /// Records in the writer history that a truncation has left no records between `first_removed` and the log end offset. A
-    /// truncation must succeed on a full disk, so if the history cannot be written for lack of space or file descriptors, the next
+    /// Records in the writer history that a truncation has left no records between `first_removed` and the log end offset. That file,
+    /// `klog.writers`, lets consumers detect reused offsets, and lets recovery distinguish an offset gap from lost records.
+    ///
+    /// A truncation must succeed on a full disk, so if the history cannot be written for lack of space or file descriptors, the next
     /// append rolls instead.
     pub(crate) fn record_gap(&mut self, first_removed: Offset) -> Result<()> {
         let end = self.state.end;
@@ -117,6 +122,7 @@ impl WriterGuard<'_> {
             Ok(next) if *next < gap.start => add_gap_after_hole(self.local, *next, gap),
             Ok(_) if gap.is_empty() => return Ok(()),
             Err(e) if !e.is_corrupt_data() && !e.kind().is_retriable() => Err(e.clone()),
+            // The last batch ends at the gap, or its end is unknown because of corruption or a temporary error.
             _ => add_gap(self.local, gap),
         };
         match recorded {
@@ -124,6 +130,8 @@ impl WriterGuard<'_> {
             Err(e) if e.is_no_space() || e.kind() == ErrorKind::NoFiles => {}
             Err(e) => return Err(e),
         }
+        // The next append must roll, unless the batches reach the log end offset or the history has the gap. `is_kept` is false for a log
+        // that has no history.
         let is_covered = self.state.is_recorded && is_kept(self.local);
         self.state.has_unrecorded_gap = !next.is_ok_and(|next| next >= end || is_covered);
         Ok(())

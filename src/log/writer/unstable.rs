@@ -1,8 +1,8 @@
 //! Finds the first unstable offset of a log in which a transaction has lost its first records. That happens if the log start offset
 //! has passed them, or if they were aborted and compacted away before a truncation removed the abort marker.
 //!
-//! Such a transaction holds back read-committed readers from its first remaining batch on. A load without a producer snapshot can know
-//! no more than that, so with this rule every manager of the log, and every copy of it, computes the same offset.
+//! Such a transaction holds back read-committed readers from its first remaining batch on. A load without a producer snapshot can know no
+//! more than that. So with this rule, every process that opens the log or a copy of it computes the same offset.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -51,8 +51,8 @@ impl PartlyDeleted {
         self.rebuilt_at.max(start)
     }
 
-    /// Searches for the first remaining batch of each such transaction. `offsets` runs from the log start offset to the log end
-    /// offset.
+    /// Searches for the first remaining batch of each transaction whose first batch may be missing. `offsets` runs from the log start
+    /// offset to the log end offset. After an error the other searches still run, and the first error is returned.
     #[cold]
     pub(super) fn search(
         &mut self,
@@ -63,13 +63,15 @@ impl PartlyDeleted {
         let start = offsets.start;
         let mut earlier = std::mem::take(&mut self.searches);
         if start < self.start {
-            // The earlier searches did not cover the offsets that are part of the log again.
+            // A truncation has lowered the log start offset. The earlier searches did not cover the offsets that are part of the log
+            // again.
             earlier.clear();
         }
         self.start = start;
         let mut result = Ok(());
         for txn in producers.transactions.unstable_below(self.limit(start)) {
             let known = earlier.remove(&txn.first_offset);
+            // A search starts again if the log start offset has passed its result.
             let mut search = known.filter(|s| s.offset >= start).unwrap_or(Search {
                 offset: start.max(txn.first_offset),
                 is_found: false,
@@ -86,6 +88,7 @@ impl PartlyDeleted {
     /// Returns the first unstable offset as of the last search. If that search failed, the offset is too low, which is safe.
     pub(super) fn first_unstable(&self, producers: &Producers) -> Option<Offset> {
         let remaining = self.searches.values().map(|search| search.offset);
+        // The first of the transactions that have lost no batch.
         let whole = producers
             .transactions
             .first_unstable_from(self.limit(self.start));

@@ -7,8 +7,10 @@ use crate::types::Offset;
 
 /// Observes the offsets of a write, and can still reject it. Both methods run under the append locks of all logs of the write.
 pub(crate) trait Witness: std::fmt::Debug + Send + Sync {
-    /// Receives the offsets that each batch will have. The batches are appended by the last writer in each log's writer history. An
-    /// error cancels the write, and nothing is stored.
+    /// Receives the offsets that each batch will have. An error cancels the write, and nothing is stored.
+    ///
+    /// At this point each log's writer history (`klog.writers`) ends with the *writer* of these batches: the random id that distinguishes
+    /// them from records that reuse their offsets after a crash or a truncation.
     fn announce(&self, batches: &[Range<Offset>]) -> Result<()>;
 
     /// Reports that the announced write has failed. The same writer will assign its offsets to other records.
