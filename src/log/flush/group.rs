@@ -59,6 +59,7 @@ impl FlushGroup {
     fn lead_or_wait(&self) -> Option<Leader<'_>> {
         let mut state = self.state.lock();
         state.size += 1;
+        // When this thread becomes the leader, unless another one is by then.
         let leads_at = if state.size >= state.last_size.min(GATHERED_MAX) {
             Deadline::AT_ONCE
         } else if state.size == 1 {
@@ -81,6 +82,7 @@ impl FlushGroup {
                     began: Stopwatch::start(),
                 });
             }
+            // The signal is read before the unlock, so a flush that ends in between still ends the sleep.
             let heard = self.ended.listen();
             MutexGuard::unlocked(&mut state, || self.ended.sleep(heard, until));
         }
@@ -116,6 +118,7 @@ mod tests {
 
     #[test]
     fn all_that_wait_share_the_flush_that_follows() {
+        // Each thread "appends" by incrementing `end`, and waits until `flushed` has reached its value.
         let (group, end, flushed, flushes) = (
             FlushGroup::default(),
             AtomicUsize::new(0),
@@ -141,6 +144,7 @@ mod tests {
         });
         let flushes = flushes.into_inner();
         assert_eq!(flushed.into_inner(), 1600);
+        // At best all 8 threads share each flush, and at worst none do.
         assert!((200..=1600).contains(&flushes), "{flushes}");
         assert!(!group.state.lock().has_leader);
     }

@@ -1,8 +1,8 @@
 //! Flushes a log: this module has the flush lock, and every sync of the log's records.
 //!
-//! Most flushes are one sync of the active segment's file. The first flush of a new log also syncs its directory entries, and the
-//! first flush after a deferred roll also syncs the earlier segments ([`roll`]). A log is *inherited* if its previous owner was
-//! killed. Its directory entries may then be unsynced too.
+//! Most flushes are one sync of the active segment's file. The first flush of a new log also syncs its directory entries, and the first
+//! flush after a *deferred* roll, which leaves the old segment unsynced, also syncs the earlier segments ([`roll`]). A log is *inherited*
+//! if the process that last owned it was killed. Its directory entries may then be unsynced too.
 //!
 //! One flush runs at a time, outside the append lock, so appends continue. The threads that wait for it share the next flush
 //! ([`group`]).
@@ -50,7 +50,7 @@ pub(super) struct Flusher {
     has_durable_dir: AtomicBool,
     /// Whether [`Self::sync_inherited_dir`] has synced the directory.
     has_synced_inherited_dir: AtomicBool,
-    /// A `klog.properties` that the next flush must store first.
+    /// A `klog.properties` (the log's stored configuration) that the next flush must store first.
     unsynced_properties: Mutex<Option<PropertiesFile>>,
 }
 
@@ -161,6 +161,7 @@ impl Flusher {
         }
     }
 
+    /// Restarts the interval of `flush.ms`.
     pub(super) fn note_flushed(&self) {
         self.last_flush
             .store(self.local.clock().monotonic().0, Ordering::SeqCst);
@@ -293,6 +294,7 @@ impl Flusher {
     /// Replaces the content of a new log's `klog.properties`, before the first flush stores it. Returns false if it is too late for
     /// that. Also returns false if `content` is shorter than the old content, because the file is overwritten in place.
     pub(super) fn amend_new_properties(&self, content: &[u8]) -> bool {
+        // The properties are unlocked while `has_unsynced_entries` takes the append lock, so they are checked again afterwards.
         let is_provisional = self
             .unsynced_properties
             .lock()
@@ -316,6 +318,7 @@ impl Flusher {
             && !self.local.is_deleted()
         {
             let store = || file.store(self.local.fs(), &self.local.dir());
+            // An essential write may use the space that the directory has reserved.
             match self.local.shared().spaces().essential(store) {
                 // This thread is freeing space, as retention does, and must not wait for that space. The file stays deferred.
                 Err(e) if e.is_no_space() && spill::is_allowed() => return Ok(()),
@@ -330,6 +333,7 @@ impl Flusher {
     pub(super) fn close(&self) -> Result<()> {
         let prepared = {
             let mut writer = self.writer.lock();
+            // The log is already closed or deleted.
             if self.local.check_open().is_err() {
                 return Ok(());
             }
@@ -360,8 +364,9 @@ fn sync_records(segment: &Segment) -> Result<()> {
 }
 
 impl FlushGuard<'_> {
-    /// Runs the syncs of a clean shutdown. The active segment must be finished. With `changes`, only its changed files are synced;
-    /// without, all of them are. Directory entries and rolled segments that are still unsynced are synced in both cases.
+    /// Runs the syncs of a clean shutdown. The caller has completed the indexes of the active segment. With `changes`, only the segment's
+    /// changed files are synced; without, all of them are. Directory entries and rolled segments that are still unsynced are synced in
+    /// both cases.
     fn sync_for_close(&self, changes: Option<FileChanges>) -> Result<()> {
         self.local.health().check()?;
         self.sync_entries()?;
@@ -413,6 +418,7 @@ impl FlushGuard<'_> {
     /// Syncs the directory entries that are not durable, and the producer snapshot of the last roll. Appends continue.
     fn sync_entries(&self) -> Result<()> {
         self.local.check_has_dir()?;
+        // The configuration of a new or inherited log is stored before its directory is synced.
         if self.has_unsynced_entries() {
             self.sync_properties()?;
         }
@@ -432,6 +438,7 @@ impl FlushGuard<'_> {
                 file.sync()?;
             }
             self.local.sync_dir()?;
+            // A new log also needs its own entry in the log directory.
             match sync.new_name() {
                 Some(name) => self.local.health().sync_name(self.local.fs(), name),
                 None => Ok(()),

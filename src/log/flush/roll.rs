@@ -1,5 +1,5 @@
-//! The syncs of a roll: those that a synchronous roll waits for, and those that a deferred roll leaves for later. They run under the
-//! flush lock, and release the append lock while they wait for the disk.
+//! The syncs of a roll. A *synchronous* roll waits for the sync of the old segment. A *deferred* roll starts the new segment at once, and
+//! leaves the old one unsynced for now. The syncs run under the flush lock, and release the append lock while they wait for the disk.
 //!
 //! `writer/sync_state.rs` describes the two kinds of roll, and the roll marker: the file that tells recovery which segments may be
 //! unsynced.
@@ -35,6 +35,7 @@ impl Flusher {
         let flush = self.lock();
         flush.sync_entries()?;
         self.local.check_open()?;
+        // If no roll awaits a flush, the caller only needed the directory entries and the rolled segments to be synced.
         let finished = {
             let mut writer = flush.sync_rolled(self.published.end_offset())?;
             writer.check_writable()?;
@@ -43,6 +44,8 @@ impl Flusher {
             }
             writer.finish_active().map_err(|e| self.record_failure(e))
         };
+        // Recovery must not find a roll marker once a synchronous roll is complete, so the marker is removed first. The outcome is
+        // recorded even after a failure, which cancels the pending roll.
         let synced = finished
             .and_then(|()| flush.stop_deferring())
             .and_then(|()| flush.sync_active(Segment::sync_all))
@@ -118,6 +121,7 @@ impl<'a> FlushGuard<'a> {
             return Ok(());
         }
         let unsynced = writer.sync_state().unsynced();
+        // The marker names the first segment that may be unsynced.
         let oldest = unsynced.front().map(|rolled| rolled.segment.base_offset());
         let base = oldest.unwrap_or(writer.active().base_offset());
         drop(writer);
@@ -161,6 +165,7 @@ impl<'a> FlushGuard<'a> {
         }
         self.local.sync_dir()?;
         match marker_file::write(self.local.fs(), &self.local.dir(), end, OpenMode::ReadWrite) {
+            // The marker file has disappeared. The segments are durable nevertheless, and the next deferred roll creates it again.
             Err(e) if e.is_not_found() => self.writer.lock().sync_state().marker_lost(),
             written => written?,
         }
