@@ -128,6 +128,7 @@ mod tests {
 
     #[test]
     fn readers_never_see_values_of_two_ends() {
+        // Every field is a different function of `n`, so a mix of two publications fails the comparison.
         let end = |n: i64| LogEnd {
             offset: Offset(n),
             segment_base: Offset(3 * n),

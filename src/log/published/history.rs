@@ -1,5 +1,5 @@
-//! The recent truncations of a log. A cursor or a waiter remembers the truncation counter, and later uses this history to find out
-//! whether its position was truncated in between.
+//! The recent truncations of a log. The log's *truncation counter* is incremented at the start and at the end of each. A cursor or a
+//! waiting thread remembers the counter, and later uses this history to find out whether its position was truncated in between.
 //!
 //! A cursor checks the counter on each call and after each read, and drops its read-ahead if the counter has changed. The Go and Java
 //! cursors buffer records themselves. They call the library again after their manager has truncated or refreshed a log.
@@ -41,8 +41,9 @@ impl History {
         self.0.push((counter, removed));
     }
 
-    /// Lowers `position` to the `bound` of each truncation that ended after the counter was `counter`. Returns `None` if none of them
-    /// lowers it. A truncation does not affect a position beyond its old log end offset, which never referred to the removed records.
+    /// Lowers `position` to the offset that `bound` selects (`first` or `target`) of each truncation that ended after the counter was
+    /// `counter`. Returns `None` if none of them lowers it. A truncation does not affect a position beyond its old log end offset, which
+    /// never referred to the removed records.
     pub(super) fn lower(
         &self,
         position: Offset,
@@ -82,17 +83,20 @@ mod tests {
         assert_eq!(lower(10, 0), Some(Offset(3)));
         assert_eq!(lower(10, 2), Some(Offset(9)));
         assert_eq!(lower(10, 3), Some(Offset(9)), "seen while it was running");
+        // No later truncation; a position at the target; a position beyond the old log end offset.
         assert_eq!([lower(10, 4), lower(9, 2), lower(11, 2)], [None; 3]);
     }
 
     #[test]
     fn merged_truncations_are_still_reported() {
         let mut history = History::default();
+        // Truncation `n` ends with the counter at `2 * n`, and removes offset `n`.
         for n in 1..=3000_u32 {
             history.add(2 * u64::from(n), removed(n.into(), i64::from(n) + 1));
         }
         assert_eq!(history.0.len(), ENTRIES_MAX);
         assert_eq!(history.lower(Offset(2), 0, |r| r.first), Some(Offset(1)));
+        // The counter 5798 is the end of truncation 2899. No later one removes an offset below 2900.
         assert_eq!(history.lower(Offset(2900), 5798, |r| r.first), None);
     }
 }

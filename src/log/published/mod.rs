@@ -1,8 +1,11 @@
 //! The state of a log that readers see, and the threads that wait for it to change. Implements tests/spec/log.md 1.
 //!
-//! This is the only file that changes the segment list, the log start offset, the recovery point and the truncation counter. Readers
-//! take no lock. They read an immutable segment list up to the published log end, and start again if the truncation counter has
-//! changed meanwhile.
+//! This is the only file that changes the segment list, the log start offset, the recovery point and the truncation counter. Readers take
+//! no lock. They read an immutable segment list up to the published log end, and start again if the truncation counter has changed
+//! meanwhile.
+//!
+//! A *read-only* log belongs to another process, its *owner*, and only mirrors that process's changes. The *journal* is the directory's
+//! write-ahead log for *atomic writes*, which append to several logs at once. It makes records durable without a flush.
 
 mod end;
 mod history;
@@ -45,7 +48,7 @@ pub(crate) struct Published {
     truncations: AtomicU64,
     /// The recent truncations. Changes only while `truncations` is odd.
     history: Mutex<History>,
-    /// Counts the rewrites of closed segments, and is odd during one. Changes only while `rewrites` is locked.
+    /// Counts the rewrites (such as compactions) of closed segments, and is odd during one. Changes only while `rewrites` is locked.
     rewrite_count: AtomicU64,
     rewrites: Mutex<Rewrites>,
     /// The log start offset.
@@ -62,9 +65,11 @@ pub(crate) struct Published {
     /// Recovery has made the log durable below this offset, so the checkpointed recovery point may be that high
     /// (docs/reference/compatibility.md D90).
     recovered_below: AtomicI64,
-    /// The highest recovery point that may be checkpointed while derived files are spilled to memory (`dir/spill.rs`).
+    /// The highest recovery point that may be checkpointed while derived files, such as indexes, are *spilled*: kept only in memory
+    /// because the disk is full (`dir/spill.rs`).
     checkpoint_limit: AtomicI64,
-    /// Set from the load until the application chooses between a manual and an automatic high watermark.
+    /// Set from the load until the application chooses whether it sets the high watermark itself (*manual*), or lets it follow the log
+    /// end offset.
     loaded_watermark: Mutex<Option<LoadedWatermark>>,
     /// Whether the high watermark is manual only because it was manual in an earlier run. Changes only under the append lock.
     is_watermark_held: AtomicBool,
@@ -158,6 +163,7 @@ impl Published {
     pub(super) fn raise_start(&self, start: Offset) -> bool {
         let before = Offset(self.start.fetch_max(start.0, SeqCst));
         if before < start {
+            // Deleted records need no flush.
             self.recovery_point.fetch_max(start.0, SeqCst);
             let mut passed = self.passed.lock();
             passed.get_or_insert_with(|| Box::new(before..start)).end = start;
@@ -185,6 +191,8 @@ impl Published {
         let stored = self.stored_start_at_load;
         let local = self.local_start_at_load;
         let config = self.local.config();
+        // A log that is not known to be tiered is treated as such if its checkpointed start was positive, but below its first local
+        // record.
         let is_kept = config.tiered
             || (config.deletion.may_be_tiered && stored > Offset::ZERO && stored < local);
         (is_kept && start == local && stored <= local).then_some(stored)
@@ -211,6 +219,7 @@ impl Published {
 
     /// Whether there has been an atomic write, and the journal has made the log durable below `offset`.
     pub(crate) fn is_journaled_below(&self, offset: Offset) -> bool {
+        // The value is 0 until the first atomic write.
         self.journaled_below.load(SeqCst) >= offset.0.max(1)
     }
 
@@ -271,8 +280,8 @@ impl Published {
         *self.loaded_watermark.lock() = None;
     }
 
-    /// Returns the high watermark to write to the checkpoint file. That is the checkpointed one from the load, until the application
-    /// opens the log or appends to it.
+    /// Returns the high watermark to write to the checkpoint file. Until the application opens the log or appends to it, that is the
+    /// value which the load found in the checkpoint.
     pub(crate) fn stored_high_watermark(&self) -> Offset {
         // The lock keeps the two values consistent: a truncation publishes its log end under it, and a manual high watermark is
         // published before the loaded one is forgotten.
@@ -351,6 +360,7 @@ impl Truncation<'_> {
         end: LogEnd,
         high_watermark: Offset,
     ) {
+        // The loaded high watermark stays valid, capped at the new end, only if nothing was appended since the load.
         let mut loaded = self.0.loaded_watermark.lock();
         let untouched = loaded.filter(|loaded| loaded.log_end == self.0.end_offset());
         *loaded = untouched.map(|loaded| LoadedWatermark {

@@ -1,4 +1,5 @@
-//! Lets a reader that remembers offsets, such as a table, detect every change of a log other than an append.
+//! Lets a reader that remembers offsets, such as a table (a key-value view of a compacted log), detect every change of a log other than
+//! an append.
 //!
 //! There are three such changes: a truncation, a rise of the log start offset, and a *rewrite*, which replaces closed segments with
 //! ones that may have fewer records, as compaction does.
@@ -15,7 +16,7 @@ use crate::types::Offset;
 pub(crate) struct Version {
     /// The truncation counter, which also counts moves and reloads.
     pub(crate) truncations: u64,
-    /// Rises whenever segments are replaced by ones with fewer records.
+    /// Rises with each rewrite.
     pub(crate) rewrites: u64,
     /// The first offset that can be read.
     pub(crate) start: Offset,
@@ -42,6 +43,7 @@ impl Published {
                 .first()
                 .map(|first| first.base_offset());
             let start = self.start_offset().max(first_base.unwrap_or_default());
+            // Each counter is odd while its change is being published.
             if self.is_unchanged_since(truncations) && rewrites.is_multiple_of(2) {
                 return Version {
                     truncations,
@@ -65,6 +67,7 @@ impl Published {
     ) {
         let mut rewrites = self.rewrites.lock();
         let list = self.segments();
+        // The segment after the last replaced one. The rewrite removes no record from its base offset on.
         let first_kept = list
             .iter()
             .rev()

@@ -1,8 +1,9 @@
-//! The waiters of a log. Each waits for one of the log's *ends* (see [`WaitKind`]) to pass an offset. It is also woken when the log is
-//! truncated, closed or deleted, or its directory goes offline.
+//! The waiters of a log. Each waits for one of the log's *ends*, such as the log end offset or the high watermark ([`WaitKind`]), to pass
+//! an offset. A waiter is also woken when the log is truncated, closed or deleted, or its directory goes offline.
 //!
-//! **No wake-up is lost.** A waiter enlists and then checks the end. A writer stores the end and then checks for waiters. All four
-//! accesses are sequentially consistent, so at least one side sees the other. A woken waiter checks again, and may enlist again.
+//! **No wake-up is lost.** A waiter *enlists* (adds itself to the list) and then checks the end. A writer stores the end and then checks
+//! for waiters. All four accesses are sequentially consistent, so at least one side sees the other. A woken waiter checks again, and may
+//! enlist again.
 //!
 //! **An append costs one atomic load** while there is no waiter. Otherwise it removes and wakes only the waiters whose offset it has
 //! passed, so waiters for distant offsets cost almost nothing.
@@ -33,7 +34,7 @@ struct Entries {
     waiting: SortedMap<u64, Entry>,
     /// For each [`WaitKind`], the awaited offset and the id of each waiter.
     by_offset: [SortedSet<(Offset, u64)>; WaitKind::ALL.len()],
-    /// The truncation counter when the waiters were last checked.
+    /// The log's truncation counter when the waiters were last checked. Each truncation changes the counter.
     truncations_seen: u64,
     /// The directory that wakes this list when it goes offline.
     health: Weak<DirHealth>,
@@ -43,7 +44,9 @@ struct Entries {
 
 #[derive(Debug)]
 struct Entry {
+    /// The condition that the waiter waits for.
     watch: Watch,
+    /// The callback that wakes the waiter.
     wake: Arc<dyn Wake>,
 }
 
@@ -95,6 +98,7 @@ impl Entries {
         let truncations = log.truncations();
         if truncations == self.truncations_seen {
             for (kind, set) in WaitKind::ALL.iter().zip(&self.by_offset) {
+                // No id is below 0, so the range has exactly the waiters whose offset is below the end.
                 let passed = (log.end_of(*kind), 0);
                 ids.extend(set.range(..passed).map(|(_, id)| *id));
             }
@@ -103,6 +107,7 @@ impl Entries {
             // The log may have been truncated below the offset of any waiter, so all of them are checked.
             ids.extend(self.waiting.keys());
         }
+        // These are only candidates: a condition may also ask for a minimum number of bytes.
         ids.retain(|id| {
             let entry = self.waiting.get_mut(id);
             entry.is_some_and(|entry| entry.watch.is_due(log))
@@ -141,6 +146,7 @@ impl WaitList {
 }
 
 impl Wake for WaitList {
+    /// Removes and wakes all enlisted waiters. Those in `at_end` are woken too, but stay registered.
     fn wake(&self) {
         let (waiting, at_end) = {
             let mut entries = self.entries();
@@ -209,6 +215,7 @@ impl Published {
     pub(in crate::log) fn move_waiters(&self) {
         let health = self.local.health();
         let mut entries = self.waits.entries();
+        // A list that is not registered yet registers with its first waiter.
         if entries.health.strong_count() > 0 {
             self.waits.register_with(&mut entries, &health);
         }

@@ -17,7 +17,7 @@ pub enum WaitKind {
     HighWatermark,
     /// The last stable offset.
     LastStable,
-    /// The recovery point, or the end of a later atomic write. The records below it survive power loss.
+    /// The recovery point, or the end of a later atomic write, which is durable without a flush. The records below it survive power loss.
     Durable,
 }
 
@@ -46,13 +46,13 @@ pub struct Condition {
 #[derive(Clone, Debug)]
 pub(crate) struct Watch {
     condition: Condition,
-    /// The truncation counter when the wait began.
+    /// The log's truncation counter when the wait began. Each truncation changes the counter.
     truncations: u64,
     /// The position of the awaited offset, from which the bytes for `min_bytes` are counted.
     from: Option<Place>,
 }
 
-/// The position of a batch. It is valid while the truncation counter equals `truncations`.
+/// The position of a batch in a segment file. It is valid while the truncation counter equals `truncations`.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     truncations: u64,
@@ -98,6 +98,7 @@ impl Watch {
     /// wakes up and its read reports the error.
     fn has_bytes(&mut self, log: &Published, end: LogEnd, upto: Offset) -> bool {
         let enough = self.condition.min_bytes;
+        // If the awaited offset is deleted, the waiter must wake up too, because its read will fail.
         if enough <= 1 || self.condition.offset < log.start_offset() {
             return true;
         }
@@ -139,6 +140,7 @@ impl Published {
     pub(crate) fn watch(&self, condition: Condition) -> Watch {
         let truncations = self.truncations();
         let (end, _) = self.ends();
+        // The position is needed only to count bytes. If it cannot be found now, `has_bytes` looks it up later.
         let from = if condition.min_bytes > 1 && condition.offset <= end.offset {
             Place::of(self, condition.offset, end).ok()
         } else {
