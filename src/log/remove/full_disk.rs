@@ -9,8 +9,8 @@ use crate::segment::remove_files;
 use crate::types::Offset;
 
 impl Remover {
-    /// Frees a few blocks and an inode by moving one file into memory (see `dir/spill.rs`): an index, or a producer snapshot that no
-    /// load would use. Returns whether there was such a file.
+    /// Frees a few blocks and an inode by *spilling* one file: it is kept only in memory until there is space again (`dir/spill.rs`). The
+    /// file is an index, or a producer snapshot that no load would use. Returns whether there was such a file.
     pub(crate) fn borrow_space(&self) -> Result<bool> {
         let writer = self.writer.lock();
         writer.check_writable()?;
@@ -48,13 +48,16 @@ impl Remover {
         if next.base_offset() > limit.min(writer.high_watermark()) {
             return Ok(None);
         }
+        // The segment must first leave the manifest, the file that lists the segments, or a load would report it as lost.
         let _unlisted = self.unlist(&|base| base < next.base_offset())?;
         let mut remove = || {
+            // Readers that still use the segment must be able to continue without its file names.
             oldest.detach()?;
             // The next segment may be new. Its file name will be the only record of the log end offset, so it must be durable first.
             self.local.sync_dir()?;
             remove_file_if_exists(self.local.fs(), &oldest.path(SegmentFileKind::Log))?;
-            // Other processes no longer find the segment, so this process drops it too, even if the sync fails.
+            // This second sync makes the removal durable. Other processes no longer find the segment, so this process drops it too, even
+            // if the sync fails.
             let synced = self.local.sync_dir();
             writer.raise_start(next.base_offset());
             self.published.remove_segments_below(next.base_offset());

@@ -1,8 +1,8 @@
 //! Maintains a log's *manifest*, the list of its segments by which a load notices a lost one.
 //!
-//! Every listed segment must exist and must not be empty, even after power loss. So a segment is removed from the list durably before it is
-//! deleted, and is added only once it has a flushed record. Adding it late can only hide its own loss, so a background task does that,
-//! without a sync.
+//! Every listed segment must exist and must not be empty, even after power loss. So a segment is *unlisted* (removed from the list)
+//! durably before it is deleted, and is added only once it has a flushed record. If a segment is added late, a load can merely miss the
+//! loss of that segment. So a background task adds segments, without a sync.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::SeqCst};
 
@@ -18,14 +18,16 @@ use crate::types::Offset;
 
 /// How often the file is checked although there is no new segment. Another program may have removed it.
 const CHECK_INTERVAL_MS: i64 = 60_000;
-/// An older file gets a new modification time, so that a job that deletes old files does not remove it with the segments.
+/// A manifest that is older than this gets a new modification time, so that an external job that deletes old files does not remove it
+/// with the segments.
 const AGE_MS_MAX: i64 = 3_600_000;
 
 /// This state is allocated at its first use, because most partitions of a broker never need it.
 #[derive(Debug, Default)]
 pub(super) struct ManifestState {
-    /// Whether the log was loaded with a manifest. It then maintains the file whatever its rules are.
+    /// Whether the log was loaded with a manifest. It then maintains the file even if its configuration does not ask for one.
     was_loaded: bool,
+    /// The warning about listed segments that the load did not find.
     loss_at_load: Option<String>,
     /// Locked while the file is used. All segments up to this base offset are known to be listed.
     listed_to: Mutex<Option<Offset>>,
@@ -74,7 +76,8 @@ impl Remover {
             || self.local.health().rules().keeps_manifests
     }
 
-    /// Keeps the file unchanged while the log's directory is renamed.
+    /// Keeps other threads from changing the file, for example while the log's directory is renamed. Also forgets which segments are
+    /// listed, so that the next update reads the file again.
     pub(crate) fn freeze_manifest(&self) -> MutexGuard<'_, Option<Offset>> {
         let mut listed_to = self.manifest().listed_to.lock();
         *listed_to = None;
@@ -90,6 +93,7 @@ impl Remover {
             let _file = self.freeze_manifest();
             self.local.check_changeable()?;
             self.local.health().check()?;
+            // The flag stays false if the update fails.
             let is_synced = self.manifest().is_synced.swap(false, SeqCst);
             manifest_file::unlist(self.local.fs(), &self.local.dir(), is_deleted, is_synced)
                 .map_err(|e| self.local.record_error(e))?;
@@ -98,7 +102,8 @@ impl Remover {
         Ok(unlisted)
     }
 
-    /// Adds the new segments to the manifest. After a failure, the next call tries again.
+    /// Adds the new segments to the manifest. After a failure, or while a deletion or a move is running, the next call tries again.
+    /// `is_closing` is true for the last call, which follows the close of the log.
     pub(crate) fn list_new_segments(&self, is_closing: bool) {
         if !self.keeps_manifest() {
             return;
@@ -132,7 +137,8 @@ impl Remover {
         }
     }
 
-    /// Returns false if a new file would take space that the directory has set aside.
+    /// Adds the segments with these base offsets to the file. Returns false, and adds none, if a new file would take space that the
+    /// directory has reserved.
     fn add_to_manifest(&self, bases: &[Offset]) -> Result<bool> {
         self.local.check_has_dir()?;
         let fs = self.local.fs();
@@ -150,6 +156,7 @@ impl Remover {
             }
             return Ok(true);
         }
+        // A missing or invalid file reads as an empty manifest. Creating the file takes one block.
         if manifest == Manifest::default()
             && let Some(budget) = health.space().any_budget()
         {
@@ -162,9 +169,10 @@ impl Remover {
             }
         }
         manifest.segments.extend(bases.iter().copied());
-        // A crash may have left an earlier list there. If that file were reused, a power cut could bring its content back.
+        // A crash may have left an earlier list in the temporary file. If that file were reused, power loss could bring its content back.
         remove_file_if_exists(fs, &dir.join(format!("{FILE}.tmp")))?;
-        // A manifest that records a loss is synced, so that power loss cannot erase that record.
+        // A manifest that records a loss is synced, so that power loss cannot erase that record. `replace_file_loosely` syncs nothing,
+        // and `replace_file_unnamed` syncs the file but not its directory.
         let replace = if manifest.lost.is_empty() {
             replace_file_loosely
         } else {

@@ -41,11 +41,12 @@ pub(super) struct Remover {
     flusher: Arc<Flusher>,
     /// The base offset of each retired segment, and when its files are due for removal on the monotonic clock, oldest first.
     retired: Mutex<VecDeque<(Offset, TimestampMs)>>,
-    /// The rest of a swap or truncation that has failed halfway. It is present while the writer is suspended, and changes only under
-    /// the flush lock.
+    /// The rest of a swap or truncation that has failed halfway. While it is present, the writer is *suspended*: it rejects other
+    /// changes. It changes only under the flush lock.
     unfinished: Mutex<Option<Box<resume::Unfinished>>>,
     /// The base offsets that may have `.cleaned` files.
     cleaned: Mutex<SortedSet<Offset>>,
+    /// The state of the manifest, the file that lists the log's segments.
     manifest: once_cell::race::OnceBox<manifest::ManifestState>,
 }
 
@@ -77,8 +78,10 @@ impl Remover {
         self.local.check_open()?;
         // If power loss removed a new log but kept its checkpointed log start offset, that would hide records in a re-created log.
         flush.sync_new_log()?;
+        // A roll may have left its old segment unsynced. `sync_rolled` syncs those up to an offset, and returns with the append lock
+        // held.
         let mut writer = flush.sync_rolled(self.published.end_offset())?;
-        // More segments may have rolled during those syncs.
+        // More segments may have rolled during those syncs. Of these, only the ones that end at or below `upto` must be durable too.
         if upto <= writer.end() && !writer.sync_state().unsynced().is_empty() {
             drop(writer);
             writer = flush.sync_rolled(upto)?;
@@ -111,9 +114,11 @@ impl Remover {
 
     /// As [`Self::retire_segment`], but keeps the snapshot.
     fn retire_files(&self, segment: &Segment) -> Result<()> {
+        // An earlier attempt has already renamed the files.
         if segment.state() == FileState::Deleted {
             return Ok(());
         }
+        // Readers that still use the segment must be able to continue without its file names.
         segment.detach()?;
         segment.rename_to(FileState::Deleted)?;
         self.remove_later(segment.base_offset());

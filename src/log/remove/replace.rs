@@ -4,8 +4,8 @@
 //! 1. The new files, complete and synced, are renamed from `.cleaned` to `.swap`, highest base offset first. While one is still
 //!    `.cleaned`, a load treats the set as unfinished.
 //! 2. The old files are renamed to `.deleted`, lowest base offset first. A load that finds `.swap` files removes the old
-//!    segments in their range itself. Each one beyond that range is synced separately: if a later one were deleted before
-//!    an earlier one, a record that a tombstone had deleted would return.
+//!    segments in their range itself. For each old segment beyond that range, the rename is synced separately: if a later
+//!    segment were deleted before an earlier one, a record that a tombstone had deleted would return.
 //! 3. The new files lose their suffix, lowest base offset first.
 
 use std::sync::Arc;
@@ -20,8 +20,8 @@ use crate::segment::{Segment, SegmentWriter, remove_files, rename_files};
 use crate::sorted::SortedSet;
 use crate::types::Offset;
 
-/// The truncation counter at the time when the cleaner listed the segments. A swap fails if it has changed, because the new segments
-/// could bring back truncated records.
+/// The log's truncation counter at the time when the cleaner listed the segments. A swap fails if it has changed, because the new
+/// segments could bring back truncated records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shape(u64);
 
@@ -80,11 +80,13 @@ impl Remover {
         let (_flush, _unlisted, swap) = self.prepare_swap(new, old, shape).inspect_err(|_| {
             for segment in new {
                 if self.local.check_open().is_ok() {
+                    // If this fails too, the next swap or load removes the files.
                     let _ = self.discard_cleaned(segment.base_offset());
                 }
             }
         })?;
         if let Err(error) = self.swap_in(new) {
+            // A failed undo is kept to be repeated, so the first error is the one to report.
             let _ = self.undo_swap(swap);
             return Err(self.local.record_error(error));
         }
@@ -101,6 +103,8 @@ impl Remover {
         let has = |segments: &[Arc<Segment>], base| {
             segments.iter().any(|segment| segment.base_offset() == base)
         };
+        // The *manifest*, the file that lists the segments, may name only segments that exist and are not empty. So an old segment is
+        // removed from it unless a non-empty one takes its base offset. The first call does the syncs before appends are locked out.
         let mut filled = new.to_vec();
         filled.retain(|segment| segment.size_bytes() > 0);
         let is_deleted = |base| has(old, base) && !has(&filled, base);
@@ -110,7 +114,9 @@ impl Remover {
         self.check_replaceable(&writer, old, shape)?;
         let active = writer.active().base_offset();
         drop(writer);
+        // No replay of the directory's journal of atomic writes may write to a replaced segment.
         self.local.leave_journal(active)?;
+        // This second call, under the flush lock, is the one that guards the swap.
         let unlisted = self.unlist(&is_deleted)?;
         let failed = |e| self.local.record_error(e);
         // Readers keep using the files while their names change.
@@ -158,7 +164,7 @@ impl Remover {
         Err(self.local.error(ErrorKind::CleanAborted, text))
     }
 
-    /// Performs step 1.
+    /// Performs step 1 of the module comment.
     fn swap_in(&self, new: &[Arc<Segment>]) -> Result<()> {
         // All `.cleaned` files must be durable first, or a load could mistake a partial set for a complete one.
         self.local.sync_dir()?;
@@ -211,6 +217,8 @@ impl Remover {
         let old_bases: SortedSet<Offset> = old.iter().map(|old| old.base_offset()).collect();
         let is_old = |segment: &Segment| old_bases.contains(&segment.base_offset());
         for segment in old {
+            // After a crash, a load would not remove a segment beyond the new ones, so its deletion must be durable and in order (step
+            // 2).
             let is_beyond = segment.base_offset() >= *end;
             if is_beyond {
                 self.rename_log_first(segment, FileState::Deleted)?;
@@ -239,6 +247,7 @@ impl Remover {
         synced?;
         for segment in old {
             let base = segment.base_offset();
+            // A producer snapshot is deleted unless a new segment starts at its offset.
             if new.iter().all(|segment| segment.base_offset() != base) {
                 self.retire_snapshot(&mut writer, base)?;
             }
@@ -256,6 +265,7 @@ impl Remover {
         let renamed = self.local.dir().join(log.in_state(to).name());
         let current = segment.path(SegmentFileKind::Log);
         match self.local.fs().rename(&current, &renamed) {
+            // If the file is missing, an earlier attempt has renamed it, and only the sync remains.
             Err(e) if !e.is_not_found() => Err(e),
             _ => self.local.sync_dir(),
         }

@@ -36,7 +36,8 @@ impl Remover {
         }
         self.local.check_open()?;
         self.local.health().check()?;
-        // If the change fails again, its step calls `suspend`, which puts it back.
+        // If the change fails again, its step calls `suspend`, which puts it back. It runs as `essential`: it may use all space that the
+        // directory has reserved.
         let change = self.unfinished.lock().take();
         self.local
             .shared()
@@ -53,7 +54,7 @@ impl Remover {
         Ok(flush)
     }
 
-    /// Suspends the log, and keeps the rest of a change for the next change or the manager's next tick. The caller holds the flush
+    /// Suspends the log, and keeps the rest of a change for the next change or the manager's background task. The caller holds the flush
     /// lock.
     pub(super) fn suspend(&self, change: Unfinished) {
         *self.unfinished.lock() = Some(Box::new(change));

@@ -13,10 +13,10 @@ use crate::log::segments::with_limits;
 use crate::segment::Segment;
 use crate::types::{Offset, TimestampMs};
 
-/// A consumed active segment is deleted only from this size on. A smaller one is not worth the roll.
+/// An active segment that all consumer groups have read is deleted only from this size on. A smaller one is not worth the roll.
 const CONSUMED_ACTIVE_BYTES_MIN: u64 = 1 << 20;
 
-/// A timestamp must be at least this far ahead of the clock to be distrusted. A nearer one soon expires normally.
+/// A timestamp must be at least this far ahead of the clock to be blamed on a wrong clock. A nearer one soon expires normally.
 const CLOCK_ERROR_MS_MIN: i64 = 3_600_000;
 
 /// The facts about a segment that retention needs.
@@ -81,6 +81,7 @@ pub fn expired_segments(segments: &[SegmentAge], input: &RetentionInput) -> usiz
     });
     if let Some(bytes_max) = input.bytes_max {
         let total: u64 = segments.iter().skip(count).map(|s| s.size_bytes).sum();
+        // As in Kafka, a segment expires by size only if the log still has at least `bytes_max` without it.
         let mut excess = total.checked_sub(bytes_max);
         count = expired_prefix(segments, count, input, |_, segment| {
             excess = excess.and_then(|excess| excess.checked_sub(segment.size_bytes));
@@ -114,11 +115,12 @@ fn expired_prefix(
     count
 }
 
-/// Reads the largest timestamps up to the first segment that has not expired.
+/// Reads the largest timestamps into `ages`, up to the first segment that has not expired.
 ///
 /// With `distrusts_future_timestamps`, a timestamp so far ahead that an append would now reject it is taken to come from a wrong clock.
-/// Its segment is older than the later ones, so it expires with them. But the present clock may be the wrong one, so the later segments
-/// must hold at least as many bytes. Their files must be old too, because a program can give new records old timestamps.
+/// Such a segment is older than the later ones, so it gets their timestamp and expires with them. But the present clock may be the wrong
+/// one, so this needs evidence: the expired later segments must have at least as many bytes as the future-dated ones. Their files must be
+/// old too, because a program can give new records old timestamps.
 fn read_ages(
     ages: &mut [SegmentAge],
     segments: &[&Arc<Segment>],
@@ -130,6 +132,7 @@ fn read_ages(
     let latest_ms = now
         .0
         .saturating_add(config.timestamp_after_max_ms.max(CLOCK_ERROR_MS_MIN));
+    // The indexes of the future-dated segments, and how many of their bytes are not yet outweighed by expired later segments.
     let mut ahead = Vec::new();
     let mut unmatched_bytes = 0;
     for (index, segment) in segments.iter().enumerate() {
@@ -179,8 +182,10 @@ pub struct Deleted {
 impl Remover {
     /// Finds the segments that have expired under `config`.
     ///
-    /// The records from `first_unconsumed()` on do not expire by age, or by size if `klog.on.full=refuse`. With `expires_unconsumed`,
-    /// only those from `first_dead_job()` on are safe from age. Both offsets are costly, so they are requested only when needed.
+    /// `first_unconsumed()` is the committed offset of the slowest group in `klog.retention.groups`. The records from there on do not
+    /// expire by age, or by size if `klog.on.full=refuse`. With the rule `expires_unconsumed`, only those from `first_dead_job()` on are
+    /// safe from age; a *dead job* is a work queue's record that has failed for good, and has no dead letter yet. Both offsets are
+    /// costly, so they are requested only when needed.
     pub(crate) fn expired(
         &self,
         config: &LogConfig,
@@ -227,6 +232,7 @@ impl Remover {
             ..input
         };
         let mut count = expired_segments(&ages, &by_size);
+        // Under this rule, the segments that all groups have consumed expire too, whatever their age.
         if config.rules.deletes_when_consumed && !config.retention_groups.is_empty() {
             let is_small = ages
                 .last()
@@ -254,6 +260,7 @@ impl Remover {
                 } else {
                     first_unconsumed()
                 };
+                // Age deletes only the segments below `kept_from`. Those that have expired for another reason stay expired.
                 count = ages
                     .partition_point(|age| age.upper <= kept_from)
                     .clamp(count, by_age);
@@ -281,11 +288,12 @@ impl Remover {
         if expired.is_all {
             // Records that are appended meanwhile are beyond `log_start`, and stay.
             self.flusher.roll()?;
+            // Sync the new segment's directory entry now, so that the next append need not wait for that.
             if self.local.config().rules.syncs_after_emptying {
                 self.flusher.flush_before_append()?;
             }
         }
-        // The leader epoch file follows in the second step, once the new start is stored.
+        // The leader epoch file is trimmed in the second step, once the new log start offset is checkpointed.
         self.raise_start(expired.log_start, Some(expired.truncations), |_| Ok(()))
     }
 
@@ -325,6 +333,8 @@ impl Remover {
                 .at_offset(start));
         }
         if start > self.published.start_offset() {
+            // The last stable offset depends on where partly deleted transactions now begin. This search reads, so it may fail, and comes
+            // first.
             writer.prepare_start(start)?;
             prepare(&mut writer)?;
             writer.raise_start(start);
@@ -334,7 +344,8 @@ impl Remover {
 
     /// Deletes the segments that are wholly below the log start offset.
     pub(crate) fn delete_below_start(&self) -> Result<Deleted> {
-        // The manifest is updated before the locks are taken, so that appends do not wait for its syncs.
+        // The segments must first leave the manifest, the file that lists them, or a load would report them as lost. It is updated once
+        // before the locks are taken, so that appends do not wait for its syncs, and again under the locks.
         let start = self.published.start_offset();
         let list = self.published.segments();
         let first_kept = list.floor(start).map(|segment| segment.base_offset());
@@ -356,7 +367,7 @@ impl Remover {
         }
         debug_assert!(count < list.len(), "the active segment is never deleted");
         let _unlisted = self.unlist(&|base| base < first_kept)?;
-        // Opens the files for their readers first, so that a failure to do so changes nothing.
+        // Readers must be able to continue without the file names. That is prepared first, so that a failure changes nothing.
         for segment in expired {
             segment.detach().map_err(|e| self.local.record_error(e))?;
         }
@@ -366,7 +377,8 @@ impl Remover {
             self.retire_segment(&mut writer, segment).map_err(failed)?;
         }
         self.local.sync_dir().map_err(failed)?;
-        // Last: while the segments are listed, checkpoints keep the log start offset and the next pass retries a failure.
+        // This comes last: while the segments are in the segment list, checkpoints keep the log start offset and the next pass retries a
+        // failure.
         self.published.remove_segments_below(first_kept);
         Ok(self.report_deleted(expired))
     }
@@ -376,6 +388,7 @@ impl Remover {
 mod tests {
     use super::*;
 
+    /// Each segment is (base offset, size in bytes, largest timestamp). `end` is the log end offset.
     fn ages(segments: &[(i64, u64, i64)], end: i64) -> Vec<SegmentAge> {
         (0..segments.len())
             .map(|i| SegmentAge {
@@ -387,6 +400,7 @@ mod tests {
             .collect()
     }
 
+    /// No limits, with the high watermark `hw`, at the time 10,000 ms.
     fn input(hw: i64) -> RetentionInput {
         RetentionInput {
             log_start: Offset(0),
@@ -399,6 +413,7 @@ mod tests {
 
     #[test]
     fn hc26_and_manager_md_5_5_a_log_never_falls_below_its_size() {
+        // The log has 486 bytes. It keeps 324 without the first segment, and 162 without the first two.
         let segments = ages(&[(0, 162, 1), (10, 162, 1), (20, 162, 1)], 30);
         let gone = |bytes| {
             expired_segments(
@@ -418,6 +433,7 @@ mod tests {
 
     #[test]
     fn manager_md_5_5_age_is_strict_and_one_young_segment_protects_the_rest() {
+        // The segments are 5000, 4999 and 9999 ms old.
         let segments = ages(&[(0, 100, 5000), (10, 100, 5001), (20, 100, 1)], 30);
         let gone = |ms| {
             expired_segments(

@@ -31,7 +31,7 @@ enum Step {
     },
     /// Rebuild the producer state.
     Producers,
-    /// Record the removed offsets in the writer history.
+    /// Record the removed offsets in the writer history (`klog.writers`), by which consumers detect that an offset was reused.
     WriterHistory,
 }
 
@@ -77,6 +77,7 @@ impl Remover {
         check_target(target)?;
         let (_flush, mut writer) = self.lock_for_truncation()?;
         if target >= writer.end() {
+            // As in Kafka, the leader epochs without records are removed even so.
             return writer.truncate_epochs().map(|()| false);
         }
         let segments = self.published.segments();
@@ -86,12 +87,15 @@ impl Remover {
             "a truncation must not raise the log end offset"
         );
         let Some(kept) = segments.floor(target) else {
+            // `target` is below the first segment, so no segment remains.
             return self.restart(&mut writer, end, end).map(|()| true);
         };
         // The segment is read first, so that an unreadable segment fails the call before anything has changed.
         let plan = kept.plan_cut(target)?;
         let aborted = plan.aborted();
         let first_removed = plan.first_removed();
+        // The manifest, the file that lists the segments, may name only segments that exist and are not empty. `kept` may become empty,
+        // so it is removed from that list too.
         let _unlisted = self.unlist(&|base| base >= kept.base_offset())?;
         let list = segments.without_above(kept.base_offset());
         let above = &segments.as_slice()[list.len()..];
@@ -121,8 +125,8 @@ impl Remover {
         self.restart(&mut writer, target, start)
     }
 
-    /// Takes the flush lock and the append lock. On return, all rolled segments are durable, there is no roll marker, and no replay of
-    /// the journal can write to the log.
+    /// Takes the flush lock and the append lock. On return, all rolled segments are durable, and the roll marker (the file that tells
+    /// recovery that some may not be) is removed. No replay of the directory's journal of atomic writes can restore truncated records.
     fn lock_for_truncation(&self) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
         let flush = self.lock_and_resume()?;
         flush.sync_new_log()?;
@@ -140,7 +144,9 @@ impl Remover {
         let all = self.published.segments();
         let first_removed = self.published.start_offset();
         let none = SegmentList::new([]);
+        // The high watermark is never below the log start offset, even if that exceeds the log end offset.
         let high_watermark = target.max(start);
+        // The records from offset 0 on are removed, and there is no active segment to reopen.
         writer.begin_truncation(none, start, high_watermark, target, Offset::ZERO, || {
             Ok(None)
         })?;
@@ -154,7 +160,8 @@ impl Remover {
         self.finish_truncation(writer, rest)
     }
 
-    /// Runs the remaining steps. After a failure the log is suspended until they have been repeated (`resume.rs`).
+    /// Runs the remaining steps. After a failure the log is *suspended*: it rejects other changes until the steps have been repeated
+    /// (`resume.rs`).
     pub(super) fn finish_truncation(
         &self,
         writer: &mut WriterGuard<'_>,
@@ -183,6 +190,7 @@ impl Remover {
         writer.record_gap(rest.first_removed)
     }
 
+    /// Renames the files of these segments to `.deleted`, starting with the last one.
     fn retire_from_last(
         &self,
         writer: &mut WriterGuard<'_>,
