@@ -16,8 +16,8 @@ use crate::format::control::END_MARKER_BYTES;
 use crate::io::{File, written_end};
 use crate::types::{Offset, to_usize};
 
-/// The maximum number of trailing zeros that count as part of a batch with a corrupt size field. It bounds the search in a preallocated
-/// file.
+/// A batch can itself end in zeros. When a corrected size field is tried, at most this many zeros count as part of the batch. This
+/// bounds the bytes that are checksummed in a preallocated file.
 const OWN_ZEROS_MAX: u64 = 4096;
 /// A disk writes this many bytes atomically.
 const SECTOR_BYTES: u64 = 512;
@@ -29,7 +29,7 @@ pub(crate) struct Corruption {
     pub(crate) defect: Defect,
     /// Positions in the file.
     pub(crate) bytes: Range<u64>,
-    /// The offsets that the range may have held. Ends at [`Offset::MAX`] if nothing bounds them.
+    /// The offsets of the records that the range may have contained. Ends at [`Offset::MAX`] if nothing bounds them.
     pub(crate) offsets: Range<Offset>,
     /// The header at the start of the range, if its size field matches the range exactly.
     pub(crate) header: Option<BatchHeader>,
@@ -69,10 +69,11 @@ impl Corruption {
         Ok(self.is_tail && is_space && written_end(file)? <= start)
     }
 
-    /// Returns whether a torn write can explain the range.
+    /// Returns whether a torn write, of which only some sectors reached the disk before a crash, can explain the range.
     ///
-    /// A sector that missed a write holds zeros, and a sector that missed the end of a write ends in zeros. If a batch has no such
-    /// sector and an intact batch follows it, it was stored completely and was corrupted later.
+    /// A sector that was not written contains only zeros, and a sector that was written only in part ends in zeros. If a batch has no
+    /// such sector and an intact batch follows it, the batch was stored completely and was corrupted later. For the end of the file, or
+    /// a range of several batches, a torn write cannot be ruled out.
     pub(crate) fn may_be_torn(&self, file: &dyn File) -> Result<bool> {
         if self.is_tail || !self.is_one_batch {
             return Ok(true);
@@ -92,8 +93,8 @@ impl Corruption {
         Ok(false)
     }
 
-    /// Narrows a range at the end of the file to its first batch, if only zeros follow that batch and it accounts for all offsets below
-    /// `end`. The zeros are then preallocated space, not corruption.
+    /// Narrows a range at the end of the file to its first batch, if only zeros follow that batch and the batch covers all offsets of
+    /// the range below `end`. No record is then missing, so the zeros are preallocated space, not corruption.
     pub(crate) fn without_zeros(mut self, file: &Arc<dyn File>, end: Offset) -> Result<Self> {
         if self.is_tail
             && !self.is_one_batch
@@ -115,17 +116,20 @@ impl Corruption {
     /// batch is returned with the corrected size.
     fn batch_before_zeros(&self, file: &Arc<dyn File>) -> Result<Option<Scanned>> {
         let position = self.bytes.start;
+        // The position after the last non-zero byte of the file.
         let written = written_end(&**file)?;
         if written <= position || self.bytes.end - position < HEADER_BYTES as u64 {
             return Ok(None);
         }
         let mut head = [0; HEADER_BYTES];
         file.read_at(&mut head, position)?;
+        // Parses a header, and returns its batch only if no non-zero byte follows that batch.
         let framed = |head: [u8; HEADER_BYTES]| {
             let header = check::frame(&head, self.bytes.end - position).ok()?;
             Some(Scanned { position, header }).filter(|batch| batch.end() >= written)
         };
         let mut scan = BatchScan::headers(Arc::clone(file), self.bytes.clone());
+        // Try each of the 32 bits of the size field.
         for bit in 0..32 {
             let mut flipped = head;
             flipped[SIZE_AT + bit / 8] ^= 1 << (bit % 8);
@@ -136,7 +140,8 @@ impl Corruption {
                 return Ok(Some(batch));
             }
         }
-        // A transaction marker with a corrupt size must not be mistaken for a data batch.
+        // No flipped bit gives a valid CRC, so use the size as it is stored. A control batch must also have the size of a transaction
+        // marker, so that a marker with a corrupt size is not mistaken for a data batch.
         Ok(framed(head).filter(|Scanned { header, .. }| {
             !header.attributes.is_control() || END_MARKER_BYTES.contains(&header.size_bytes)
         }))

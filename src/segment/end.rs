@@ -1,7 +1,7 @@
 //! Decides whether the recovery point is known to be the end of a batch in the last segment.
 //!
-//! No CRC covers the base offset of a batch, and the last batch of a log has no successor to check it against. A proven end offset lets
-//! [`super::BatchReader`] detect a corrupt base offset there.
+//! No CRC covers the base offset of a batch, and the last batch of a log has no successor to compare that offset with. If a batch is
+//! known to end at the recovery point, [`super::BatchReader`] can compare it with the recovery point instead.
 
 use std::ops::Range;
 use std::path::Path;
@@ -18,17 +18,19 @@ use crate::types::Offset;
 /// Returns the recovery point if a batch of the last segment provably ended there, otherwise [`Offset::NONE`]. `offsets` is the range
 /// of the segment, which ends at [`Offset::MAX`] for the last one.
 ///
-/// A truncation can leave the recovery point inside an offset gap. Only a clean shutdown or the last entry of the time index proves
-/// that it is the end of a batch.
+/// A truncation can leave the recovery point inside an offset gap. Two things prove that it is the end of a batch: a clean shutdown,
+/// or a last time index entry for the offset just before it, because such an entry has the last offset of a batch.
 pub(crate) fn proven_end(
     fs: &dyn FileSystem,
     dir: &Path,
     offsets: &Range<Offset>,
     recovery_point: Offset,
 ) -> Result<Offset> {
+    // This is not the last segment, or it has no record below the recovery point.
     if offsets.end < Offset::MAX || recovery_point <= offsets.start {
         return Ok(Offset::NONE);
     }
+    // Kafka's clean shutdown file, in the parent of the partition directory.
     if exists(fs, &dir.with_file_name(marker::FILE))? {
         return Ok(recovery_point);
     }
@@ -47,6 +49,7 @@ pub(crate) fn proven_end(
         Err(e) => return Err(e),
     }
     let entry = TimeEntry::decode(&stored, 0, offsets.start);
+    // A timestamp of 0 is not a real entry: the index is missing or empty, or ends in preallocated zeros.
     let is_proven =
         entry.is_some_and(|entry| entry.timestamp.0 > 0 && entry.offset.next() == recovery_point);
     Ok(if is_proven && !ends_gap(fs, dir, recovery_point)? {
@@ -56,8 +59,9 @@ pub(crate) fn proven_end(
     })
 }
 
-/// Returns whether the writer history allows for an offset gap that ends at `offset`. The history overrides the time index, which has
-/// no checksum.
+/// Returns whether an offset gap may end at `offset`, according to the *writer history*: klog's file `klog.writers`, which records
+/// among other things the offsets that truncations have skipped. The history overrides the time index, which has no checksum. A missing
+/// or unparsable history shows no gap.
 fn ends_gap(fs: &dyn FileSystem, dir: &Path, offset: Offset) -> Result<bool> {
     let path = dir.join(writer_history::FILE);
     let found = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, WriterHistory::parse)?;

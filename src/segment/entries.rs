@@ -1,6 +1,6 @@
 //! The in-memory entries of an index, and the result of searching an index.
 //!
-//! [`Entries`] is append-only. It consists of the entries that were loaded at once, followed by those that were added later.
+//! [`Entries`] is append-only. It consists of the entries that it was created with, followed by those that were pushed later.
 
 use once_cell::race::OnceBox;
 
@@ -29,6 +29,7 @@ impl<T: Copy> Around<T> {
         entry: impl Fn(usize) -> Option<T>,
         is_before: impl Fn(&T) -> bool,
     ) -> Self {
+        // A binary search for the number of the last entry that satisfies the predicate.
         let last = floor(count, |i| entry(i).is_some_and(|entry| is_before(&entry)));
         let partition_point = last.map_or(0, |i| i + 1);
         let entry = |i| if i < count { entry(i) } else { None };
@@ -50,11 +51,12 @@ impl<T: Copy> Around<T> {
     }
 }
 
-/// An append-only list. One thread adds entries while any number of threads read them without a lock.
+/// The entries of one index, in order. One thread appends entries while any number of threads read them without a lock.
 #[derive(Debug)]
 pub(super) struct Entries<T> {
     loaded: Box<[T]>,
-    /// Allocated by the first push. An empty list takes half a kilobyte, and most logs of a directory are idle.
+    /// The entries that were pushed after loading. The first push allocates this vector, because even an empty `boxcar::Vec` takes half
+    /// a kilobyte, and most logs of a directory are idle.
     added: OnceBox<boxcar::Vec<T>>,
 }
 
@@ -79,9 +81,10 @@ impl<T: Copy> Entries<T> {
         }
     }
 
-    /// Searches the list as [`Around::within`] does. Entries that are added during the search are ignored.
+    /// Searches the entries as [`Around::within`] does. Entries that are added during the search are ignored.
     pub(super) fn around(&self, is_before: impl Fn(&T) -> bool) -> Around<T> {
         let count = self.count();
+        // Nothing was pushed, so the slice can be searched directly.
         if count == self.loaded.len() {
             return Around::within(&self.loaded, is_before);
         }

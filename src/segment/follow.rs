@@ -1,7 +1,7 @@
-//! A read-only view of a segment that another process, the owner, appends to.
+//! Follows a segment that another process appends to. That process, the *owner*, has the log open for writing; this one only reads.
 //!
-//! The view contains only the batches that this process has replayed, even if the file is already longer. The index files belong to the
-//! owner, so the view keeps its own index entries in memory.
+//! Here the segment contains only the batches that this process has *replayed*, that is, read and applied to its own state of the log.
+//! The `.log` file may already be longer. Only the owner writes the index files, so this process keeps its own index entries in memory.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use crate::io::FileSystem;
 use crate::types::{Offset, TimestampMs};
 
 impl Segment {
-    /// Opens a segment with a size of zero and empty in-memory indexes. The caller adds the batches that it replays with
-    /// [`SegmentWriter::commit`].
+    /// Opens an existing segment as if it were empty. The caller adds each batch that it replays with [`SegmentWriter::commit`], which
+    /// changes only the size and the indexes in memory.
     pub fn follow(
         fs: &Arc<dyn FileSystem>,
         dir: &Arc<Path>,
@@ -29,11 +29,13 @@ impl Segment {
         segment.size_bytes.store(0, Ordering::SeqCst);
         let indexes = Indexes::Growing(Box::new(segment.empty_indexes()));
         segment.indexes.store(Arc::new(indexes));
+        // An empty list, unlike `None`, prevents a read of the `.txnindex` file, whose entries may be ahead of the replay.
         *segment.aborted.lock() = Some(Arc::default());
+        // `false`: the index files do not match the entries in memory, which start empty.
         SegmentWriter::new(segment, false)
     }
 
-    /// Adds an entry to the in-memory transaction index. The file belongs to the owner, and is not read after this call.
+    /// Adds an entry to the in-memory transaction index. The owner's `.txnindex` file is not written, and is not read after this call.
     pub fn note_aborted(&self, txn: AbortedTxn) {
         let mut known = self.aborted.lock();
         Arc::make_mut(known.get_or_insert_default()).push(txn);

@@ -98,8 +98,8 @@ impl GrowingIndexes {
         self.times.count() + 1 >= self.capacity.times
     }
 
-    /// Adds an offset entry, unless the index is full or the offset is not above the last one. Neither case is an error, because an
-    /// append never fails on account of an index (tests/spec/log.md 2.7).
+    /// Adds an offset entry, unless the index is full, the offset is not above the last one, or the entry cannot be encoded. None of
+    /// these is an error, because an append never fails on account of an index (tests/spec/log.md 2.7).
     pub(super) fn add_offset(&self, entry: OffsetEntry) {
         let increases = self
             .last_offset()
@@ -177,15 +177,16 @@ pub(super) struct OffsetSurroundings {
 }
 
 impl OffsetSurroundings {
-    /// Returns the file positions from `floor`, or the start of the segment, to `ceiling`, or `end`. The range is empty if an entry
-    /// matches the target exactly.
+    /// Returns the file positions from the `floor` entry to the `ceiling` entry. Without a floor the range starts at 0, and without a
+    /// ceiling it ends at `end`, the size of the segment. It is empty if an entry matches the target exactly.
     #[inline]
     pub(super) fn below(&self, end: u64) -> Range<u64> {
         let start = self.floor.map_or(0, |e| u64::from(e.position));
         start..self.ceiling.map_or(end, |e| u64::from(e.position))
     }
 
-    /// Returns the file positions from `ceiling` to the next entry, or to `end`. Returns `None` unless `ceiling` is before `end`.
+    /// Returns the file positions from the `ceiling` entry to the next entry, but not beyond the position `end`. Returns `None` if there
+    /// is no ceiling before `end`.
     #[inline]
     pub(super) fn above(&self, end: u64) -> Option<Range<u64>> {
         let start = u64::from(self.ceiling?.position);
@@ -197,7 +198,9 @@ impl OffsetSurroundings {
 /// Whether a time entry may use the slot that is reserved for the entry that is added on close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TimeSlot {
+    /// The entry is dropped if only the reserved slot is free.
     Regular,
+    /// The entry is the final one, and is added even if the index counts as full.
     Reserved,
 }
 
@@ -338,11 +341,13 @@ impl IndexView<'_> {
         }
     }
 
+    /// Decodes an entry of the offset index.
     #[inline]
     fn offset(&self, stored: &[u8]) -> Option<OffsetEntry> {
         OffsetEntry::decode(stored, 0, self.base_offset())
     }
 
+    /// Decodes an entry of the time index.
     #[inline]
     fn time(&self, stored: &[u8]) -> Option<TimeEntry> {
         TimeEntry::decode(stored, 0, self.base_offset())

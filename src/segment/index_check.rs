@@ -11,7 +11,9 @@ use crate::io::read_parsed;
 
 /// The index entries that recovery would write for the batches added so far.
 pub(crate) struct IndexCheck {
+    /// The expected entries.
     derived: GrowingIndexes,
+    /// Decides which batches get an entry in `derived`.
     entries: EntriesDue,
 }
 
@@ -45,6 +47,7 @@ impl IndexCheck {
                 expected.len() as u64,
                 compare,
             )?;
+            // A file that is missing (`None`) or longer than expected (`Err`) does not match either.
             if !matches!(found, Some(Ok(true))) {
                 return Ok(false);
             }

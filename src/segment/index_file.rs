@@ -1,8 +1,9 @@
 //! An index file of a closed segment. Its entries have `N` bytes each, and their order is checked when the file is opened.
 //!
-//! A small file is read into memory, and a large one is mapped. Inspection, read-only logs and `KLOG_OPEN_NO_MMAP` use no mappings.
-//! They keep only every 256th entry in memory, and a search reads the one page between two such entries. A process that reads a
-//! terabyte therefore does not have to hold all its indexes. See docs/reference/c-abi.md.
+//! A small file is read into memory, and a large one is mapped. Inspection tools, read-only logs and `KLOG_OPEN_NO_MMAP` use no
+//! mappings. For them a large file is divided into *pages* of 256 entries. Only the first entry of each page stays in memory, and a
+//! search reads one page. A process that reads a terabyte therefore does not need all its indexes in memory. See
+//! docs/reference/c-abi.md.
 
 use std::sync::Arc;
 
@@ -31,8 +32,8 @@ pub(super) enum IndexFile<const N: usize> {
 }
 
 impl<const N: usize> IndexFile<N> {
-    /// Returns `None` unless the file consists of whole entries and `is_sane` accepts all of them. `is_sane` may be called with
-    /// overlapping parts of the file.
+    /// Returns `None` unless the file consists of whole entries and `is_sane` accepts all of them. For a paged file, `is_sane` is called
+    /// for each page and the start of the next, so that it also checks the order between pages.
     pub(super) fn open(
         file: Arc<dyn File>,
         is_sane: impl Fn(&[u8]) -> bool,
@@ -84,7 +85,8 @@ impl<const N: usize> IndexFile<N> {
 }
 
 /// Returns the mapped bytes after checking that the file is still long enough. Another process may have truncated it, and touching a
-/// page beyond its end would kill this process with SIGBUS (tests/spec/hard-cases.md HC42 (b)).
+/// page beyond its end would kill this process with SIGBUS (tests/spec/hard-cases.md HC42 (b)). The check is skipped if the user has
+/// accepted that risk.
 fn still_mapped<'m>(mapping: &'m Mapping, file: &dyn File) -> Result<&'m [u8]> {
     if file.trusts_mappings() || file.len()? >= mapping.len() as u64 {
         return Ok(mapping);
@@ -110,7 +112,7 @@ pub(super) struct Paged<const N: usize> {
 #[derive(Debug)]
 struct Page<const N: usize> {
     first: [u8; N],
-    /// The CRC of the entries that were checked. The log's owner may rewrite the index, and nothing else would detect that.
+    /// The CRC of the page when it was checked. The process that writes the log may rewrite the file, and only this CRC detects that.
     crc: u32,
 }
 
@@ -141,6 +143,7 @@ impl<const N: usize> Paged<N> {
     }
 
     fn around(&self, is_before: impl Fn(&[u8; N]) -> bool) -> Result<Around<[u8; N]>> {
+        // The search ends in the last page whose first entry satisfies the predicate, or in the first page if there is no such page.
         let next_page = self.pages.partition_point(|page| is_before(&page.first));
         let mut buffer = [[0; N]; READ_ENTRIES];
         let entries = self.read(next_page.saturating_sub(1), &mut buffer)?;
@@ -186,6 +189,7 @@ mod tests {
     use super::*;
     use crate::io::{FileSystem, OpenMode, SimFs, UnmappedFs};
 
+    /// Creates an index file on a file system that does not map files.
     fn file_of(entries: &[[u8; 8]]) -> Arc<dyn File> {
         let fs = UnmappedFs::new(Arc::new(SimFs::new()));
         let file = fs.open(Path::new("/index"), OpenMode::Create).unwrap();
@@ -193,6 +197,7 @@ mod tests {
         file
     }
 
+    /// Returns `count` entries in increasing order.
     fn rising(count: u64) -> Vec<[u8; 8]> {
         (1..=count).map(u64::to_be_bytes).collect()
     }
@@ -204,6 +209,7 @@ mod tests {
 
     #[test]
     fn pages_answer_what_the_whole_does() {
+        // 513 entries are the fewest that are not read whole. The other counts end the file around a page boundary.
         for count in [513, 514, 515, 767, 768, 769, 1500] {
             let entries = rising(count);
             let index = open(&file_of(&entries)).unwrap();
@@ -230,8 +236,10 @@ mod tests {
     fn what_was_changed_or_cut_after_the_check_is_not_believed() {
         let file = file_of(&rising(1000));
         let index = open(&file).unwrap();
+        // Change the first entry, and truncate the last one.
         file.write_at(&[9], 7).unwrap();
         file.set_len(7992).unwrap();
+        // These two searches read the first and the last page.
         for is_before in [false, true] {
             let error = index.around(|_| is_before).unwrap_err();
             assert!(error.is_changed_meanwhile(), "{error}");

@@ -1,5 +1,8 @@
 //! Finds the batch that holds an offset, and the run of valid batches that a read returns from there.
 //!
+//! A batch is *dense* if it has magic 2, starts right after the previous batch, and has one record for each of its offsets. Its header
+//! can then be trusted without a CRC check. A *corrupt range* is a part of the file with no valid batch.
+//!
 //! A lookup tries three methods, the cheapest first:
 //! 1. Read the batch that the next index entry points to, if that batch is likely to hold the offset.
 //! 2. Scan headers from the previous index entry, as long as the batches are dense ([`check::is_dense`]).
@@ -44,6 +47,7 @@ pub(crate) struct Extent {
 }
 
 impl Extent {
+    /// Returns an extent of `bytes` bytes without a known limit for its offsets.
     pub(super) fn unlimited(bytes: u64) -> Self {
         Self {
             bytes,
@@ -57,8 +61,11 @@ impl Extent {
 pub(crate) struct Run {
     /// The position after the last batch.
     pub(crate) end: u64,
+    /// The number of batches.
     pub(crate) batches: u32,
+    /// The offset after the last batch.
     pub(crate) next_offset: Offset,
+    /// Whether any of the batches is transactional.
     pub(crate) has_txns: bool,
     /// Whether a corrupt range follows.
     pub(crate) is_blocked: bool,
@@ -101,27 +108,28 @@ impl Segment {
         }
     }
 
-    /// Returns the first batch in the first `end` bytes whose last offset is at or above `target`, if there is one.
+    /// Returns the first batch in the first `end` bytes whose last offset is at or above `target`, if there is one. This is Kafka's
+    /// `translateOffset`.
     pub fn translate(self: &Arc<Self>, target: Offset, end: u64) -> Result<Option<BatchPosition>> {
         let found = self.translate_reading(target, end, &mut [])?;
         Ok(found.map(|(batch, _)| batch))
     }
 
-    /// As [`Self::translate`], and copies the bytes that the lookup has already read, from the start of the batch on, into `ahead`.
-    /// Also returns the number of these bytes.
+    /// As [`Self::translate`], and copies the bytes that the lookup has already read, from the start of the batch on, into `ahead`, so
+    /// that the caller need not read them again. Also returns the number of these bytes.
     pub fn translate_reading(
         self: &Arc<Self>,
         target: Offset,
         end: u64,
         ahead: &mut [u8],
     ) -> Result<Option<(BatchPosition, usize)>> {
-        // `end` may fall inside a batch, which is not a torn write.
+        // Search the whole segment, and apply `end` afterwards. A batch that `end` divides would otherwise be reported as a torn write.
         let found = self.locate(target, Extent::unlimited(end.max(self.size_bytes())), ahead)?;
         let found = found.filter(|(batch, _)| batch.position + u64::from(batch.size_bytes) <= end);
         Ok(found.map(|(batch, held)| (batch, held.min(to_usize(end - batch.position)))))
     }
 
-    /// As [`Self::translate_reading`]. Fails if `target` may be in a corrupt range.
+    /// As [`Self::translate_reading`], within `extent`. Fails if `target` may be in a corrupt range.
     pub(crate) fn locate(
         &self,
         target: Offset,
@@ -154,7 +162,8 @@ impl Segment {
     /// Returns the position of the batch that [`Self::translate`] would find. For an offset in a corrupt range, returns the start of
     /// that range.
     ///
-    /// The base offset is not determined, because that would mean reading all of a compressed batch of magic 0 or 1.
+    /// Unlike [`Self::translate`], this does not need the batch's base offset, for which a compressed batch of magic 0 or 1 must be read
+    /// completely.
     pub fn position_of(self: &Arc<Self>, target: Offset, end: u64) -> Result<Option<u64>> {
         // The offsets of a corrupt range include any offset gap after its batch. If the header shows that the batch ends just below
         // `target`, the position after the range is the right one.
@@ -246,7 +255,7 @@ impl Segment {
         Ok((reader.into_scan(), step))
     }
 
-    /// Returns a reader that starts at or before `target`, at a batch that the offset index confirms.
+    /// Returns a reader that starts at or before `target`: at an intact batch that has an offset index entry, or else at position 0.
     pub(crate) fn reader_near(
         &self,
         mut scan: BatchScan,
@@ -273,8 +282,9 @@ impl Segment {
             let Some(entry) = self.with_indexes(|indexes| indexes.floor_offset(below))? else {
                 return Ok((0, self.base_offset));
             };
-            // An older broker may have indexed a batch under another offset of the same append. Such an entry is accepted only as a
-            // starting point for reaching the batch of a later entry.
+            // Normally an entry has the last offset of its batch. An older broker wrote one entry for an append of several batches, so
+            // the two offsets may differ. Such an entry is accepted only after a later entry was rejected (`below < target`), and
+            // only if its batch ends before the offset of that later entry.
             if let Some(Scanned { position, header }) = scan.intact_at(u64::from(entry.position))?
                 && header.follows(self.base_offset)
                 && (header.last_offset == entry.offset
@@ -328,8 +338,8 @@ impl Segment {
 
     /// Returns whether the range `below`, between two index entries, probably holds only the batch of the first entry.
     ///
-    /// While batches are smaller than the index interval, two entries are less than two intervals apart and have many batches between
-    /// them. A larger batch is always followed by an entry. Returns false at the start of a segment, which has no entry.
+    /// Among batches that are smaller than the index interval, two entries are at most two intervals apart. A longer distance implies a
+    /// larger batch, and the batch after a larger one always has an entry. Returns false at the start of a segment, which has no entry.
     fn is_single_batch(&self, around: &OffsetSurroundings, below: &Range<u64>) -> bool {
         let interval = self.options.index_interval_bytes;
         let bytes = below.end.saturating_sub(below.start);
@@ -340,7 +350,8 @@ impl Segment {
     fn headers_below(&self, around: &OffsetSurroundings, end: u64) -> BatchScan {
         let below = around.below(end);
         let scan = BatchScan::headers(Arc::clone(&self.file), below.start..end).mapped();
-        // One read should cover all headers in the range, and the header at the next entry.
+        // One read should cover all headers in the range, and the header at the next entry. That is not worthwhile if the range is a
+        // single batch or is large, because most of the bytes would be records.
         let bytes = below.end.saturating_sub(below.start) + HEADER_BYTES as u64;
         if self.is_single_batch(around, &below) || bytes > HEADERS_CHUNK_BYTES as u64 {
             return scan;
@@ -375,6 +386,7 @@ impl Segment {
         let Ok(header) = check::frame(read_bytes, rest) else {
             return Ok(None);
         };
+        // Leave the batch to the other methods if it contradicts the entry, starts after the target or is not dense.
         if header.last_offset != entry.offset
             || target < header.base_offset
             || !check::is_dense(&header, &(header.base_offset..limit))
@@ -390,7 +402,7 @@ impl Segment {
         Ok(Some((batch, if wanted >= HEADER_BYTES { read } else { 0 })))
     }
 
-    /// Takes whole batches from `first` on, as long as they end at or before the position `limit`, and stops at a corrupt range.
+    /// Finds the whole batches from `first` on that end at or before the position `limit` and before any corrupt range.
     /// Returns the position and the offset after the last one, or `None` if even `first` ends after `limit`.
     pub fn end_of_batches(
         &self,
@@ -439,16 +451,19 @@ impl Segment {
                     before_last = run;
                     run.add(&header);
                 }
+                // `upto` falls inside this header, and the segment continues after it. That is not corruption.
                 Err(_) if head.len() < HEADER_BYTES && upto < extent.bytes => break,
-                // A corrupt length in the previous batch may have caused this, so that batch is checked again too.
+                // The batch is corrupt or not dense, so switch to the general reader. Restart at the previous batch, because a corrupt
+                // length there may have led to this position.
                 _ => return self.extend_run(before_last, upto, extent),
             }
         }
         Ok(run)
     }
 
-    /// Continues a run over gaps, old formats and compacted batches, up to a corrupt range.
+    /// Continues a run over offset gaps, old formats and compacted batches, up to a corrupt range.
     fn extend_run(&self, mut run: Run, upto: u64, extent: Extent) -> Result<Run> {
+        // The 8 extra bytes are the offset field of the batch at `upto`, with which the reader confirms the batch before it.
         let scan = BatchScan::headers(Arc::clone(&self.file), run.end..extent.bytes)
             .mapped()
             .expecting(upto - run.end + 8);
@@ -457,6 +472,7 @@ impl Segment {
         while run.end < upto && !run.is_blocked {
             match reader.step()? {
                 Step::Batch(scanned) if scanned.end() <= upto => run.add(&scanned.header),
+                // Corruption is an error only if no valid batch precedes it. Otherwise the run ends before it.
                 Step::Corrupt(lost) if run.batches == 0 => return Err(self.error_of(&lost)),
                 Step::Corrupt(_) => run.is_blocked = true,
                 Step::Batch(_) | Step::End => break,

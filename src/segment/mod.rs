@@ -5,9 +5,11 @@
 //! written, and never reads beyond them.
 //!
 //! Invariants:
-//! - Index entries follow Kafka's rule exactly.
+//! - The indexes have the same entries as Kafka's. A batch gets an offset entry once more than `index.interval.bytes` were appended
+//!   since the previous entry. A time entry is added with it if the largest timestamp has increased.
 //! - A file that can be rebuilt from the log is checked before it is trusted.
-//! - No index is mapped for writing. The offset and time indexes are written with `pwrite`, at the latest when the segment is closed.
+//! - No index is memory-mapped for writing. The offset and time indexes are written with `pwrite`, at the latest when the segment is
+//!   closed.
 //!
 //! Implements tests/spec/log.md 2 and 12, and tests/spec/records.md 6-8.
 
@@ -168,17 +170,19 @@ impl Segment {
         self.fs.set_modified(&self.path(kind), time)
     }
 
-    /// Loads the indexes before their files are renamed or deleted, so that a reader that still holds the segment can continue.
+    /// Prepares the segment for its removal from the log. Loads the indexes before their files are renamed or deleted, so that a
+    /// reader that still has a reference to the segment can continue.
     pub fn detach(&self) -> Result<()> {
         self.aborted_txns()?;
         match self.with_indexes(|_| Ok(())) {
-            // The segment is deleted in any case, so its readers have to manage without these indexes.
+            // A corrupt or missing index must not prevent the removal. Only a remaining reader's lookups can fail because of it.
             Err(e) if e.is_corrupt_data() || e.is_not_found() => Ok(()),
             other => other,
         }
     }
 
-    /// Drops the mappings of the index files. The next lookup opens them again.
+    /// Unmaps the index files of a closed segment, if a lookup has opened them. The next lookup opens them again. The in-memory indexes
+    /// of a segment that is appended to stay as they are.
     pub(crate) fn unmap_indexes(&self) {
         if matches!(&**self.indexes.load(), Indexes::Closed(cell) if cell.get().is_some()) {
             self.indexes
@@ -186,7 +190,7 @@ impl Segment {
         }
     }
 
-    /// Returns whether the segment was opened through `fs`.
+    /// Returns whether `fs` is the same file system object that the segment was opened with.
     pub(crate) fn is_in(&self, fs: &dyn FileSystem) -> bool {
         std::ptr::addr_eq(Arc::as_ptr(&self.fs), fs)
     }
@@ -213,6 +217,7 @@ impl Segment {
     }
 }
 
+/// Syncs the file at `path`. A missing file is not an error.
 pub(crate) fn sync_if_exists(fs: &dyn FileSystem, path: &Path) -> Result<()> {
     match fs.open(path, crate::io::OpenMode::Read) {
         Ok(file) => file.sync(),

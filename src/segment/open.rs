@@ -34,7 +34,7 @@ const CHECKED_WHOLE_BYTES: u64 = 64 * 1024;
 /// The result of checking a segment's offset and time index files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IndexFiles {
-    /// Both passed the checks, which may not have covered every entry.
+    /// Both files passed the checks. Of a large file, only the first and last entries were checked.
     Sane,
     /// The offset index is missing. Kafka then recovers the segment, regardless of the recovery point.
     OffsetIndexMissing,
@@ -64,7 +64,8 @@ impl Segment {
         Self::create_in_state(fs, dir, base_offset, options, preallocate_bytes, now, state)
     }
 
-    /// Creates a `.cleaned` segment, which will replace other segments. First deletes any files that an earlier attempt has left.
+    /// Creates a segment whose files have the suffix `.cleaned`, as the cleaner's output has until it replaces the old segments.
+    /// First deletes any files that an earlier attempt has left.
     pub fn create_cleaned(
         fs: &Arc<dyn FileSystem>,
         dir: &Arc<Path>,
@@ -96,6 +97,7 @@ impl Segment {
         segment.state = AtomicU8::new(state.number());
         segment.indexes =
             ArcSwap::from_pointee(Indexes::Growing(Box::new(segment.empty_indexes())));
+        // `false`: the index files are not written yet.
         let writer = SegmentWriter::new(Arc::new(segment), false)?;
         Ok(writer.preallocated(preallocate_bytes.unwrap_or(0)))
     }
@@ -186,21 +188,24 @@ impl Segment {
         }
     }
 
+    /// Returns whether encoded offset index entries are in order and point into the segment.
     pub(super) fn are_offsets_sane(&self, entries: &[u8]) -> bool {
         offset_index::is_sane(entries, self.base_offset, self.size_bytes())
     }
 
+    /// Returns whether encoded time index entries are in order, and have offsets that a segment with this base offset can store.
     pub(super) fn are_times_sane(&self, entries: &[u8]) -> bool {
         let reach = i64::from(MAX_RELATIVE_OFFSET) + 1;
         let end = Offset(self.base_offset.0.saturating_add(reach));
         time_index::is_sane(entries, self.base_offset, end)
     }
 
-    /// Returns whether indexes that are internally consistent also agree with the log. The last entry of each index must lead to its
+    /// Returns whether indexes that are internally consistent also agree with the log. The last entry of each index must match its
     /// batch, and the time index may be empty only if the first batch has no timestamp.
     pub(super) fn agrees_with(&self, indexes: &ClosedIndexes, coverage: Coverage) -> Result<bool> {
         let indexes = IndexView::Closed(indexes);
         if let Some(last) = indexes.last_offset()? {
+            // Scan from the previous entry if it was read. That also shows whether the last entry skips an earlier batch with its offset.
             let from = match coverage {
                 Coverage::Whole => indexes.search_offsets(|e| e.offset < last.offset)?.before,
                 Coverage::Ends => Some(last),
@@ -213,7 +218,7 @@ impl Segment {
             None => Ok(!self
                 .first_batch_timestamp()?
                 .is_some_and(TimestampMs::is_some)),
-            // Without the offset entries in between, finding the batch would take a long scan.
+            // Only the first and last offset entries were read, so finding the batch of the time entry would take a long scan.
             Some(_) if coverage == Coverage::Ends => Ok(true),
             Some(entry) => Ok(self
                 .header_of(&indexes, entry.offset)?
@@ -270,10 +275,13 @@ impl Segment {
         match self.open_sane_indexes(&offset_path, &time_path) {
             Ok(Some(opened)) => return Ok(opened),
             Ok(None) => {}
+            // Another process changed the files while they were read. Rebuild the entries, as for invalid files.
             Err(e) if e.is_changed_meanwhile() => {}
             Err(e) => return Err(e),
         }
         let (offsets, times) = self.derive_indexes()?.encode();
+        // This runs inside a read, which must not sync. The guard keeps the writes below from syncing and closing another file to get a
+        // file descriptor.
         let _borrowing = BorrowingWrites::begin();
         // A failed write is no reason to fail the read, because the entries in memory serve as well.
         let _ = overwrite(&*self.fs, &offset_path, &offsets)
@@ -336,6 +344,7 @@ impl Segment {
                 Some(self.with_indexes(|view| GrowingIndexes::below(capacity, Offset::MAX, &view))?)
             }
         };
+        // Entries that were just loaded from the index files need not be written back.
         let files_are_current = growing.is_some();
         if let Some(growing) = growing {
             self.indexes
@@ -350,7 +359,8 @@ impl Segment {
         self.check_tail_against(Offset::NONE)
     }
 
-    /// As [`Self::check_tail`], with the recovery point as evidence of where the log ends.
+    /// As [`Self::check_tail`]. `recovery_point` is an offset at which a batch is known to end, or -1. It can reveal a corrupt base
+    /// offset in the last batch.
     pub(crate) fn check_tail_against(
         &self,
         recovery_point: Offset,
@@ -358,6 +368,8 @@ impl Segment {
         let entry = self.with_indexes(|indexes| indexes.last_offset())?;
         let position = entry.map_or(0, |e| u64::from(e.position));
         let mut scan = BatchScan::new(Arc::clone(&self.file), position..self.size_bytes());
+        // The lowest offset that the first batch may have. The index entry has its last offset, and a header of magic 2 has the distance
+        // to its base offset. Otherwise only the segment's base offset is known.
         let first = match (entry, scan.frame_at(position)?) {
             (Some(entry), Ok(first)) if first.header.is_v2() => {
                 entry.offset + -i64::from(first.header.last_offset_delta())
@@ -375,6 +387,7 @@ impl Segment {
     /// Returns the offset after the last batch, according to the headers from the last index entry on. Validates nothing, and does not
     /// load the indexes.
     pub(crate) fn estimate_next_offset(&self) -> Result<Offset> {
+        // If the index is missing or empty, `stored` stays zero, and the scan starts at position 0.
         let mut stored = [0; offset_index::ENTRY_BYTES];
         if let Some(index) = self.open_index_file(SegmentFileKind::OffsetIndex)? {
             let last_entry_at = index.len()?.saturating_sub(stored.len() as u64);
@@ -384,6 +397,7 @@ impl Segment {
         let mut scan = BatchScan::headers(Arc::clone(&self.file), 0..self.size_bytes())
             .expecting(self.options.index_interval_bytes);
         let mut position = entry.map_or(0, |e| u64::from(e.position));
+        // The entry is unchecked. If no batch starts at its position, scan the whole segment.
         if scan.frame_at(position)?.is_err() {
             position = 0;
         }
@@ -401,6 +415,7 @@ fn read_for_check(file: &dyn File, entry_bytes: usize) -> Result<Vec<u8>> {
     let len = file.len()?;
     let mut bytes;
     if len <= CHECKED_WHOLE_BYTES || !len.is_multiple_of(entry_bytes as u64) {
+        // A file with a partial entry is invalid, so the read need not cover all of a large one.
         bytes = vec![0; to_usize(len.min(CHECKED_WHOLE_BYTES + 1))];
         let read = file.read_at(&mut bytes, 0)?;
         bytes.truncate(read);
@@ -417,12 +432,13 @@ fn read_for_check(file: &dyn File, entry_bytes: usize) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Adds the index entries that are due while a whole segment is scanned (tests/spec/log.md 2.15). A writer that wrote the segment
-/// without a restart has produced the same entries.
+/// Decides which batches get index entries while a whole segment is scanned, and adds those entries (tests/spec/log.md 2.15). They
+/// equal the entries of a writer that wrote the segment without a restart.
 pub(super) struct EntriesDue {
     interval: u64,
     /// The position of the last batch that got an entry.
     last_entry_position: u64,
+    /// The largest timestamp so far.
     max: MaxTimestamp,
 }
 

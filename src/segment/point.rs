@@ -1,7 +1,7 @@
-//! The fast path for reading a single batch. It takes one index search and usually one read.
+//! The fast path for a *point read*, which reads the one batch that contains an offset. It takes one index search and usually one read.
 //!
-//! It handles only dense batches ([`check::is_dense`]) and never reports corruption. In every other case the caller falls back to the
-//! general read path.
+//! It handles only *dense* batches ([`check::is_dense`]): those of magic 2 that start right after the previous batch and have one record
+//! for each offset. For any other batch, including a corrupt header, the caller falls back to the general read path.
 
 use std::ops::Range;
 
@@ -26,8 +26,8 @@ pub(crate) struct Point {
 impl Segment {
     /// Reads the batch that holds `target` into `buffer`. `batch_bytes` is an estimate of its size.
     ///
-    /// Returns `None` unless all batches from the index entry on are dense and fit in [`POINT_BYTES_MAX`]. The general read path then
-    /// finds the batch or reports the corruption.
+    /// Returns `None` unless all batches from the index entry up to that one are dense and end within [`POINT_BYTES_MAX`] bytes.
+    /// The general read path then finds the batch or reports the corruption.
     #[inline]
     pub(crate) fn read_point(
         &self,
@@ -37,11 +37,14 @@ impl Segment {
         buffer: &mut Vec<u8>,
     ) -> Result<Option<Point>> {
         let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
+        // Choose the index entry at which to start, and the file positions to read first. If the batch of the entry at or above the
+        // target probably contains the target, start there.
         let (mut entry, range) = if let Some(above) = self.likely_range(&around, extent.bytes) {
             (around.ceiling, above)
         } else {
             let below = around.below(extent.bytes);
-            // Estimate the position of the target by interpolating between the two entries, and add a margin.
+            // Read from the entry below the target. Estimate the target's position by interpolating between that entry and the next. Add
+            // two batches and an eighth as a margin.
             let low = around.floor.map_or(self.base_offset, |entry| entry.offset);
             let high = around.ceiling.map_or(extent.limit, |entry| entry.offset);
             let bytes_per_offset =
@@ -51,12 +54,15 @@ impl Segment {
             (around.floor, below.start..below.start + guess + guess / 8)
         };
         let rest = extent.bytes.saturating_sub(range.start);
+        // `wanted` is the number of bytes that the buffer should have, and `held` the number that it has. `at` is the position of the
+        // current batch in the buffer, and `next` the base offset that this batch must have.
         let mut wanted = to_usize(range.end.saturating_sub(range.start)).max(HEADER_BYTES);
         let mut held = 0;
         let mut at = 0;
         let mut next = self.base_offset;
         loop {
             wanted = wanted.min(to_usize(rest));
+            // The segment has no more bytes, or the read has become too large for this path.
             if wanted <= held || wanted > POINT_BYTES_MAX {
                 return Ok(None);
             }
@@ -64,10 +70,11 @@ impl Segment {
             held += self
                 .file
                 .read_mapped(&mut buffer[held..wanted], range.start + held as u64)?;
+            // The file is shorter than the segment's size.
             if held < wanted {
                 return Ok(None);
             }
-            // Follow the headers in the buffer. If the target's batch is not completely there, the outer loop reads more.
+            // Step through the headers in the buffer. If the target's batch is not completely there, the outer loop reads more.
             let mut end = at;
             while let Some(head) = buffer[..held].get(at..at + HEADER_BYTES) {
                 let Ok(header) = check::frame(head, rest - at as u64) else {
@@ -99,6 +106,7 @@ impl Segment {
                     break;
                 }
             }
+            // Read the rest of the current batch, and one more page for the headers after it.
             wanted = end.max(held) + 4096;
         }
     }

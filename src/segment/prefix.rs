@@ -1,6 +1,6 @@
-//! Lets a load skip the first part of the active segment, which the index files already describe.
+//! Lets log loading skip the *prefix* of the active segment: the first batches, whose entries are already in the index files.
 //!
-//! The index entries for that prefix are checked and loaded, and the scan starts at the batch of the last one.
+//! These entries are checked and loaded. The recovery scan then starts at the batch of the last offset entry, not at position 0.
 
 use super::index::{ClosedIndexes, GrowingIndexes, IndexView};
 use super::open::{Coverage, EntriesDue};
@@ -17,7 +17,9 @@ const ENTRIES_AT_ONCE: usize = 2048;
 
 /// The point at which a scan of the segment starts, and the state of the indexes there.
 pub(crate) struct Prefix {
+    /// The index entries of the prefix.
     pub(super) indexes: GrowingIndexes,
+    /// Decides which of the scanned batches get index entries.
     pub(super) entries: EntriesDue,
     /// The position of the first batch to scan.
     pub(super) position: u64,
@@ -26,7 +28,7 @@ pub(crate) struct Prefix {
 }
 
 impl Segment {
-    /// Returns the prefix for a scan of the whole segment.
+    /// Returns a prefix without batches, after which the whole segment is scanned.
     pub(crate) fn empty_prefix(&self) -> Prefix {
         Prefix {
             indexes: self.empty_indexes(),
@@ -37,7 +39,7 @@ impl Segment {
     }
 
     /// Returns the prefix up to the last offset index entry below `end`. Returns `None` if there is no such entry, or if the index
-    /// files contradict the segment.
+    /// files are incomplete or contradict the segment.
     pub(crate) fn indexed_prefix(&self, end: Offset) -> Result<Option<Prefix>> {
         let base = self.base_offset;
         let offsets = self.leading_entries(
@@ -66,10 +68,12 @@ impl Segment {
         let position = u64::from(last.position);
         let batch = BatchScan::headers(self.file.clone(), position..self.size_bytes())
             .intact_at(position)?;
+        // The scan must start at an intact batch, and needs the largest timestamp so far from the last time entry.
         let (Some(batch), Some(time)) = (batch, indexes.last_time()) else {
             return Ok(None);
         };
-        // If the batch has a later timestamp than the last time entry, the time index is incomplete.
+        // Only a header of magic 2 is sure to have the base offset. If the batch has a later timestamp than the last time entry, the
+        // time index is incomplete.
         if !batch.header.is_v2() || batch.header.max_timestamp > time.timestamp {
             return Ok(None);
         }
@@ -81,8 +85,8 @@ impl Segment {
         }))
     }
 
-    /// Returns the offset after the last entry of the time index. Even if a crash has shortened that file, it is complete up to this
-    /// offset.
+    /// Returns the offset up to which the time index is known to be complete, even if a crash has shortened its file. That is the offset
+    /// after its last entry, or the base offset if it has none.
     pub(crate) fn timed_end(&self) -> Result<Offset> {
         let times =
             self.leading_entries(SegmentFileKind::TimeIndex, time_index::ENTRY_BYTES, |_| {
@@ -103,6 +107,7 @@ impl Segment {
         let file = self.fs.open(&self.path(kind), OpenMode::Read)?;
         let mut entries = Vec::new();
         let mut chunk = vec![0; ENTRIES_AT_ONCE * entry_bytes];
+        // A valid index is smaller than its segment, so this bounds the memory for a corrupt file.
         while (entries.len() as u64) < self.size_bytes() {
             let read = file.read_at(&mut chunk, entries.len() as u64)?;
             let stored = chunk[..read].chunks_exact(entry_bytes);

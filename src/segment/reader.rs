@@ -1,5 +1,8 @@
 //! Reads the batches of a segment in order, and returns each valid batch and each corrupt range between them.
 //!
+//! A *defect* is one failed check of a batch. A *corrupt range* reaches from a defective batch to the next valid one. A batch is
+//! *intact* if its CRC matches, and *displaced* if it is intact but its base offset is corrupt.
+//!
 //! The CRC of a batch covers neither its base offset nor its length. The reader therefore checks them against the neighbouring batches,
 //! the segment's offset range and the offset index. [`super::policy`] decides which defects are reported, and [`super::resync`] finds
 //! the next batch after one.
@@ -28,13 +31,13 @@ pub(crate) enum Step {
     End,
 }
 
-/// Checks the batches of one segment file in order.
+/// Checks the batches of one segment file in order. Its [`Consumer`] is the part of klog that reads them, not a Kafka consumer.
 pub(crate) struct BatchReader<'s> {
     scan: BatchScan,
     consumer: Consumer,
     /// The offsets that the remaining batches may have. Ends at [`Offset::MAX`] if the end is unknown.
     allowed: Range<Offset>,
-    /// An offset at which a batch is known to end.
+    /// An offset at which a batch is known to end, or -1.
     recovery_point: Offset,
     /// The segment, if its index file may be used to find the next batch after a defect.
     segment: Option<&'s Segment>,
@@ -42,10 +45,12 @@ pub(crate) struct BatchReader<'s> {
     indexed: Option<&'s Segment>,
     /// The next offset index entry, as found by the last search.
     next_entry: Option<OffsetEntry>,
-    /// The position of a batch that overlaps its predecessor, if either of the two could be the corrupt one.
+    /// The position of a batch whose offsets overlap those of its predecessor, if either of the two could be the displaced one. Both are
+    /// reported as corrupt.
     disputed: Option<u64>,
     /// The position of the first batch after the last corrupt range. That range explains an offset gap before the batch.
     resumed: Option<u64>,
+    /// The state of the search for the next batch after a defect. The first defect creates it.
     resync: Option<Box<Resync>>,
 }
 
@@ -73,6 +78,7 @@ impl<'s> BatchReader<'s> {
         allowed: Range<Offset>,
         consumer: Consumer,
     ) -> Self {
+        // A consumer that checks every CRC needs whole batches. The value in `Defect::Crc` does not affect the action.
         let scan = match consumer.action(Defect::Crc(0)) {
             Action::Report => BatchScan::new(Arc::clone(file), 0..len),
             _ => BatchScan::headers(Arc::clone(file), 0..len),
@@ -80,7 +86,8 @@ impl<'s> BatchReader<'s> {
         Self::new(scan, allowed, consumer)
     }
 
-    /// Also checks base offsets against the offset index of `segment`.
+    /// Uses the offset index of `segment` to find the next batch after a defect. A consumer that delivers records to a caller also
+    /// checks base offsets against it.
     pub(super) fn with_index_of(mut self, segment: &'s Segment) -> Self {
         self.segment = Some(segment);
         self.indexed = self.consumer.delivers().then_some(segment);
@@ -111,7 +118,7 @@ impl<'s> BatchReader<'s> {
         self.scan.bytes_of(scanned).map(Some)
     }
 
-    /// Checks the batch that was returned last, for a consumer that otherwise reads only headers.
+    /// Checks the CRC of the batch that was returned last, for a consumer that otherwise reads only headers.
     pub(crate) fn has_valid_crc(&mut self, scanned: &Scanned) -> Result<bool> {
         self.scan.has_valid_crc(scanned)
     }
@@ -126,6 +133,7 @@ impl<'s> BatchReader<'s> {
             return Ok(Step::End);
         }
         let position = self.scan.position();
+        // The first batch after a corrupt range always gets a CRC check.
         let is_in_doubt = self.resumed == Some(position);
         Ok(match self.examine(position, is_in_doubt)? {
             Ok(scanned) => {
@@ -211,7 +219,8 @@ impl<'s> BatchReader<'s> {
     }
 
     /// Returns whether the next batch starts exactly where this one ends, in bytes and in offsets. That confirms the length
-    /// and the last offset without a CRC. A batch that looks like a marker is always in doubt.
+    /// and the last offset without a CRC. A batch of magic 0 or 1 is never confirmed. Nor is a transaction marker, or a batch that
+    /// differs from one in a single bit.
     fn is_confirmed(&self, scanned: &Scanned) -> Result<bool> {
         let header = &scanned.header;
         let next = self
@@ -223,11 +232,12 @@ impl<'s> BatchReader<'s> {
             && next == header.last_offset.next())
     }
 
-    /// Decides whether a gap before a batch comes from a corrupt base offset. Compaction and replication leave legal gaps.
+    /// Decides whether an offset gap before a batch comes from a corrupt base offset. Compaction and replication leave legal gaps.
     fn is_displaced(&mut self, scanned: &Scanned, follows_corruption: bool) -> Result<bool> {
         let header = &scanned.header;
         let from = self.allowed.start;
-        // The index gives this batch a lower last offset, and the batch would fit there.
+        // `check::slack` is the number of offsets that a range has to spare if the batch is placed in it. It is negative if the range is
+        // too small. First, the batch is displaced if its index entry has a lower last offset, and the batch could end there.
         if let Some(last) = self.indexed_offset(scanned.position)?
             && header.is_v2()
             && last < header.base_offset
@@ -246,10 +256,12 @@ impl<'s> BatchReader<'s> {
             return Ok(self.is_last_displaced(header, follows_corruption));
         };
         let slack = check::slack(header, &(from..next.header.base_offset));
+        // Do not blame this batch if the two do not overlap, if the next is a duplicate of it, or if it could not precede the next anyway.
         if next.header.base_offset > header.last_offset || next.header == *header || slack < 0 {
             return Ok(false);
         }
-        // The two batches overlap, and this one would fit before the next. The next one is suspect too if it would fit after this one.
+        // The two batches overlap, and there are enough free offsets for this one before the next. The next one is suspect too if there
+        // are enough for it after this one. That is no evidence if nothing bounds the offsets and this batch exactly fills its gap.
         let bound = probe
             .intact_at(next.end())?
             .map_or(self.allowed.end, |third| third.header.base_offset);
@@ -263,6 +275,7 @@ impl<'s> BatchReader<'s> {
 
     /// As [`Self::is_displaced`], for a batch that no intact batch follows.
     fn is_last_displaced(&self, header: &BatchHeader, follows_corruption: bool) -> bool {
+        // With a known end, the batch is displaced if it reaches beyond that end but would not without the gap.
         if self.allowed.end < Offset::MAX {
             return header.last_offset >= self.allowed.end
                 && check::slack(header, &self.allowed) >= 0;
@@ -305,12 +318,14 @@ impl<'s> BatchReader<'s> {
             .unwrap_or_else(|| Box::new(Resync::new(&self.scan)));
         let first = self.scan.frame_at(start)?.ok();
         let segment = self.segment;
+        // The index is only extra evidence, so a failure to read it counts as a missing entry.
         let is_indexed = |batch: &Scanned| {
             segment.is_some_and(|segment| segment.has_stored_entry(batch).unwrap_or(false))
         };
         let from = self.allowed.start;
         let mut at = start;
         let mut is_one_batch;
+        // `next` is the offset at which valid batches resume, or `None` if the corrupt range reaches the end of the scan.
         let next = loop {
             let (boundary, is_batch_end) = resync.next_boundary(at, &self.allowed, &is_indexed)?;
             debug_assert!(
@@ -337,7 +352,9 @@ impl<'s> BatchReader<'s> {
                 self.allowed.start = first.header.last_offset.next();
                 break Some(self.allowed.start);
             }
+            // `true` forces a CRC check. If this batch is defective too, it joins the corrupt range and the search continues.
             if let Ok(next) = self.examine(at, true)? {
+                // This decompresses a wrapper of magic 0 or 1. If that fails, the offset in its header is the best that is known.
                 let base = self.scan.base_offset_of(&next);
                 self.resumed = Some(at);
                 break Some(base.unwrap_or(next.header.base_offset));
@@ -359,8 +376,8 @@ impl<'s> BatchReader<'s> {
     }
 }
 
-/// The fast path of lookups: a scan that stops at the first batch that is not dense ([`check::is_dense`]). The caller then switches to
-/// a [`BatchReader`].
+/// The fast path of lookups: a scan of *dense* batches ([`check::is_dense`]), which have magic 2, no offset gap before them and one
+/// record for each offset. It stops at the first other batch, and the caller then switches to a [`BatchReader`].
 pub(super) struct DenseScan {
     allowed: Range<Offset>,
     /// The index entry of the first batch, unless the scan starts at the start of the segment.
@@ -377,6 +394,7 @@ impl DenseScan {
         let Ok(scanned) = scan.frame_at(scan.position())? else {
             return Ok(None);
         };
+        // The index entry has the last offset of the first batch, which gives the base offset to expect.
         if let Some(entry) = self.entry.take() {
             self.allowed.start = entry.offset + -i64::from(scanned.header.last_offset_delta());
         }
@@ -407,8 +425,8 @@ impl Segment {
         reader
     }
 
-    /// Returns whether the offset index file has an entry for `batch`. An exact match is evidence even if the file has not been
-    /// checked.
+    /// Returns whether the offset index file has an entry for `batch`. The file may be unchecked, but an entry with exactly the
+    /// batch's position and last offset is still evidence that the batch is real.
     fn has_stored_entry(&self, batch: &Scanned) -> Result<bool> {
         let file = self
             .fs

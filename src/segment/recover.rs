@@ -49,7 +49,7 @@ pub struct Verified {
     indexes: Indexes,
     max_timestamp: MaxTimestamp,
     valid_bytes: u64,
-    /// Whether the batches end exactly where a sync is known to have reached, and only zeros follow.
+    /// Whether all batches are known to be on disk: they end exactly at the last synced offset, and at most zeros follow.
     pub(crate) is_synced: bool,
     /// The corruption that ended the valid batches before the end of the file, if any.
     pub(crate) corruption: Option<Box<Corruption>>,
@@ -82,7 +82,8 @@ impl Segment {
         self.verify_within(Offset::MAX, Offset::NONE, on_batch)
     }
 
-    /// As [`Self::verify`], with the base offset of the next segment and the recovery point as further evidence.
+    /// As [`Self::verify`], with two offsets that can reveal a corrupt base offset. `limit` is the base offset of the next segment,
+    /// or [`Offset::MAX`] for the last segment. `recovery_point` is an offset at which a batch is known to end, or -1.
     pub(crate) fn verify_within(
         &self,
         limit: Offset,
@@ -92,7 +93,7 @@ impl Segment {
         self.verify_after(self.empty_prefix(), limit, recovery_point, None, on_batch)
     }
 
-    /// As [`Self::verify_within`], for the batches after `prefix`.
+    /// As [`Self::verify_within`], for the batches after `prefix`, the first part of the segment whose index entries are loaded.
     ///
     /// The records below `synced_below` are known to be on disk. Unless the batches end exactly there, the file is synced and dropped
     /// from the page cache, and the remaining batches are read from the disk.
@@ -104,7 +105,8 @@ impl Segment {
         mut synced_below: Option<Offset>,
         mut on_batch: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
-        // If any bytes follow the prefix here, they are unsynced, so reading them before the sync would be wasted.
+        // If the synced records end within the prefix, any batch after it is unsynced. Go straight to the sync below, because that batch
+        // would have to be read again after the sync.
         if synced_below.is_some_and(|synced| synced <= prefix.offset) {
             let mut head = [0; HEADER_BYTES];
             self.file.read_at(&mut head, prefix.position)?;
@@ -112,7 +114,7 @@ impl Segment {
                 synced_below = None;
             }
         }
-        // After a failed sync the page cache may hold batches that the disk lacks.
+        // `drop_cache` syncs the file and discards its cached pages. After a failed sync they may hold batches that the disk lacks.
         if synced_below.is_none() {
             self.file.drop_cache()?;
         }
@@ -139,7 +141,8 @@ impl Segment {
                 reader = reader_of(valid_bytes..self.size_bytes(), next_offset);
                 continue;
             }
-            // A running owner may have changed the end of the last segment. Retry, but only once for the same range.
+            // If this process only reads, the process that writes the log may have changed the end of the last segment meanwhile.
+            // Retry, but only once for the same range.
             let has_stopped = !matches!(step, Ok(Step::Batch(_)));
             if has_stopped && limit == Offset::MAX && self.adopt_changed_tail(&step, valid_bytes)? {
                 let rest = valid_bytes..self.size_bytes();
@@ -191,19 +194,21 @@ impl Segment {
         })
     }
 
-    /// Returns whether `step` failed at `position` because a running owner has trimmed or overwritten the zeros after its last batch.
-    /// If the file was trimmed, adopts its new length.
+    /// Returns whether `step` failed at `position` because another process, which writes the log, has truncated or overwritten the
+    /// preallocated zeros after the last batch. If the file was truncated, adopts its new length.
     #[cold]
     fn adopt_changed_tail(&self, step: &Result<Step>, position: u64) -> Result<bool> {
         let rest = position..self.size_bytes();
         match step {
             Err(e) if e.is_changed_meanwhile() => {
+                // This returns the current length of the file. A read-only open otherwise keeps the length that it saw first.
                 let len = self.file.take_in_growth()?;
                 if rest.contains(&len) {
                     self.size_bytes.store(len, Ordering::SeqCst);
                 }
                 Ok(rest.contains(&len))
             }
+            // Valid batches follow the corrupt bytes. The writer may have completed a batch here since they were read, so read again.
             Ok(Step::Corrupt(lost)) if !lost.is_tail => {
                 let mut again = BatchScan::headers(Arc::clone(&self.file), rest);
                 Ok(again.intact_at(position)?.is_some())
@@ -232,6 +237,7 @@ impl Segment {
         *self.max_timestamp.lock() = Some(verified.max_timestamp);
         self.indexes.store(Arc::new(verified.indexes));
         Ok((
+            // `false`: the index files do not match the rebuilt entries yet.
             SegmentWriter::new(self, false)?,
             Recovery {
                 truncated_bytes,

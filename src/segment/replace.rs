@@ -1,7 +1,8 @@
-//! Truncates a segment while a zero-copy view has pinned some of the bytes to remove.
+//! Truncates a segment while some of the bytes to remove are *pinned*: a zero-copy reader is using them directly in the file.
 //!
-//! Such a file cannot be truncated in place. It is replaced, under the same name, by a copy of the prefix that remains:
-//! 1. The prefix is copied to a `.cleaned` file and synced. Every load, including Kafka's, deletes a leftover `.cleaned` file.
+//! These bytes must stay readable, so the file cannot be truncated in place. It is replaced, under the same name, by a copy of the
+//! prefix that remains:
+//! 1. The prefix is copied to a `.cleaned` file and synced. If a crash leaves this file, klog and Kafka both delete it at startup.
 //! 2. The copy is renamed over the `.log` file, and the directory is synced.
 //!
 //! A crash therefore leaves either the whole segment or the truncated one. See docs/reference/c-abi.md.
@@ -88,6 +89,7 @@ impl Segment {
         }))
     }
 
+    /// Returns the temporary name of the copy: that of the `.log` file with the suffix `.cleaned`.
     fn prefix_file(&self) -> SegmentFile {
         SegmentFile::live(self.base_offset, SegmentFileKind::Log).in_state(FileState::Cleaned)
     }

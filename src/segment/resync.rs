@@ -1,11 +1,12 @@
-//! Finds the next batch boundary after a defect.
+//! Finds the position at which the next batch starts after a corrupt one.
 //!
-//! A record value can contain a valid batch, so a matching CRC alone does not prove a boundary. The evidence, strongest
-//! first:
+//! A batch is *intact* if its CRC matches. That alone does not prove that it is a batch of the log, because a record value can itself
+//! contain an intact batch. The evidence for a boundary, strongest first:
 //!
-//! 1. The CRC of the defective batch matches at its stated length, or at that length with one bit flipped.
+//! 1. The CRC of the corrupt batch matches at its *stated length*, the one in its size field, or at that length with one bit flipped.
 //! 2. A batch starts at the stated length.
-//! 3. A search finds a run of batches that has an index entry, or that does not start or end as a value inside a record would.
+//! 3. A search finds a *run* of consecutive batches. Either one of them has an index entry, or the bytes around the run differ from
+//!    those around a record value.
 
 use std::ops::Range;
 
@@ -18,13 +19,14 @@ use crate::types::Offset;
 
 /// The number of bytes that are searched at a time.
 const WINDOW_BYTES: usize = 64 * 1024;
-/// A run of batches of this length is never treated as a record value.
+/// A run of batches of at least this length is never treated as a record value.
 const LONG_RUN_BYTES: u64 = 16 << 20;
 /// A lost write leaves at least one sector of zeros.
 const SECTOR_BYTES: usize = 512;
 
 /// The state of the search. A reader keeps it for all defects of a file.
 pub(super) struct Resync {
+    /// A second scan of the same file, so that the search does not disturb the reader's own.
     probe: BatchScan,
     /// The number of bytes that may still be checksummed. Without a bound, a crafted file would take quadratic time.
     budget: u64,
@@ -71,7 +73,8 @@ impl Resync {
                 return Ok((batch.end(), true));
             }
         }
-        // A torn write leaves a plausible header. Within the length that it states, only the batch's own CRC proves a boundary.
+        // A torn write leaves a header of magic 2 with the expected base offset. A run that ends within the length stated by such a
+        // header may be a record value of the torn batch, so the search below does not accept it.
         let plausible =
             BatchHeader::parse(&head).filter(|h| h.magic == 2 && h.base_offset == allowed.start);
         let extent_end = plausible.map_or(start, |h| start + u64::from(h.size_bytes));
@@ -97,6 +100,7 @@ impl Resync {
                 self.skipped_intact = true;
                 return Ok((found.position, true));
             }
+            // Accept the batches found only if they are not a record value. Otherwise continue the search after them.
             let (run_end, is_top_level) = self.follow_run(start, found, allowed.end, is_indexed)?;
             if is_top_level && run_end > extent_end {
                 return Ok((found.position, false));
@@ -137,12 +141,13 @@ impl Resync {
             {
                 Ok(true)
             }
+            // A header of magic 0 or 1 is easily matched by chance, so its CRC must match too.
             Ok(next) if is_plausible(&next.header, allowed) => self.is_intact(&next),
             _ => Ok(false),
         }
     }
 
-    /// Searches byte by byte for a plausible header.
+    /// Searches byte by byte, from the position `from` on, for a plausible header.
     fn next_candidate(
         &mut self,
         mut from: u64,
@@ -153,6 +158,7 @@ impl Resync {
         while from < end && self.budget > 0 {
             let window = self.probe.window_at(from, WINDOW_BYTES)?;
             let is_last = from + window.len() as u64 == end || window.len() <= HEADER_BYTES;
+            // The number of positions to try. The next window repeats the last bytes, in which a header would be incomplete.
             let starts = window.len() - if is_last { 0 } else { HEADER_BYTES };
             let is_zero = window == &ZEROS[..window.len()];
             let candidates = if is_zero { 0 } else { starts };
@@ -184,6 +190,7 @@ impl Resync {
     fn follows_records(&mut self, start: u64, position: u64) -> Result<bool> {
         let mut at = start + HEADER_BYTES as u64;
         while at < position && self.budget > 0 {
+            // A record has at least 6 bytes after its length.
             let Ok((len @ 6.., prefix)) = read_varint(self.probe.head_at(at)?) else {
                 return Ok(false);
             };
@@ -193,8 +200,8 @@ impl Resync {
         Ok(at == position)
     }
 
-    /// Follows consecutive batches from `first` on. Returns where they end, and whether they are batches of the log rather than the
-    /// value of a record in the corrupt batch at `start`.
+    /// Follows consecutive batches from `first` on. Returns where they end, and whether they are *top-level*: batches of the log,
+    /// not the value of a record in the corrupt batch at `start`.
     fn follow_run(
         &mut self,
         start: u64,
@@ -202,7 +209,7 @@ impl Resync {
         limit: Offset,
         is_indexed: &dyn Fn(&Scanned) -> bool,
     ) -> Result<(u64, bool)> {
-        // A record value is preceded by its length as a varint.
+        // A record value is preceded by its length as a varint. If the size of `first` precedes it in that form, `first` is a value.
         let mut length = Vec::new();
         write_varlong(&mut length, i64::from(first.header.size_bytes));
         if let Some(before) = first.position.checked_sub(length.len() as u64)
@@ -212,6 +219,7 @@ impl Resync {
         }
         let mut last = first;
         while last.end() < self.probe.end() && last.end() - first.position < LONG_RUN_BYTES {
+            // An index entry proves that the run is top-level. Each check reads the index file, so only the first batches are checked.
             if last.position - first.position < WINDOW_BYTES as u64 && is_indexed(&last) {
                 return Ok((self.probe.end(), true));
             }
@@ -219,13 +227,17 @@ impl Resync {
             match self.probe.frame_at(last.end())? {
                 Ok(next) if is_plausible(&next.header, &(expected..limit)) => last = next,
                 next => {
-                    // A value is followed by the rest of its record. Stored batches stop only at further corruption.
+                    // The run ends here. A value is followed by the rest of its record, whereas top-level batches end only at further
+                    // corruption. Look for signs of that: the expected base offset, or zeros from a lost write. Up to 7 bytes of the
+                    // 8-byte base offset may precede the zeros. A single last byte proves nothing, because it may end a record.
                     let rest = self.probe.window_at(last.end(), SECTOR_BYTES)?;
                     let is_zeroed = rest.len() > 1 && rest.iter().skip(7).all(|byte| *byte == 0);
                     if is_zeroed || rest.starts_with(&expected.0.to_be_bytes()) {
                         return Ok((last.end(), true));
                     }
-                    // The remaining checks use up the budget, so each runs only if the previous ones have found nothing.
+                    // The run is also top-level if its last batch is corrupt, if an intact batch with unexpected offsets follows, or if
+                    // the records of the corrupt batch end where the run starts. These checks use up the budget, so each runs only if
+                    // the previous ones have found nothing.
                     let is_top_level = !self.is_intact(&last)?
                         || matches!(next, Ok(next) if self.is_intact(&next)?)
                         || self.follows_records(start, first.position)?;
@@ -258,8 +270,10 @@ fn has_legacy_lengths(header: &BatchHeader, bytes: &[u8]) -> bool {
             .copied()
             .map(i32::from_be_bytes)
         {
+            // -1 means null, and has no bytes after it.
             Some(len) if len < -1 => return false,
             Some(len) => at += 4 + usize::try_from(len).unwrap_or(0),
+            // The length field is beyond `bytes`. Accept the header if the field is at least inside the message and the search window.
             None => return at < WINDOW_BYTES.min(header.size_bytes as usize),
         }
     }

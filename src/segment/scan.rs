@@ -69,6 +69,7 @@ pub struct BatchScan {
     file: Arc<dyn File>,
     position: u64,
     end: u64,
+    /// The number of bytes that are read at a time.
     chunk_bytes: usize,
     /// The limit to which `chunk_bytes` grows while headers are close together.
     max_chunk_bytes: usize,
@@ -76,6 +77,7 @@ pub struct BatchScan {
     buffer: Vec<u8>,
     buffer_at: u64,
     held: usize,
+    /// See [`Self::mapped`].
     is_mapped: bool,
 }
 
@@ -110,7 +112,7 @@ impl BatchScan {
         self
     }
 
-    /// Makes the scan read with [`File::read_mapped`].
+    /// Lets the scan copy from a memory mapping of the file, if the user has enabled that ([`File::read_mapped`]).
     pub(super) fn mapped(mut self) -> Self {
         self.is_mapped = true;
         self
@@ -146,19 +148,22 @@ impl BatchScan {
 
     /// Returns the next batch, or `None` if less than a whole batch is left.
     ///
-    /// Fails with CORRUPT_MESSAGE and the position if the size field is below 14, or if the batch is too short for its magic.
+    /// Fails with CORRUPT_MESSAGE and the position if the size field is below 14, the minimum for any magic, or if the batch is too
+    /// short for its own magic.
     pub fn next_batch(&mut self) -> Result<Option<Scanned>> {
         match self.frame_at(self.position)? {
             Ok(scanned) => {
                 self.position = scanned.end();
                 Ok(Some(scanned))
             }
+            // `Torn` means that the batch does not end within the scan.
             Err(Defect::Torn(_)) => Ok(None),
             Err(defect) => Err(Error::corrupt(defect.to_string()).at_position(self.position)),
         }
     }
 
-    /// Parses the header at `position`, without moving there.
+    /// Parses the header at `position`, without moving there. The inner error means that the size field is impossible or that the batch
+    /// is incomplete.
     #[inline]
     pub(crate) fn frame_at(
         &mut self,
@@ -181,7 +186,7 @@ impl BatchScan {
         Ok(self.sum_of(scanned)?.check().is_ok())
     }
 
-    /// Returns the offset field of the batch at `position`, without changing the buffer.
+    /// Returns the offset in the first 8 bytes of the batch at `position`, or `None` if fewer bytes remain. Does not change the buffer.
     pub(crate) fn offset_field_at(&self, position: u64) -> Result<Option<Offset>> {
         let mut field = [0; 8];
         if let Some(held) = self.held_from(position).first_chunk() {
@@ -192,6 +197,7 @@ impl BatchScan {
         Ok(Some(Offset(i64::from_be_bytes(field))))
     }
 
+    /// Returns the bytes of the header at `position`, or fewer at the end of the scan.
     #[inline]
     pub(super) fn head_at(&mut self, position: u64) -> Result<&[u8]> {
         self.window_at(position, HEADER_BYTES)
@@ -242,6 +248,7 @@ impl BatchScan {
             .map_err(|e| e.at_position(scanned.position))
     }
 
+    /// Computes the CRC of a batch, piece by piece.
     fn sum_of(&mut self, scanned: &Scanned) -> Result<BatchSum> {
         let mut sum = BatchSum::new(&scanned.header);
         let piece_bytes = self.chunk_bytes.max(CHUNK_BYTES);
@@ -257,6 +264,7 @@ impl BatchScan {
     /// Returns the next batch, or `None` if less than a whole batch is left. Fails with CORRUPT_MESSAGE unless the batch has a valid
     /// CRC and its offsets are at or above `expected`.
     pub fn next_valid(&mut self, expected: Offset) -> Result<Option<Scanned>> {
+        // A `BatchReader` owns its scan, so move this scan into one for a single step, and then take it back.
         let placeholder = self.probe();
         let scan = std::mem::replace(self, placeholder);
         let mut reader = BatchReader::new(scan, expected..Offset::MAX, Consumer::Recovery);
@@ -265,6 +273,7 @@ impl BatchScan {
         match step? {
             Step::Batch(scanned) => Ok(Some(scanned)),
             Step::End => Ok(None),
+            // An incomplete batch is not an error. Move back to its start, so that its bytes count as the rest of the scan.
             Step::Corrupt(lost) if matches!(lost.defect, Defect::Torn(_)) => {
                 self.position = lost.bytes.start;
                 Ok(None)

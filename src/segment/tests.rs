@@ -1,4 +1,7 @@
 //! Tests of one segment, mostly on a simulated disk: appends, lookups, recovery, and the bytes of its indexes.
+//!
+//! A prefix in a test name is the rule that the test checks: `log_md_14_1` is in tests/spec/log.md, `hc11` in tests/spec/hard-cases.md
+//! and `d20` in docs/reference/compatibility.md. An index interval of 0 gives every batch but the first an index entry.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -53,12 +56,14 @@ fn batch(base: i64, records: i64, max: i64, value_bytes: usize) -> Vec<u8> {
     builder.finish(&options).unwrap().to_vec()
 }
 
+/// Creates a simulated disk with one partition directory. Returns the disk, the same disk as a file system, and the directory.
 fn sim() -> (SimFs, Arc<dyn FileSystem>, Arc<Path>) {
     let sim = SimFs::new();
     sim.create_dir(Path::new("/t-0")).unwrap();
     (sim.clone(), Arc::new(sim), Path::new("/t-0").into())
 }
 
+/// Creates an empty segment with the base offset `base`, without preallocation.
 fn writer(
     fs: &Arc<dyn FileSystem>,
     dir: &Arc<Path>,
@@ -82,10 +87,12 @@ fn append(writer: &mut SegmentWriter, batches: &[Vec<u8>]) {
     writer.commit(&headers);
 }
 
+/// Reads a file of the partition directory.
 fn file(fs: &dyn FileSystem, name: &str) -> Option<Vec<u8>> {
     read_file(fs, &Path::new("/t-0").join(name)).unwrap()
 }
 
+/// Returns the offset index as pairs of an offset and a position.
 fn offsets(segment: &Segment) -> Vec<(i64, u32)> {
     let entries = segment.with_indexes(|i| i.offset_entries()).unwrap();
     entries
@@ -94,6 +101,7 @@ fn offsets(segment: &Segment) -> Vec<(i64, u32)> {
         .collect()
 }
 
+/// Returns the time index as pairs of a timestamp and an offset.
 fn times(segment: &Segment) -> Vec<(i64, i64)> {
     let entries = segment.with_indexes(|i| i.time_entries()).unwrap();
     entries
@@ -114,7 +122,8 @@ fn g_segment_index_entries_of_single_appends() {
             ..OPTIONS
         },
     );
-    // The appends that produced the golden files: base offset, last offset, size, max timestamp.
+    // The appends from which Kafka wrote the expected index bytes below: base offset, last offset, size, max timestamp. `T` is a fixed
+    // timestamp.
     for (base, last, size, max) in [
         (1000, 1000, 73, T),
         (1001, 1001, 73, T + 5),
@@ -126,6 +135,7 @@ fn g_segment_index_entries_of_single_appends() {
         (1008, 1008, 73, T + 1),
     ] {
         let records = last - base + 1;
+        // Find the value size that gives the batch the required size.
         let bytes = (0..40)
             .map(|n| batch(base, records, max, n))
             .find(|b| b.len() == size)
@@ -157,10 +167,11 @@ fn g_segment_index_entries_of_single_appends() {
     );
 }
 
-/// Builds a batch of five records and 116 bytes, as in tests/spec/log.md 14.
+/// Builds a batch of five records and 116 bytes, as in tests/spec/log.md 14. `base` is its base offset, and `max` its max timestamp.
+/// Consecutive batches thus start at the positions 0, 116, 232, 348 and so on.
 fn five(base: i64, max: i64) -> Vec<u8> {
     let built = batch(base, 5, max, 2);
-    assert_eq!(built.len(), 116, "the batch of log.md 14");
+    assert_eq!(built.len(), 116, "the size in tests/spec/log.md 14");
     built
 }
 
@@ -193,6 +204,7 @@ fn log_md_14_2_and_d20_a_full_index_stays_full_and_the_append_succeeds() {
         0,
         SegmentOptions {
             index_interval_bytes: 100,
+            // Space for 6 offset entries, and for 4 time entries, of which the last is reserved.
             index_bytes_max: 48,
         },
     );
@@ -206,7 +218,7 @@ fn log_md_14_2_and_d20_a_full_index_stays_full_and_the_append_succeeds() {
     assert_eq!(
         times(&segment).last(),
         Some(&(1011, 59)),
-        "the free slot is for the last entry"
+        "closing adds the final entry in the reserved slot"
     );
     assert_eq!(
         segment
@@ -240,13 +252,13 @@ fn translate_finds_the_batch_that_holds_an_offset_or_the_next_one() {
     };
     assert_eq!(at(0), Some((0, 0)));
     assert_eq!(at(4), Some((0, 0)));
-    assert_eq!(at(5), Some((10, 116)), "a hole leads to the next batch");
+    assert_eq!(at(5), Some((10, 116)), "a gap resolves to the next batch");
     assert_eq!(at(24), Some((20, 232)));
     assert_eq!(at(25), None);
     assert_eq!(
         segment.translate(Offset(20), 300).unwrap(),
         None,
-        "nothing beyond the given end"
+        "a batch that ends beyond the given position is not returned"
     );
     assert_eq!(segment.read_next_offset().unwrap(), Offset(25));
 }
@@ -268,13 +280,18 @@ fn hc11_a_wrong_offset_index_is_made_anew_before_it_is_used() {
     close(w);
     let good = file(&*fs, "00000000000000000000.index").unwrap();
     let good_times = file(&*fs, "00000000000000000000.timeindex").unwrap();
+    // Three entries, each a relative offset and a position of 4 bytes: (9, 116), (14, 232), (19, 348). The segment has 464 bytes.
     assert_eq!(good.len(), 24);
+    // The last position is far beyond the end of the segment.
     let mut position = good.clone();
     position[20..24].copy_from_slice(&1_000_000u32.to_be_bytes());
+    // The first offset is above the second.
     let mut swapped = good.clone();
     swapped[3] = 20;
+    // The last position is 256 + 232, just beyond the end of the segment.
     let mut wrong_batch = good.clone();
     wrong_batch[23] = 232;
+    // The first offset is negative.
     let mut negative = good.clone();
     negative[0] = 0x80;
     for damaged in [
@@ -282,6 +299,7 @@ fn hc11_a_wrong_offset_index_is_made_anew_before_it_is_used() {
         swapped,
         wrong_batch,
         negative,
+        // Only zeros, and a partial entry at the end.
         vec![0; 32],
         [good.clone(), vec![1; 3]].concat(),
     ] {
@@ -300,8 +318,10 @@ fn hc11_a_wrong_offset_index_is_made_anew_before_it_is_used() {
             "{damaged:?}"
         );
     }
+    // A time entry has 12 bytes, and starts with a timestamp of 8. Make the third timestamp larger than that of its batch.
     let mut later = good_times.clone();
     later[24 + 7] += 1;
+    // No entry, one or two zero entries, a partial entry, and the wrong timestamp.
     for damaged in [&[], &[0; 12][..], &[0; 24], &good_times[..13], &later] {
         let path = segment_path("00000000000000000000.timeindex");
         write_all(&*fs, &path, damaged);
@@ -335,18 +355,23 @@ fn recovery_cuts_in_front_of_the_first_wrong_byte() {
         bytes[at] ^= 1;
         bytes
     };
+    // The contents of the `.log` file, and the number of bytes that recovery keeps.
     let cases: Vec<(Vec<u8>, u64)> = vec![
         (good.clone(), 348),
+        // A flipped bit in the records of the second batch, in its size field, and in the records of the third batch.
         (flip(120 + 60), 116),
         (flip(116 + 11), 116),
         (flip(300), 232),
+        // The third batch is incomplete.
         (good[..347].to_vec(), 232),
         (good[..240].to_vec(), 232),
+        // Zeros or garbage follow the last batch.
         ([good.clone(), vec![0; 4096]].concat(), 348),
         ([good.clone(), vec![7; 5]].concat(), 348),
         // A decreasing offset ends the log, regardless of the index interval (tests/spec/hard-cases.md HC13).
         ([good.clone(), five(2, 9)].concat(), 348),
         ([good.clone(), five(10, 9)].concat(), 348),
+        // An offset gap is legal.
         ([good.clone(), five(100, 9)].concat(), 464),
     ];
     for (bytes, kept) in cases {
@@ -361,7 +386,7 @@ fn recovery_cuts_in_front_of_the_first_wrong_byte() {
             assert_eq!(
                 file(&*fs, "00000000000000000000.log").unwrap(),
                 bytes,
-                "cut only when finished"
+                "the file must not be truncated before finish"
             );
             writer.finish().unwrap();
             assert_eq!(writer.segment().size_bytes(), kept);
@@ -394,6 +419,7 @@ fn hc22_an_io_error_in_recovery_cuts_nothing() {
 fn hc12_bytes_behind_the_last_batch_are_noticed() {
     let (_, fs, dir) = sim();
     let good = [five(0, 1), five(5, 2)].concat();
+    // The number of zeros after the last batch. Kafka ignores up to 17 trailing bytes, and rejects more (tests/spec/records.md 2.14).
     for (tail, in_order) in [
         (0, true),
         (1, false),
@@ -427,6 +453,7 @@ fn hc42_b_an_index_cut_by_another_process_is_an_error_and_no_signal() {
             ..OPTIONS
         },
     );
+    // Enough batches that the index files are memory-mapped instead of read whole.
     let batches: Vec<_> = (0..2000).map(|i| five(5 * i, 1000 + i)).collect();
     append(&mut w, &batches);
     let size = w.segment().size_bytes();
@@ -480,6 +507,7 @@ fn hc42_c_existing_empty_indexes_grow_by_entries() {
     let mut w = segment.into_writer().unwrap();
     append(&mut w, &[five(0, 1), five(5, 2)]);
     close(w);
+    // Each file has exactly one entry.
     assert_eq!(file(&*fs, "00000000000000000000.index").unwrap().len(), 8);
     assert_eq!(
         file(&*fs, "00000000000000000000.timeindex").unwrap().len(),
@@ -491,8 +519,10 @@ fn hc42_c_existing_empty_indexes_grow_by_entries() {
 fn log_md_2_14_the_first_record_at_or_after_a_time() {
     let (_, fs, dir) = sim();
     let mut w = writer(&fs, &dir, 0, OPTIONS);
+    // The records have the timestamps 100-104, 200-204 and 150-154.
     append(&mut w, &[five(0, 104), five(5, 204), five(10, 154)]);
     let segment = w.segment();
+    // Returns the timestamp and offset of the first record at or after the offset `start` with a timestamp of at least `t`.
     let find = |t, start| {
         segment
             .find_by_timestamp(TimestampMs(t), Offset(start), 348, 1000)
@@ -515,6 +545,7 @@ fn zeros_ahead_cost_no_synced_byte_at_any_power_cut_and_end_with_the_preallocati
     let name = "00000000000000000000.log";
     disk.sync_all();
     disk.record_moments();
+    // The disk records its state at each change (a *moment*). A power cut at any moment must leave all synced bytes.
     let (writes, mut synced) = (disk.counts().writes, Vec::new());
     for n in 0..30 {
         let bytes = batch(n, 1, T, 10_000);
@@ -530,9 +561,10 @@ fn zeros_ahead_cost_no_synced_byte_at_any_power_cut_and_end_with_the_preallocati
     assert_eq!(
         disk.counts().writes - writes,
         30 + 2,
-        "two steps were filled"
+        "30 appends, and 2 writes of 256 KiB of zeros"
     );
     w.finish().unwrap();
+    // `finish` has removed the preallocated space, so later appends write no zeros.
     (30..60).for_each(|n| append(&mut w, &[batch(n, 1, T, 10_000)]));
     assert_eq!(w.segment().file().len().unwrap(), w.segment().size_bytes());
 }

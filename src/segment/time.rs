@@ -115,7 +115,7 @@ impl Segment {
         let around =
             self.with_indexes(|indexes| indexes.search_times(|e| e.timestamp <= target))?;
         let from = around.before.map_or(self.base_offset, |e| {
-            // No record up to the entry's offset has a later timestamp than the entry, so these records can be skipped.
+            // No record up to the entry's offset has a later timestamp than the entry. If that is below the target, skip them all.
             if e.timestamp < target {
                 e.offset.saturating_next()
             } else {
@@ -125,13 +125,14 @@ impl Segment {
         let from = from.max(start);
         let (mut scan, entry) =
             self.scan_to(from, end, |bytes| likely_bytes(&around, target, bytes))?;
+        // The fast path handles only *dense* batches: those of magic 2, without an offset gap before them or inside them.
         let mut dense = DenseScan::new(self.base_offset..limit, entry);
         while let Some(scanned) = dense.next(&mut scan)? {
             if scanned.header.max_timestamp < target {
                 continue;
             }
-            // First search the part of the batch that is already buffered. After an error, no match, or a match in the last record,
-            // read the whole batch instead.
+            // First search the part of the batch that is already buffered, which often saves a read. After an error, no match, or a
+            // match in the last record, read and search the whole batch.
             let header = &scanned.header;
             let buffered = scan.held_from(scanned.position);
             if can_skim(header)
@@ -153,7 +154,7 @@ impl Segment {
         if dense.is_complete(&scan) {
             return Ok(None);
         }
-        // The fast path met a batch that is not dense. Search again with the general reader.
+        // The fast path met a batch that it cannot handle. Search again with the general reader.
         let mut reader = self.reader_near(scan, from, limit, Consumer::Read)?;
         loop {
             match reader.step_to(from)? {
@@ -187,6 +188,7 @@ impl Segment {
                 Step::Batch(scanned) if scanned.header.max_timestamp == max.timestamp => {
                     break scanned;
                 }
+                // Corruption is an error only if it reaches the batch with the largest timestamp. An earlier corrupt range is skipped.
                 Step::Corrupt(lost) if lost.offsets.end > max.offset => {
                     return Err(self.error_of(&lost));
                 }
@@ -218,7 +220,8 @@ impl Segment {
         Ok(self.first_header()?.map(|header| header.max_timestamp))
     }
 
-    /// Returns whether the segment can be split. An unreadable segment returns true, so that the split reports the error.
+    /// Returns whether the segment has more than one batch, and so can be split into smaller segments. Returns true after a read error,
+    /// so that the caller tries the split and gets the error from there.
     pub(crate) fn has_several_batches(&self) -> bool {
         match self.first_header() {
             Ok(Some(first)) => u64::from(first.size_bytes) < self.size_bytes(),
@@ -260,7 +263,7 @@ fn first_reaching(
     Ok(None)
 }
 
-/// Returns whether the timestamps and offsets of the records can be read without a full decode.
+/// Returns whether the batch can be *skimmed*: the timestamps and offsets of its records can be read without a full decode.
 fn can_skim(header: &BatchHeader) -> bool {
     header.is_v2() && !header.attributes.is_compressed()
 }
@@ -286,7 +289,7 @@ fn skim_to(
 }
 
 /// Returns how many of the `bytes` between two index entries to read first: up to where `target` would be if timestamps were spread
-/// evenly, plus a margin. Copying these bytes is most of the cost of a lookup.
+/// evenly, plus a margin of 1/32. Copying these bytes is most of the cost of a lookup.
 fn likely_bytes(around: &Around<TimeEntry>, target: TimestampMs, bytes: u64) -> u64 {
     match (around.before, around.at) {
         (Some(before), Some(after)) if before.timestamp < target => {
@@ -302,6 +305,7 @@ fn likely_bytes(around: &Around<TimeEntry>, target: TimestampMs, bytes: u64) -> 
 }
 
 fn record_time(header: &BatchHeader, timestamp: TimestampMs, offset: Offset) -> RecordTime {
+    // A batch without a leader epoch stores -1.
     let leader_epoch = Some(header.leader_epoch).filter(|epoch| epoch.0 >= 0);
     RecordTime {
         timestamp,

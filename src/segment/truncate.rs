@@ -1,9 +1,13 @@
-//! Truncates a segment at an offset.
+//! Truncates a segment at a target offset: removes the batch that contains the target, and all later batches. "Cut" in a name here
+//! means truncation.
 //!
 //! The steps are ordered so that a failure to read or copy changes nothing, and no reader reads beyond the new end:
 //! 1. [`Segment::plan_cut`] computes what will remain.
 //! 2. [`Segment::take_cut`] applies that plan in memory, and the log publishes its new end.
-//! 3. [`SegmentWriter::cut_back`] and [`Segment::keep_aborted`] truncate the files.
+//! 3. [`SegmentWriter::cut_back`] truncates the `.log` file, and [`Segment::keep_aborted`] truncates the transaction index.
+//!
+//! Bytes of the `.log` file are *pinned* while a zero-copy reader uses them directly in the file. They must stay readable, so such a
+//! file is not truncated in place. Step 1 copies the bytes that remain, and step 3 renames the copy over the file.
 //!
 //! Implements tests/spec/log.md 2.18.
 
@@ -28,7 +32,7 @@ pub struct SegmentCut {
     indexes: GrowingIndexes,
     max_timestamp: MaxTimestamp,
     aborted: usize,
-    /// A copy of the remaining bytes, if the file is pinned and has to be replaced ([`super::replace`]).
+    /// The copy that will replace the `.log` file, if some of the bytes to remove are pinned ([`super::replace`]).
     prefix: Option<Arc<dyn File>>,
 }
 
@@ -39,12 +43,13 @@ impl SegmentCut {
         self.size_bytes
     }
 
-    /// Returns the base offset of the batch that holds the target, or the target if no batch holds it.
+    /// Returns the first offset that the truncation removes. Batches are removed whole, so this is the base offset of the batch that
+    /// contains the target offset. If no readable batch contains the target, it is the target itself.
     pub(crate) fn first_removed(&self) -> Offset {
         self.first_removed
     }
 
-    /// Returns the number of entries that remain in the transaction index.
+    /// Returns the number of aborted transactions that remain in the transaction index, for [`Segment::keep_aborted`].
     #[must_use]
     pub fn aborted(&self) -> usize {
         self.aborted
@@ -52,15 +57,17 @@ impl SegmentCut {
 }
 
 impl Segment {
-    /// Plans the removal of the batch that holds `target` and of all later batches. The segment does not change. Work that takes much
-    /// space or time is done here, so that it fails before any change.
+    /// Plans the removal of the batch that contains `target` and of all later batches. The segment does not change. The steps that
+    /// need much time or disk space run here, so that their failure leaves the segment as it was.
     pub fn plan_cut(self: &Arc<Self>, target: Offset) -> Result<SegmentCut> {
+        // If the target is beyond the last batch, all bytes remain.
         let size_bytes = self
             .position_of(target, self.size_bytes())?
             .unwrap_or(self.size_bytes());
         let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
         let indexes = self.with_indexes(|view| GrowingIndexes::below(capacity, target, &view))?;
         let mut max_timestamp = self.max_timestamp()?;
+        // The largest timestamp may be in a removed batch, so compute it again. A segment without timestamps has none afterwards either.
         if max_timestamp.timestamp.is_some() {
             max_timestamp = self
                 .max_timestamp_below(size_bytes, &indexes)
@@ -75,8 +82,11 @@ impl Segment {
         }
         let mut removed = BatchScan::headers(Arc::clone(&self.file), size_bytes..self.size_bytes());
         let first_removed = match removed.next_batch() {
+            // The base offset is unchecked and may be corrupt, so raise it to the segment's base offset. If the target is in an offset
+            // gap, the batch starts after the target, but the truncation still starts at the target.
             Ok(Some(batch)) => batch.header.base_offset.max(self.base_offset).min(target),
             Err(e) if !e.is_corrupt_data() => return Err(e),
+            // No whole batch follows, or its header is corrupt. Corruption in the bytes to remove must not prevent their removal.
             Ok(None) | Err(_) => target,
         };
         Ok(SegmentCut {
@@ -89,7 +99,8 @@ impl Segment {
         })
     }
 
-    /// Returns the largest timestamp in the first `end` bytes: that of the last time entry, unless a later batch has a larger one.
+    /// Returns the largest timestamp in the first `end` bytes. The last time index entry has the largest timestamp up to its offset, so
+    /// only the batches from there on are scanned.
     fn max_timestamp_below(&self, end: u64, indexes: &GrowingIndexes) -> Result<MaxTimestamp> {
         let mut max = MaxTimestamp::from_last_entry(indexes.last_time(), self.base_offset);
         let position = IndexView::Growing(indexes)
@@ -113,9 +124,11 @@ impl Segment {
         self.indexes
             .store(Arc::new(Indexes::Growing(Box::new(cut.indexes))));
         *self.max_timestamp.lock() = Some(cut.max_timestamp);
+        // As in Kafka, an emptied segment counts as new for time-based rolling.
         if cut.size_bytes == 0 {
             self.created.store(now.0, Ordering::SeqCst);
         }
+        // `false`: the index files do not match the entries in memory, because they may still have removed entries.
         Ok(SegmentWriter::new(Arc::clone(self), false)?.with_prefix(cut.prefix))
     }
 }

@@ -1,4 +1,5 @@
-//! The transaction index of a segment. It lists the aborted transactions, and the first of them creates the file.
+//! The transaction index of a segment. It lists the transactions whose abort markers are in the segment. The `.txnindex` file is created
+//! for the first entry.
 //!
 //! The entries are read on first use and cached. Every change to the file clears the cache. Implements tests/spec/records.md 8.2-8.5.
 
@@ -11,7 +12,7 @@ use crate::format::txn_index::{self, AbortedTxn, ENTRY_BYTES};
 use crate::io::{OpenMode, open_bounded};
 use crate::types::{Offset, to_usize};
 
-/// An index may have this size however small its segment is, because it can be written before its `.log` file.
+/// An index of up to this size is accepted however small its segment is, because the index can reach the disk before the `.log` file.
 const ALWAYS_ALLOWED_BYTES: u64 = 1 << 20;
 /// The number of bytes that are read at a time. It is a multiple of the entry size.
 const PIECE_BYTES: usize = 4096 * ENTRY_BYTES;
@@ -30,7 +31,8 @@ impl Segment {
 
     fn read_aborted(&self) -> Result<Vec<AbortedTxn>> {
         let path = self.path(SegmentFileKind::TxnIndex);
-        // Each entry stands for a marker, which is larger than the entry. A valid index is thus smaller than its segment.
+        // Each entry has an abort marker in the segment, and a marker is larger than an entry. A valid index is thus smaller than its
+        // segment, and a larger file is treated as corrupt.
         let bytes_max = self.size_bytes().max(ALWAYS_ALLOWED_BYTES);
         // CORRUPT_INDEX tells the code that loads the segment to rebuild the index.
         let corrupt = |e: Error| Error::new(ErrorKind::CorruptIndex, e.to_string()).in_file(&path);
@@ -43,6 +45,7 @@ impl Segment {
         let mut at = 0;
         while at < len {
             let read = file.read_at(&mut piece, at)?;
+            // Ignore a partial entry at the end of the file. The next append overwrites it.
             let whole = piece.get(..read - read % ENTRY_BYTES).unwrap_or_default();
             if whole.is_empty() {
                 break;
@@ -109,7 +112,8 @@ impl Segment {
         let mut cached = self.aborted.lock();
         *cached = None;
         let path = self.path(SegmentFileKind::TxnIndex);
-        // Use stat before open: an append that failed for lack of file descriptors must be undone without one.
+        // This also rolls back a failed append, which may have failed for lack of file descriptors. `stat` needs none, so the file is
+        // opened only if it must be truncated.
         match self.fs.stat(&path) {
             Ok(stat) if stat.len > bytes => {
                 let file = self.fs.open(&path, OpenMode::ReadWrite)?;

@@ -3,6 +3,8 @@
 //! An append has two steps. [`SegmentWriter::store`] writes the bytes after the end of the segment, where readers ignore them.
 //! [`SegmentWriter::commit`] then adds the index entries in memory and publishes the new size; it cannot fail.
 //!
+//! The writer can also fill the file with zeros ahead of the last batch. That allocates disk blocks before the appends that need them.
+//!
 //! Implements tests/spec/log.md 2.5-2.7, 2.19 and tests/spec/records.md 6.7, 7.4.
 
 use std::path::Path;
@@ -27,7 +29,9 @@ use crate::types::{TimestampMs, to_usize};
 #[derive(Debug)]
 pub struct SegmentWriter {
     segment: Arc<Segment>,
+    /// The segment's in-memory indexes. Always [`Indexes::Growing`].
     growing: Arc<Indexes>,
+    /// The number of bytes that were appended since the last offset index entry.
     bytes_since_entry: u64,
     max_timestamp: MaxTimestamp,
     /// The max timestamp of the first batch. It is read on first use (tests/spec/log.md 2.10).
@@ -37,7 +41,8 @@ pub struct SegmentWriter {
     /// How many bytes of the offset index and of the time index are known to be in their files.
     stored_index_bytes: [usize; 2],
     changes: FileChanges,
-    /// A prepared copy that replaces the `.log` file at the next truncation; see [`Segment::prefix_if_pinned`].
+    /// A copy of the bytes that remain after a truncation. [`Self::cut_back`] renames it over a `.log` file that cannot be truncated in
+    /// place.
     prefix: Option<Arc<dyn File>>,
     zero_fill: ZeroFill,
 }
@@ -61,7 +66,8 @@ impl FileChanges {
 }
 
 impl SegmentWriter {
-    /// Creates the writer of a segment. The segment's indexes must be [`Indexes::Growing`].
+    /// Creates the writer of a segment. The segment's indexes must be [`Indexes::Growing`]. `files_are_current` is true if the index
+    /// files already match the entries in memory.
     pub(super) fn new(segment: Arc<Segment>, files_are_current: bool) -> Result<Self> {
         let max_timestamp = segment.max_timestamp()?;
         let growing = segment.indexes();
@@ -88,8 +94,8 @@ impl SegmentWriter {
         self
     }
 
-    /// Counts the index interval from the last entry. Kafka counts it from the load, so a process that appends little in each run would
-    /// never add an entry.
+    /// Makes the bytes since the last index entry count towards `index.interval.bytes`. Kafka restarts that count when it loads the
+    /// segment. With Kafka's rule, a process that appends little in each run would never add an entry.
     pub(crate) fn resume_index_interval(&mut self) -> Result<()> {
         let last = self
             .segment
@@ -147,7 +153,7 @@ impl SegmentWriter {
         file.write_at(bytes, end)
     }
 
-    /// As [`Self::store`], but writes one batch through a mapping. [`Self::has_zeros_for`] must be true for it. The length field is
+    /// As [`Self::store`], but writes one batch through a memory mapping. [`Self::has_zeros_for`] must be true for it. The length field is
     /// stored last, so that another process never mistakes a partial batch for a whole one.
     pub(crate) fn store_mapped(&self, batch: &[u8]) -> Result<()> {
         debug_assert!(
@@ -172,7 +178,8 @@ impl SegmentWriter {
             .saturating_sub(self.segment.size_bytes())
     }
 
-    /// Writes zeros up to a position, unless there is no space for them.
+    /// Writes zeros from the end of the segment up to the position `upto`, unless the disk has no space for them. `pages` sets the size
+    /// of each write.
     pub(crate) fn try_fill(&mut self, upto: u64, pages: Pages) -> Result<()> {
         let end = self.segment.size_bytes();
         self.zero_fill
@@ -217,6 +224,7 @@ impl SegmentWriter {
         self.segment.size_bytes.store(position, Ordering::SeqCst);
     }
 
+    /// Adds the index entries for the batch at `position`. Adds none if an entry cannot store that position.
     fn add_entries(&self, header: &BatchHeader, position: u64) {
         let (Some(growing), Ok(position)) = (self.indexes(), u32::try_from(position)) else {
             return;
@@ -230,8 +238,9 @@ impl SegmentWriter {
 
     /// Truncates the `.log` file to the segment's size, after a failed append or a truncation of the log.
     ///
-    /// If the bytes to remove are pinned ([`crate::io::File::pin`]), the file is instead durably replaced by its prefix.
-    /// [`Self::segment`] then returns a new segment. The old one can still be read up to the truncation point.
+    /// The bytes to remove may be *pinned*: a zero-copy reader is using them directly in the file ([`crate::io::File::pin`]). The file is
+    /// then durably replaced by a copy of the bytes that remain, and [`Self::segment`] returns a new segment. The old segment can still
+    /// be read up to the truncation point.
     pub fn cut_back(&mut self) -> Result<()> {
         self.zero_fill = ZeroFill::default();
         self.changes.has_truncated = true;
@@ -243,6 +252,7 @@ impl SegmentWriter {
         match prefix {
             None => segment.file.set_len(segment.size_bytes()),
             Some(prefix) => {
+                // Keep the copy until the swap has succeeded, so that a retry after an error uses the same copy.
                 self.prefix = Some(Arc::clone(&prefix));
                 self.segment = segment.swapped_for(prefix)?;
                 self.prefix = None;
@@ -256,14 +266,14 @@ impl SegmentWriter {
     ///
     /// The indexes in memory do not change, so appends may continue. This must then be called again.
     pub fn finish(&mut self) -> Result<()> {
-        // The truncation also ends the write mapping, so it is needed even if appends have used up all zeros.
+        // Truncating also removes the memory mapping of `store_mapped`, so it is needed even if appends have overwritten all zeros.
         if self.zero_fill.filled() > 0 || self.segment.file.len()? != self.segment.size_bytes() {
             self.cut_back()?;
         }
         self.finish_indexes()
     }
 
-    /// Writes the index files as a closed segment has them.
+    /// Writes the offset and time index files, including the final time entry of a closed segment.
     pub fn finish_indexes(&mut self) -> Result<()> {
         if let Some(growing) = self.indexes()
             && !self.files_are_current
@@ -282,7 +292,7 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Writes the part of `content` that one of the [`INDEX_FILES`] lacks.
+    /// Makes the file `INDEX_FILES[at]` equal to `content`. Writes only the part that is not stored yet.
     fn write_index(&mut self, at: usize, content: &[u8]) -> Result<()> {
         let path = self.segment.path(INDEX_FILES[at]);
         let file = self.segment.fs.open(&path, OpenMode::Create)?;
@@ -309,8 +319,8 @@ impl SegmentWriter {
     }
 }
 
-/// Overwrites a file in place with exactly `content`. This is not atomic, so it is only for files that are not trusted unless their
-/// segment was closed cleanly.
+/// Overwrites a file in place with exactly `content`. A crash can leave it half written, so this is only for index files, which are
+/// not trusted unless their segment was closed cleanly.
 pub(super) fn overwrite(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<()> {
     let file = fs.open(path, OpenMode::Create)?;
     if !content.is_empty() {

@@ -10,7 +10,8 @@ use crate::io::{File, Pages, file_size_limit, write_zeros};
 
 /// A preallocated file is filled up to the next multiple of this size.
 const STEP_BYTES: u64 = 256 * 1024;
-/// A smaller segment is not filled, so it takes no more disk space than its batches. Among thousands of logs, most may stay small.
+/// A preallocated file is filled only once its batches reach this size. Among thousands of logs most may stay small, and they should
+/// take no more disk space than their batches.
 const BUSY_BYTES: u64 = 16 * 1024;
 
 /// Tracks how far a segment file has been filled with zeros.
@@ -36,14 +37,15 @@ impl ZeroFill {
         self.filled
     }
 
-    /// Fills the part of a range that has not been filled yet. The range must not overlap a batch.
+    /// Fills the part of a range that has not been filled yet. The range must not overlap a batch. `pages` sets the size of each write.
     pub(super) fn fill(&mut self, file: &dyn File, zeros: Range<u64>, pages: Pages) -> Result<()> {
         write_zeros(file, zeros.start.max(self.filled)..zeros.end, pages)?;
         self.filled = self.filled.max(zeros.end);
         Ok(())
     }
 
-    /// As [`Self::fill`], but a lack of space is not an error. The zeros of a partial write are then truncated.
+    /// As [`Self::fill`], but a lack of space is not an error. The zeros of a partial write are then truncated. Does nothing if the
+    /// range has failed before, or exceeds the process's file size limit.
     pub(super) fn try_fill(
         &mut self,
         file: &dyn File,
@@ -63,9 +65,12 @@ impl ZeroFill {
         }
     }
 
-    /// Fills the next step of a preallocated file, if a small write is about to enter the hole.
+    /// Called before an append writes the positions `write`. Fills a preallocated file up to the next multiple of [`STEP_BYTES`], if the
+    /// append would otherwise write into the hole.
     #[inline]
     pub(super) fn prepare(&mut self, file: &dyn File, write: &Range<u64>) {
+        // Do nothing if the write ends beyond the hole or within the written zeros, or if the segment is still small. A large write
+        // needs no zeros either, because it allocates many blocks at once.
         if write.end > self.preallocated
             || write.end <= self.filled
             || write.start < BUSY_BYTES
@@ -110,6 +115,7 @@ mod tests {
             len in prop_oneof![Just(0), 0..4 * STEP_BYTES],
             sizes in proptest::collection::vec(prop_oneof![9 => 1u64..30_000, 1 => 1..2 * STEP_BYTES], 1..50),
         ) {
+            // `len` is the preallocated length, and `sizes` are those of the appends. Each append writes bytes with the value 7.
             let (disk, file, mut zero_fill) = preallocated(len);
             let (mut end, mut fills) = (0, 0);
             for size in sizes {

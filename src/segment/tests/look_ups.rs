@@ -1,9 +1,13 @@
 //! Compares lookups by offset and by timestamp with a linear scan, and counts the reads that they take.
+//!
+//! The helpers come from the parent module. The last argument of `find_by_timestamp`, 1000, limits the size of a decompressed record,
+//! and has no effect here.
 
 use proptest::prelude::*;
 
 use super::*;
 
+/// `index.interval.bytes`.
 const INTERVAL: u64 = 400;
 
 fn options() -> SegmentOptions {
@@ -35,6 +39,7 @@ fn closed_or_not(writer: SegmentWriter, is_closed: bool) -> Arc<Segment> {
 proptest! {
     #[test]
     fn a_look_up_finds_what_a_walk_over_all_finds(
+        // The value sizes give batches that are smaller than the index interval, near it, and larger.
         shapes in proptest::collection::vec(
             (1i64..6, prop_oneof![0usize..20, 100usize..130, 200usize..1000], prop_oneof![4 => Just(0i64), 1 => 1i64..9], 20i64..90),
             1..40,
@@ -48,6 +53,7 @@ proptest! {
         let appended = batches(&shapes);
         append(&mut w, &appended);
         let segment = closed_or_not(w, is_closed);
+        // The lookups may read only the first `visible` batches.
         let visible = end.index(appended.len() + 1);
         let end: usize = appended.iter().take(visible).map(Vec::len).sum();
         let bytes = appended.concat();
@@ -58,6 +64,7 @@ proptest! {
             places.push((at, Batch::new(batch).unwrap()));
             at += batch.len();
         }
+        // Look up every offset, and two beyond the end.
         for target in 0..=last + 2 {
             let expected = places.iter().find(|(_, b)| b.header().last_offset.0 >= target);
             let mut ahead = vec![0; buffer_bytes];
@@ -73,6 +80,7 @@ proptest! {
                 prop_assert_eq!(Some(batch.base_offset), expected.map(|(_, b)| b.header().base_offset));
             }
         }
+        // Look up timestamps from below the smallest to above the largest.
         for time in 10..95 {
             for start in [0, last / 2, last] {
                 let all = appended[..visible].iter().flat_map(|bytes| {
@@ -95,6 +103,7 @@ proptest! {
 fn a_batch_larger_than_the_interval_takes_one_read() {
     let (disk, fs, dir) = sim();
     let mut w = writer(&fs, &dir, 0, options());
+    // 20 batches of five records with values of 300 bytes, and with the max timestamps 100, 200 and so on.
     let shapes: Vec<_> = (0..20).map(|i| (5, 300, 0, 100 * (i + 1))).collect();
     append(&mut w, &batches(&shapes));
     let segment = w.segment();
@@ -107,12 +116,13 @@ fn a_batch_larger_than_the_interval_takes_one_read() {
             .translate_reading(Offset(offset), end, &mut buffer)
             .unwrap()
             .unwrap();
-        assert_eq!(held, batch.size_bytes as usize, "all of it is there");
+        assert_eq!(held, batch.size_bytes as usize, "the whole batch was read");
         let found = segment
             .find_by_timestamp(TimestampMs(100 * (offset / 5 + 1)), Offset(0), end, 1000)
             .unwrap();
+        // The lookup was for the max timestamp of the batch, which belongs to its last record.
         assert_eq!(found.map(|r| r.offset.0), Some(offset / 5 * 5 + 4));
-        assert_eq!(disk.counts().reads - before, 2, "one each");
+        assert_eq!(disk.counts().reads - before, 2, "one read per lookup");
     }
 }
 
@@ -120,6 +130,7 @@ fn a_batch_larger_than_the_interval_takes_one_read() {
 fn among_small_batches_a_look_up_takes_one_read() {
     let (disk, fs, dir) = sim();
     let mut w = writer(&fs, &dir, 0, options());
+    // 200 batches of one record with a value of 10 bytes.
     append(&mut w, &batches(&vec![(1, 10, 0, 50); 200]));
     let segment = w.segment();
     for offset in 0..200 {
@@ -135,8 +146,10 @@ fn among_small_batches_a_look_up_takes_one_read() {
 #[test]
 fn without_mappings_an_index_that_its_owner_rewrites_misleads_nobody() {
     let (_, fs, dir) = sim();
+    // Without memory mappings, a large index is read page by page, and a checksum detects a page that has changed.
     let fs: Arc<dyn FileSystem> = Arc::new(crate::io::UnmappedFs::new(fs));
     let mut w = writer(&fs, &dir, 0, options());
+    // 1000 batches that are each larger than the index interval, so that the index is too large to be read whole.
     append(&mut w, &batches(&vec![(1, 500, 0, 50); 1000]));
     let segment = close(w);
     let before = offsets(&segment);
@@ -145,6 +158,7 @@ fn without_mappings_an_index_that_its_owner_rewrites_misleads_nobody() {
     // Point each entry at the batch after its own. The index is then wrong, but still sorted.
     for (i, pair) in before.windows(2).enumerate() {
         let position = pair[1].1.to_be_bytes();
+        // An entry has 8 bytes, and its position is in the last 4.
         index.write_at(&position, 8 * i as u64 + 4).unwrap();
     }
     for offset in (0..1000).map(Offset) {
@@ -154,7 +168,9 @@ fn without_mappings_an_index_that_its_owner_rewrites_misleads_nobody() {
     assert_eq!(offsets(&segment), before);
 }
 
-/// A lookup estimates the position of a timestamp in a batch. The timestamps here are spread evenly, clustered at the start of the
+/// A lookup estimates the position of a timestamp in a batch, and first reads only up to there.
+///
+/// The timestamps here are spread evenly, clustered at the start of the
 /// batch's time range, or clustered at its end. The estimate is then right, too short or too long.
 #[test]
 fn a_look_up_by_time_reads_half_a_batch_where_times_are_even_and_is_right_where_not() {
@@ -162,6 +178,7 @@ fn a_look_up_by_time_reads_half_a_batch_where_times_are_even_and_is_right_where_
     for (way, time_of) in times.into_iter().enumerate() {
         let (disk, fs, dir) = sim();
         let mut w = writer(&fs, &dir, 0, OPTIONS);
+        // Ten batches of 100 records. Each batch covers one second.
         let time = |offset: i64| TimestampMs(offset / 100 * 1000 + time_of(offset % 100));
         for base in (0..1000).step_by(100) {
             let mut builder = BatchBuilder::new();
@@ -177,12 +194,14 @@ fn a_look_up_by_time_reads_half_a_batch_where_times_are_even_and_is_right_where_
             append(&mut w, &[builder.finish(&options).unwrap().to_vec()]);
         }
         let (end, before) = (w.segment().size_bytes(), disk.counts());
+        // 800 lookups, from the third batch on. The first batch has no index entry to estimate from.
         for offset in 200..1000 {
             let found = w
                 .segment()
                 .find_by_timestamp(time(offset), Offset(0), end, 1000);
             assert_eq!(found.unwrap().map(|r| r.offset.0), Some(offset), "{way}");
         }
+        // The limits for an average lookup: the number of reads, and the bytes read as a percentage of one batch (`end / 10`).
         let (reads_max, percent_max) = if way == 0 { (1, 56) } else { (2, 100) };
         let bytes = (disk.counts().bytes_read - before.bytes_read) / 800;
         assert!(
