@@ -23,7 +23,8 @@ pub struct LogBounds {
     pub start: Offset,
     /// The log end offset.
     pub end: Offset,
-    /// Records at or above this offset may belong to an open transaction, or be unreplicated.
+    /// The last stable offset, or a lower bound that the caller imposes. Records at or above it are not cleaned, because they may belong
+    /// to an open transaction or be unreplicated.
     pub last_stable: Offset,
 }
 
@@ -72,7 +73,7 @@ pub fn segment_range(
     start..end.max(start)
 }
 
-/// Returns the segments from the one that holds `from` on, without the active segment.
+/// Returns the segments from the one that contains `from` on, without the active segment, which is the last of `segments`.
 #[must_use]
 pub fn non_active(segments: &[DirtySegment], from: Offset) -> &[DirtySegment] {
     let Some(active) = segments.last() else {
@@ -99,6 +100,7 @@ pub fn first_uncleanable(
     let active = segments.last().map_or(bounds.end, |active| active.base);
     let mut bound = bounds.last_stable.min(active);
     if min_lag_ms > 0 {
+        // A segment with a timestamp after this time is too young to be cleaned.
         let oldest = now.0.wrapping_sub(min_lag_ms);
         let young = non_active(segments, first_dirty)
             .iter()
@@ -145,7 +147,7 @@ pub struct Cleanable {
 }
 
 impl Cleanable {
-    /// Measures the clean and the cleanable part of a log.
+    /// Measures the clean and the cleanable part of a log. `uncleanable` is the result of [`first_uncleanable`].
     #[must_use]
     pub fn new(
         segments: &[DirtySegment],
@@ -154,6 +156,7 @@ impl Cleanable {
         delay_ms: i64,
     ) -> Self {
         let active = segments.last().map_or(uncleanable, |active| active.base);
+        // Only whole segments are cleaned, so round down to a base offset, at most that of the active segment.
         let first_uncleanable = non_active(segments, uncleanable)
             .first()
             .map_or(active, |segment| segment.base);
@@ -218,6 +221,7 @@ pub fn filthiest(candidates: &[Cleanable]) -> Option<usize> {
 mod tests {
     use super::*;
 
+    /// Builds segments from their base offset, size and largest timestamp. The last one is the active segment.
     fn segments(all: &[(i64, u64, i64)]) -> Vec<DirtySegment> {
         let segment = |&(base, bytes, time): &(i64, u64, i64)| DirtySegment {
             base: Offset(base),
@@ -227,6 +231,7 @@ mod tests {
         all.iter().map(segment).collect()
     }
 
+    /// Returns the bounds of a log with this start and end offset, and with no open transaction.
     fn bounds(start: i64, end: i64) -> LogBounds {
         LogBounds {
             start: Offset(start),
@@ -235,6 +240,7 @@ mod tests {
         }
     }
 
+    /// Returns the cleanable range without a compaction lag, and whether the checkpoint must be rewritten.
     fn cleanable(
         list: &[DirtySegment],
         checkpoint: Option<i64>,
@@ -251,6 +257,8 @@ mod tests {
     #[test]
     fn hc10_a_checkpoint_that_does_not_fit_the_log_harms_nothing() {
         let list = segments(&[(0, 216, 1), (3, 216, 1), (6, 216, 1)]);
+        // The checkpoint and the log start offset. Expected: the first dirty offset, the first uncleanable offset, the clean bytes, the
+        // cleanable bytes, and whether the checkpoint is rewritten.
         for (checkpoint, start, expected) in [
             (None, 0, (0, 6, 0, 432, false)),
             (Some(3), 0, (3, 6, 216, 216, false)),
@@ -287,6 +295,7 @@ mod tests {
     #[test]
     fn cleaner_md_12_32_checkpoints_are_repaired() {
         let log = bounds(0, 3);
+        // Expected: the first dirty offset, and whether the checkpoint is rewritten.
         for (checkpoint, expected) in [
             (-5, (0, true)),
             (0, (0, false)),
@@ -307,6 +316,7 @@ mod tests {
 
     #[test]
     fn cleaner_md_12_31_one_young_segment_holds_back_those_behind_it() {
+        // With a minimum lag of 1000 ms, the segments are old enough at 1100, 3000 and 1500. The second delays the third.
         let list = segments(&[(0, 70, 100), (1, 70, 2000), (2, 70, 500), (3, 0, -1)]);
         let upto =
             |now| first_uncleanable(&list, Offset(0), &bounds(0, 3), 1000, TimestampMs(now)).0;
@@ -315,11 +325,13 @@ mod tests {
 
     #[test]
     fn cleaner_md_12_33_what_waited_too_long_must_be_cleaned() {
+        // The timestamps -1 and 0 are ignored. With a maximum lag of 1000 ms, the batch from 500 is overdue after 1500.
         let delay =
             |now| compaction_delay_ms([500, -1, 0, 900].map(TimestampMs), 1000, TimestampMs(now));
         assert_eq!([1500, 1501].map(delay), [0, 1]);
         assert_eq!(compaction_delay_ms([TimestampMs(-1)], 1, TimestampMs(9)), 0);
         let list = segments(&[(0, 70, 1), (1, 70, 1)]);
+        // A log that is 1 ms overdue is cleaned whatever the minimum ratio, but only if it has cleanable bytes.
         let overdue = Cleanable::new(&list, Offset(0), Offset(1), 1);
         assert!(overdue.is_candidate(1.0));
         let nothing = Cleanable::new(&list, Offset(1), Offset(1), 1);

@@ -1,8 +1,8 @@
 //! Removes chosen records, such as all those with one key, from the files of a log, regardless of its cleanup policy.
 //!
-//! Only the segments that hold such records are rewritten, and the cleaner's swap replaces them. Other records keep their offsets. A
-//! batch that loses all its records remains as an empty batch, so producer sequences, transactions and the range of offsets stay
-//! complete.
+//! Only the segments that hold such records are rewritten, and each copy atomically replaces its original, as after a compaction.
+//! Other records keep their offsets. A batch that loses all its records remains as an empty batch, so producer sequences, transactions
+//! and the range of offsets stay complete.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub struct Erased {
 /// A predicate that returns true for the records to erase.
 pub(crate) type Choice<'a> = &'a dyn Fn(&Record<'_>) -> bool;
 
-/// Finds and removes the chosen records of one log. The caller must keep the cleaner off the log.
+/// Finds and removes the chosen records of one log. The caller must ensure that the cleaner does not run on it meanwhile.
 pub(crate) struct Eraser<'a> {
     log: &'a Log,
     is_erased: Choice<'a>,
@@ -39,8 +39,10 @@ pub(crate) struct Eraser<'a> {
 }
 
 impl<'a> Eraser<'a> {
+    /// `held_bytes_max` limits the memory for one batch.
     pub(crate) fn new(log: &'a Log, is_erased: Choice<'a>, held_bytes_max: Option<usize>) -> Self {
         let body_bytes_max = to_usize(u64::from(log.config().max_decompressed_message_bytes));
+        // Erasing does not compact by key, so the bitmap of superseded records is empty and the offset map gets 0 bytes.
         let superseded = Superseded::new(Offset::ZERO, Offset::ZERO, 0);
         Self {
             log,
@@ -61,10 +63,12 @@ impl<'a> Eraser<'a> {
     /// Removes the chosen records, and deletes the files that held them. Corruption anywhere in the log fails the call before any
     /// change, because a corrupt batch may hold such a record.
     pub(crate) fn erase(&mut self) -> Result<Erased> {
+        // First complete any segment replacement or truncation that failed halfway.
         self.log.resume()?;
+        // `shape` is the log's truncation counter. It is taken before the search, so that a truncation from here on is detected.
         let (_, shape) = self.log.segments_and_shape();
         let (found, affected) = self.find()?;
-        // The key index may still contain a key after its records were deleted.
+        // Delete the key index, klog's files for finding records by key. It may contain a key even if none of its records is left.
         self.log.key_files().erase()?;
         if let Some(last) = affected.last() {
             // The active segment cannot be replaced, so roll it first.
@@ -75,9 +79,11 @@ impl<'a> Eraser<'a> {
         }
         for segment in affected {
             let rewritten = self.rewrite(&segment, shape);
+            // Tell readers that keys may be gone. This precedes the error check, because a failed rewrite may have replaced the segment.
             self.log.published().note_erasure();
             rewritten?;
-            // Delete each old segment before rewriting the next, which needs the least free space.
+            // Delete each old segment before rewriting the next, so that only one extra copy takes disk space. The largest time makes
+            // every delayed deletion due now.
             drop(segment);
             self.log.remove_due(TimestampMs(i64::MAX))?;
         }
@@ -108,7 +114,7 @@ impl<'a> Eraser<'a> {
         Ok((Erased { records, segments }, affected))
     }
 
-    /// Replaces a segment with a copy that lacks the chosen records.
+    /// Replaces a segment with a copy that lacks the chosen records. Fails if the log was truncated since `shape` was taken.
     fn rewrite(&mut self, segment: &Arc<Segment>, shape: Shape) -> Result<()> {
         let aborted = segment.aborted_txns()?;
         let bytes_max = u64::from(MAX_RELATIVE_OFFSET);

@@ -13,12 +13,12 @@ use crate::error::Result;
 use crate::log::{Log, LogEnd, SegmentList, Shape};
 use crate::types::{Offset, TimestampMs};
 
-/// A snapshot of a log and its cleanable range. It is the input of a cleaning pass.
+/// A snapshot of a log and its cleanable range. It is the input of a *pass*, one cleaning of the log.
 #[derive(Clone, Debug)]
 pub struct Examined {
     /// The segments at the time of the snapshot.
     pub(super) segments: Arc<SegmentList>,
-    /// Detects a truncation of the log since the snapshot.
+    /// The log's truncation counter at the time of the snapshot. If it changes, the pass cannot replace any more segments.
     pub(super) shape: Shape,
     /// The end of the log at the time of the snapshot. A pass ignores later appends.
     pub(super) end: LogEnd,
@@ -29,7 +29,8 @@ pub struct Examined {
 }
 
 impl Examined {
-    /// Pretends that a new segment starts at `end`, and that the records from there on are uncleanable. Only for a dry run.
+    /// Changes the snapshot as if a segment were split at `end`, so that a dry run can predict what cleaning the first part would free.
+    /// All of that part counts as dirty, and the records from `end` on are uncleanable.
     pub(crate) fn split_at(mut self, end: LogEnd) -> Self {
         self.end = end;
         self.cleanable.first_dirty = self.cleanable.first_dirty.min(end.segment_base);
@@ -54,7 +55,7 @@ pub fn examine(
     active: Active,
     now: TimestampMs,
 ) -> Result<Examined> {
-    // First complete any swap or truncation that failed halfway.
+    // First complete any segment replacement or truncation that failed halfway.
     log.resume()?;
     let config = log.config();
     let (list, shape) = log.segments_and_shape();
@@ -62,9 +63,11 @@ pub fn examine(
     let bounds = LogBounds {
         start: log.start_offset(),
         end: end.offset,
+        // Records that a consumer group in `klog.retention.groups` has not consumed yet are not cleaned either.
         last_stable: watermarks.last_stable_offset().min(log.first_unconsumed()),
     };
     let dirty = first_dirty(checkpoint, &bounds);
+    // A largest timestamp may need I/O, and only `min.compaction.lag.ms` uses it.
     let needs_times = config.min_compaction_lag_ms > 0;
     let mut segments = Vec::with_capacity(list.len() + 1);
     for segment in list.iter() {
@@ -79,6 +82,7 @@ pub fn examine(
             largest_timestamp,
         });
     }
+    // An empty active segment would not be rolled.
     if active == Active::AsIfRolled && segments.last().is_some_and(|last| last.bytes > 0) {
         segments.push(DirtySegment {
             base: end.offset,
@@ -94,6 +98,7 @@ pub fn examine(
         now,
     );
     let max_lag_ms = config.max_compaction_lag_ms;
+    // With the default of `max.compaction.lag.ms` no record is ever overdue, so the first batches need not be read.
     let delay_ms = if max_lag_ms == i64::MAX {
         0
     } else {

@@ -1,7 +1,9 @@
 //! The rules that decide whether the cleaner keeps a batch and each of its records.
 //!
 //! These are pure functions; `rewrite.rs` applies them. A batch's *delete horizon* is the time from which its tombstones, or its
-//! transaction marker, may be removed. Implements tests/spec/cleaner.md 6.2-6.6 and docs/reference/compatibility.md D82.
+//! transaction marker, may be removed. The *offset map* has the latest offset of each key in the dirty part of the log.
+//!
+//! Implements tests/spec/cleaner.md 6.2-6.6 and docs/reference/compatibility.md D82.
 
 use crate::format::batch::BatchHeader;
 use crate::types::{Offset, TimestampMs};
@@ -16,7 +18,7 @@ pub enum LastOfProducer {
     MarkersOf(i16),
 }
 
-/// What happens to a batch if none of its records is kept.
+/// What happens to a batch if none of its records is kept, like Kafka's `BatchRetention`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Retention {
     /// The batch is deleted without reading its records.
@@ -56,7 +58,8 @@ pub fn discards_records(header: &BatchHeader, can_discard: bool, now: TimestampM
     }
 }
 
-/// Returns whether a batch is the last one of a producer that is still in the producer state (tests/spec/cleaner.md 6.3).
+/// Returns whether a batch is the last one of its producer (tests/spec/cleaner.md 6.3). `known` is that producer's last write, or `None`
+/// if the producer is no longer in the producer state.
 #[must_use]
 pub fn is_last_of_producer(header: &BatchHeader, known: Option<LastOfProducer>) -> bool {
     match known {
@@ -122,7 +125,7 @@ pub struct BatchRule {
     pub mapped_upto: Offset,
     /// The rule for tombstones of magic 0 and 1.
     pub legacy_tombstones: LegacyTombstones,
-    /// The time of the pass.
+    /// The time of this cleaning, with which delete horizons are compared.
     pub now: TimestampMs,
 }
 
@@ -243,7 +246,7 @@ pub enum Outcome {
 /// Decides what is written in place of a batch (tests/spec/cleaner.md 6.6).
 ///
 /// `starts_horizon` is true for a marker whose transaction has no data left. Such a marker, or a tombstone, gets `new_horizon` when it
-/// is kept for the first time. `new_horizon` is `None` if a batch cannot store that time.
+/// is kept for the first time. `new_horizon` is `None` if computing it has overflowed.
 #[must_use]
 pub fn outcome(
     header: &BatchHeader,
@@ -264,9 +267,11 @@ pub fn outcome(
     if sets_horizon {
         return Outcome::Rewritten(new_horizon);
     }
+    // A batch of magic 0 or 1 is rewritten even if it keeps all its records, which converts it to magic 2.
     if kept.records == kept.of && header.is_v2() {
         return Outcome::Verbatim;
     }
+    // A negative horizon counts as no horizon.
     Outcome::Rewritten(current_horizon.filter(|horizon| horizon.0 >= 0))
 }
 
@@ -283,6 +288,7 @@ mod tests {
     use crate::format::batch::{Attributes, BatchHeader};
     use crate::types::{LeaderEpoch, ProducerId};
 
+    /// Returns the header of a batch with the offsets 10 to 14, from producer 1 with epoch 3. `control` makes it a control batch.
     fn header(control: bool, horizon: Option<i64>) -> BatchHeader {
         BatchHeader {
             magic: 2,
@@ -328,6 +334,7 @@ mod tests {
             producer_id: ProducerId(-1),
             ..data
         };
+        // Two high watermarks: one far beyond the batch, and one directly after it.
         let (far, here) = (Offset(99), Offset(15));
         for (batch, known, high_watermark, discards, expected) in [
             (
@@ -382,6 +389,7 @@ mod tests {
         }
     }
 
+    /// Returns the rule for a data batch of magic 2 at the time 100, with an offset map that covers the offsets up to 20.
     fn rule() -> BatchRule {
         BatchRule {
             discards_records: false,
@@ -394,6 +402,7 @@ mod tests {
         }
     }
 
+    /// Returns the fate of a record. `latest` is the offset of its key in the offset map.
     fn fate(
         batch: &BatchRule,
         offset: i64,
@@ -468,6 +477,7 @@ mod tests {
     #[test]
     fn cleaner_md_6_6_what_is_written_in_place_of_a_batch() {
         let new = Some(TimestampMs(1100));
+        // `records` of the five records are kept. The other flag below, an argument of `outcome`, is `starts_horizon`.
         let kept = |records, has_tombstone| Kept {
             records,
             of: 5,
@@ -517,7 +527,7 @@ mod tests {
         assert_eq!(
             outcome(&old, empty, kept(0, false), false, new),
             Outcome::Empty,
-            "D82"
+            "docs/reference/compatibility.md D82"
         );
         assert_eq!(
             outcome(&plain, any, kept(5, true), false, None),

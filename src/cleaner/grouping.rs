@@ -1,7 +1,7 @@
 //! Divides segments into groups. The cleaner merges each group into one new segment.
 //!
-//! Grouping uses the sizes before cleaning. A group of several segments must fit the size limits of one segment, and its offsets must
-//! fit in the 31 bits of a relative offset. Implements tests/spec/cleaner.md 4.4.
+//! Grouping uses the sizes before cleaning. A group of several segments must stay within the size limits of one segment, and its
+//! offsets must fit in the 31 bits of a relative offset. Implements tests/spec/cleaner.md 4.4.
 
 use std::ops::Range;
 
@@ -38,6 +38,7 @@ pub fn group_segments(
     first_uncleanable: Offset,
 ) -> Vec<Range<usize>> {
     let mut groups: Vec<Range<usize>> = Vec::new();
+    // The base offset and the total sizes of the last group. The first segment replaces these initial values.
     let mut sum = SegmentSize {
         base: Offset::ZERO,
         log_bytes: 0,
@@ -72,6 +73,7 @@ pub fn group_segments(
 /// Returns whether a segment may join the group whose totals are `sum`. `next_base` is the base offset of the following segment. An empty
 /// segment may join regardless of its offsets (KAFKA-12889).
 fn fits(sum: &SegmentSize, segment: &SegmentSize, next_base: Offset, limits: GroupLimits) -> bool {
+    // The largest relative offset that the group could have with this segment.
     let span = next_base.0.wrapping_sub(1).wrapping_sub(sum.base.0);
     sum.log_bytes + segment.log_bytes <= limits.log_bytes
         && sum.offset_index_bytes + segment.offset_index_bytes <= limits.index_bytes
@@ -97,6 +99,8 @@ mod tests {
         }
     }
 
+    /// Returns the number of segments in each group, after checking that the groups cover all segments. `upto` is the first
+    /// uncleanable offset.
     fn lengths(segments: &[SegmentSize], upto: i64) -> Vec<usize> {
         let groups = group_segments(segments, LIMITS, Offset(upto));
         let mut at = 0;
@@ -121,7 +125,7 @@ mod tests {
         assert_eq!(
             of(&[5000, 0, 5000]),
             [1, 1, 1],
-            "nothing fits beside what is too large"
+            "no segment joins a group that is already too large"
         );
         assert_eq!(of(&[0, 0, 1000, 0]), [4]);
         assert_eq!(of(&[]), [0; 0]);
@@ -129,6 +133,7 @@ mod tests {
 
     #[test]
     fn indexes_are_summed_too() {
+        // Groups two segments that both have these index sizes. The limit for each index is 80 bytes.
         let with = |offsets: u64, times: u64| {
             let big = SegmentSize {
                 offset_index_bytes: offsets,
@@ -154,6 +159,7 @@ mod tests {
     #[test]
     fn hc9_and_cleaner_md_12_18_a_group_spans_no_more_than_31_bits() {
         let m = i64::from(MAX_RELATIVE_OFFSET);
+        // The second segment ends before `n`. It joins the first only if its last offset is at most `m`.
         for (n, expected) in [(m + 1, vec![2, 1]), (m + 2, vec![1, 2])] {
             let segments = [segment(0, 1), segment(10, 1), segment(n, 1)];
             assert_eq!(lengths(&segments, n + 5), expected, "{n}");
@@ -163,6 +169,7 @@ mod tests {
             [2, 1]
         );
         assert_eq!(lengths(&[segment(0, 1), segment(5, 1)], m + 2), [1, 1]);
+        // Empty segments join regardless of their offsets.
         assert_eq!(
             lengths(&[segment(0, 1), segment(5, 0), segment(m + 9, 0)], m + 20),
             [3]

@@ -1,6 +1,9 @@
 //! Log compaction: finds the cleanable part of a log, maps each key to its latest offset, and rewrites the segments without the
 //! superseded records.
 //!
+//! A *pass* is one cleaning of one log. It rewrites the segments in groups. After each group, a *swap* atomically replaces the old
+//! segments with the new ones.
+//!
 //! [`examine::examine`] finds the range to clean, and [`pass::clean`] cleans it. [`state`] prevents two threads from cleaning the same
 //! log, and lets others wait for the end of a pass. [`crate::manager`] chooses the next log, and owns the checkpoints and threads.
 //!

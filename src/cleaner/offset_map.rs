@@ -1,4 +1,4 @@
-//! The cleaner's map from a key to its latest offset. It holds as many keys as fit in a given amount of memory.
+//! The cleaner's map from a key to its latest offset. A memory limit determines how many keys it can store.
 //!
 //! The map stores a keyed 128-bit hash in place of each key. Each map draws a new random secret for the hash and never persists it. A
 //! producer therefore cannot craft two colliding keys, which would make the cleaner drop a live record.
@@ -73,7 +73,9 @@ enum Place {
 #[derive(Debug)]
 pub struct OffsetMap {
     hasher: SipHasher24,
+    /// The number of slots that the memory limit allows.
     slots_max: usize,
+    /// The number of keys at which the map is full.
     keys_max: usize,
     /// The number of slots that can be a key's home. Overflow slots may follow them.
     homes: usize,
@@ -96,6 +98,7 @@ impl OffsetMap {
         Self::with_key(memory_bytes, load_factor, &key)
     }
 
+    /// As [`Self::new`], with `key` as the secret of the hash function.
     fn with_key(memory_bytes: u64, load_factor: f64, key: &[u8; 16]) -> Result<Self> {
         let slots_max = slots_of(memory_bytes);
         let keys_max = keys_max(slots_max, load_factor);
@@ -176,10 +179,11 @@ impl OffsetMap {
     pub fn warm(&self, hashes: impl Iterator<Item = KeyHash>) {
         let homes = hashes.map(|hash| self.home_of(hash.high));
         let seen = homes.fold(0, |seen, home| {
-            // A probe often continues into the next cache line.
+            // Also touch the slot two places on, because a probe often continues into the next cache line.
             let high = |at| self.slots.get(at).map_or(0, |slot: &Slot| slot.high);
             seen ^ high(home) ^ high(home + 2)
         });
+        // The value is meaningless. Using it keeps the compiler from removing the loads.
         std::hint::black_box(seen);
     }
 
@@ -192,7 +196,8 @@ impl OffsetMap {
         }
     }
 
-    /// Maps a key to an offset. It replaces the previous offset even if it is smaller. Fails if the map is full.
+    /// Maps a key to an offset. The new offset replaces the previous one even if the new one is smaller. Fails if the map is full, even
+    /// for a key that it already has, as Kafka's mapping stops there too (tests/spec/cleaner.md 5.3).
     pub fn put(&mut self, hash: KeyHash, offset: Offset) -> Result<()> {
         self.replace(hash, offset).map(drop)
     }
@@ -215,6 +220,7 @@ impl OffsetMap {
         self.insert(hash, offset, place).map(|()| None)
     }
 
+    /// Stores a key that is not in the map yet. `place` is where it belongs unless the table has to grow first.
     fn insert(&mut self, hash: KeyHash, offset: Offset, place: Place) -> Result<()> {
         let (used, of) = USED_BEFORE_GROWTH;
         let place = if self.homes < self.slots_max && (self.keys + 1) * of > self.homes * used {
@@ -229,6 +235,7 @@ impl OffsetMap {
             offset: offset.0,
         };
         match place {
+            // `Taken` cannot occur, because the key is absent.
             Place::Taken(at) | Place::Free(at) => {
                 // The keys with the largest hashes have filled the table up to its last slot.
                 if at >= self.slots.len() {
@@ -301,7 +308,7 @@ impl OffsetMap {
 
     fn grow(&mut self) -> Result<()> {
         let wanted = (self.homes * 2).min(self.slots_max);
-        // If the step after this one would be small, grow to the maximum now.
+        // If the doubled size is within a factor of 1.5 of the maximum, grow to the maximum now and save a small last step.
         let wanted = if wanted * 3 / 2 >= self.slots_max {
             self.slots_max
         } else {
@@ -324,6 +331,7 @@ impl OffsetMap {
         }
         let len = homes.max(needed);
         self.set_len(len)?;
+        // Pack the keys at the end of the table. They then occupy `first..len`.
         let mut first = len;
         for at in (0..old_len).rev() {
             if let Some(slot) = self.slots.get(at).copied().filter(|slot| !slot.is_free()) {
@@ -336,6 +344,7 @@ impl OffsetMap {
                 self.store(first, slot);
             }
         }
+        // Spread the keys out: each moves to its home, or to the slot after the previous key.
         let mut next = 0;
         for at in first..len {
             if let Some(slot) = self.slots.get(at).copied() {
@@ -386,10 +395,12 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::HashMap;
 
+    /// Creates a map with a fixed secret, so that the test is deterministic.
     fn map(slots: u64, load_factor: f64) -> OffsetMap {
         OffsetMap::with_key(slots * SLOT_BYTES, load_factor, &[7; 16]).unwrap()
     }
 
+    /// Maps each number, as a key, to the offset with the same value.
     fn fill(map: &mut OffsetMap, keys: std::ops::Range<u64>) {
         for key in keys {
             let hash = map.hash(&key.to_be_bytes());
@@ -453,6 +464,7 @@ mod tests {
 
     #[test]
     fn hc5_a_map_without_room_for_a_key_is_refused() {
+        // A slot takes 24 bytes. The first three maps are too small for one key, and the others have an invalid load factor.
         for (bytes, factor) in [
             (0, 0.9),
             (23, 1.0),

@@ -1,7 +1,7 @@
 //! Writes the new segments that replace a group of old ones.
 //!
-//! The new files have the suffix `.cleaned` until the log swaps them in. They are complete and synced before that, and are deleted if
-//! the rewrite fails.
+//! The new files have the suffix `.cleaned` until the *swap*, in which the log atomically replaces the old segments with them. They are
+//! complete and synced before that, and are deleted if the rewrite fails.
 //!
 //! Implements tests/spec/cleaner.md 4.5, 4.8, 4.9, 4.11 and docs/reference/compatibility.md D83, D86.
 
@@ -31,12 +31,16 @@ pub(super) struct Files<'l> {
     log: &'l Log,
     /// The maximum size of a new segment.
     bytes_max: u64,
-    /// The modification time to set on the new files.
+    /// The modification time to set on the new files. It is inherited from the old segments, so that a rewrite does not make the records
+    /// look younger.
     modified: TimestampMs,
+    /// The segments that are no longer written to.
     done: Vec<Arc<Segment>>,
+    /// The current segment, or `None` after [`Self::finish`].
     writer: Option<SegmentWriter>,
     /// The batches that are not written yet.
     buffer: Vec<u8>,
+    /// The headers of the batches in `buffer`.
     headers: Vec<BatchHeader>,
     /// The transaction index entries of the current segment.
     aborted: Vec<AbortedTxn>,
@@ -77,6 +81,7 @@ impl<'l> Files<'l> {
         if let Some(writer) = &self.writer {
             let size = writer.segment().size_bytes() + self.buffer.len() as u64;
             let base = writer.segment().base_offset();
+            // An empty segment accepts any batch, because a new segment would have no more space.
             let is_full = size > 0 && size + bytes.len() as u64 > self.bytes_max;
             if is_full {
                 written += self.start_segment(header.base_offset)?;
@@ -104,6 +109,7 @@ impl<'l> Files<'l> {
         Ok(written)
     }
 
+    /// Appends the buffered batches to the current segment, and returns their size.
     fn write(&mut self) -> Result<u64> {
         let written = self.buffer.len() as u64;
         if let Some(writer) = &mut self.writer

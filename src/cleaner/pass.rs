@@ -1,7 +1,8 @@
 //! One cleaning pass over a log. It has two phases:
-//! 1. Mapping: read the dirty part, and map each key to its latest offset. The dirty part ends at the high watermark, an open
-//!    transaction or the active segment.
-//! 2. Copying: rewrite the segments, one group at a time, without the records that a later record supersedes.
+//! 1. Mapping: read the dirty part, and map each key to its latest offset. The mapped range ends before the high
+//!    watermark, an open transaction or the active segment, or earlier if the offset map is full.
+//! 2. Copying: rewrite the segments without the records that a later record with the same key supersedes. Consecutive segments are
+//!    merged, and each such *group* is rewritten on its own.
 //!
 //! The log does not change until a group's new segments are complete on disk. A swap then replaces the old segments atomically: it
 //! renames the synced `.cleaned` files to `.swap`, renames the old files to `.deleted`, and drops the `.swap` suffix. Erasing a key
@@ -69,7 +70,7 @@ pub struct PassOptions {
 /// The number of records whose keys are prefetched and looked up in the offset map together.
 pub(super) const CHUNK_RECORDS: usize = 8192;
 
-/// The default read size. Smaller reads make a pass slow.
+/// The default of [`PassOptions::read_bytes`]. Smaller reads make a pass slow.
 pub const READ_BYTES_MIN: usize = 1 << 20;
 
 impl PassOptions {
@@ -124,8 +125,8 @@ pub fn clean(
     clean_and_release(log, examined.clone(), options, surroundings)
 }
 
-/// As [`clean`], but releases each old segment as soon as it is replaced. A deleted file keeps its disk space while it is open, and the
-/// disk has headroom for only one group of segments.
+/// As [`clean`], but releases each old segment as soon as it is replaced. A deleted file keeps its disk space while it is open, and klog
+/// reserves free space for the copy of only one group of segments.
 pub(crate) fn clean_and_release(
     log: &Log,
     examined: Examined,
@@ -182,7 +183,9 @@ struct Pass<'a> {
     segments: Arc<SegmentList>,
     /// The base offsets of all segments, which copying still needs.
     bases: Vec<Offset>,
+    /// The log's truncation counter when it was examined. A swap fails if it has changed.
     shape: Shape,
+    /// The end of the log when it was examined.
     end: LogEnd,
     /// The base offset and the aborted transactions of each segment that has any.
     aborted: Vec<(Offset, Arc<Vec<AbortedTxn>>)>,
@@ -197,10 +200,11 @@ struct Pass<'a> {
 impl Pass<'_> {
     /// Runs both phases, and returns the new first dirty offset.
     fn run(&mut self) -> Result<Offset> {
-        // First wait for the throttle time that a stopped pass has booked. Otherwise each new attempt would add to that debt.
+        // A pass that was stopped may not have waited out the throttle delay for its bytes. Wait for the rest of that delay first, or
+        // each new attempt would read more bytes and lengthen it.
         self.reporter.throttled(0)?;
-        // Add the aborted transactions that are missing from the indexes. An aborted record that was mistaken for a committed one would
-        // replace the last committed value of its key.
+        // Collect the aborted transactions of each segment, including any that its transaction index lacks. An aborted record that was
+        // mistaken for a committed one would replace the last committed value of its key.
         let unindexed = self
             .log
             .unindexed_aborts(&self.segments, Offset::ZERO..self.dirty.first_uncleanable)?;
@@ -222,6 +226,7 @@ impl Pass<'_> {
         }
         let legacy_horizon = self.legacy_horizon()?;
         let superseded = self.map_dirty()?;
+        // The pass cleans only as far as it has mapped.
         let end = self.map.latest_offset().next();
         self.stats.map_slots = self.map.slots();
         self.stats.map_keys = self.map.len();
@@ -248,6 +253,7 @@ impl Pass<'_> {
         for group in groups {
             let bytes = group.iter().map(|segment| segment.size_bytes()).sum();
             let log = self.log;
+            // `rewriting` lets the copy use the disk space that is reserved for compaction.
             log.rewriting(bytes, || self.clean_group(&group, &mut copy))?;
         }
         Ok(end)
@@ -258,6 +264,7 @@ impl Pass<'_> {
     fn legacy_horizon(&self) -> Result<TimestampMs> {
         let clean = segments_between(&self.segments, Offset::ZERO, self.dirty.first_dirty);
         let Some(last) = clean.last() else {
+            // No segment is clean yet, so all these tombstones are kept.
             return Ok(TimestampMs(0));
         };
         let modified = last.modified()?;
@@ -281,6 +288,7 @@ impl Pass<'_> {
             if txn.last_offset >= log_start && txn.first_offset < upper {
                 found.push(*txn);
             }
+            // No later entry can belong to a transaction that starts before `upper`.
             if txn.completes(upper) {
                 break;
             }
@@ -326,6 +334,7 @@ impl Pass<'_> {
     }
 
     /// The mapping phase: maps each key of the dirty part to its latest offset, until the map is full (tests/spec/cleaner.md 5).
+    /// Returns a bitmap of the superseded offsets, which saves the copying phase from hashing most keys again.
     fn map_dirty(&mut self) -> Result<Superseded> {
         let Cleanable {
             first_dirty,
@@ -350,6 +359,7 @@ impl Pass<'_> {
         if let Some(bytes) = self.options.held_bytes_max {
             mapping.decoder.bound_memory(bytes);
         }
+        // Check the CRC of each message inside a compressed wrapper of magic 0 or 1.
         mapping.decoder.set_inner_rule(InnerRule::AsCleaner);
         for (i, segment) in dirty.iter().enumerate() {
             self.reporter.check()?;
@@ -362,7 +372,8 @@ impl Pass<'_> {
             // The mapped range also covers an offset gap at the end of the segment (KAFKA-8764).
             self.map.set_latest_offset(next + -1);
         }
-        // Without this sync, power loss could undo the commit of a record that has already superseded a flushed one.
+        // Make the commit markers durable before older records are dropped. Otherwise power loss could undo the commit of a record after
+        // the flushed record that it supersedes is gone.
         if mapping.has_txns && self.options.purpose == Purpose::Clean {
             self.log.sync_markers()?;
         }
@@ -414,6 +425,7 @@ impl Pass<'_> {
                 self.options.segment_bytes_max,
             )?)),
         };
+        // The last batch of each known producer is kept, even if it becomes empty.
         let producers = self.log.last_of_producers();
         for (i, segment) in group.iter().enumerate() {
             let upper = match group.get(i + 1) {
@@ -460,6 +472,7 @@ impl Pass<'_> {
             let locate = |e| source.name.locate(e, &scanned);
             let batch = source.reader.bytes_of(&scanned).map_err(locate)?;
             let is_control = header.attributes.is_control();
+            // A data batch uses the same type as a marker. For it, `can_discard` means that its transaction was aborted.
             let marker = if is_control {
                 copy.transactions.on_control(&batch).map_err(locate)?
             } else {
@@ -523,7 +536,7 @@ struct Copying {
 struct Mapping {
     transactions: CleanedTransactions,
     decoder: RecordDecoder,
-    /// The next records of the current batch: the offset of each, and the hash of its key if it is to be mapped.
+    /// Up to [`CHUNK_RECORDS`] records of the current batch: the offset of each, and the hash of its key if it is to be mapped.
     keys: Vec<(Offset, Option<KeyHash>)>,
     superseded: Superseded,
     /// Whether a transactional batch was seen.
@@ -559,6 +572,7 @@ fn map_batch(
         stats.mapped_records += 1;
         return Ok(MapSpace::Available);
     }
+    // The batch belongs to an aborted transaction.
     if transactions.on_data(header) {
         stats.mapped_records += u64::try_from(header.record_count).unwrap_or(0);
         return Ok(MapSpace::Available);
@@ -566,7 +580,7 @@ fn map_batch(
     decoder.begin(batch)?;
     loop {
         keys.clear();
-        // Take the fast path for as many uncompressed records as possible. The general decoder handles the rest.
+        // `give_usual` is the decoder's fast path, used here for uncompressed batches. The loop below decodes the records that it leaves.
         if !decoder.is_inflating() {
             decoder.give_usual(batch, CHUNK_RECORDS, |parts| {
                 let hash = match parts.key.of(batch.bytes()) {
@@ -588,6 +602,7 @@ fn map_batch(
         if keys.is_empty() {
             return Ok(MapSpace::Available);
         }
+        // Prefetch the slots of these keys.
         map.warm(keys.iter().filter_map(|(_, hash)| *hash));
         for &(offset, hash) in keys.iter() {
             if let Some(hash) = hash {

@@ -1,4 +1,5 @@
-//! Compacts a store's queue: removes the records that every group has finished, even from the middle of the log.
+//! Compacts a *queue*: a topic whose records are kept only until all its consumer groups have *finished*, that is, acknowledged, them.
+//! Groups can finish records out of order, so this also removes records from the middle of the log.
 //!
 //! The other records keep their offsets. A batch with no record left is dropped, unless it has a producer id or is the last batch of
 //! the new segment. Such a batch remains as an empty batch, so that producer sequences stay complete, and an offset gap between two
@@ -40,7 +41,7 @@ impl Needed {
         self.offsets.first().copied().unwrap_or(self.from)..self.from
     }
 
-    /// Returns the part of `offsets` that is in `range`.
+    /// Returns the entries of `self.offsets` that are in `range`.
     fn listed(&self, range: &Range<Offset>) -> &[Offset] {
         let index = |bound| self.offsets.partition_point(|offset| *offset < bound);
         &self.offsets[index(range.start)..index(range.end.max(range.start))]
@@ -56,7 +57,7 @@ impl Needed {
         offset >= self.from || self.offsets.binary_search(&offset).is_ok()
     }
 
-    /// Returns whether this set contains every offset in `range` that `later` needs.
+    /// Returns whether every offset in `range` that `later`, a more recent set, needs is also needed here.
     pub(crate) fn includes(&self, later: &Self, range: &Range<Offset>) -> bool {
         later.from.max(range.start) >= self.from.min(range.end)
             && later
@@ -68,7 +69,7 @@ impl Needed {
 
 /// Returns a range that contains all offsets of a batch.
 fn offsets_of(header: &BatchHeader) -> Range<Offset> {
-    // The header of magic 0 and 1 stores only the last offset.
+    // The header of magic 0 and 1 stores only the last offset, so the range starts at 0 to be safe.
     let first = if header.is_v2() {
         header.base_offset
     } else {
@@ -77,12 +78,12 @@ fn offsets_of(header: &BatchHeader) -> Range<Offset> {
     first..header.last_offset.saturating_next()
 }
 
-/// The batch that holds a queue's first unfinished record. It is measured once for all its offsets, because the first unfinished record
-/// changes with each acknowledgement of a consumer that works in order.
+/// The batch that contains a queue's first unfinished record, and how its bytes are distributed over its offsets. A consumer that works
+/// in order advances the first unfinished record with each acknowledgement, so this is cached instead of decoding the batch each time.
 pub(crate) struct Head {
     pub(crate) offsets: Range<Offset>,
     pub(crate) position: u64,
-    /// See [`Rewriter::prefix_shares`].
+    /// Ascending offsets, each with the estimated bytes of the batch's records before it ([`Rewriter::prefix_shares`]).
     shares: Vec<(Offset, u64)>,
 }
 
@@ -94,7 +95,7 @@ impl Head {
     }
 }
 
-/// Measures and rewrites the segments of one queue. During a rewrite, the caller must keep other cleaning off the log.
+/// Measures and rewrites the segments of one queue. The caller must ensure that no other cleaning runs on the log during a rewrite.
 pub(crate) struct QueueCleaner<'a> {
     log: &'a Log,
     needed: &'a Needed,
@@ -105,6 +106,7 @@ pub(crate) struct QueueCleaner<'a> {
 impl<'a> QueueCleaner<'a> {
     pub(crate) fn new(log: &'a Log, needed: &'a Needed) -> Self {
         let body_bytes_max = to_usize(u64::from(log.config().max_decompressed_message_bytes));
+        // A queue is not compacted by key, so the bitmap of superseded records is empty and the offset map gets 0 bytes.
         let superseded = Superseded::new(Offset::ZERO, Offset::ZERO, 0);
         Self {
             log,
@@ -133,6 +135,7 @@ impl<'a> QueueCleaner<'a> {
             }
             let size = u64::from(header.size_bytes);
             let needed = self.needed.count(&batch_offsets);
+            // A rewrite removes no record from an empty batch, a control batch, or a batch whose offsets are all needed.
             if header.record_count == 0
                 || header.attributes.is_control()
                 || needed == batch_offsets.end - batch_offsets.start
@@ -178,7 +181,9 @@ impl<'a> QueueCleaner<'a> {
     }
 
     /// Replaces consecutive closed segments, which end at the offset `end`, with one segment. Returns the number of bytes written.
-    /// `confirm` receives the swap as a closure, and must either run it or fail.
+    ///
+    /// Once the new segment is complete, `confirm` receives a closure that atomically swaps it in. `confirm` must either call that
+    /// closure or fail. The swap fails if the log's truncation counter is no longer `shape`.
     pub(crate) fn rewrite(
         &mut self,
         segments: &[Arc<Segment>],

@@ -1,7 +1,10 @@
 //! Applies the rules of [`super::filter`] to one batch, and produces the bytes that replace it.
 //!
-//! A first pass over the records decides which ones are kept. Most batches are then dropped or copied whole. A batch is encoded again
-//! only if it loses some records, gets a delete horizon or is converted to magic 2.
+//! The records are first *judged*: each gets a *verdict*, kept or dropped. Most batches are then dropped or copied whole. A batch is
+//! encoded again only if it loses some records, gets a delete horizon or is converted to magic 2.
+//!
+//! Two other features remove records by a predicate instead of by these rules: erasing a key, and dropping the acknowledged records of
+//! a queue. They use [`Rewriter::without`] and the size estimates here.
 //!
 //! Implements tests/spec/cleaner.md 6.5-6.9, 6.13 and docs/reference/compatibility.md D82.
 
@@ -24,17 +27,20 @@ const RECORD_BYTES_MIN: usize = 7;
 pub(super) struct Rewriter {
     decoder: RecordDecoder,
     builder: BatchBuilder,
-    /// The latest chunk of up to [`CHUNK_RECORDS`] records. For a small batch, that is all its records.
+    /// The records that were judged last, at most [`CHUNK_RECORDS`]. For a small batch, these are all its records.
     judged: Vec<Judged>,
     verdicts: Verdicts,
+    /// The offsets for which the cleaner has found a later record with the same key.
     superseded: Superseded,
+    /// The memory limit for the records of one batch, if any.
     held_bytes_max: Option<usize>,
 }
 
 /// The base offset and the last offset delta of a batch.
 type Span = (Offset, i32);
 
-/// One bit for each record of a batch, which is set if the record is kept. A small compressed batch can hold a billion records.
+/// One bit for each record of a batch, which is set if the record is kept. It must be this compact, because a small compressed batch can
+/// contain a billion records.
 #[derive(Default)]
 struct Verdicts {
     words: Vec<u64>,
@@ -81,6 +87,7 @@ pub(super) struct BatchDecision {
     pub(super) retention: Retention,
     /// Whether the batch is a marker whose transaction has no data left.
     pub(super) starts_horizon: bool,
+    /// The delete horizon that the batch gets if it needs one and has none.
     pub(super) new_horizon: Option<TimestampMs>,
 }
 
@@ -95,6 +102,7 @@ impl Rewriter {
         if let Some(bytes) = held_bytes_max {
             decoder.bound_memory(bytes);
         }
+        // Check the CRC of each message inside a compressed wrapper of magic 0 or 1.
         decoder.set_inner_rule(InnerRule::AsCleaner);
         Self {
             decoder,
@@ -162,6 +170,8 @@ impl Rewriter {
         let uses_bitmap = self.superseded.covers(batch.header());
         loop {
             self.judged.clear();
+            // `give_usual` is the decoder's fast path, used here for uncompressed batches. The loop below decodes the records that it
+            // leaves.
             if uses_bitmap && !self.decoder.is_inflating() {
                 self.decoder.give_usual(batch, CHUNK_RECORDS, |parts| {
                     let facts = RecordFacts {
@@ -193,13 +203,15 @@ impl Rewriter {
                     parts,
                 });
             }
+            // Prefetch the offset map's slots for these keys.
             map.warm(self.judged.iter().filter_map(|judged| judged.hash));
             debug_assert!(
                 self.judged.len() <= CHUNK_RECORDS,
                 "the chunk size bounds the memory for a batch"
             );
             for judged in &self.judged {
-                // The bitmap does not have the later offset, but any larger offset makes `fate_of` drop the record.
+                // The bitmap says only whether a later record has the same key, not at which offset. `Offset::MAX` stands in for that
+                // offset, because any larger offset makes `fate_of` drop the record.
                 let latest = || match judged.hash {
                     Some(hash) => map.get(hash),
                     None => self
@@ -216,6 +228,7 @@ impl Rewriter {
                 }
                 self.verdicts.push(fate.keeps());
             }
+            // A partial chunk means that the batch has no more records.
             if self.judged.len() < CHUNK_RECORDS {
                 debug_assert_eq!(
                     self.verdicts.len as u64, kept.of,
@@ -227,7 +240,8 @@ impl Rewriter {
         }
     }
 
-    /// Counts the data records of a batch that match. Marks all other records as kept in `verdicts`.
+    /// Marks the data records that match as dropped in `verdicts`, and the others as kept. Returns the number of matches, which is 0 for
+    /// a control batch.
     pub(super) fn find(
         &mut self,
         batch: &Batch<'_>,
@@ -248,7 +262,7 @@ impl Rewriter {
         Ok(found)
     }
 
-    /// Estimates how many bytes of a batch belong to the records whose offsets match.
+    /// Estimates how many stored bytes of a batch belong to the records whose offsets match.
     pub(super) fn share_of(
         &mut self,
         batch: &Batch<'_>,
@@ -256,6 +270,7 @@ impl Rewriter {
     ) -> Result<u64> {
         let mut all = 0;
         let mut matching = 0;
+        // This call only visits the records, so the closure returns false for each.
         self.find(batch, |record| {
             let bytes = uncompressed_bytes(record);
             all += bytes;
@@ -265,8 +280,8 @@ impl Rewriter {
         Ok(stored_share(batch, matching, all))
     }
 
-    /// Returns pairs of an offset and the estimated bytes of the batch's records before it. There is at most one pair for each KiB of
-    /// uncompressed records.
+    /// Returns ascending offsets, each with the estimated stored bytes of the batch's records before it. There is at most one pair for
+    /// each KiB of uncompressed records.
     pub(super) fn prefix_shares(&mut self, batch: &Batch<'_>) -> Result<Vec<(Offset, u64)>> {
         const STEP_BYTES: u128 = 1024;
         let mut all = 0;
@@ -305,6 +320,7 @@ impl Rewriter {
         let span = i32::try_from(header.last_offset - base)
             .ok()
             .map(|delta| (base, delta));
+        // All records match.
         if found == self.verdicts.len as u64 {
             return self.empty(header, span);
         }
@@ -340,6 +356,7 @@ impl Rewriter {
         if let Some(horizon) = horizon {
             self.builder.set_delete_horizon(horizon);
         }
+        // A batch of magic 2 keeps its offset range even if it loses its first or last records, so its producer's sequences stay valid.
         if span.is_none() && header.is_v2() {
             span = Some((header.base_offset, header.last_offset_delta()));
         }
@@ -353,7 +370,7 @@ impl Rewriter {
             ..
         } = self;
         if decoder.is_inflating() || judged.len() < verdicts.len {
-            // Decode the batch again. Its records were not all kept in memory, because they may not fit.
+            // Decode the batch again, because `judged` cannot supply the records: the batch is compressed, or `judged` lacks some of them.
             let mut is_kept = verdicts.iter();
             decoder.begin(batch)?;
             while let Some(record) = decoder.next(batch)? {

@@ -1,7 +1,9 @@
 //! Reads the batches of a segment for the cleaner.
 //!
-//! Every batch must have a valid CRC, and offsets that are in order and within the segment. Any defect is an error that names the file
-//! and the position. Implements tests/spec/cleaner.md 5.7 and tests/spec/hard-cases.md HC1.
+//! Every batch must have a valid CRC, and offsets that are in order and within the segment. A batch that fails a check, which is called a
+//! *defect*, causes an error that names the file and the position.
+//!
+//! Implements tests/spec/cleaner.md 5.7 and tests/spec/hard-cases.md HC1.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -17,6 +19,7 @@ use crate::types::Offset;
 pub(super) struct Source {
     pub(super) reader: BatchReader<'static>,
     pub(super) name: SourceName,
+    /// The memory limit for one batch, if any.
     held_bytes_max: Option<usize>,
 }
 
@@ -53,8 +56,8 @@ impl Source {
         }
     }
 
-    /// Returns the next batch. Any defect fails with CORRUPT_MESSAGE, because a batch that falsely claims later offsets would supersede
-    /// valid records. A batch above the memory limit fails with TOO_LARGE.
+    /// Returns the next batch. Any defect fails with CORRUPT_MESSAGE, and is not skipped. With a corrupt, higher base offset, for
+    /// example, old records would supersede newer ones. A batch above the memory limit fails with TOO_LARGE.
     pub(super) fn next(&mut self) -> Result<Option<Scanned>> {
         let scanned = match self.reader.step().map_err(|e| e.in_file(&self.name.0))? {
             Step::Batch(scanned) => scanned,

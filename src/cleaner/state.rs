@@ -1,7 +1,8 @@
 //! The cleaning state of each log, as in Kafka's `LogCleanerManager`: in progress, aborted or paused.
 //!
-//! At most one task works on a log at a time, and none while the log is paused. This is only the state machine; its owner does the
-//! locking, waiting and waking. Implements tests/spec/cleaner.md 1.1-1.5.
+//! At most one *task*, such as a compaction, works on a log at a time, and none while the log is paused. Each task has a [`Watch`],
+//! through which other threads read its progress and ask it to stop. This is only the state machine; the log manager does the locking,
+//! waiting and waking. Implements tests/spec/cleaner.md 1.1-1.5.
 
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ enum State {
 }
 
 impl State {
+    /// Returns the word that completes "while it is ..." in an error message.
     const fn name(&self) -> &'static str {
         match self {
             Self::InProgress(_) => "cleaned",
@@ -182,19 +184,21 @@ mod tests {
 
     #[test]
     fn cleaner_md_1_2_the_transitions() {
+        // A task that ends normally.
         let mut states = States::default();
         assert!(states.resume(&tp()).is_err());
         assert!(states.end(&tp()).is_err());
         assert!(states.begin(&tp()).is_some());
-        assert!(states.begin(&tp()).is_none(), "one at a time");
+        assert!(states.begin(&tp()).is_none(), "a task is running");
         assert!(states.resume(&tp()).is_err());
         assert_eq!(states.end(&tp()).unwrap(), Ended::InOrder);
         assert!(states.is_free(&tp()));
 
+        // A task that is aborted leaves the log paused.
         let watch = states.begin(&tp()).unwrap();
         assert!(
             states.abort_and_pause(&tp()).unwrap(),
-            "the pass must end first"
+            "the caller must wait for the task"
         );
         assert!(watch.is_aborted() && !states.is_paused(&tp()));
         assert!(states.abort_and_pause(&tp()).is_err());
@@ -202,11 +206,12 @@ mod tests {
         assert_eq!(states.end(&tp()).unwrap(), Ended::Aborted);
         assert!(states.is_paused(&tp()));
 
+        // Pauses nest, and need no waiting if no task is running.
         assert!(!states.abort_and_pause(&tp()).unwrap());
         assert!(states.begin(&tp()).is_none());
         assert!(states.end(&tp()).is_err());
         states.resume(&tp()).unwrap();
-        assert!(states.is_paused(&tp()), "two paused it");
+        assert!(states.is_paused(&tp()), "the log was paused twice");
         states.resume(&tp()).unwrap();
         assert!(states.is_free(&tp()));
         assert!(!states.abort_and_pause(&tp()).unwrap());

@@ -1,6 +1,9 @@
 //! The statistics of a cleaning pass: bytes read and written, and what happened to each record and batch.
 //!
-//! The C API exposes them in klog.h. Implements tests/spec/cleaner.md 11.1.
+//! A *pass* is one cleaning of one log. Its *mapping phase* stores the latest offset of each key in the offset map, and its *copying
+//! phase* rewrites the segments. The *fate* of a record or batch is whether it was kept, and why.
+//!
+//! The C API exposes the statistics in klog.h. Implements tests/spec/cleaner.md 11.1.
 
 use std::ops::AddAssign;
 
@@ -38,6 +41,8 @@ impl BatchFate {
         Self::RewrittenWithHorizon,
     ];
 
+    /// Returns the fate of a batch. `outcome` is what was written in its place, and `retention` says why a batch without kept records
+    /// was deleted or kept.
     pub(super) const fn of(outcome: Outcome, retention: Retention) -> Self {
         match (outcome, retention) {
             (Outcome::Nothing, Retention::Delete) => Self::DeletedUnread,
@@ -70,7 +75,9 @@ pub struct Stats {
     pub map_keys: u64,
     /// How long the throttle delayed the pass.
     pub throttled_ms: u64,
+    /// One counter for each [`Fate`], indexed by its discriminant.
     records: [u64; Fate::ALL.len()],
+    /// One counter for each [`BatchFate`], indexed by its discriminant.
     batches: [u64; BatchFate::ALL.len()],
 }
 
@@ -117,6 +124,7 @@ impl AddAssign for Stats {
         self.read_bytes += other.read_bytes;
         self.read_records += other.read_records;
         self.written_bytes += other.written_bytes;
+        // Each pass has its own offset map, so the total reports the largest one instead of a sum.
         self.map_slots = self.map_slots.max(other.map_slots);
         self.map_keys = self.map_keys.max(other.map_keys);
         self.throttled_ms += other.throttled_ms;

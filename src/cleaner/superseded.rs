@@ -1,12 +1,13 @@
 //! A bitmap with one bit for each offset of the dirty range. A bit is set if a later record has the same key.
 //!
-//! The mapping phase fills it, and the copying phase reads it instead of hashing each key a second time. An unset bit never causes a
-//! record to be dropped. Batches that the bitmap does not cover are looked up in the offset map.
+//! The cleaner fills it in the *mapping phase*, while it stores each key's latest offset in the offset map. The *copying phase*, which
+//! rewrites the segments, then reads a bit instead of hashing each key a second time. For a batch that the bitmap does not cover, it
+//! looks the keys up in the offset map. An unset bit never causes a record to be dropped.
 
 use crate::format::batch::BatchHeader;
 use crate::types::{Offset, to_usize};
 
-/// The bitmap takes at most the offset map's memory divided by this. Keys at offsets beyond its end are hashed again.
+/// The bitmap takes at most 1/32 as much memory as the offset map. If that is too little, it covers only the start of the dirty range.
 const SHARE_OF_MAP: u64 = 32;
 
 pub(super) struct Superseded {
@@ -22,6 +23,7 @@ pub(super) struct Superseded {
 impl Superseded {
     /// Creates a bitmap for the offsets `first..end`, or for as many of them as its share of `map_bytes` allows.
     pub(super) fn new(first: Offset, end: Offset, map_bytes: u64) -> Self {
+        // A word has 64 bits and takes 8 bytes.
         let words = end
             .0
             .abs_diff(first.0)
@@ -39,7 +41,8 @@ impl Superseded {
     #[inline]
     pub(super) fn note(&mut self, offset: Offset, replaced: Option<Offset>) {
         if offset <= self.last_noted {
-            // A replicated batch may repeat offsets. An offset then does not identify a record, so the bitmap is disabled.
+            // The records inside a replicated batch may repeat an offset. A bit could then stand for two records, so disable the bitmap.
+            // Without words it covers no batch.
             self.words.clear();
         }
         self.last_noted = offset;
@@ -55,8 +58,11 @@ impl Superseded {
         self.mapped_end = header.last_offset.saturating_next();
     }
 
-    /// Returns whether the bitmap is valid for all records of a batch. It never is for a transactional batch: as in Kafka, the mapping
-    /// phase can skip one that the copying phase keeps.
+    /// Returns whether the bitmap is valid for all records of a batch. The batch must be within the mapped range and within the bitmap.
+    /// It must have magic 2, because an older header lacks the base offset.
+    ///
+    /// It must not be transactional either. Like Kafka, the mapping phase can mistake a committed batch for an aborted one and skip it
+    /// (tests/spec/cleaner.md 5.9). The bits of that batch then stay unset, even if later records supersede its records.
     pub(super) fn covers(&self, header: &BatchHeader) -> bool {
         header.is_v2()
             && !header.attributes.is_transactional()
@@ -75,6 +81,7 @@ impl Superseded {
     /// Returns the index of the word for `offset`, and the mask of its bit.
     #[inline]
     fn place(&self, offset: Offset) -> (usize, u64) {
+        // An offset below `first` wraps around to an index beyond the end of the bitmap.
         let index = offset.0.wrapping_sub(self.first.0).cast_unsigned();
         (to_usize(index / 64), 1 << (index % 64))
     }

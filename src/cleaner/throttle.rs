@@ -1,8 +1,8 @@
 //! Limits the rate of the cleaner's reads and writes.
 //!
-//! The throttle is a shared schedule. A thread books the time that its bytes take at the configured rate, and sleeps until the end of
-//! that booking. It holds no lock while it sleeps, so each pass can be stopped independently. Time that a stopped pass has booked
-//! delays the next pass.
+//! All cleaner threads share one schedule. A thread *books* the time that its bytes take at the configured rate, after all earlier
+//! bookings, and sleeps until its own booking ends. It holds no lock while it sleeps, so each *pass*, the cleaning of one log, can be
+//! stopped independently. A stopped pass does not give its booking back, so that time delays the next pass.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use crate::error::Result;
 use crate::io::{Clock, Stopwatch, thread};
 
-/// A pass that was slower than the rate may catch up by this much, which is Kafka's check interval.
+/// A pass that was slower than the rate gets credit for at most this much of the unused time. It is Kafka's check interval.
 const CATCH_UP_MAX: Duration = Duration::from_millis(300);
 /// The longest single sleep. Cancellation has to be polled, so a long pause is divided into short sleeps.
 const SLEEP_MAX: Duration = Duration::from_millis(20);
@@ -23,13 +23,14 @@ pub struct Throttle {
     bytes_per_second: f64,
     /// All times in the schedule are measured from this instant.
     origin: Stopwatch,
+    /// The end of the last booking.
     booked_until: Mutex<Duration>,
     waited: Mutex<Duration>,
 }
 
 impl Throttle {
-    /// Returns `None` if the rate means no limit. The throttle protects a real disk, so it uses real time and ignores the manager's
-    /// clock.
+    /// Returns `None` if the rate means no limit: it is not positive, or is huge. The throttle protects a real disk, so it uses real
+    /// time and ignores `_clock`, which may be simulated.
     #[must_use]
     pub fn new(bytes_per_second: f64, _clock: &Arc<dyn Clock>) -> Option<Self> {
         // Kafka's default is the largest double.
@@ -50,6 +51,7 @@ impl Throttle {
 
     /// Counts bytes that were read or written, and waits until the rate allows them.
     pub fn passed(&self, bytes: u64) {
+        // The whole lifetime of the throttle counts as the age of the pass. The closure never fails, so neither does the call.
         let _ = self.pause(bytes, self.origin.elapsed(), &|| Ok(true));
     }
 
@@ -73,8 +75,8 @@ impl Throttle {
         Ok(waited)
     }
 
-    /// Books `bytes`, and returns the time at which the rate allows them. Idle time before a pass started earns no credit, because
-    /// short passes would otherwise never wait.
+    /// Books `bytes` for a pass that has been running for `age`, and returns the time at which the rate allows them. Idle time before
+    /// the pass started earns no credit, because short passes would otherwise never wait.
     #[allow(clippy::cast_precision_loss, reason = "bytes are far below 2^52")]
     fn book(&self, bytes: u64, now: Duration, age: Duration) -> Duration {
         let seconds = bytes as f64 / self.bytes_per_second;
@@ -95,6 +97,7 @@ mod tests {
         Throttle::new(rate, &clock)
     }
 
+    /// Returns how long a pass that has been running for `age_ms` must wait for `bytes` at the time `now_ms`.
     fn pause_ms(throttle: &Throttle, bytes: u64, now_ms: u64, age_ms: u64) -> u128 {
         let now = Duration::from_millis(now_ms);
         let due = throttle.book(bytes, now, Duration::from_millis(age_ms));
@@ -103,10 +106,12 @@ mod tests {
 
     #[test]
     fn cleaner_md_3_12_it_waits_as_long_as_the_bytes_were_early() {
+        // One byte takes 1 ms. Each case uses a new throttle, and a pass that has been running for `ms`.
         let pause = |bytes, ms| pause_ms(&throttle(1000.0).unwrap(), bytes, ms, ms);
         assert_eq!(pause(250, 150), 100);
         assert_eq!(pause(250, 250), 0);
         assert_eq!(pause(250, 900), 0);
+        // Only 300 of the 900 ms count as credit.
         assert_eq!(pause(500, 900), 200);
     }
 
@@ -115,6 +120,7 @@ mod tests {
         let throttle = throttle(1000.0).unwrap();
         assert_eq!(pause_ms(&throttle, 125, 60_000, 0), 125);
         assert_eq!(pause_ms(&throttle, 5000, 70_000, 0), 5000);
+        // The previous pass has booked the time up to 75,000 ms.
         assert_eq!(pause_ms(&throttle, 0, 71_000, 0), 4000);
     }
 

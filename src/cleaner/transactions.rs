@@ -1,8 +1,8 @@
 //! Tracks transactions while the cleaner reads batches in offset order, like Kafka's `CleanedTransactionMetadata`.
 //!
-//! It decides which data batches were aborted, and which markers have no data left. One instance serves a whole phase of a pass, across
-//! all segments and groups, because the data can be in one segment and its marker in another (KAFKA-5196, KAFKA-8351). It does no I/O,
-//! and must be given each batch exactly once.
+//! It decides which data batches were aborted, and which markers have no data left. The cleaner reads a log in two *phases*, first to
+//! build the offset map and then to copy the records. Each phase uses one tracker for all segments, because the data can be in one
+//! segment and its marker in another (KAFKA-5196, KAFKA-8351). A tracker does no I/O, and must be given each batch exactly once.
 //!
 //! Implements tests/spec/cleaner.md 9 and docs/reference/compatibility.md D89.
 
@@ -19,8 +19,8 @@ use crate::types::{Offset, ProducerId};
 /// The state of the transactions in the batches seen so far.
 #[derive(Default)]
 pub struct CleanedTransactions {
-    /// The aborted transactions that have not started yet, as a first offset and an index into `entries`. The index also distinguishes
-    /// equal offsets.
+    /// The aborted transactions whose first offset has not been reached yet, lowest first, as that offset and an index into
+    /// `entries`. The index also distinguishes equal offsets.
     pending: BinaryHeap<Reverse<(Offset, usize)>>,
     /// The entries that `pending` refers to.
     entries: Vec<AbortedTxn>,
@@ -31,6 +31,7 @@ pub struct CleanedTransactions {
     decoder: RecordDecoder,
 }
 
+/// An aborted transaction between its first offset and its marker.
 #[derive(Clone, Copy, Debug)]
 struct Ongoing {
     entry: AbortedTxn,
@@ -41,14 +42,15 @@ struct Ongoing {
 /// What a control batch means for the cleaner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
-    /// Whether this phase has seen no data of the transaction that the marker ends.
+    /// Whether the marker is no longer needed, because this phase has seen no data of its transaction.
     pub can_discard: bool,
     /// The entry to add to the transaction index of the new segment that receives the marker.
     pub aborted: Option<AbortedTxn>,
 }
 
 impl CleanedTransactions {
-    /// Creates an empty tracker. A marker that decompresses to more than a few times `held_bytes_max` fails with TOO_LARGE.
+    /// Creates an empty tracker. `held_bytes_max` is the memory limit for one batch. A control batch that decompresses to more than a few
+    /// times that limit fails with TOO_LARGE.
     #[must_use]
     pub fn bounded(held_bytes_max: Option<usize>) -> Self {
         let mut transactions = Self::default();
@@ -101,6 +103,7 @@ impl CleanedTransactions {
             return Ok(kept);
         };
         Ok(match key.control_type {
+            // While aborted data remains, readers need the marker and its index entry to skip that data.
             ABORT => match self.aborted.remove(&header.producer_id) {
                 Some(ongoing) if ongoing.has_data => Marker {
                     can_discard: false,
@@ -128,6 +131,7 @@ impl CleanedTransactions {
                 "an entry must be kept while it is pending"
             );
             if let Some(&entry) = self.entries.get(index) {
+                // If the producer already has an ongoing aborted transaction, keep it. The same entry may have been added twice.
                 self.aborted.entry(entry.producer_id).or_insert(Ongoing {
                     entry,
                     has_data: false,
@@ -148,6 +152,7 @@ mod tests {
 
     const P: ProducerId = ProducerId(7);
 
+    /// Returns the index entry of an aborted transaction that starts at `first` and has its marker at `last`.
     fn entry(first: i64, last: i64) -> AbortedTxn {
         AbortedTxn {
             producer_id: P,
@@ -168,6 +173,7 @@ mod tests {
         }
     }
 
+    /// Returns the header of a transactional data batch at the offset `at`.
     fn data(at: i64) -> BatchHeader {
         let mut builder = BatchBuilder::new();
         builder
@@ -178,6 +184,7 @@ mod tests {
             .header()
     }
 
+    /// Builds a marker at the offset `at`: COMMIT if `commit` is true, otherwise ABORT.
     fn marker(at: i64, commit: bool) -> Vec<u8> {
         let mut builder = BatchBuilder::new();
         control::write_end_marker(&mut builder, commit, 0, TimestampMs(1), &options(at))
@@ -185,6 +192,7 @@ mod tests {
             .to_vec()
     }
 
+    /// Processes a control batch. Returns whether it can be discarded, and its transaction index entry.
     fn pass(txns: &mut CleanedTransactions, bytes: &[u8]) -> (bool, Option<AbortedTxn>) {
         let marker = txns.on_control(&Batch::new(bytes).unwrap()).unwrap();
         (marker.can_discard, marker.aborted)
@@ -202,7 +210,7 @@ mod tests {
         );
         assert!(
             !txns.on_data(&data(5)),
-            "the next transaction of the producer"
+            "the producer's next transaction is not aborted"
         );
 
         let mut again = CleanedTransactions::default();
@@ -230,6 +238,8 @@ mod tests {
         let mut builder = BatchBuilder::new();
         let empty = builder.finish(&control).unwrap().to_vec();
         assert_eq!(pass(&mut txns, &empty), (true, None));
+        // A key is a version and a type of 2 bytes each. These keys have a type other than ABORT (0) and COMMIT (1), are too short, or
+        // have a negative version.
         for key in [&[0, 0, 0, 2][..], &[0, 0, 0, 99], &[0], &[0xff, 0xff, 0, 0]] {
             builder.clear();
             builder

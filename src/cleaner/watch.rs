@@ -1,4 +1,4 @@
-//! The progress of a running pass, and the means to abort it.
+//! The progress of a running *pass*, the cleaning of one log, and the means to abort it.
 //!
 //! Other threads use a [`Watch`] to read the progress and to request a stop. The pass uses `Reporter` to publish its progress, obey the
 //! throttle and check for such a request. Implements tests/spec/cleaner.md 3.7, 3.12.
@@ -48,7 +48,9 @@ pub type CancelCheck<'a> = &'a (dyn Fn() -> Result<()> + Sync);
 #[derive(Debug)]
 pub struct Watch {
     is_aborted: AtomicBool,
+    /// Whether the throttle was lifted; see [`Self::hurry`].
     is_hurried: AtomicBool,
+    /// The number that [`Self::set_phase`] assigns to the phase. The remaining fields are those of [`Progress`].
     phase: AtomicU8,
     bytes_done: AtomicU64,
     bytes_total: AtomicU64,
@@ -107,6 +109,7 @@ impl Watch {
         }
     }
 
+    /// Publishes the offset range and the start time of the pass.
     pub(super) fn begin(&self, first_dirty: Offset, end: Offset, now: TimestampMs) {
         self.first_dirty.store(first_dirty.0, Ordering::SeqCst);
         self.end.store(end.0, Ordering::SeqCst);
@@ -132,12 +135,14 @@ impl Watch {
     }
 }
 
-/// The pass's side of a [`Watch`]. It publishes progress, applies the throttle and checks for cancellation.
+/// The object through which the pass itself uses its [`Watch`]. It publishes progress, applies the throttle and checks for cancellation.
 pub(super) struct Reporter<'a> {
     pub(super) watch: &'a Watch,
     pub(super) throttle: Option<&'a Throttle>,
     pub(super) cancel: Option<CancelCheck<'a>>,
+    /// The bytes that were read since the last report.
     pending_bytes: u64,
+    /// Measures how long the pass has been running.
     age: Stopwatch,
     /// How long the throttle has delayed this pass.
     pub(super) waited: Duration,
@@ -183,7 +188,7 @@ impl<'a> Reporter<'a> {
         self.check()
     }
 
-    /// Waits until the rate allows these bytes, or the pass is stopped or hurried.
+    /// Waits until the rate allows these bytes, or the throttle is lifted. Fails if the pass is stopped while it waits.
     pub(super) fn throttled(&mut self, bytes: u64) -> Result<()> {
         let is_hurried = || self.watch.is_hurried.load(Ordering::SeqCst);
         if let Some(throttle) = self.throttle
