@@ -18,7 +18,7 @@ use crate::types::{Offset, to_usize};
 
 /// A batch can itself end in zeros. When a corrected size field is tried, at most this many zeros count as part of the batch. This
 /// bounds the bytes that are checksummed in a preallocated file.
-const OWN_ZEROS_MAX: u64 = 4096;
+const BATCH_ZEROS_MAX: u64 = 4096;
 /// A disk writes this many bytes atomically.
 const SECTOR_BYTES: u64 = 512;
 
@@ -134,7 +134,7 @@ impl Corruption {
             let mut flipped = head;
             flipped[SIZE_AT + bit / 8] ^= 1 << (bit % 8);
             if let Some(batch) = framed(flipped)
-                && batch.end() - written <= OWN_ZEROS_MAX
+                && batch.end() - written <= BATCH_ZEROS_MAX
                 && scan.has_valid_crc(&batch)?
             {
                 return Ok(Some(batch));

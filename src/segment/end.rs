@@ -52,7 +52,7 @@ pub(crate) fn proven_end(
     // A timestamp of 0 is not a real entry: the index is missing or empty, or ends in preallocated zeros.
     let is_proven =
         entry.is_some_and(|entry| entry.timestamp.0 > 0 && entry.offset.next() == recovery_point);
-    Ok(if is_proven && !ends_gap(fs, dir, recovery_point)? {
+    Ok(if is_proven && !may_end_gap(fs, dir, recovery_point)? {
         recovery_point
     } else {
         Offset::NONE
@@ -62,7 +62,7 @@ pub(crate) fn proven_end(
 /// Returns whether an offset gap may end at `offset`, according to the *writer history*: klog's file `klog.writers`, which records
 /// among other things the offsets that truncations have skipped. The history overrides the time index, which has no checksum. A missing
 /// or unparsable history shows no gap.
-fn ends_gap(fs: &dyn FileSystem, dir: &Path, offset: Offset) -> Result<bool> {
+fn may_end_gap(fs: &dyn FileSystem, dir: &Path, offset: Offset) -> Result<bool> {
     let path = dir.join(writer_history::FILE);
     let found = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, WriterHistory::parse)?;
     Ok(matches!(found, Some(Ok(history)) if history.may_have_gap_until(offset)))

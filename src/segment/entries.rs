@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_loaded_and_what_was_added_are_one_list() {
+    fn loaded_and_pushed_entries_form_one_sequence() {
         for loaded in 0..3_usize {
             let entries = Entries::new(0..loaded);
             assert_eq!(entries.last(), loaded.checked_sub(1));

@@ -115,13 +115,13 @@ impl GrowingIndexes {
     /// Adds a time entry if there is a slot for it and its timestamp is above the last one (tests/spec/records.md 7.3).
     pub(super) fn maybe_add_time(&self, entry: TimeEntry, slot: TimeSlot) {
         let has_slot = slot == TimeSlot::Reserved || !self.is_time_index_full();
-        if has_slot && let Some(stored) = self.encode_if_due(entry) {
+        if has_slot && let Some(stored) = self.encode_if_later(entry) {
             self.times.push(stored);
         }
     }
 
     /// Encodes `entry` if it may follow the last entry: the timestamp must increase, and the offset must not decrease.
-    fn encode_if_due(&self, entry: TimeEntry) -> Option<StoredTime> {
+    fn encode_if_later(&self, entry: TimeEntry) -> Option<StoredTime> {
         let last = self.last_time();
         let increases = entry.timestamp > last.map_or(TimestampMs::NONE, |last| last.timestamp)
             && last.is_none_or(|last| entry.offset >= last.offset);
@@ -152,7 +152,7 @@ impl GrowingIndexes {
         offsets.extend(self.offsets.iter());
         let mut times = Vec::with_capacity(self.times.count() + 1);
         times.extend(self.times.iter());
-        times.extend(last_time.and_then(|entry| self.encode_if_due(entry)));
+        times.extend(last_time.and_then(|entry| self.encode_if_later(entry)));
         (offsets.into_flattened(), times.into_flattened())
     }
 
@@ -214,11 +214,11 @@ pub struct ClosedIndexes {
 
 impl ClosedIndexes {
     /// Wraps encoded indexes that are held in memory.
-    pub(super) fn own(base_offset: Offset, offsets: Vec<u8>, times: Vec<u8>) -> Self {
+    pub(super) fn in_memory(base_offset: Offset, offsets: Vec<u8>, times: Vec<u8>) -> Self {
         Self {
             base_offset,
-            offsets: IndexFile::Own(offsets),
-            times: IndexFile::Own(times),
+            offsets: IndexFile::InMemory(offsets),
+            times: IndexFile::InMemory(times),
         }
     }
 }

@@ -24,7 +24,7 @@ const READ_ENTRIES: usize = PAGE_ENTRIES + 2;
 #[derive(Debug)]
 pub(super) enum IndexFile<const N: usize> {
     /// All entries are in memory.
-    Own(Vec<u8>),
+    InMemory(Vec<u8>),
     /// The file is mapped. It stays open so that its length can be checked.
     Mapped(Mapping, Arc<dyn File>),
     /// The file is read one page at a time.
@@ -46,7 +46,7 @@ impl<const N: usize> IndexFile<N> {
             let mut bytes = vec![0; to_usize(len)];
             let read = file.read_at(&mut bytes, 0)?;
             bytes.truncate(read);
-            return Ok(is_sane(&bytes).then_some(Self::Own(bytes)));
+            return Ok(is_sane(&bytes).then_some(Self::InMemory(bytes)));
         }
         let Some(mapping) = file.map(len)? else {
             let paged = Paged::open(file, to_usize(len) / N, is_sane)?;
@@ -57,7 +57,7 @@ impl<const N: usize> IndexFile<N> {
 
     pub(super) fn count(&self) -> usize {
         match self {
-            Self::Own(bytes) => bytes.len() / N,
+            Self::InMemory(bytes) => bytes.len() / N,
             Self::Mapped(mapping, _) => mapping.len() / N,
             Self::Paged(paged) => paged.count,
         }
@@ -66,7 +66,7 @@ impl<const N: usize> IndexFile<N> {
     /// Searches the index. The entries that satisfy `is_before` must precede all others.
     pub(super) fn around(&self, is_before: impl Fn(&[u8; N]) -> bool) -> Result<Around<[u8; N]>> {
         let bytes = match self {
-            Self::Own(bytes) => bytes,
+            Self::InMemory(bytes) => bytes,
             Self::Mapped(mapping, file) => still_mapped(mapping, &**file)?,
             Self::Paged(paged) => return paged.around(is_before),
         };
@@ -76,7 +76,7 @@ impl<const N: usize> IndexFile<N> {
     /// A copy of all entries.
     pub(super) fn to_vec(&self) -> Result<Vec<[u8; N]>> {
         let bytes = match self {
-            Self::Own(bytes) => bytes,
+            Self::InMemory(bytes) => bytes,
             Self::Mapped(mapping, file) => still_mapped(mapping, &**file)?,
             Self::Paged(paged) => return paged.to_vec(),
         };
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_answer_what_the_whole_does() {
+    fn a_paged_search_matches_a_search_in_memory() {
         // 513 entries are the fewest that are not read whole. The other counts end the file around a page boundary.
         for count in [513, 514, 515, 767, 768, 769, 1500] {
             let entries = rising(count);
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn disorder_is_found_wherever_it_is() {
+    fn an_entry_out_of_order_is_rejected_at_any_position() {
         for at in 1..770 {
             let mut entries = rising(770);
             entries[at] = entries[at - 1];
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_changed_or_cut_after_the_check_is_not_believed() {
+    fn a_search_fails_if_the_file_was_changed_or_truncated_after_opening() {
         let file = file_of(&rising(1000));
         let index = open(&file).unwrap();
         // Change the first entry, and truncate the last one.

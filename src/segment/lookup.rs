@@ -98,7 +98,7 @@ impl Segment {
             // Another process has deleted or rewritten the index files. Derive the same entries from the log.
             Err(e) if e.is_changed_meanwhile() => {
                 let (offsets, times) = self.derive_indexes()?.encode();
-                let derived = ClosedIndexes::own(self.base_offset, offsets, times);
+                let derived = ClosedIndexes::in_memory(self.base_offset, offsets, times);
                 let result = search(IndexView::Closed(&derived));
                 let derived = Arc::new(Indexes::Closed(derived.into()));
                 self.indexes.compare_and_swap(&indexes, derived);

@@ -171,7 +171,7 @@ impl Segment {
         if !self.are_offsets_sane(&offset_bytes) || !self.are_times_sane(&time_bytes) {
             return Ok(IndexFiles::Wrong);
         }
-        let read = ClosedIndexes::own(self.base_offset, offset_bytes, time_bytes);
+        let read = ClosedIndexes::in_memory(self.base_offset, offset_bytes, time_bytes);
         Ok(if self.agrees_with(&read, coverage)? {
             IndexFiles::Sane
         } else {
@@ -286,7 +286,7 @@ impl Segment {
         // A failed write is no reason to fail the read, because the entries in memory serve as well.
         let _ = overwrite(&*self.fs, &offset_path, &offsets)
             .and_then(|()| overwrite(&*self.fs, &time_path, &times));
-        Ok(ClosedIndexes::own(self.base_offset, offsets, times))
+        Ok(ClosedIndexes::in_memory(self.base_offset, offsets, times))
     }
 
     /// Opens both index files. Returns `None` unless they are internally consistent and agree with the log.

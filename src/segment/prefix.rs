@@ -59,7 +59,7 @@ impl Segment {
             },
         )?;
         let is_sane = self.are_offsets_sane(&offsets) && self.are_times_sane(&times);
-        let stored = ClosedIndexes::own(base, offsets, times);
+        let stored = ClosedIndexes::in_memory(base, offsets, times);
         if !is_sane || !self.agrees_with(&stored, Coverage::Whole)? {
             return Ok(None);
         }

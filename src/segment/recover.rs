@@ -134,7 +134,7 @@ impl Segment {
             let step = reader.step();
             // The file does not end where the last sync did. Sync it, and repeat this step on what the disk holds.
             if let Some(synced) = synced_below
-                && !self.is_synced(&step, next_offset, synced)?
+                && !self.agrees_with_sync(&step, next_offset, synced)?
             {
                 synced_below = None;
                 self.file.drop_cache()?;
@@ -183,12 +183,12 @@ impl Segment {
         })
     }
 
-    /// Returns whether `step`, which started at `next_offset`, is consistent with a file that holds exactly the records below `synced`.
-    fn is_synced(&self, step: &Result<Step>, next_offset: Offset, synced: Offset) -> Result<bool> {
+    /// Returns whether `step`, which started at the offset `from`, is consistent with a file that holds exactly the records below `synced`.
+    fn agrees_with_sync(&self, step: &Result<Step>, from: Offset, synced: Offset) -> Result<bool> {
         Ok(match step {
             Ok(Step::Batch(scanned)) => scanned.header.last_offset < synced,
-            Ok(Step::End) => next_offset == synced,
-            Ok(Step::Corrupt(lost)) => next_offset == synced && lost.is_zero_tail(&*self.file)?,
+            Ok(Step::End) => from == synced,
+            Ok(Step::Corrupt(lost)) => from == synced && lost.is_zero_tail(&*self.file)?,
             // The caller reports the error.
             Err(_) => true,
         })

@@ -187,7 +187,7 @@ impl Resync {
     }
 
     /// Returns whether the lengths of the records of an uncompressed batch at `start` lead exactly to `position`.
-    fn follows_records(&mut self, start: u64, position: u64) -> Result<bool> {
+    fn records_end_at(&mut self, start: u64, position: u64) -> Result<bool> {
         let mut at = start + HEADER_BYTES as u64;
         while at < position && self.budget > 0 {
             // A record has at least 6 bytes after its length.
@@ -240,7 +240,7 @@ impl Resync {
                     // the previous ones have found nothing.
                     let is_top_level = !self.is_intact(&last)?
                         || matches!(next, Ok(next) if self.is_intact(&next)?)
-                        || self.follows_records(start, first.position)?;
+                        || self.records_end_at(start, first.position)?;
                     return Ok((last.end(), is_top_level));
                 }
             }

@@ -23,9 +23,9 @@ const OPTIONS: SegmentOptions = SegmentOptions {
 };
 
 /// A recovery sink that ignores all batches.
-struct Nothing;
+struct NoopSink;
 
-impl RecoverySink for Nothing {
+impl RecoverySink for NoopSink {
     fn batch(
         &mut self,
         _: &BatchHeader,
@@ -111,7 +111,7 @@ fn times(segment: &Segment) -> Vec<(i64, i64)> {
 }
 
 #[test]
-fn g_segment_index_entries_of_single_appends() {
+fn g_segment_single_appends_write_the_same_index_files_as_kafka() {
     let (_, fs, dir) = sim();
     let mut w = writer(
         &fs,
@@ -160,7 +160,7 @@ fn g_segment_index_entries_of_single_appends() {
     );
     // Recovery writes the same index bytes as a writer that was never restarted.
     let again = Segment::open(&fs, &dir, Offset(1000), *segment.options(), TimestampMs(0)).unwrap();
-    again.recover(&mut Nothing).unwrap().0.finish().unwrap();
+    again.recover(&mut NoopSink).unwrap().0.finish().unwrap();
     assert_eq!(
         file(&*fs, "00000000000000001000.index").unwrap(),
         unhex("00000003000000db0000000600000179")
@@ -264,7 +264,7 @@ fn translate_finds_the_batch_that_holds_an_offset_or_the_next_one() {
 }
 
 #[test]
-fn hc11_a_wrong_offset_index_is_made_anew_before_it_is_used() {
+fn hc11_a_corrupt_index_is_rebuilt_before_it_is_used() {
     let (_, fs, dir) = sim();
     let mut w = writer(
         &fs,
@@ -286,45 +286,45 @@ fn hc11_a_wrong_offset_index_is_made_anew_before_it_is_used() {
     let mut position = good.clone();
     position[20..24].copy_from_slice(&1_000_000u32.to_be_bytes());
     // The first offset is above the second.
-    let mut swapped = good.clone();
-    swapped[3] = 20;
+    let mut unsorted = good.clone();
+    unsorted[3] = 20;
     // The last position is 256 + 232, just beyond the end of the segment.
-    let mut wrong_batch = good.clone();
-    wrong_batch[23] = 232;
+    let mut past_end = good.clone();
+    past_end[23] = 232;
     // The first offset is negative.
     let mut negative = good.clone();
     negative[0] = 0x80;
-    for damaged in [
+    for corrupt in [
         position,
-        swapped,
-        wrong_batch,
+        unsorted,
+        past_end,
         negative,
         // Only zeros, and a partial entry at the end.
         vec![0; 32],
         [good.clone(), vec![1; 3]].concat(),
     ] {
         let path = segment_path("00000000000000000000.index");
-        write_all(&*fs, &path, &damaged);
+        write_all(&*fs, &path, &corrupt);
         let segment = Segment::open(&fs, &dir, Offset(0), options, TimestampMs(0)).unwrap();
         assert_eq!(
             segment.check_index_files().unwrap(),
             open::IndexFiles::Wrong,
-            "{damaged:?}"
+            "{corrupt:?}"
         );
         assert_eq!(segment.read_next_offset().unwrap(), Offset(20));
         assert_eq!(
             file(&*fs, "00000000000000000000.index").unwrap(),
             good,
-            "{damaged:?}"
+            "{corrupt:?}"
         );
     }
     // A time entry has 12 bytes, and starts with a timestamp of 8. Make the third timestamp larger than that of its batch.
     let mut later = good_times.clone();
     later[24 + 7] += 1;
     // No entry, one or two zero entries, a partial entry, and the wrong timestamp.
-    for damaged in [&[], &[0; 12][..], &[0; 24], &good_times[..13], &later] {
+    for corrupt in [&[], &[0; 12][..], &[0; 24], &good_times[..13], &later] {
         let path = segment_path("00000000000000000000.timeindex");
-        write_all(&*fs, &path, damaged);
+        write_all(&*fs, &path, corrupt);
         let segment = Segment::open(&fs, &dir, Offset(0), options, TimestampMs(0)).unwrap();
         assert_eq!(
             segment.check_index_files().unwrap(),
@@ -347,7 +347,7 @@ fn write_all(fs: &dyn FileSystem, path: &Path, content: &[u8]) {
 }
 
 #[test]
-fn recovery_cuts_in_front_of_the_first_wrong_byte() {
+fn recovery_truncates_before_the_first_invalid_batch() {
     let (_, fs, dir) = sim();
     let good = [five(0, 1), five(5, 2), five(10, 3)].concat();
     let flip = |at: usize| {
@@ -382,7 +382,7 @@ fn recovery_cuts_in_front_of_the_first_wrong_byte() {
                 ..OPTIONS
             };
             let segment = Segment::open(&fs, &dir, Offset(0), options, TimestampMs(0)).unwrap();
-            let (mut writer, recovery) = segment.recover(&mut Nothing).unwrap();
+            let (mut writer, recovery) = segment.recover(&mut NoopSink).unwrap();
             assert_eq!(
                 file(&*fs, "00000000000000000000.log").unwrap(),
                 bytes,
@@ -401,7 +401,7 @@ fn recovery_cuts_in_front_of_the_first_wrong_byte() {
 }
 
 #[test]
-fn hc22_an_io_error_in_recovery_cuts_nothing() {
+fn hc22_an_io_error_in_recovery_truncates_nothing() {
     let (disk, fs, dir) = sim();
     let bytes = [five(0, 1), five(5, 2)].concat();
     write_all(&*fs, &segment_path("00000000000000000000.log"), &bytes);
@@ -411,16 +411,16 @@ fn hc22_an_io_error_in_recovery_cuts_nothing() {
         libc::EIO,
     ));
     let segment = Segment::open(&fs, &dir, Offset(0), OPTIONS, TimestampMs(0)).unwrap();
-    assert!(segment.recover(&mut Nothing).is_err());
+    assert!(segment.recover(&mut NoopSink).is_err());
     assert_eq!(file(&*fs, "00000000000000000000.log").unwrap(), bytes);
 }
 
 #[test]
-fn hc12_bytes_behind_the_last_batch_are_noticed() {
+fn hc12_bytes_after_the_last_batch_are_detected() {
     let (_, fs, dir) = sim();
     let good = [five(0, 1), five(5, 2)].concat();
     // The number of zeros after the last batch. Kafka ignores up to 17 trailing bytes, and rejects more (tests/spec/records.md 2.14).
-    for (tail, in_order) in [
+    for (tail, is_valid) in [
         (0, true),
         (1, false),
         (10, false),
@@ -435,12 +435,12 @@ fn hc12_bytes_behind_the_last_batch_are_noticed() {
         );
         let segment = Segment::open(&fs, &dir, Offset(0), OPTIONS, TimestampMs(0)).unwrap();
         segment.rebuild_indexes().unwrap();
-        assert_eq!(segment.check_tail().unwrap().is_ok(), in_order, "{tail}");
+        assert_eq!(segment.check_tail().unwrap().is_ok(), is_valid, "{tail}");
     }
 }
 
 #[test]
-fn hc42_b_an_index_cut_by_another_process_is_an_error_and_no_signal() {
+fn hc42_b_an_index_truncated_by_another_process_causes_an_error_and_no_sigbus() {
     let dir = tempfile::tempdir().unwrap();
     let fs: Arc<dyn FileSystem> = Arc::new(crate::io::RealFs);
     let path: Arc<Path> = dir.path().into();
@@ -490,7 +490,7 @@ fn hc42_b_an_index_cut_by_another_process_is_an_error_and_no_signal() {
 }
 
 #[test]
-fn hc42_c_existing_empty_indexes_grow_by_entries() {
+fn hc42_c_appends_add_entries_to_existing_empty_index_files() {
     let (_, fs, dir) = sim();
     for end in ["log", "index", "timeindex"] {
         write_all(
@@ -516,7 +516,7 @@ fn hc42_c_existing_empty_indexes_grow_by_entries() {
 }
 
 #[test]
-fn log_md_2_14_the_first_record_at_or_after_a_time() {
+fn log_md_2_14_a_lookup_finds_the_first_record_at_or_after_a_timestamp() {
     let (_, fs, dir) = sim();
     let mut w = writer(&fs, &dir, 0, OPTIONS);
     // The records have the timestamps 100-104, 200-204 and 150-154.
@@ -538,7 +538,7 @@ fn log_md_2_14_the_first_record_at_or_after_a_time() {
 }
 
 #[test]
-fn zeros_ahead_cost_no_synced_byte_at_any_power_cut_and_end_with_the_preallocation() {
+fn zero_filling_loses_no_synced_byte_on_power_loss_and_stops_after_finish() {
     let (disk, fs, dir) = sim();
     let mut w =
         Segment::create(&fs, &dir, Offset(0), OPTIONS, Some(1 << 20), TimestampMs(0)).unwrap();

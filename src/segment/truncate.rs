@@ -31,9 +31,10 @@ pub struct SegmentCut {
     first_removed: Offset,
     indexes: GrowingIndexes,
     max_timestamp: MaxTimestamp,
-    aborted: usize,
+    /// The number of entries that remain in the transaction index.
+    aborted_count: usize,
     /// The copy that will replace the `.log` file, if some of the bytes to remove are pinned ([`super::replace`]).
-    prefix: Option<Arc<dyn File>>,
+    replacement: Option<Arc<dyn File>>,
 }
 
 impl SegmentCut {
@@ -52,7 +53,7 @@ impl SegmentCut {
     /// Returns the number of aborted transactions that remain in the transaction index, for [`Segment::keep_aborted`].
     #[must_use]
     pub fn aborted(&self) -> usize {
-        self.aborted
+        self.aborted_count
     }
 }
 
@@ -94,8 +95,8 @@ impl Segment {
             first_removed,
             indexes,
             max_timestamp,
-            aborted: self.aborted_below(target)?,
-            prefix: self.prefix_if_pinned(size_bytes)?,
+            aborted_count: self.aborted_below(target)?,
+            replacement: self.prefix_if_pinned(size_bytes)?,
         })
     }
 
@@ -129,6 +130,6 @@ impl Segment {
             self.created.store(now.0, Ordering::SeqCst);
         }
         // `false`: the index files do not match the entries in memory, because they may still have removed entries.
-        Ok(SegmentWriter::new(Arc::clone(self), false)?.with_prefix(cut.prefix))
+        Ok(SegmentWriter::new(Arc::clone(self), false)?.with_replacement(cut.replacement))
     }
 }

@@ -43,7 +43,7 @@ pub struct SegmentWriter {
     changes: FileChanges,
     /// A copy of the bytes that remain after a truncation. [`Self::cut_back`] renames it over a `.log` file that cannot be truncated in
     /// place.
-    prefix: Option<Arc<dyn File>>,
+    replacement: Option<Arc<dyn File>>,
     zero_fill: ZeroFill,
 }
 
@@ -83,14 +83,14 @@ impl SegmentWriter {
             max_timestamp,
             rolling_timestamp: None,
             files_are_current,
-            prefix: None,
+            replacement: None,
             zero_fill: ZeroFill::default(),
         })
     }
 
     /// Sets the prepared copy that replaces the `.log` file at the next truncation.
-    pub(super) fn with_prefix(mut self, prefix: Option<Arc<dyn File>>) -> Self {
-        self.prefix = prefix;
+    pub(super) fn with_replacement(mut self, replacement: Option<Arc<dyn File>>) -> Self {
+        self.replacement = replacement;
         self
     }
 
@@ -245,17 +245,17 @@ impl SegmentWriter {
         self.zero_fill = ZeroFill::default();
         self.changes.has_truncated = true;
         let segment = &self.segment;
-        let prefix = match self.prefix.clone() {
+        let replacement = match self.replacement.clone() {
             None => segment.prefix_if_pinned(segment.size_bytes())?,
             prepared => prepared,
         };
-        match prefix {
+        match replacement {
             None => segment.file.set_len(segment.size_bytes()),
-            Some(prefix) => {
+            Some(replacement) => {
                 // Keep the copy until the swap has succeeded, so that a retry after an error uses the same copy.
-                self.prefix = Some(Arc::clone(&prefix));
-                self.segment = segment.swapped_for(prefix)?;
-                self.prefix = None;
+                self.replacement = Some(Arc::clone(&replacement));
+                self.segment = segment.swapped_for(replacement)?;
+                self.replacement = None;
                 Ok(())
             }
         }

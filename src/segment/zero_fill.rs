@@ -12,7 +12,7 @@ use crate::io::{File, Pages, file_size_limit, write_zeros};
 const STEP_BYTES: u64 = 256 * 1024;
 /// A preallocated file is filled only once its batches reach this size. Among thousands of logs most may stay small, and they should
 /// take no more disk space than their batches.
-const BUSY_BYTES: u64 = 16 * 1024;
+const FILL_FROM_BYTES: u64 = 16 * 1024;
 
 /// Tracks how far a segment file has been filled with zeros.
 #[derive(Debug, Default)]
@@ -73,7 +73,7 @@ impl ZeroFill {
         // needs no zeros either, because it allocates many blocks at once.
         if write.end > self.preallocated
             || write.end <= self.filled
-            || write.start < BUSY_BYTES
+            || write.start < FILL_FROM_BYTES
             || write.end - write.start >= STEP_BYTES / 4
         {
             return;
@@ -111,7 +111,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_byte_and_no_length_changes_and_nothing_is_filled_twice(
+        fn filling_preserves_the_content_and_length_and_writes_each_step_once(
             len in prop_oneof![Just(0), 0..4 * STEP_BYTES],
             sizes in proptest::collection::vec(prop_oneof![9 => 1u64..30_000, 1 => 1..2 * STEP_BYTES], 1..50),
         ) {
@@ -133,10 +133,10 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_is_too_full_for_zeros_is_not_asked_again() {
+    fn filling_is_not_retried_after_the_disk_was_full() {
         let (disk, file, mut zero_fill) = preallocated(4 * STEP_BYTES);
         disk.inject(Fault::once(OpKind::Write, "/f", libc::ENOSPC));
-        zero_fill.prepare(&*file, &(BUSY_BYTES..BUSY_BYTES + 1));
+        zero_fill.prepare(&*file, &(FILL_FROM_BYTES..FILL_FROM_BYTES + 1));
         let writes = disk.counts().writes;
         zero_fill.prepare(&*file, &(STEP_BYTES..STEP_BYTES + 1));
         assert_eq!(disk.counts().writes, writes);

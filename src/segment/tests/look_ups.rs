@@ -20,8 +20,8 @@ fn options() -> SegmentOptions {
 /// Builds one batch for each shape: the record count, the size of each value, the offset gap before the batch, and its max timestamp.
 fn batches(shapes: &[(i64, usize, i64, i64)]) -> Vec<Vec<u8>> {
     let mut next = 0;
-    let build = |&(records, value_bytes, hole, time): &(i64, usize, i64, i64)| {
-        let base = next + hole;
+    let build = |&(records, value_bytes, gap, time): &(i64, usize, i64, i64)| {
+        let base = next + gap;
         next = base + records;
         batch(base, records, time, value_bytes)
     };
@@ -38,7 +38,7 @@ fn closed_or_not(writer: SegmentWriter, is_closed: bool) -> Arc<Segment> {
 
 proptest! {
     #[test]
-    fn a_look_up_finds_what_a_walk_over_all_finds(
+    fn a_lookup_finds_the_same_as_a_linear_scan(
         // The value sizes give batches that are smaller than the index interval, near it, and larger.
         shapes in proptest::collection::vec(
             (1i64..6, prop_oneof![0usize..20, 100usize..130, 200usize..1000], prop_oneof![4 => Just(0i64), 1 => 1i64..9], 20i64..90),
@@ -100,7 +100,7 @@ proptest! {
 }
 
 #[test]
-fn a_batch_larger_than_the_interval_takes_one_read() {
+fn a_lookup_of_a_batch_larger_than_the_index_interval_takes_one_read() {
     let (disk, fs, dir) = sim();
     let mut w = writer(&fs, &dir, 0, options());
     // 20 batches of five records with values of 300 bytes, and with the max timestamps 100, 200 and so on.
@@ -127,7 +127,7 @@ fn a_batch_larger_than_the_interval_takes_one_read() {
 }
 
 #[test]
-fn among_small_batches_a_look_up_takes_one_read() {
+fn a_lookup_among_small_batches_takes_one_read() {
     let (disk, fs, dir) = sim();
     let mut w = writer(&fs, &dir, 0, options());
     // 200 batches of one record with a value of 10 bytes.
@@ -144,7 +144,7 @@ fn among_small_batches_a_look_up_takes_one_read() {
 }
 
 #[test]
-fn without_mappings_an_index_that_its_owner_rewrites_misleads_nobody() {
+fn lookups_stay_correct_if_another_process_rewrites_an_unmapped_index() {
     let (_, fs, dir) = sim();
     // Without memory mappings, a large index is read page by page, and a checksum detects a page that has changed.
     let fs: Arc<dyn FileSystem> = Arc::new(crate::io::UnmappedFs::new(fs));
@@ -173,9 +173,9 @@ fn without_mappings_an_index_that_its_owner_rewrites_misleads_nobody() {
 /// The timestamps here are spread evenly, clustered at the start of the
 /// batch's time range, or clustered at its end. The estimate is then right, too short or too long.
 #[test]
-fn a_look_up_by_time_reads_half_a_batch_where_times_are_even_and_is_right_where_not() {
+fn a_timestamp_lookup_is_always_correct_and_reads_half_a_batch_if_timestamps_are_even() {
     let times: [fn(i64) -> i64; 3] = [|i| 10 * i, |i| if i < 99 { i } else { 990 }, |i| 891 + i];
-    for (way, time_of) in times.into_iter().enumerate() {
+    for (case, time_of) in times.into_iter().enumerate() {
         let (disk, fs, dir) = sim();
         let mut w = writer(&fs, &dir, 0, OPTIONS);
         // Ten batches of 100 records. Each batch covers one second.
@@ -199,15 +199,15 @@ fn a_look_up_by_time_reads_half_a_batch_where_times_are_even_and_is_right_where_
             let found = w
                 .segment()
                 .find_by_timestamp(time(offset), Offset(0), end, 1000);
-            assert_eq!(found.unwrap().map(|r| r.offset.0), Some(offset), "{way}");
+            assert_eq!(found.unwrap().map(|r| r.offset.0), Some(offset), "{case}");
         }
         // The limits for an average lookup: the number of reads, and the bytes read as a percentage of one batch (`end / 10`).
-        let (reads_max, percent_max) = if way == 0 { (1, 56) } else { (2, 100) };
+        let (reads_max, percent_max) = if case == 0 { (1, 56) } else { (2, 100) };
         let bytes = (disk.counts().bytes_read - before.bytes_read) / 800;
         assert!(
             disk.counts().reads - before.reads <= 800 * reads_max,
-            "{way}"
+            "{case}"
         );
-        assert!(bytes * 100 <= end / 10 * percent_max, "{way}: {bytes}");
+        assert!(bytes * 100 <= end / 10 * percent_max, "{case}: {bytes}");
     }
 }
