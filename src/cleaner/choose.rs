@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn hc10_a_checkpoint_that_does_not_fit_the_log_harms_nothing() {
+    fn hc10_any_checkpoint_gives_a_valid_cleanable_range() {
         let list = segments(&[(0, 216, 1), (3, 216, 1), (6, 216, 1)]);
         // The checkpoint and the log start offset. Expected: the first dirty offset, the first uncleanable offset, the clean bytes, the
         // cleanable bytes, and whether the checkpoint is rewritten.
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn cleaner_md_12_32_checkpoints_are_repaired() {
+    fn cleaner_md_12_32_a_checkpoint_outside_the_log_is_reset_to_the_log_start() {
         let log = bounds(0, 3);
         // Expected: the first dirty offset, and whether the checkpoint is rewritten.
         for (checkpoint, expected) in [
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn cleaner_md_12_31_one_young_segment_holds_back_those_behind_it() {
+    fn cleaner_md_12_31_a_segment_within_the_min_lag_makes_later_ones_uncleanable() {
         // With a minimum lag of 1000 ms, the segments are old enough at 1100, 3000 and 1500. The second delays the third.
         let list = segments(&[(0, 70, 100), (1, 70, 2000), (2, 70, 500), (3, 0, -1)]);
         let upto =
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn cleaner_md_12_33_what_waited_too_long_must_be_cleaned() {
+    fn cleaner_md_12_33_a_log_beyond_the_max_lag_must_be_cleaned() {
         // The timestamps -1 and 0 are ignored. With a maximum lag of 1000 ms, the batch from 500 is overdue after 1500.
         let delay =
             |now| compaction_delay_ms([500, -1, 0, 900].map(TimestampMs), 1000, TimestampMs(now));
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn the_filthiest_is_the_first_with_the_largest_ratio() {
+    fn the_first_log_with_the_largest_dirty_ratio_is_chosen() {
         let of = |clean_bytes, cleanable_bytes, delay_ms| Cleanable {
             first_dirty: Offset(0),
             first_uncleanable: Offset(9),

@@ -103,7 +103,7 @@ impl<'a> Eraser<'a> {
             while let Some(scanned) = source.next()? {
                 let batch = source.reader.bytes_of(&scanned);
                 records += batch
-                    .and_then(|batch| self.rewriter.find(&batch, self.is_erased))
+                    .and_then(|batch| self.rewriter.mark_dropped(&batch, self.is_erased))
                     .map_err(|e| source.name.locate(e, &scanned))?;
             }
             if records > before {

@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn cleaner_md_6_2_which_batches_lose_all_records() {
+    fn cleaner_md_6_2_aborted_batches_and_expired_markers_lose_all_records() {
         let now = TimestampMs(100);
         for (control, can_discard, horizon, expected) in [
             (false, true, None, true),
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn cleaner_md_6_3_what_stays_of_a_batch_without_records() {
+    fn cleaner_md_6_3_the_last_batch_of_a_producer_or_below_the_high_watermark_is_kept_empty() {
         use LastOfProducer::{Data, MarkersOf};
         let data = header(false, None);
         let marker = header(true, None);
@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn cleaner_md_6_5_the_fates_of_records_in_their_order() {
+    fn cleaner_md_6_5_the_rules_for_keeping_a_record_apply_in_order() {
         let rule = rule();
         let aborted = BatchRule {
             discards_records: true,
@@ -475,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn cleaner_md_6_6_what_is_written_in_place_of_a_batch() {
+    fn cleaner_md_6_6_a_batch_is_copied_rewritten_emptied_or_dropped() {
         let new = Some(TimestampMs(1100));
         // `records` of the five records are kept. The other flag below, an argument of `outcome`, is `starts_horizon`.
         let kept = |records, has_tombstone| Kept {
@@ -536,7 +536,7 @@ mod tests {
     }
 
     #[test]
-    fn cleaner_md_6_6_a_horizon_beyond_all_time_is_none() {
+    fn cleaner_md_6_6_a_delete_horizon_that_overflows_is_not_set() {
         assert_eq!(new_horizon(TimestampMs(5), 10), Some(TimestampMs(15)));
         assert_eq!(new_horizon(TimestampMs(5), i64::MAX), None);
     }

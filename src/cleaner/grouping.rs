@@ -50,7 +50,7 @@ pub fn group_segments(
             .get(i + 1)
             .map_or(first_uncleanable, |next| next.base);
         match groups.last_mut() {
-            Some(group) if fits(&sum, segment, next_base, limits) => {
+            Some(group) if joins(&sum, segment, next_base, limits) => {
                 group.end = i + 1;
                 sum.log_bytes += segment.log_bytes;
                 sum.offset_index_bytes += segment.offset_index_bytes;
@@ -72,7 +72,7 @@ pub fn group_segments(
 
 /// Returns whether a segment may join the group whose totals are `sum`. `next_base` is the base offset of the following segment. An empty
 /// segment may join regardless of its offsets (KAFKA-12889).
-fn fits(sum: &SegmentSize, segment: &SegmentSize, next_base: Offset, limits: GroupLimits) -> bool {
+fn joins(sum: &SegmentSize, segment: &SegmentSize, next_base: Offset, limits: GroupLimits) -> bool {
     // The largest relative offset that the group could have with this segment.
     let span = next_base.0.wrapping_sub(1).wrapping_sub(sum.base.0);
     sum.log_bytes + segment.log_bytes <= limits.log_bytes
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_summed_up_to_the_limit_and_the_first_one_is_taken_whatever_it_has() {
+    fn a_group_stays_within_the_size_limit_unless_it_has_only_one_segment() {
         let of = |sizes: &[u64]| {
             let segments: Vec<_> = (0..)
                 .zip(sizes)
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn indexes_are_summed_too() {
+    fn a_group_stays_within_the_index_size_limit() {
         // Groups two segments that both have these index sizes. The limit for each index is 80 bytes.
         let with = |offsets: u64, times: u64| {
             let big = SegmentSize {

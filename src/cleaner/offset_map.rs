@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_full_at_the_load_factor_and_not_before() {
+    fn the_map_is_full_exactly_at_the_load_factor() {
         for (slots, factor, keys) in [
             (5, 0.9, 4),
             (100, 0.75, 75),
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_taken_as_it_fills_and_stays_within_the_limit() {
+    fn memory_grows_with_the_keys_and_stays_within_the_limit() {
         let mut map = map(1_000_000, 0.9);
         assert!(map.memory_bytes() <= 1024 * SLOT_BYTES);
         fill(&mut map, 0..10_000);
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn hc5_a_map_without_room_for_a_key_is_refused() {
+    fn hc5_too_little_memory_or_an_invalid_load_factor_is_rejected() {
         // A slot takes 24 bytes. The first three maps are too small for one key, and the others have an invalid load factor.
         for (bytes, factor) in [
             (0, 0.9),
@@ -495,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn two_maps_know_a_key_by_different_hashes() {
+    fn two_maps_hash_the_same_key_differently() {
         let (one, other) = (
             OffsetMap::new(240, 0.9).unwrap(),
             OffsetMap::new(240, 0.9).unwrap(),
@@ -505,7 +505,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_answers_as_a_hash_map_does(
+        fn the_map_returns_the_same_offsets_as_a_hash_map(
             slots in 2u64..300,
             factor in 0.5f64..=1.0,
             puts in proptest::collection::vec((0u16..200, 0i64..1000), 0..400),

@@ -202,7 +202,7 @@ impl Pass<'_> {
     fn run(&mut self) -> Result<Offset> {
         // A pass that was stopped may not have waited out the throttle delay for its bytes. Wait for the rest of that delay first, or
         // each new attempt would read more bytes and lengthen it.
-        self.reporter.throttled(0)?;
+        self.reporter.wait_for_throttle(0)?;
         // Collect the aborted transactions of each segment, including any that its transaction index lacks. An aborted record that was
         // mistaken for a committed one would replace the last committed value of its key.
         let unindexed = self
@@ -402,7 +402,7 @@ impl Pass<'_> {
             if header.last_offset >= start {
                 self.map.set_latest_offset(header.last_offset);
             }
-            self.reporter.read(u64::from(header.size_bytes))?;
+            self.reporter.count_read(u64::from(header.size_bytes))?;
         }
         Ok(MapSpace::Available)
     }
@@ -438,7 +438,7 @@ impl Pass<'_> {
         }
         if let Output::Files(files) = &mut output {
             let written = files.finish()?;
-            self.reporter.throttled(written)?;
+            self.reporter.wait_for_throttle(written)?;
             let new = files.hand_over();
             self.reporter.watch.set_phase(Phase::Swapping);
             self.log.replace_segments(new, group, self.shape)?;
@@ -517,9 +517,9 @@ impl Pass<'_> {
                 .map_err(locate)?;
             if let (Output::Files(files), Some(bytes)) = (&mut *output, written) {
                 let written = files.add(bytes, marker.aborted)?;
-                self.reporter.throttled(written)?;
+                self.reporter.wait_for_throttle(written)?;
             }
-            self.reporter.read(u64::from(header.size_bytes))?;
+            self.reporter.count_read(u64::from(header.size_bytes))?;
         }
         self.reporter.report()
     }

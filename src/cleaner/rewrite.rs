@@ -148,7 +148,7 @@ impl Rewriter {
         let bytes = match outcome {
             Outcome::Nothing => return Ok(None),
             Outcome::Verbatim => batch.bytes(),
-            Outcome::Empty => self.empty(&header, None)?,
+            Outcome::Empty => self.build_empty(&header, None)?,
             Outcome::Rewritten(horizon) => self.rewrite(batch, horizon, None)?,
         };
         stats.written_bytes += bytes.len() as u64;
@@ -242,7 +242,7 @@ impl Rewriter {
 
     /// Marks the data records that match as dropped in `verdicts`, and the others as kept. Returns the number of matches, which is 0 for
     /// a control batch.
-    pub(super) fn find(
+    pub(super) fn mark_dropped(
         &mut self,
         batch: &Batch<'_>,
         mut matches: impl FnMut(&Record<'_>) -> bool,
@@ -271,7 +271,7 @@ impl Rewriter {
         let mut all = 0;
         let mut matching = 0;
         // This call only visits the records, so the closure returns false for each.
-        self.find(batch, |record| {
+        self.mark_dropped(batch, |record| {
             let bytes = uncompressed_bytes(record);
             all += bytes;
             matching += if matches(record.offset) { bytes } else { 0 };
@@ -286,7 +286,7 @@ impl Rewriter {
         const STEP_BYTES: u128 = 1024;
         let mut all = 0;
         let mut steps: Vec<(Offset, u128)> = Vec::new();
-        self.find(batch, |record| {
+        self.mark_dropped(batch, |record| {
             all += uncompressed_bytes(record);
             if all >= steps.last().map_or(0, |(_, bytes)| *bytes) + STEP_BYTES {
                 steps.push((record.offset.saturating_next(), all));
@@ -306,7 +306,7 @@ impl Rewriter {
         matches: impl FnMut(&Record<'_>) -> bool,
     ) -> Result<&'a [u8]> {
         let header = batch.header();
-        let found = self.find(batch, matches)?;
+        let found = self.mark_dropped(batch, matches)?;
         if found == 0 {
             return Ok(batch.bytes());
         }
@@ -322,7 +322,7 @@ impl Rewriter {
             .map(|delta| (base, delta));
         // All records match.
         if found == self.verdicts.len as u64 {
-            return self.empty(header, span);
+            return self.build_empty(header, span);
         }
         self.rewrite(
             batch,
@@ -332,7 +332,7 @@ impl Rewriter {
     }
 
     /// Builds a batch with the same header fields and no records. `span` overrides its offsets.
-    fn empty(&mut self, header: &BatchHeader, span: Option<Span>) -> Result<&[u8]> {
+    fn build_empty(&mut self, header: &BatchHeader, span: Option<Span>) -> Result<&[u8]> {
         let (base, delta) = span.unwrap_or((header.base_offset, header.last_offset_delta()));
         self.builder.clear();
         let options = BatchOptions {

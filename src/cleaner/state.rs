@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn cleaner_md_1_2_the_transitions() {
+    fn cleaner_md_1_2_only_valid_state_transitions_succeed() {
         // A task that ends normally.
         let mut states = States::default();
         assert!(states.resume(&tp()).is_err());

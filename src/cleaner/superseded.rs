@@ -8,7 +8,7 @@ use crate::format::batch::BatchHeader;
 use crate::types::{Offset, to_usize};
 
 /// The bitmap takes at most 1/32 as much memory as the offset map. If that is too little, it covers only the start of the dirty range.
-const SHARE_OF_MAP: u64 = 32;
+const MAP_BYTES_DIVISOR: u64 = 32;
 
 pub(super) struct Superseded {
     /// The offset of the first bit.
@@ -28,7 +28,7 @@ impl Superseded {
             .0
             .abs_diff(first.0)
             .div_ceil(64)
-            .min((map_bytes / SHARE_OF_MAP).div_ceil(8));
+            .min((map_bytes / MAP_BYTES_DIVISOR).div_ceil(8));
         Self {
             first,
             words: vec![0; to_usize(words)],

@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn cleaner_md_3_12_it_waits_as_long_as_the_bytes_were_early() {
+    fn cleaner_md_3_12_a_pass_waits_until_the_rate_allows_its_bytes() {
         // One byte takes 1 ms. Each case uses a new throttle, and a pass that has been running for `ms`.
         let pause = |bytes, ms| pause_ms(&throttle(1000.0).unwrap(), bytes, ms, ms);
         assert_eq!(pause(250, 150), 100);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_time_earns_nothing_and_a_stopped_pass_leaves_its_debt() {
+    fn idle_time_earns_no_credit_and_a_stopped_pass_delays_the_next() {
         let throttle = throttle(1000.0).unwrap();
         assert_eq!(pause_ms(&throttle, 125, 60_000, 0), 125);
         assert_eq!(pause_ms(&throttle, 5000, 70_000, 0), 5000);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn kafkas_default_is_no_limit() {
+    fn kafkas_default_rate_and_a_rate_of_zero_mean_no_limit() {
         assert!(throttle(f64::MAX).is_none());
         assert!(throttle(0.0).is_none());
         assert!(throttle(1e6).is_some());

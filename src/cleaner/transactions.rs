@@ -193,19 +193,19 @@ mod tests {
     }
 
     /// Processes a control batch. Returns whether it can be discarded, and its transaction index entry.
-    fn pass(txns: &mut CleanedTransactions, bytes: &[u8]) -> (bool, Option<AbortedTxn>) {
+    fn feed(txns: &mut CleanedTransactions, bytes: &[u8]) -> (bool, Option<AbortedTxn>) {
         let marker = txns.on_control(&Batch::new(bytes).unwrap()).unwrap();
         (marker.can_discard, marker.aborted)
     }
 
     #[test]
-    fn cleaner_md_9_5_an_abort_marker_goes_only_once_no_data_of_it_was_met() {
+    fn cleaner_md_9_5_an_abort_marker_is_discardable_only_if_no_data_was_seen() {
         let mut txns = CleanedTransactions::default();
         // The cleaner adds the same entry again for each segment.
         txns.add(&[entry(0, 4), entry(0, 4)]);
         assert!(txns.on_data(&data(0)));
         assert_eq!(
-            pass(&mut txns, &marker(4, false)),
+            feed(&mut txns, &marker(4, false)),
             (false, Some(entry(0, 4)))
         );
         assert!(
@@ -215,21 +215,21 @@ mod tests {
 
         let mut again = CleanedTransactions::default();
         again.add(&[entry(0, 4)]);
-        assert_eq!(pass(&mut again, &marker(4, false)), (true, None));
+        assert_eq!(feed(&mut again, &marker(4, false)), (true, None));
         let mut without_entry = CleanedTransactions::default();
-        assert_eq!(pass(&mut without_entry, &marker(4, false)), (true, None));
+        assert_eq!(feed(&mut without_entry, &marker(4, false)), (true, None));
     }
 
     #[test]
-    fn cleaner_md_9_5_a_commit_marker_goes_only_once_no_data_of_it_was_met() {
+    fn cleaner_md_9_5_a_commit_marker_is_discardable_only_if_no_data_was_seen() {
         let mut txns = CleanedTransactions::default();
         assert!(!txns.on_data(&data(0)));
-        assert_eq!(pass(&mut txns, &marker(2, true)), (false, None));
-        assert_eq!(pass(&mut txns, &marker(3, true)), (true, None));
+        assert_eq!(feed(&mut txns, &marker(2, true)), (false, None));
+        assert_eq!(feed(&mut txns, &marker(3, true)), (true, None));
     }
 
     #[test]
-    fn what_a_control_batch_without_a_record_or_with_another_key_means() {
+    fn an_empty_control_batch_is_discardable_and_one_that_is_not_a_marker_is_kept() {
         let mut txns = CleanedTransactions::default();
         let control = BatchOptions {
             control: true,
@@ -237,7 +237,7 @@ mod tests {
         };
         let mut builder = BatchBuilder::new();
         let empty = builder.finish(&control).unwrap().to_vec();
-        assert_eq!(pass(&mut txns, &empty), (true, None));
+        assert_eq!(feed(&mut txns, &empty), (true, None));
         // A key is a version and a type of 2 bytes each. These keys have a type other than ABORT (0) and COMMIT (1), are too short, or
         // have a negative version.
         for key in [&[0, 0, 0, 2][..], &[0, 0, 0, 99], &[0], &[0xff, 0xff, 0, 0]] {
@@ -246,7 +246,7 @@ mod tests {
                 .push(TimestampMs(1), Some(key), Some(b""), [].into_iter())
                 .unwrap();
             let batch = builder.finish(&control).unwrap().to_vec();
-            assert_eq!(pass(&mut txns, &batch), (false, None), "{key:?}");
+            assert_eq!(feed(&mut txns, &batch), (false, None), "{key:?}");
         }
     }
 }

@@ -168,7 +168,7 @@ impl<'a> Reporter<'a> {
     }
 
     /// Counts bytes that were read, and calls [`Self::report`] once they reach [`STEP_BYTES`].
-    pub(super) fn read(&mut self, bytes: u64) -> Result<()> {
+    pub(super) fn count_read(&mut self, bytes: u64) -> Result<()> {
         debug_assert!(
             self.pending_bytes < STEP_BYTES,
             "a full step must have been reported"
@@ -184,12 +184,12 @@ impl<'a> Reporter<'a> {
     pub(super) fn report(&mut self) -> Result<()> {
         let bytes = std::mem::take(&mut self.pending_bytes);
         self.watch.bytes_done.fetch_add(bytes, Ordering::SeqCst);
-        self.throttled(bytes)?;
+        self.wait_for_throttle(bytes)?;
         self.check()
     }
 
     /// Waits until the rate allows these bytes, or the throttle is lifted. Fails if the pass is stopped while it waits.
-    pub(super) fn throttled(&mut self, bytes: u64) -> Result<()> {
+    pub(super) fn wait_for_throttle(&mut self, bytes: u64) -> Result<()> {
         let is_hurried = || self.watch.is_hurried.load(Ordering::SeqCst);
         if let Some(throttle) = self.throttle
             && !is_hurried()
