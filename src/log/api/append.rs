@@ -151,12 +151,12 @@ impl Log {
             ..*options
         };
         let append = || self.append_batches(bytes, &options);
-        let is_open = {
+        let has_open_txn = {
             let writer = self.writer.lock();
             let producer = writer.producers().get(marker.producer_id);
             producer.is_some_and(|producer| producer.txn_first_offset.is_some())
         };
-        if !is_open {
+        if !has_open_txn {
             return append();
         }
         // Consumers cannot pass the transaction until it ends, so they could never free space. The marker may therefore use all reserved

@@ -1,5 +1,6 @@
-//! An *atomic write* appends to several logs of one directory, all or nothing. It syncs only the *journal*, the directory's write-ahead
-//! log, which the next startup replays into the segments. `manager/atomic.rs` has the queue of writes, and this file works on the logs.
+//! An *atomic write* appends to several logs of one directory, all or nothing. It usually syncs only the *journal*, the directory's
+//! write-ahead log, which the next startup replays into the segments. `manager/atomic.rs` has the queue of writes, and this file works on
+//! the logs.
 //!
 //! 1. The calling thread validates and encodes its records. If the write also commits offsets, the thread syncs the consumed records. It
 //!    then joins the directory's queue.
@@ -409,7 +410,7 @@ fn find_tails(shares: &mut [&mut Share<'_>], rank: Rank) -> Outcome<()> {
         left = 0;
     }
     for share in shares {
-        share.tail = share.writer.tail(left).map_err(|e| share.refusal(e))?;
+        share.tail = share.writer.find_tail(left).map_err(|e| share.refusal(e))?;
         left -= share.tail.carried().len() as u64;
     }
     Ok(())
@@ -520,17 +521,17 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
         at: None,
         request,
     };
-    let secured: Outcome<Vec<_>> = (shares.iter_mut())
+    let prepared: Outcome<Vec<_>> = (shares.iter_mut())
         .map(|share| {
             share
                 .writer
-                .secure(share.bytes.len() as u64, &share.headers, &share.tail)
+                .prepare_files(share.bytes.len() as u64, &share.headers, &share.tail)
                 .map_err(|e| share.refusal(e))
         })
         .collect();
     // The zeros now occupy the space of the batches. The rest of the claim is needed until the journal entry is written.
     claim.release(batch_bytes as u64);
-    let committed = secured.and_then(|open| {
+    let committed = prepared.and_then(|open| {
         let targets = shares
             .iter()
             .map(|share| (share.log.partition(), share.writer.active()));
@@ -544,7 +545,7 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
     if committed.is_err() {
         for share in &mut *shares {
             if health.check().is_ok() {
-                share.writer.unsecure();
+                share.writer.release_zeros();
             }
         }
     }

@@ -66,7 +66,7 @@ pub(crate) struct Link {
     consumers: OnceLock<Arc<dyn Consumers>>,
     /// Whether a position may be beyond the log end, because a crash or a repair shortened the log. The first append rewinds such
     /// positions.
-    is_unchecked: AtomicBool,
+    needs_rewind: AtomicBool,
     owner: OnceLock<Arc<dyn OwnerDirs>>,
     /// The last write that found no space.
     refused: Mutex<Option<Box<Refused>>>,
@@ -84,7 +84,7 @@ impl Log {
 
     pub(crate) fn link_consumers(&self, consumers: Arc<dyn Consumers>) {
         self.link.consumers.get_or_init(|| consumers);
-        self.link.is_unchecked.store(true, Ordering::SeqCst);
+        self.link.needs_rewind.store(true, Ordering::SeqCst);
     }
 
     /// Whether `consumers` stores the positions of this log.
@@ -142,21 +142,21 @@ impl Log {
 
     /// Whether [`Self::prepare_first_append`] has work to do.
     pub(super) fn awaits_first_append(&self) -> bool {
-        self.link.is_unchecked.load(Ordering::SeqCst) && self.link.consumers.get().is_some()
+        self.link.needs_rewind.load(Ordering::SeqCst) && self.link.consumers.get().is_some()
     }
 
     /// Before the first append since the load, lowers the positions that are beyond the log end. Their groups would otherwise skip the
     /// new records. This must succeed before any append.
     #[inline]
     pub(super) fn prepare_first_append(&self) -> Result<()> {
-        if self.link.is_unchecked.load(Ordering::SeqCst)
+        if self.link.needs_rewind.load(Ordering::SeqCst)
             && let Some(consumers) = self.link.consumers.get()
         {
             self.notify_listener(|listener| listener.before_first_append(self));
             while let Err(error) = consumers.rewind_to_end(self) {
                 self.retry_if_space_is_freed(error, Need::of(self, Request::of(0)))?;
             }
-            self.link.is_unchecked.store(false, Ordering::SeqCst);
+            self.link.needs_rewind.store(false, Ordering::SeqCst);
         }
         Ok(())
     }

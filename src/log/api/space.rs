@@ -257,11 +257,11 @@ impl Log {
             .sum::<u64>()
             .saturating_sub(deleted);
         // A segment with one batch cannot be split, so the largest such segment determines the headroom for rewrites.
-        let batches = segments
+        let unsplittable = segments
             .iter()
             .skip(usize::from(deleted > 0))
             .filter(|segment| !segment.has_several_batches());
-        let largest = batches
+        let largest = unsplittable
             .map(|segment| segment.size_bytes())
             .max()
             .unwrap_or(0);

@@ -117,7 +117,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     #[test]
-    fn all_that_wait_share_the_flush_that_follows() {
+    fn every_waiting_thread_is_covered_by_a_shared_flush() {
         // Each thread "appends" by incrementing `end`, and waits until `flushed` has reached its value.
         let (group, end, flushed, flushes) = (
             FlushGroup::default(),
@@ -151,7 +151,7 @@ mod tests {
 
     /// After a sync that took an hour, the threads that shared it may never come back.
     #[test]
-    fn a_leader_does_not_wait_long_for_those_that_do_not_come_back() {
+    fn the_wait_for_the_threads_of_the_previous_group_is_bounded() {
         let group = FlushGroup::default();
         {
             let mut state = group.state.lock();
@@ -165,10 +165,10 @@ mod tests {
     }
 
     #[test]
-    fn one_alone_never_waits_and_a_leader_that_panics_leaves_its_place() {
+    fn a_single_thread_never_waits_and_a_panicking_leader_does_not_block_the_next() {
         let group = FlushGroup::default();
         for _ in 0..3 {
-            let leader = group.join(|| false).expect("nobody else is there");
+            let leader = group.join(|| false).expect("no other thread leads");
             drop(leader);
             assert_eq!(group.state.lock().last_size, 1);
         }

@@ -124,7 +124,7 @@ impl Flusher {
         };
         let flush = self.lock();
         self.local.health().check()?;
-        flush.sync_new_log()?;
+        flush.sync_new_or_inherited()?;
         self.sync_properties()?;
         if is_done() {
             return Ok(());
@@ -246,7 +246,7 @@ impl Flusher {
         }
         let flush = self.lock();
         self.local.check_open()?;
-        flush.sync_new_log()
+        flush.sync_new_or_inherited()
     }
 
     /// Whether the log is new or inherited from a killed owner, and has not been flushed since.
@@ -407,7 +407,7 @@ impl FlushGuard<'_> {
     }
 
     /// Syncs the directory entries if the log is new or inherited.
-    pub(super) fn sync_new_log(&self) -> Result<()> {
+    pub(super) fn sync_new_or_inherited(&self) -> Result<()> {
         if self.has_unsynced_entries() {
             self.sync_entries()
         } else {

@@ -127,7 +127,7 @@ mod tests {
     use std::sync::atomic::AtomicBool;
 
     #[test]
-    fn readers_never_see_values_of_two_ends() {
+    fn readers_never_see_a_mix_of_two_published_log_ends() {
         // Every field is a different function of `n`, so a mix of two publications fails the comparison.
         let end = |n: i64| LogEnd {
             offset: Offset(n),

@@ -75,14 +75,14 @@ mod tests {
     }
 
     #[test]
-    fn only_later_truncations_below_a_position_inside_the_log_lower_it() {
+    fn a_position_is_lowered_only_by_later_truncations_that_removed_records_before_it() {
         let mut history = History::default();
         history.add(2, removed(3, 12));
         history.add(4, removed(9, 10));
         let lower = |position, counter| history.lower(Offset(position), counter, |r| r.target);
         assert_eq!(lower(10, 0), Some(Offset(3)));
         assert_eq!(lower(10, 2), Some(Offset(9)));
-        assert_eq!(lower(10, 3), Some(Offset(9)), "seen while it was running");
+        assert_eq!(lower(10, 3), Some(Offset(9)), "read during the truncation");
         // No later truncation; a position at the target; a position beyond the old log end offset.
         assert_eq!([lower(10, 4), lower(9, 2), lower(11, 2)], [None; 3]);
     }

@@ -77,7 +77,7 @@ impl Remover {
         let flush = self.lock_and_resume()?;
         self.local.check_open()?;
         // If power loss removed a new log but kept its checkpointed log start offset, that would hide records in a re-created log.
-        flush.sync_new_log()?;
+        flush.sync_new_or_inherited()?;
         // A roll may have left its old segment unsynced. `sync_rolled` syncs those up to an offset, and returns with the append lock
         // held.
         let mut writer = flush.sync_rolled(self.published.end_offset())?;
@@ -159,18 +159,18 @@ impl Remover {
         self.local.check_changeable()?;
         self.local.health().check()?;
         let next_due = || self.retired.lock().pop_front_if(|(_, due)| *due <= now);
-        let mut failed = Vec::new();
+        let mut requeued = Vec::new();
         let mut outcome = Ok(());
         while let Some((base, due)) = next_due() {
             if self.is_listed_as_deleted(base) {
-                failed.push((base, due));
+                requeued.push((base, due));
             } else if let Err(error) = self.remove_files(base) {
                 outcome = outcome.and(Err(error));
-                failed.push((base, due));
+                requeued.push((base, due));
             }
         }
         let mut retired = self.retired.lock();
-        for (base, due) in failed {
+        for (base, due) in requeued {
             retired.push_front((base, due));
             self.schedule(due);
         }

@@ -85,7 +85,7 @@ impl Remover {
                 }
             }
         })?;
-        if let Err(error) = self.swap_in(new) {
+        if let Err(error) = self.rename_to_swap(new) {
             // A failed undo is kept to be repeated, so the first error is the one to report.
             let _ = self.undo_swap(swap);
             return Err(self.local.record_error(error));
@@ -105,9 +105,9 @@ impl Remover {
         };
         // The *manifest*, the file that lists the segments, may name only segments that exist and are not empty. So an old segment is
         // removed from it unless a non-empty one takes its base offset. The first call does the syncs before appends are locked out.
-        let mut filled = new.to_vec();
-        filled.retain(|segment| segment.size_bytes() > 0);
-        let is_deleted = |base| has(old, base) && !has(&filled, base);
+        let mut non_empty = new.to_vec();
+        non_empty.retain(|segment| segment.size_bytes() > 0);
+        let is_deleted = |base| has(old, base) && !has(&non_empty, base);
         let _early = self.unlist(&is_deleted)?;
         // The flush lock excludes truncation, retention and moves. Appends only touch later segments, so they continue.
         let (flush, writer) = self.lock_for_deletion(Offset::ZERO)?;
@@ -165,7 +165,7 @@ impl Remover {
     }
 
     /// Performs step 1 of the module comment.
-    fn swap_in(&self, new: &[Arc<Segment>]) -> Result<()> {
+    fn rename_to_swap(&self, new: &[Arc<Segment>]) -> Result<()> {
         // All `.cleaned` files must be durable first, or a load could mistake a partial set for a complete one.
         self.local.sync_dir()?;
         for segment in new.iter().rev() {

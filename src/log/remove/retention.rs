@@ -335,7 +335,7 @@ impl Remover {
         if start > self.published.start_offset() {
             // The last stable offset depends on where partly deleted transactions now begin. This search reads, so it may fail, and comes
             // first.
-            writer.prepare_start(start)?;
+            writer.search_partly_deleted(start)?;
             prepare(&mut writer)?;
             writer.raise_start(start);
         }
@@ -412,10 +412,10 @@ mod tests {
     }
 
     #[test]
-    fn hc26_and_manager_md_5_5_a_log_never_falls_below_its_size() {
+    fn hc26_and_manager_md_5_5_retention_never_shrinks_a_log_below_retention_bytes() {
         // The log has 486 bytes. It keeps 324 without the first segment, and 162 without the first two.
         let segments = ages(&[(0, 162, 1), (10, 162, 1), (20, 162, 1)], 30);
-        let gone = |bytes| {
+        let expired = |bytes| {
             expired_segments(
                 &segments,
                 &RetentionInput {
@@ -425,17 +425,17 @@ mod tests {
             )
         };
         assert_eq!(
-            [486, 485, 325, 324, 163, 162, 0].map(gone),
+            [486, 485, 325, 324, 163, 162, 0].map(expired),
             [0, 0, 0, 1, 1, 2, 3]
         );
         assert_eq!(expired_segments(&segments, &input(30)), 0);
     }
 
     #[test]
-    fn manager_md_5_5_age_is_strict_and_one_young_segment_protects_the_rest() {
+    fn manager_md_5_5_a_segment_expires_only_above_retention_ms_and_after_all_earlier_ones() {
         // The segments are 5000, 4999 and 9999 ms old.
         let segments = ages(&[(0, 100, 5000), (10, 100, 5001), (20, 100, 1)], 30);
-        let gone = |ms| {
+        let expired = |ms| {
             expired_segments(
                 &segments,
                 &RetentionInput {
@@ -444,7 +444,7 @@ mod tests {
                 },
             )
         };
-        assert_eq!([5000, 4999, 4998, 0].map(gone), [0, 1, 3, 3]);
+        assert_eq!([5000, 4999, 4998, 0].map(expired), [0, 1, 3, 3]);
         let future = ages(&[(0, 100, 99_999), (10, 100, 1)], 20);
         assert_eq!(
             expired_segments(
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn hc25_the_high_watermark_bounds_everything() {
+    fn hc25_retention_never_deletes_beyond_the_high_watermark() {
         let segments = ages(&[(0, 100, 1), (10, 100, 1), (20, 100, 1)], 30);
         for (hw, expected) in [(0, 0), (9, 0), (10, 1), (29, 2), (30, 3)] {
             let by_age = RetentionInput {
@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn log_md_10_4_below_the_start_the_active_segment_stays() {
+    fn log_md_10_4_the_log_start_offset_never_expires_the_active_segment() {
         let segments = ages(&[(0, 100, 1), (10, 100, 1), (20, 100, 1)], 30);
         for (start, expected) in [(9, 0), (10, 1), (15, 1), (20, 2), (30, 2)] {
             let by_start = RetentionInput {
@@ -501,7 +501,7 @@ mod tests {
 
     /// The segments that remain after the size limit are judged by age.
     #[test]
-    fn manager_md_5_3_the_steps_follow_each_other() {
+    fn manager_md_5_3_retention_by_age_continues_after_retention_by_size() {
         let segments = ages(
             &[(0, 100, 9999), (10, 100, 1), (20, 100, 1), (30, 100, 9999)],
             40,

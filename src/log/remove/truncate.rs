@@ -129,7 +129,7 @@ impl Remover {
     /// recovery that some may not be) is removed. No replay of the directory's journal of atomic writes can restore truncated records.
     fn lock_for_truncation(&self) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
         let flush = self.lock_and_resume()?;
-        flush.sync_new_log()?;
+        flush.sync_new_or_inherited()?;
         self.local.check_open()?;
         flush.stop_deferring()?;
         let writer = self.writer.lock();

@@ -155,7 +155,7 @@ impl WriterGuard<'_> {
                         ensure_leader_epoch(header, epoch)?;
                     }
                 }
-                check_kept(&kept, end)?;
+                check_follower_batches(&kept, end)?;
                 Stamped {
                     bytes,
                     headers: &kept,
@@ -209,7 +209,7 @@ impl WriterGuard<'_> {
             && !self.local.has_spilled_files()
             && !state.limits.space().needs_refill()
             && !state.sync.needs_flush_before_append(false)
-            && state.is_recorded
+            && state.has_writer_entry
             && self.active().file().is_open())
     }
 
@@ -264,9 +264,9 @@ impl WriterGuard<'_> {
                 is_roll: false,
             }));
         }
-        if !self.state.is_recorded {
+        if !self.state.has_writer_entry {
             add_writer(self.local, self.state.end)?;
-            self.state.is_recorded = true;
+            self.state.has_writer_entry = true;
         }
         if !may_flush {
             // A later roll can defer its sync only if the roll marker file exists (`roll.rs`), so the file is requested early.
@@ -277,7 +277,7 @@ impl WriterGuard<'_> {
 
     /// Whether the next append must add an entry to the writer history.
     pub(crate) fn lacks_writer(&self) -> bool {
-        !self.state.is_recorded
+        !self.state.has_writer_entry
     }
 
     /// Adds the entry of the next append to the writer history now. Returns a step that the caller must run before it tries again.
@@ -287,10 +287,10 @@ impl WriterGuard<'_> {
             return Ok(RollStep::FlushFirst);
         }
         // After a gap the next append rolls, which must precede the new writer.
-        if !self.state.is_recorded && !self.state.has_unrecorded_gap {
+        if !self.state.has_writer_entry && !self.state.has_unrecorded_gap {
             let monitor = self.local.shared().monitor();
             monitor.time_syncs(|| add_writer_early(self.local, self.state.end))?;
-            self.state.is_recorded = true;
+            self.state.has_writer_entry = true;
             // Each load drops the epoch of a log without records. After a failure the append stores it.
             if self.epochs().is_empty() {
                 let end = self.state.end;
@@ -396,7 +396,7 @@ impl WriterGuard<'_> {
         let _open = opened.map_err(|e| self.local.record_error(e))?;
         let written = state.store(stamped, config, self.local.clock());
         // In a zero-filled part of the file, even a short write may leave a valid batch: its remaining bytes may be zeros.
-        let was_written = written.is_ok() || state.active.has_zeros_for(stamped.bytes.len() as u64);
+        let maybe_whole = written.is_ok() || state.active.has_zeros_for(stamped.bytes.len() as u64);
         let mut stored = written;
         for txn in &aborted {
             stored = stored.and_then(|()| state.active.segment().append_aborted(txn));
@@ -408,9 +408,9 @@ impl WriterGuard<'_> {
             // Roll back: truncate the file to its size before the append.
             let truncated = state.active.cut_back();
             // If that fails, a whole batch may remain: the only one, or the first ones of a partial write.
-            let may_be_stored = truncated.is_err() && (was_written || stamped.headers.len() > 1);
+            let may_be_stored = truncated.is_err() && (maybe_whole || stamped.headers.len() > 1);
             // Another process may have read the batches, so their offsets need a new writer.
-            state.is_recorded &= !was_written;
+            state.has_writer_entry &= !maybe_whole;
             let mut rolled_back = truncated;
             if rolled_back.is_ok() {
                 // The need for a sync is recorded before the transaction index is rolled back, which may fail. Without a sync, power loss
@@ -473,7 +473,7 @@ pub(crate) fn check_expected_end(
 }
 
 /// Checks a follower's offsets and epochs against the log (tests/spec/state.md 2.6, 7.3, tests/spec/log.md 3.10).
-fn check_kept(headers: &[BatchHeader], end: Offset) -> Result<()> {
+fn check_follower_batches(headers: &[BatchHeader], end: Offset) -> Result<()> {
     let Some(first) = headers.first() else {
         return Ok(());
     };

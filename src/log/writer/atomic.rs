@@ -1,8 +1,8 @@
 //! The steps that each log takes in an atomic write, which appends to several logs at once. The write first goes into one entry of the
 //! *journal*, the write-ahead log of their directory. After a crash, a *replay* of the journal writes the batches to the segments again.
 //!
-//! `api/atomic.rs` calls them in this order: `tail`, `check_atomic`, `prepare_atomic`, `secure`, and, once the journal entry is
-//! durable, `store_journaled` and `publish_journaled`. After `secure`, only a disk failure can make `store_journaled` fail.
+//! `api/atomic.rs` calls them in this order: `find_tail`, `check_atomic`, `prepare_atomic`, `prepare_files`, and, once the journal entry
+//! is durable, `store_journaled` and `publish_journaled`. After `prepare_files`, only a disk failure can make `store_journaled` fail.
 
 use super::append::{Stamped, check_append_size, check_range};
 use super::{Attempt, Writer, WriterGuard};
@@ -85,7 +85,7 @@ impl WriterGuard<'_> {
     }
 
     /// Returns the log's [`Tail`]. The journal entry includes it if it has at most `bytes_max` bytes.
-    pub(crate) fn tail(&self, bytes_max: u64) -> Result<Tail> {
+    pub(crate) fn find_tail(&self, bytes_max: u64) -> Result<Tail> {
         // After a failed append, only a sync ensures that its batch is gone from the segment.
         let Some(journaled) = self.state.sync.journaled_below() else {
             return Ok(Tail::NeedsSync);
@@ -117,7 +117,7 @@ impl WriterGuard<'_> {
 
     /// Runs the steps that may fail, before the journal entry is written: stores the leader epoch, syncs a `tail` that the entry does
     /// not include, and reserves space for the batches. The result keeps the segment's file descriptor open.
-    pub(crate) fn secure(
+    pub(crate) fn prepare_files(
         &mut self,
         bytes: u64,
         headers: &[BatchHeader],
@@ -126,7 +126,7 @@ impl WriterGuard<'_> {
         let config = self.local.config();
         let clock = self.local.clock();
         let state = &mut *self.state;
-        let mut secure = || {
+        let mut prepare = || {
             if !state.has_epochs_of(headers) {
                 state.store_epochs_of(headers)?;
             }
@@ -138,11 +138,11 @@ impl WriterGuard<'_> {
             }
             state.reserve(bytes, &config, clock).map(|()| open)
         };
-        secure().map_err(|e| self.local.record_failure("append to", e))
+        prepare().map_err(|e| self.local.record_failure("append to", e))
     }
 
-    /// Releases the space that [`Self::secure`] has reserved. If that fails, the zeros remain until the segment is closed.
-    pub(crate) fn unsecure(&mut self) {
+    /// Releases the space that [`Self::prepare_files`] has reserved. If that fails, the zeros remain until the segment is closed.
+    pub(crate) fn release_zeros(&mut self) {
         let _ = self.state.active.cut_back();
     }
 

@@ -97,7 +97,7 @@ struct State {
     /// The failure that left the files in a state which only loading the log again can repair.
     broken: Option<Error>,
     /// Whether the writer history already has the entry that covers the next append.
-    is_recorded: bool,
+    has_writer_entry: bool,
     /// Whether a truncation has left the log end offset beyond the last batch, and the writer history does not record that gap.
     /// Recovery would mistake zeros or a torn batch after the gap for lost flushed records, so the next append rolls first.
     has_unrecorded_gap: bool,
@@ -137,7 +137,7 @@ impl State {
             limits: Limits::new(local),
             syncs: fill::Syncs::default(),
             broken: None,
-            is_recorded: options.new_name.is_some(),
+            has_writer_entry: options.new_name.is_some(),
             has_unrecorded_gap: false,
             is_frozen: false,
         };
@@ -329,7 +329,7 @@ impl WriterGuard<'_> {
         let mut first_unstable = self.producers().transactions.first_unstable_offset();
         // The first batches of this transaction may have been deleted. Readers then stop at its first remaining batch.
         if first_unstable.is_some_and(|first| first < self.state.partly_deleted.limit(start)) {
-            if let Err(error) = self.prepare_start(start) {
+            if let Err(error) = self.search_partly_deleted(start) {
                 self.local.emit(EventKind::TaskFailed, |event| Event {
                     text: format!(
                         "committed reads stop early until the log changes again: {error}"
@@ -349,7 +349,7 @@ impl WriterGuard<'_> {
 
     /// Repeats [`Self::search_partly_deleted`], in case it failed during the load, where no event can report the failure.
     pub(super) fn check_stable_offset(&mut self) -> Result<()> {
-        match self.prepare_start(self.published.start_offset()) {
+        match self.search_partly_deleted(self.published.start_offset()) {
             Ok(()) => self.publish(),
             Err(e) if e.is_disk_failure() || e.kind() == ErrorKind::NoFiles => return Err(e),
             // A log must be able to open on a full disk, and with corrupt records.
@@ -360,7 +360,7 @@ impl WriterGuard<'_> {
 
     /// Finds the first remaining batch of each transaction that is partly deleted once the log start offset is `start`. The last
     /// stable offset depends on these batches.
-    pub(super) fn prepare_start(&mut self, start: Offset) -> Result<()> {
+    pub(super) fn search_partly_deleted(&mut self, start: Offset) -> Result<()> {
         let state = &mut *self.state;
         let producers = state.producers.producers();
         state
@@ -487,7 +487,7 @@ impl WriterGuard<'_> {
         next.end = next.end.max(state.end);
         next.high_watermark = state.high_watermark;
         next.is_watermark_manual = state.is_watermark_manual;
-        next.is_recorded = state.is_recorded;
+        next.has_writer_entry = state.has_writer_entry;
         next.has_unrecorded_gap |= state.has_unrecorded_gap;
         next.is_frozen = state.is_frozen;
         std::mem::swap(&mut state.partly_deleted, &mut next.partly_deleted);

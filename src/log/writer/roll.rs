@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn log_md_2_9_size_rolls_strictly_above_the_limit() {
+    fn log_md_2_9_a_segment_rolls_only_if_the_append_would_exceed_segment_bytes() {
         assert_eq!(should_roll(&input()), None);
         assert_eq!(
             should_roll(&RollInput {
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn log_md_2_10_age_counts_record_time_from_the_first_batch() {
+    fn log_md_2_10_segment_age_is_measured_from_the_timestamp_of_the_first_batch() {
         let at = |ts| {
             should_roll(&RollInput {
                 incoming_max_timestamp: TimestampMs(ts),
@@ -305,7 +305,7 @@ mod tests {
         assert_eq!(
             at(-1),
             None,
-            "a batch without time never rolls by time when the first has one"
+            "a batch without a timestamp causes no roll by age if the first batch has one"
         );
         let without = RollInput {
             rolling_timestamp: Some(TimestampMs::NONE),
@@ -335,12 +335,12 @@ mod tests {
         assert_eq!(
             should_roll(&empty),
             None,
-            "an empty segment never rolls for time"
+            "an empty segment never rolls by age"
         );
     }
 
     #[test]
-    fn full_indexes_and_far_offsets_roll_even_an_empty_segment() {
+    fn a_full_index_or_a_relative_offset_overflow_rolls_even_an_empty_segment() {
         let empty = RollInput {
             size_bytes: 0,
             rolling_timestamp: None,

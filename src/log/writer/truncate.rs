@@ -44,7 +44,7 @@ impl WriterGuard<'_> {
             self.state.end = offset;
             self.state.partly_deleted = PartlyDeleted::new(offset);
             // The removed offsets will be reused, so the writer history needs a new entry (see `record_gap`).
-            self.state.is_recorded = false;
+            self.state.has_writer_entry = false;
             self.state.set_high_watermark(high_watermark);
             truncation.record(first_removed.max(self.published.start_offset()), offset);
             truncation.shorten(segments, start, end, high_watermark);
@@ -126,13 +126,13 @@ impl WriterGuard<'_> {
             _ => add_gap(self.local, gap),
         };
         match recorded {
-            Ok(()) => self.state.is_recorded = true,
+            Ok(()) => self.state.has_writer_entry = true,
             Err(e) if e.is_no_space() || e.kind() == ErrorKind::NoFiles => {}
             Err(e) => return Err(e),
         }
         // The next append must roll, unless the batches reach the log end offset or the history has the gap. `is_kept` is false for a log
         // that has no history.
-        let is_covered = self.state.is_recorded && is_kept(self.local);
+        let is_covered = self.state.has_writer_entry && is_kept(self.local);
         self.state.has_unrecorded_gap = !next.is_ok_and(|next| next >= end || is_covered);
         Ok(())
     }
