@@ -4,23 +4,8 @@ use super::super::check_built;
 use super::*;
 use proptest::prelude::*;
 
-fn built(records: &[Rec<'_>]) -> BatchBuilder {
-    let mut builder = BatchBuilder::new();
-    for (timestamp, key, value) in records {
-        builder
-            .push(
-                TimestampMs(*timestamp),
-                key.map(str::as_bytes),
-                value.map(str::as_bytes),
-                [].into_iter(),
-            )
-            .unwrap();
-    }
-    builder
-}
-
 #[test]
-fn e18_e19_the_list_is_that_of_the_same_records_as_bytes() {
+fn e18_e19_a_builder_gets_the_same_record_errors_as_its_encoded_batch() {
     let late = T0 + 3_600_001;
     let records = [
         (T0, None, Some("v")),
@@ -28,7 +13,7 @@ fn e18_e19_the_list_is_that_of_the_same_records_as_bytes() {
         (-1, Some("k"), None),
         (late, None, None),
     ];
-    let error = check_built(&built(&records), &compacted(), NOW).unwrap_err();
+    let error = check_built(&builder_of(&records), &compacted(), NOW).unwrap_err();
     let same = append(&plain(&records), &compacted()).unwrap_err();
     assert_eq!(error.record_errors(), same.record_errors());
     assert_eq!(
@@ -39,8 +24,8 @@ fn e18_e19_the_list_is_that_of_the_same_records_as_bytes() {
 }
 
 #[test]
-fn a_builder_that_was_cleared_knows_nothing_of_before() {
-    let mut builder = built(&[(5, None, None)]);
+fn clearing_a_builder_resets_its_summary() {
+    let mut builder = builder_of(&[(5, None, None)]);
     builder.clear();
     assert_eq!(builder.min_timestamp(), None);
     builder
@@ -55,28 +40,28 @@ fn a_builder_that_was_cleared_knows_nothing_of_before() {
 }
 
 #[test]
-fn a_topic_of_append_times_takes_any_timestamp() {
-    check_built(&built(&[(5, None, None)]), &stamping(), NOW).unwrap();
+fn a_log_append_time_topic_accepts_any_timestamp() {
+    check_built(&builder_of(&[(5, None, None)]), &append_time(), NOW).unwrap();
 }
 
 proptest! {
     #[test]
-    fn noted_and_walked_give_the_same_answer(
+    fn a_builder_and_its_encoded_batch_get_the_same_result(
         records in proptest::collection::vec((prop_oneof![Just(-1i64), 0..5i64, T0 - 3..T0 + 3, Just(i64::MAX)], any::<bool>()), 1..6),
-        compact in any::<bool>(), append_time in any::<bool>(), before in 0..4i64, after in 0..4i64,
+        compact in any::<bool>(), is_append_time in any::<bool>(), before in 0..4i64, after in 0..4i64,
         now in prop_oneof![Just(T0), Just(0), Just(-7), Just(i64::MAX)],
     ) {
         let records: Vec<Rec<'_>> = records.iter().map(|&(t, k)| (t, k.then_some("k"), None)).collect();
-        let base = if append_time { stamping() } else { config() };
+        let base = if is_append_time { append_time() } else { config() };
         let config = LogConfig {
             cleanup_policy: CleanupPolicy { compact, delete: !compact },
             timestamp_before_max_ms: before,
             timestamp_after_max_ms: after,
             ..base
         };
-        let noted = check_built(&built(&records), &config, TimestampMs(now));
-        let walked = append_as(Origin::Client, &plain(&records), &config, TimestampMs(now));
+        let of_builder = check_built(&builder_of(&records), &config, TimestampMs(now));
+        let of_batch = append_as(Origin::Client, &plain(&records), &config, TimestampMs(now));
         let parts = |e: Error| (e.kind(), e.record_errors().to_vec());
-        prop_assert_eq!(noted.map_err(parts), walked.map(|_| ()).map_err(parts));
+        prop_assert_eq!(of_builder.map_err(parts), of_batch.map(|_| ()).map_err(parts));
     }
 }

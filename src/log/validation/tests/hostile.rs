@@ -2,7 +2,7 @@
 //!
 //! Covers the append side of tests/spec/hard-cases.md HC30-HC32, HC33 (a, b), HC34 and HC35, and tests/spec/state.md 3.6.
 
-use super::kept::marker;
+use super::kept::commit_marker;
 use super::*;
 
 fn limited(bytes: u32) -> LogConfig {
@@ -12,36 +12,36 @@ fn limited(bytes: u32) -> LogConfig {
     }
 }
 
-const A_B: [Rec<'_>; 2] = [(T0, Some("a"), Some("1")), (T0, Some("b"), Some("2"))];
+const RECORDS: [Rec<'_>; 2] = [(T0, Some("a"), Some("1")), (T0, Some("b"), Some("2"))];
 
 #[test]
-fn hc30_a_count_that_lies_is_refused() {
-    let counted = |bytes: Vec<u8>, count: i32| {
+fn hc30_a_wrong_record_count_is_rejected() {
+    let with_count = |bytes: Vec<u8>, count: i32| {
         let bytes = patched(bytes, COUNT_AT, count.to_be_bytes());
         patched(bytes, LAST_OFFSET_DELTA_AT, (count - 1).to_be_bytes())
     };
-    let mut empty = p(1)[..RECORDS_AT].to_vec();
-    empty[8..12].copy_from_slice(&49i32.to_be_bytes());
+    let mut empty = sample(1)[..RECORDS_AT].to_vec();
+    empty[LENGTH_FIELD].copy_from_slice(&49i32.to_be_bytes());
     for bytes in [
-        patched(p(1), COUNT_AT, (-1i32).to_be_bytes()),
-        counted(empty, 0),
-        counted(packed(Codec::Gzip, &A_B), 1),
-        counted(packed(Codec::Gzip, &A_B), 3),
-        counted(packed(Codec::Zstd, &A_B), i32::MAX),
-        counted(plain(&A_B), i32::MAX),
+        patched(sample(1), COUNT_AT, (-1i32).to_be_bytes()),
+        with_count(empty, 0),
+        with_count(encode(Codec::Gzip, &RECORDS), 1),
+        with_count(encode(Codec::Gzip, &RECORDS), 3),
+        with_count(encode(Codec::Zstd, &RECORDS), i32::MAX),
+        with_count(plain(&RECORDS), i32::MAX),
     ] {
         for compression in [Compression::Producer, Compression::Uncompressed] {
-            let answer = append(&bytes, &storing(compression));
-            assert_eq!(kind(answer), ErrorKind::InvalidRecord);
+            let result = append(&bytes, &topic(compression));
+            assert_eq!(kind(result), ErrorKind::InvalidRecord);
         }
     }
 }
 
 #[test]
-fn hc31_a_body_above_the_limit_is_refused_before_it_is_there() {
+fn hc31_a_record_that_decompresses_beyond_the_limit_is_rejected() {
     let zeros = "\0".repeat(1_000_000);
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
-        let sent = packed(codec, &[(T0, Some("k"), Some(&zeros))]);
+        let sent = encode(codec, &[(T0, Some("k"), Some(&zeros))]);
         let error = append(&sent, &limited(1000)).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidRecord, "{codec}");
         assert!(error.record_errors().is_empty());
@@ -53,43 +53,43 @@ fn hc31_a_body_above_the_limit_is_refused_before_it_is_there() {
 }
 
 #[test]
-fn rule_3_6_the_limit_is_on_the_body_and_inclusive() {
+fn rule_3_6_the_decompression_limit_applies_to_the_record_body_and_is_inclusive() {
     // The record body has 100 bytes: the attributes, two deltas, the key, the value and the header count.
-    let sent = packed(Codec::Gzip, &[(T0, Some("k"), Some(&"v".repeat(92)))]);
+    let sent = encode(Codec::Gzip, &[(T0, Some("k"), Some(&"v".repeat(92)))]);
     append(&sent, &limited(100)).unwrap();
     assert_eq!(kind(append(&sent, &limited(99))), ErrorKind::InvalidRecord);
 }
 
 #[test]
-fn hc31_a_large_output_is_walked_without_being_held() {
+fn hc31_a_large_batch_is_validated_without_keeping_its_decompressed_records() {
     // 1,024 records of 64 KiB each, 64 MiB in total.
     let value = "\0".repeat(64 * 1024);
     let records = vec![(T0, Some("k"), Some(value.as_str())); 1024];
-    let sent = packed(Codec::Zstd, &records);
+    let sent = encode(Codec::Zstd, &records);
     let stored = append(&sent, &config()).unwrap();
     assert_eq!(stored.bytes, sent);
-    let held = super::super::scratch::with_scratch(&config(), |scratch| {
+    let retained = super::super::scratch::with_scratch(&config(), |scratch| {
         scratch.decoder.capacity_bytes() + scratch.builder.capacity_bytes()
     });
-    assert!(held < 1024 * 1024, "{held} bytes");
+    assert!(retained < 1024 * 1024, "{retained} bytes");
     // If the topic stores it uncompressed, the batch is too large. Finding that out need not hold the output either.
-    let answer = append(&sent, &storing(Compression::Uncompressed));
-    assert_eq!(kind(answer), ErrorKind::MessageTooLarge);
+    let result = append(&sent, &topic(Compression::Uncompressed));
+    assert_eq!(kind(result), ErrorKind::MessageTooLarge);
 }
 
 #[test]
-fn hc32_a_stream_that_does_not_unpack_is_corrupt() {
+fn hc32_truncated_compressed_data_is_corrupt() {
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
-        let sent = packed(codec, &A_B);
+        let sent = encode(codec, &RECORDS);
         for cut in [RECORDS_AT + 3, sent.len() - 5] {
             let mut bytes = sent[..cut].to_vec();
             let size = u32::try_from(cut - 12).unwrap();
-            bytes[8..12].copy_from_slice(&size.to_be_bytes());
+            bytes[LENGTH_FIELD].copy_from_slice(&size.to_be_bytes());
             seal(&mut bytes);
             for compression in [Compression::Producer, Compression::Uncompressed] {
-                let answer = append(&bytes, &storing(compression));
+                let result = append(&bytes, &topic(compression));
                 assert_eq!(
-                    kind(answer),
+                    kind(result),
                     ErrorKind::CorruptMessage,
                     "{codec} cut at {cut}"
                 );
@@ -99,9 +99,9 @@ fn hc32_a_stream_that_does_not_unpack_is_corrupt() {
 }
 
 #[test]
-fn hc33_a_b_offsets_inside_the_batch_do_not_lie() {
+fn hc33_wrong_offset_deltas_are_rejected() {
     // In case (a) the first record has the offset delta 10. In case (b) all records have the delta 0.
-    let mut bytes = plain(&A_B);
+    let mut bytes = plain(&RECORDS);
     bytes[RECORDS_AT + 3] = 20;
     seal(&mut bytes);
     let error = append(&bytes, &config()).unwrap_err();
@@ -109,10 +109,10 @@ fn hc33_a_b_offsets_inside_the_batch_do_not_lie() {
         (error.kind(), error.record_index()),
         (ErrorKind::InvalidRecord, Some(0))
     );
-    let mut payload = plain(&A_B)[RECORDS_AT..].to_vec();
+    let mut payload = plain(&RECORDS)[RECORDS_AT..].to_vec();
     let second = payload.len() / 2;
     payload[second + 3] = 0;
-    let bytes = with_payload(&packed(Codec::Gzip, &A_B), &payload);
+    let bytes = with_payload(&encode(Codec::Gzip, &RECORDS), &payload);
     let error = append(&bytes, &config()).unwrap_err();
     assert_eq!(
         (error.kind(), error.record_index()),
@@ -122,12 +122,12 @@ fn hc33_a_b_offsets_inside_the_batch_do_not_lie() {
 
 #[test]
 fn hc34_unknown_attribute_bits_are_stored_as_sent() {
-    let sent = patched(p(1), ATTRIBUTES_AT, [0x7f, 0x80]);
+    let sent = patched(sample(1), ATTRIBUTES_AT, [0x7f, 0x80]);
     assert_eq!(append(&sent, &config()).unwrap().bytes, sent);
 }
 
 #[test]
-fn hc35_a_marker_that_is_none_is_refused() {
+fn hc35_a_malformed_transaction_marker_is_rejected() {
     const COMMIT: Option<&[u8]> = Some(&[0, 0, 0, 1]);
     const VALUE: Option<&[u8]> = Some(&[0, 0, 0, 0, 0, 3]);
     let as_coordinator = |key: Option<&[u8]>, value: Option<&[u8]>, producer: bool| {
@@ -156,11 +156,11 @@ fn hc35_a_marker_that_is_none_is_refused() {
         (COMMIT, Some(&[0])),
         (COMMIT, Some(&[0xff, 0xff, 0, 0, 0, 3])),
     ] {
-        let answer = as_coordinator(key, value, true);
-        assert_eq!(kind(answer), ErrorKind::InvalidRecord, "{key:?} {value:?}");
+        let result = as_coordinator(key, value, true);
+        assert_eq!(kind(result), ErrorKind::InvalidRecord, "{key:?} {value:?}");
         // Without a producer id, the batch is never parsed as a marker, so it is accepted.
         as_coordinator(key, value, false).unwrap();
     }
     // A compacted topic accepts a marker, because its record has a key.
-    append_as(Origin::Coordinator, &marker(0), &compacted(), NOW).unwrap();
+    append_as(Origin::Coordinator, &commit_marker(0), &compacted(), NOW).unwrap();
 }

@@ -19,7 +19,7 @@ const PRODUCER: BatchOptions = BatchOptions {
     max_timestamp: None,
 };
 
-pub(super) fn marker(base: i64) -> Vec<u8> {
+pub(super) fn commit_marker(base: i64) -> Vec<u8> {
     let options = BatchOptions {
         base_offset: Offset(base),
         ..PRODUCER
@@ -43,11 +43,11 @@ fn with_deltas(codec: Codec, deltas: &[i32]) -> Vec<u8> {
     for (record, delta) in payload.chunks_mut(size).zip(deltas) {
         record[3] = u8::try_from(delta * 2).unwrap();
     }
-    with_payload(&packed(codec, &records), &payload)
+    with_payload(&encode(codec, &records), &payload)
 }
 
 #[test]
-fn rule_3_2_a_batch_of_the_codec_that_is_stored_stays_as_it_was_sent() {
+fn rule_3_2_a_batch_with_the_codec_of_the_topic_is_stored_unchanged() {
     for (codec, compression) in [
         (Codec::None, Compression::Producer),
         (Codec::None, Compression::Uncompressed),
@@ -59,7 +59,7 @@ fn rule_3_2_a_batch_of_the_codec_that_is_stored_stays_as_it_was_sent() {
     ] {
         let options = BatchOptions { codec, ..PRODUCER };
         let sent = numbered(&options, 3);
-        let stored = append(&sent, &storing(compression)).unwrap();
+        let stored = append(&sent, &topic(compression)).unwrap();
         assert_eq!(stored.bytes, sent, "{codec} {compression:?}");
     }
     // A different compression level does not cause a rebuild.
@@ -71,24 +71,24 @@ fn rule_3_2_a_batch_of_the_codec_that_is_stored_stays_as_it_was_sent() {
     let sent = numbered(&options, 30);
     let config = LogConfig {
         compression_gzip_level: 1,
-        ..storing(Compression::Gzip)
+        ..topic(Compression::Gzip)
     };
     assert_eq!(append(&sent, &config).unwrap().bytes, sent);
 }
 
 #[test]
 fn rule_3_2_a_marker_stays_uncompressed_on_every_topic() {
-    let sent = marker(0);
+    let sent = commit_marker(0);
     assert_eq!(sent.len(), 78);
     for compression in [Compression::Producer, Compression::Gzip, Compression::Zstd] {
-        let stored = append_as(Origin::Coordinator, &sent, &storing(compression), NOW).unwrap();
+        let stored = append_as(Origin::Coordinator, &sent, &topic(compression), NOW).unwrap();
         assert_eq!(stored.bytes, sent);
     }
 }
 
 #[test]
 fn rule_3_3_a_client_batch_has_as_many_records_as_offsets() {
-    let sent = p(3);
+    let sent = sample(3);
     for (at, value) in [
         (COUNT_AT, 0i32),
         (COUNT_AT, -1),
@@ -115,14 +115,14 @@ fn rule_3_3_a_client_batch_has_as_many_records_as_offsets() {
 }
 
 #[test]
-fn rule_3_3_e_a_client_writes_no_control_batch() {
-    let error = append(&marker(0), &config()).unwrap_err();
+fn rule_3_3_e_a_control_batch_from_a_client_is_rejected() {
+    let error = append(&commit_marker(0), &config()).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidRecord);
     assert!(error.record_errors().is_empty());
 }
 
 #[test]
-fn rule_3_3_f_a_producer_of_a_client_has_a_sequence() {
+fn rule_3_3_f_a_client_batch_with_a_producer_id_needs_a_base_sequence() {
     let sent = numbered(&PRODUCER, 2);
     append(&sent, &config()).unwrap();
     for sequence in [-1i32, i32::MIN] {
@@ -133,7 +133,7 @@ fn rule_3_3_f_a_producer_of_a_client_has_a_sequence() {
 }
 
 #[test]
-fn rule_3_3_what_is_not_checked_is_stored_as_sent() {
+fn rule_3_3_inconsistent_producer_fields_are_stored_as_sent() {
     let no_epoch = BatchOptions {
         producer_epoch: -1,
         ..PRODUCER
@@ -143,25 +143,25 @@ fn rule_3_3_what_is_not_checked_is_stored_as_sent() {
         base_sequence: -1,
         ..PRODUCER
     };
-    let odd_producer = BatchOptions {
+    let negative_id = BatchOptions {
         producer_id: ProducerId(-5),
         base_sequence: -1,
         ..PRODUCER
     };
-    for options in [no_epoch, no_producer, odd_producer] {
+    for options in [no_epoch, no_producer, negative_id] {
         let sent = numbered(&options, 2);
         assert_eq!(append(&sent, &config()).unwrap().bytes, sent);
     }
 }
 
 #[test]
-fn rule_3_6_structure_errors_have_no_list_and_come_before_record_errors() {
+fn rule_3_6_a_malformed_record_fails_the_append_without_per_record_errors() {
     // The first record has no key, which a compacted topic rejects. The second record is malformed.
     let records = [(T0, None, Some("v")), (T0, Some("k"), Some("v"))];
     for codec in Codec::ALL {
         let mut payload = plain(&records)[RECORDS_AT..].to_vec();
         *payload.last_mut().unwrap() = 9; // An invalid header count.
-        let bytes = with_payload(&packed(codec, &records), &payload);
+        let bytes = with_payload(&encode(codec, &records), &payload);
         let error = append(&bytes, &compacted()).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidRecord, "{codec}");
         assert!(error.record_errors().is_empty(), "{codec}: {error}");
@@ -169,7 +169,7 @@ fn rule_3_6_structure_errors_have_no_list_and_come_before_record_errors() {
 }
 
 #[test]
-fn rule_3_6_each_structure_error_of_a_record_is_found_in_every_codec() {
+fn rule_3_6_each_kind_of_malformed_record_is_rejected_with_every_codec() {
     // The fields of one valid record: length, attributes, timestamp delta, offset delta, key, value and header count.
     let good = [14u8, 0, 0, 0, 2, b'k', 1, 0];
     let bad: [(&str, &[u8]); 9] = [
@@ -187,20 +187,20 @@ fn rule_3_6_each_structure_error_of_a_record_is_found_in_every_codec() {
         ("nothing", &[]),
     ];
     for codec in Codec::ALL {
-        let head = packed(codec, &[(T0, Some("k"), None)]);
+        let head = encode(codec, &[(T0, Some("k"), None)]);
         append(&with_payload(&head, &good), &config()).unwrap();
         for (what, payload) in bad {
-            let answer = append(&with_payload(&head, payload), &config());
-            assert_eq!(kind(answer), ErrorKind::InvalidRecord, "{codec}: {what}");
+            let result = append(&with_payload(&head, payload), &config());
+            assert_eq!(kind(result), ErrorKind::InvalidRecord, "{codec}: {what}");
         }
         let two = [good, good].concat();
-        let answer = append(&with_payload(&head, &two), &config());
-        assert_eq!(kind(answer), ErrorKind::InvalidRecord, "{codec}: one more");
+        let result = append(&with_payload(&head, &two), &config());
+        assert_eq!(kind(result), ErrorKind::InvalidRecord, "{codec}: one more");
     }
 }
 
 #[test]
-fn rule_3_7_the_offsets_of_a_client_are_0_1_2() {
+fn rule_3_7_a_client_batch_needs_consecutive_offset_deltas_from_zero() {
     for codec in Codec::ALL {
         append(&with_deltas(codec, &[0, 1, 2]), &config()).unwrap();
         for deltas in [[0, 0, 0], [0, 1, 5], [1, 2, 3], [0, 2, 1]] {
@@ -214,13 +214,13 @@ fn rule_3_7_the_offsets_of_a_client_are_0_1_2() {
     }
     // A rebuild renumbers the records, whatever offsets they had.
     let odd = with_deltas(Codec::Gzip, &[0, 1, 5]);
-    let stored = append(&odd, &storing(Compression::Uncompressed)).unwrap();
+    let stored = append(&odd, &topic(Compression::Uncompressed)).unwrap();
     let offsets: Vec<_> = records(&stored.bytes).iter().map(|r| r.0).collect();
     assert_eq!(offsets, [0, 1, 2]);
 }
 
 #[test]
-fn rule_3_7_a_coordinator_brings_base_offset_0_where_offsets_are_compared() {
+fn rule_3_7_a_coordinator_needs_base_offset_0_only_in_place_with_compression() {
     let as_coordinator = |bytes: &[u8], config: &LogConfig| {
         append_as(Origin::Coordinator, bytes, config, NOW).map(|v| v.bytes)
     };
@@ -235,34 +235,35 @@ fn rule_3_7_a_coordinator_brings_base_offset_0_where_offsets_are_compared() {
     // An uncompressed batch that is kept may have any base offset and any deltas.
     assert_eq!(
         as_coordinator(&at(5, Codec::None), &config()).unwrap(),
-        p(2)
+        sample(2)
     );
     as_coordinator(&with_deltas(Codec::None, &[0, 0]), &config()).unwrap();
     // A compressed batch that is kept must start at offset 0, and so must a marker on a topic that compresses.
     as_coordinator(&at(0, Codec::Gzip), &config()).unwrap();
-    let answer = as_coordinator(&at(5, Codec::Gzip), &config());
-    assert_eq!(kind(answer), ErrorKind::InvalidRecord);
-    let answer = as_coordinator(&marker(5), &storing(Compression::Gzip));
-    assert_eq!(kind(answer), ErrorKind::InvalidRecord);
-    assert_eq!(as_coordinator(&marker(5), &config()).unwrap(), marker(0));
+    let result = as_coordinator(&at(5, Codec::Gzip), &config());
+    assert_eq!(kind(result), ErrorKind::InvalidRecord);
+    let result = as_coordinator(&commit_marker(5), &topic(Compression::Gzip));
+    assert_eq!(kind(result), ErrorKind::InvalidRecord);
+    let stored = as_coordinator(&commit_marker(5), &config()).unwrap();
+    assert_eq!(stored, commit_marker(0));
     // A batch that is rebuilt may have any base offset.
-    let rebuilt = as_coordinator(&at(5, Codec::Gzip), &storing(Compression::Uncompressed));
-    assert_eq!(rebuilt.unwrap(), p(2));
+    let rebuilt = as_coordinator(&at(5, Codec::Gzip), &topic(Compression::Uncompressed));
+    assert_eq!(rebuilt.unwrap(), sample(2));
 }
 
 #[test]
 fn rule_3_7_a_coordinator_batch_covers_as_many_offsets_as_it_has_records() {
     for delta in [0i32, 5, -1] {
-        let bytes = patched(p(2), LAST_OFFSET_DELTA_AT, delta.to_be_bytes());
-        let answer = append_as(Origin::Coordinator, &bytes, &config(), NOW);
-        assert_eq!(kind(answer), ErrorKind::InvalidRecord);
+        let bytes = patched(sample(2), LAST_OFFSET_DELTA_AT, delta.to_be_bytes());
+        let result = append_as(Origin::Coordinator, &bytes, &config(), NOW);
+        assert_eq!(kind(result), ErrorKind::InvalidRecord);
     }
 }
 
 #[test]
-fn rule_3_8_only_what_differs_is_rewritten_and_clears_unknown_bits() {
+fn rule_3_8_correcting_the_max_timestamp_clears_unknown_attribute_bits() {
     // If the header needs no change, even unknown attribute bits are kept.
-    let odd = patched(p(2), ATTRIBUTES_AT, [0x7f, 0xc0]);
+    let odd = patched(sample(2), ATTRIBUTES_AT, [0x7f, 0xc0]);
     assert_eq!(append(&odd, &config()).unwrap().bytes, odd);
     // A wrong max timestamp is corrected (tests/spec/state.md E19). That keeps attribute bit 6 and clears the unknown bits.
     let options = BatchOptions {
@@ -270,36 +271,36 @@ fn rule_3_8_only_what_differs_is_rewritten_and_clears_unknown_bits() {
         ..BatchOptions::default()
     };
     let wrong = numbered(&options, 2);
-    assert_eq!(append(&wrong, &config()).unwrap().bytes, p(2));
+    assert_eq!(append(&wrong, &config()).unwrap().bytes, sample(2));
     let wrong = patched(wrong, ATTRIBUTES_AT, [0x7f, 0xc0]);
     let stored = append(&wrong, &config()).unwrap();
     assert_eq!(stored.header.attributes.0, 0x40);
     assert_eq!(stored.header.max_timestamp, TimestampMs(T0 + 1));
     // If all timestamps are negative, the max timestamp is -1.
-    let negative = patched(p(1), 27, (-9i64).to_be_bytes());
+    let negative = patched(sample(1), BASE_TIMESTAMP_AT, (-9i64).to_be_bytes());
     let stored = append(&negative, &config()).unwrap();
     assert_eq!(stored.header.max_timestamp, TimestampMs::NONE);
     assert_eq!(records(&stored.bytes)[0].1, -9);
 }
 
 #[test]
-fn rule_3_8_the_callers_bytes_stay_as_they_are() {
-    let sent = p(2);
+fn rule_3_8_the_callers_bytes_are_not_modified() {
+    let sent = sample(2);
     let before = sent.clone();
-    let stored = append_as(Origin::Client, &sent, &stamping(), TimestampMs(T0 + 9)).unwrap();
+    let stored = append_as(Origin::Client, &sent, &append_time(), TimestampMs(T0 + 9)).unwrap();
     assert_ne!(stored.bytes, sent);
     assert_eq!(sent, before);
 }
 
 #[test]
-fn rule_3_12_a_coordinator_batch_without_records_is_refused() {
+fn rule_3_12_a_coordinator_batch_without_records_is_rejected() {
     for count in [0i32, -1] {
-        let bytes = patched(p(1)[..RECORDS_AT].to_vec(), COUNT_AT, count.to_be_bytes());
-        let mut bytes = bytes;
-        bytes[8..12].copy_from_slice(&49i32.to_be_bytes());
+        let header = sample(1)[..RECORDS_AT].to_vec();
+        let mut bytes = patched(header, COUNT_AT, count.to_be_bytes());
+        bytes[LENGTH_FIELD].copy_from_slice(&49i32.to_be_bytes());
         for compression in [Compression::Producer, Compression::Gzip] {
-            let answer = append_as(Origin::Coordinator, &bytes, &storing(compression), NOW);
-            assert_eq!(kind(answer), ErrorKind::InvalidRecord);
+            let result = append_as(Origin::Coordinator, &bytes, &topic(compression), NOW);
+            assert_eq!(kind(result), ErrorKind::InvalidRecord);
         }
     }
 }

@@ -72,7 +72,7 @@ fn e17_old_messages_become_one_batch_of_83_bytes() {
     assert_eq!(one.len(), 76);
     let stored = append(&one, &config()).unwrap();
     assert_eq!(records(&stored.bytes), rows(2, |i| T0 + i));
-    assert_eq!(stored.bytes, p(2), "what a producer of today would send");
+    assert_eq!(stored.bytes, sample(2), "equals the magic 2 batch");
 }
 
 #[test]
@@ -87,41 +87,41 @@ fn e17_a_wrapper_becomes_a_batch_of_its_codec() {
     }
     let plain = append(
         &wrapper(1, Codec::Gzip, 3),
-        &storing(Compression::Uncompressed),
+        &topic(Compression::Uncompressed),
     );
-    assert_eq!(plain.unwrap().bytes, p(3));
-    let gzip = append(&messages(1, 3), &storing(Compression::Gzip)).unwrap();
+    assert_eq!(plain.unwrap().bytes, sample(3));
+    let gzip = append(&messages(1, 3), &topic(Compression::Gzip)).unwrap();
     assert_eq!(codec_of(&gzip), Codec::Gzip);
     assert_eq!(records(&gzip.bytes), rows(3, |i| T0 + i));
 }
 
 #[test]
-fn e17_wrappers_and_magics_do_not_mix_in_one_append() {
+fn e17_several_batches_are_rejected_unless_all_are_uncompressed_and_of_one_old_magic() {
     let one = wrapper(1, Codec::Gzip, 2);
     for bytes in [
         [&one[..], &one].concat(),
         [&messages(1, 1)[..], &one].concat(),
-        [&messages(1, 1)[..], &p(1)].concat(),
+        [&messages(1, 1)[..], &sample(1)].concat(),
         [&messages(0, 1)[..], &messages(1, 1)].concat(),
-        [&p(1)[..], &messages(1, 1)].concat(),
-        [&p(1)[..], &p(1)].concat(),
+        [&sample(1)[..], &messages(1, 1)].concat(),
+        [&sample(1)[..], &sample(1)].concat(),
     ] {
         for compression in [Compression::Producer, Compression::Gzip] {
-            let config = storing(compression);
+            let config = topic(compression);
             assert_eq!(kind(append(&bytes, &config)), ErrorKind::InvalidRecord);
         }
     }
 }
 
 #[test]
-fn rule_3_3_several_batches_are_refused_to_a_coordinator_too() {
-    let bytes = [p(1), p(1)].concat();
-    let answer = append_as(Origin::Coordinator, &bytes, &config(), NOW);
-    assert_eq!(kind(answer), ErrorKind::InvalidRecord);
+fn rule_3_3_several_batches_from_a_coordinator_are_rejected() {
+    let bytes = [sample(1), sample(1)].concat();
+    let result = append_as(Origin::Coordinator, &bytes, &config(), NOW);
+    assert_eq!(kind(result), ErrorKind::InvalidRecord);
 }
 
 #[test]
-fn rule_3_4_2_the_checksum_of_an_inner_message_counts() {
+fn rule_3_4_2_the_checksum_of_an_inner_message_is_verified() {
     let mut inner = messages(1, 3);
     *inner.last_mut().unwrap() ^= 1;
     let bytes = wrapper_of(1, Codec::Gzip, 0, 2, &inner);
@@ -163,25 +163,25 @@ fn rule_3_4_1_an_inner_message_of_another_magic_is_a_record_error() {
 }
 
 #[test]
-fn rule_3_10_a_wrapper_is_judged_as_a_whole() {
-    let refused = |inner: &[u8], offset| {
+fn rule_3_10_the_structure_of_a_wrapper_is_checked_before_its_messages() {
+    let error_of = |inner: &[u8], offset| {
         let bytes = wrapper_of(1, Codec::Gzip, 0, offset, inner);
         kind(append(&bytes, &config()))
     };
-    assert_eq!(refused(&[], 0), ErrorKind::InvalidRecord, "no message");
+    assert_eq!(error_of(&[], 0), ErrorKind::InvalidRecord, "no message");
     assert_eq!(
-        refused(&messages(1, 3), 1),
+        error_of(&messages(1, 3), 1),
         ErrorKind::InvalidRecord,
         "offset below the last"
     );
     let mut short = messages(1, 1);
-    short[8..12].copy_from_slice(&13i32.to_be_bytes());
-    assert_eq!(refused(&short, 0), ErrorKind::CorruptMessage, "size 13");
+    short[LENGTH_FIELD].copy_from_slice(&13i32.to_be_bytes());
+    assert_eq!(error_of(&short, 0), ErrorKind::CorruptMessage, "size 13");
     // The error is the same if an earlier message is damaged too.
     let mut late = messages(1, 2);
     late[30] ^= 1;
     late.extend(&short);
-    assert_eq!(refused(&late, 2), ErrorKind::CorruptMessage);
+    assert_eq!(error_of(&late, 2), ErrorKind::CorruptMessage);
     // A wrapper offset of 0 is accepted, because some producers send it.
     let zero = wrapper_of(1, Codec::Gzip, 0, 0, &messages(1, 3));
     assert_eq!(
@@ -191,7 +191,7 @@ fn rule_3_10_a_wrapper_is_judged_as_a_whole() {
 }
 
 #[test]
-fn rule_3_10_neither_zstd_nor_a_null_value_makes_a_wrapper() {
+fn rule_3_10_a_wrapper_with_zstd_or_a_null_value_is_rejected() {
     let zstd = wrapper(1, Codec::Zstd, 1);
     assert_eq!(kind(append(&zstd, &config())), ErrorKind::InvalidRecord);
     let mut null = Vec::new();
@@ -204,7 +204,7 @@ fn rule_3_10_neither_zstd_nor_a_null_value_makes_a_wrapper() {
 }
 
 #[test]
-fn d17_a_key_that_passes_the_end_of_its_message_is_invalid() {
+fn d17_a_key_that_extends_beyond_its_message_is_invalid() {
     let mut bytes = messages(1, 1);
     bytes[26..30].copy_from_slice(&100i32.to_be_bytes());
     let crc = crate::format::crc::crc32(&bytes[16..]);
@@ -221,7 +221,7 @@ fn rule_3_4_4_old_messages_have_a_timestamp_type_too() {
     let stored = append(&flagged, &config()).unwrap();
     assert!(!stored.header.attributes.is_log_append_time());
     assert_eq!(
-        kind(append(&flagged, &stamping())),
+        kind(append(&flagged, &append_time())),
         ErrorKind::InvalidTimestamp
     );
     // Inside a wrapper of the type LogAppendTime, every message has the wrapper's timestamp.
@@ -229,11 +229,11 @@ fn rule_3_4_4_old_messages_have_a_timestamp_type_too() {
     let bytes = wrapper_of(1, Codec::Gzip, APPEND_TIME, 1, &inner);
     let stored = append(&bytes, &config()).unwrap();
     assert_eq!(records(&stored.bytes), rows(2, |_| T0));
-    let error = append(&bytes, &stamping()).unwrap_err();
+    let error = append(&bytes, &append_time()).unwrap_err();
     assert_eq!(listed(&error), [(0, 32), (1, 32)]);
     // Magic 0 has no timestamps and no timestamp type, so the records get the log's append time.
     let now = TimestampMs(T0 + 7);
-    let stored = append_as(Origin::Client, &messages(0, 2), &stamping(), now).unwrap();
+    let stored = append_as(Origin::Client, &messages(0, 2), &append_time(), now).unwrap();
     assert_eq!(records(&stored.bytes), rows(2, |_| T0 + 7));
     assert_eq!(
         (stored.header.max_timestamp, stored.log_append_time),
@@ -257,23 +257,23 @@ fn e18_the_index_of_a_bad_record_restarts_with_each_message() {
 }
 
 #[test]
-fn rule_3_10_a_conversion_reads_everything_before_it_judges_a_record() {
+fn rule_3_10_an_uncompressed_conversion_reports_malformed_records_first() {
     let mut late = Vec::new();
     write_message(&mut late, 1, 0, &old(0, T0 + 9_000_000, Some(b"k"), b"v"));
-    let good = [&late[..], &p(1)].concat();
+    let good = [&late[..], &sample(1)].concat();
     assert_eq!(kind(append(&good, &config())), ErrorKind::InvalidTimestamp);
-    let broken = patched(p(1), COUNT_AT, 2i32.to_be_bytes());
+    let broken = patched(sample(1), COUNT_AT, 2i32.to_be_bytes());
     let bad = [&late[..], &broken].concat();
     assert_eq!(kind(append(&bad, &config())), ErrorKind::InvalidRecord);
     // A rebuild that compresses does not read ahead, so it reports the timestamp first.
     assert_eq!(
-        kind(append(&bad, &storing(Compression::Gzip))),
+        kind(append(&bad, &topic(Compression::Gzip))),
         ErrorKind::InvalidTimestamp
     );
 }
 
 #[test]
-fn hc36_holes_in_a_wrapper_are_closed_and_a_wrapper_inside_is_refused() {
+fn hc36_inner_offsets_with_gaps_are_renumbered_and_a_nested_wrapper_is_rejected() {
     for magic in [0, 1] {
         let mut inner = Vec::new();
         for offset in [0, 2, 5] {

@@ -25,8 +25,10 @@ use crate::types::{LeaderEpoch, Offset, TimestampMs};
 const T0: i64 = 1_700_000_000_000;
 const NOW: TimestampMs = TimestampMs(T0);
 
+const LENGTH_FIELD: std::ops::Range<usize> = 8..12;
 const ATTRIBUTES_AT: usize = 21;
 const LAST_OFFSET_DELTA_AT: usize = 23;
+const BASE_TIMESTAMP_AT: usize = 27;
 const BASE_SEQUENCE_AT: usize = 53;
 const COUNT_AT: usize = 57;
 const RECORDS_AT: usize = 61;
@@ -34,7 +36,7 @@ const RECORDS_AT: usize = 61;
 /// A record of a test: timestamp, key, value.
 type Rec<'a> = (i64, Option<&'a str>, Option<&'a str>);
 
-fn batch_with(options: &BatchOptions, records: &[Rec<'_>]) -> Vec<u8> {
+fn builder_of(records: &[Rec<'_>]) -> BatchBuilder {
     let mut builder = BatchBuilder::new();
     for (timestamp, key, value) in records {
         builder
@@ -46,14 +48,18 @@ fn batch_with(options: &BatchOptions, records: &[Rec<'_>]) -> Vec<u8> {
             )
             .unwrap();
     }
-    builder.finish(options).unwrap().to_vec()
+    builder
+}
+
+fn batch_with(options: &BatchOptions, records: &[Rec<'_>]) -> Vec<u8> {
+    builder_of(records).finish(options).unwrap().to_vec()
 }
 
 fn plain(records: &[Rec<'_>]) -> Vec<u8> {
     batch_with(&BatchOptions::default(), records)
 }
 
-fn packed(codec: Codec, records: &[Rec<'_>]) -> Vec<u8> {
+fn encode(codec: Codec, records: &[Rec<'_>]) -> Vec<u8> {
     let options = BatchOptions {
         codec,
         ..BatchOptions::default()
@@ -71,7 +77,7 @@ fn numbered(options: &BatchOptions, n: usize) -> Vec<u8> {
     batch_with(options, &records)
 }
 
-fn p(n: usize) -> Vec<u8> {
+fn sample(n: usize) -> Vec<u8> {
     numbered(&BatchOptions::default(), n)
 }
 
@@ -94,7 +100,7 @@ fn with_payload(header: &[u8], payload: &[u8]) -> Vec<u8> {
         .compress(codec, None, Lz4Header::Checked, payload, &mut batch)
         .unwrap();
     let size = u32::try_from(batch.len() - 12).unwrap();
-    batch[8..12].copy_from_slice(&size.to_be_bytes());
+    batch[LENGTH_FIELD].copy_from_slice(&size.to_be_bytes());
     seal(&mut batch);
     batch
 }
@@ -103,7 +109,7 @@ fn config() -> LogConfig {
     LogConfig::default()
 }
 
-fn storing(compression: Compression) -> LogConfig {
+fn topic(compression: Compression) -> LogConfig {
     LogConfig {
         compression,
         ..config()
@@ -120,7 +126,7 @@ fn compacted() -> LogConfig {
     }
 }
 
-fn stamping() -> LogConfig {
+fn append_time() -> LogConfig {
     LogConfig {
         timestamp_type: TimestampType::LogAppendTime,
         ..config()

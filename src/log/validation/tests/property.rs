@@ -53,7 +53,7 @@ fn sent() -> impl Strategy<Value = Vec<u8>> {
         }),
         (0..2i8, 1..4u8).prop_map(|(magic, n)| super::legacy::messages(magic, n)),
         (0..2i8, old, 1..4u8).prop_map(|(magic, codec, n)| super::legacy::wrapper(magic, codec, n)),
-        Just(super::kept::marker(0)),
+        Just(super::kept::commit_marker(0)),
         proptest::collection::vec(any::<u8>(), 0..150),
     ]
 }
@@ -86,8 +86,8 @@ fn check(bytes: &[u8], origin: Origin, config: &LogConfig) {
     assert_eq!(header.magic, 2);
     assert!(header.size_bytes <= config.max_message_bytes);
     assert_eq!(header.last_offset_delta() + 1, header.record_count);
-    let is_stamping = config.timestamp_type == TimestampType::LogAppendTime;
-    assert_eq!(header.attributes.is_log_append_time(), is_stamping);
+    let is_append_time = config.timestamp_type == TimestampType::LogAppendTime;
+    assert_eq!(header.attributes.is_log_append_time(), is_append_time);
     let records = records(&stored.bytes);
     assert_eq!(records.len(), usize::try_from(header.record_count).unwrap());
     if origin == Origin::Client {
@@ -96,13 +96,13 @@ fn check(bytes: &[u8], origin: Origin, config: &LogConfig) {
     // The records of a LogAppendTime batch are validated with the max timestamp in its header. A CreateTime topic clears that type,
     // and the records then have their own timestamps, which may differ (tests/spec/state.md 3.4, check 4).
     let declares_append_time = |header: &BatchHeader| header.attributes.is_log_append_time();
-    if !is_stamping && found.batches.iter().any(|(_, h)| declares_append_time(h)) {
+    if !is_append_time && found.batches.iter().any(|(_, h)| declares_append_time(h)) {
         return;
     }
     let largest = records.iter().map(|r| r.1).max().unwrap().max(-1);
     assert_eq!(header.max_timestamp.0, largest);
     // Appending a stored batch again stores the same bytes.
-    if !is_stamping && origin == Origin::Client {
+    if !is_append_time && origin == Origin::Client {
         let again = append_as(origin, &stored.bytes, config, NOW).unwrap();
         assert_eq!(again.bytes, stored.bytes);
     }
@@ -111,10 +111,10 @@ fn check(bytes: &[u8], origin: Origin, config: &LogConfig) {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 1500, ..ProptestConfig::default() })]
     #[test]
-    fn what_is_accepted_is_one_valid_batch(
-        mut bytes in sent(), more in sent(), is_more in any::<bool>(),
+    fn an_accepted_append_is_one_valid_batch(
+        mut bytes in sent(), more in sent(), has_more in any::<bool>(),
         flips in proptest::collection::vec((0usize..400, any::<u8>()), 0..4),
-        is_sealed in any::<bool>(), origin in origin(), config in some_config(),
+        has_valid_crc in any::<bool>(), origin in origin(), config in some_config(),
     ) {
         for (at, value) in flips {
             if !bytes.is_empty() {
@@ -122,10 +122,10 @@ proptest! {
                 bytes[at] = value;
             }
         }
-        if is_sealed && bytes.get(16) == Some(&2) {
+        if has_valid_crc && bytes.get(16) == Some(&2) {
             seal(&mut bytes);
         }
-        if is_more {
+        if has_more {
             bytes.extend(more);
         }
         check(&bytes, origin, &config);

@@ -5,7 +5,7 @@ use crate::format::record::Header;
 use crate::types::ProducerId;
 
 #[test]
-fn e17_every_codec_becomes_the_one_of_the_topic() {
+fn e17_every_codec_is_converted_to_the_codec_of_the_topic() {
     for (compression, target) in [
         (Compression::Gzip, Codec::Gzip),
         (Compression::Snappy, Codec::Snappy),
@@ -18,18 +18,18 @@ fn e17_every_codec_becomes_the_one_of_the_topic() {
                 codec: source,
                 ..BatchOptions::default()
             };
-            let stored = append(&numbered(&options, 3), &storing(compression)).unwrap();
+            let stored = append(&numbered(&options, 3), &topic(compression)).unwrap();
             assert_eq!(codec_of(&stored), target, "{source} to {target}");
-            assert_eq!(records(&stored.bytes), records(&p(3)));
+            assert_eq!(records(&stored.bytes), records(&sample(3)));
             if target == Codec::None {
-                assert_eq!(stored.bytes, p(3));
+                assert_eq!(stored.bytes, sample(3));
             }
         }
     }
 }
 
 #[test]
-fn rule_3_9_producer_and_transaction_stay_control_and_horizon_go() {
+fn rule_3_9_a_rebuild_keeps_the_producer_fields_and_the_transactional_flag_only() {
     let options = BatchOptions {
         codec: Codec::Zstd,
         producer_id: ProducerId(7),
@@ -39,7 +39,7 @@ fn rule_3_9_producer_and_transaction_stay_control_and_horizon_go() {
         ..BatchOptions::default()
     };
     let sent = numbered(&options, 2);
-    let stored = append(&sent, &storing(Compression::Gzip)).unwrap();
+    let stored = append(&sent, &topic(Compression::Gzip)).unwrap();
     let header = stored.header;
     assert!(header.attributes.is_transactional());
     assert_eq!(
@@ -52,12 +52,12 @@ fn rule_3_9_producer_and_transaction_stay_control_and_horizon_go() {
     );
     // A rebuild clears the unknown bits, the control flag and the delete horizon flag. Only a coordinator may send a control batch.
     let sent = patched(sent, ATTRIBUTES_AT, [0x7f, 0xf4]);
-    let stored = append_as(Origin::Coordinator, &sent, &storing(Compression::Gzip), NOW);
+    let stored = append_as(Origin::Coordinator, &sent, &topic(Compression::Gzip), NOW);
     assert_eq!(stored.unwrap().header.attributes.0, 0x11);
 }
 
 #[test]
-fn rule_3_9_headers_values_and_odd_timestamps_are_those_that_came() {
+fn rule_3_9_a_rebuild_preserves_keys_values_headers_and_timestamps() {
     let mut builder = BatchBuilder::new();
     let header = |key, value| Header { key, value };
     let headers = [
@@ -81,15 +81,15 @@ fn rule_3_9_headers_values_and_odd_timestamps_are_those_that_came() {
         })
         .unwrap()
         .to_vec();
-    let stored = append(&packed, &storing(Compression::Uncompressed)).unwrap();
+    let stored = append(&packed, &topic(Compression::Uncompressed)).unwrap();
     assert_eq!(stored.bytes, plain, "base timestamp is the first record's");
-    let gzip = append(&plain, &storing(Compression::Gzip)).unwrap();
-    let back = append(&gzip.bytes, &storing(Compression::Uncompressed)).unwrap();
+    let gzip = append(&plain, &topic(Compression::Gzip)).unwrap();
+    let back = append(&gzip.bytes, &topic(Compression::Uncompressed)).unwrap();
     assert_eq!(back.bytes, plain);
 }
 
 #[test]
-fn a_header_name_that_is_no_utf_8_is_kept() {
+fn a_header_name_that_is_not_utf_8_is_preserved() {
     let mut builder = BatchBuilder::new();
     let header = Header {
         key: b"\xff\xfe",
@@ -99,19 +99,19 @@ fn a_header_name_that_is_no_utf_8_is_kept() {
         .push(NOW, Some(b"k"), None, [header].into_iter())
         .unwrap();
     let sent = builder.finish(&BatchOptions::default()).unwrap().to_vec();
-    let gzip = append(&sent, &storing(Compression::Gzip)).unwrap();
-    let back = append(&gzip.bytes, &storing(Compression::Uncompressed)).unwrap();
+    let gzip = append(&sent, &topic(Compression::Gzip)).unwrap();
+    let back = append(&gzip.bytes, &topic(Compression::Uncompressed)).unwrap();
     assert_eq!(back.bytes, sent);
 }
 
 #[test]
-fn rule_3_9_append_times_are_set_over_the_deltas_of_create_times() {
+fn rule_3_9_a_rebuild_with_log_append_time_keeps_the_base_timestamp() {
     let config = LogConfig {
         compression: Compression::Gzip,
-        ..stamping()
+        ..append_time()
     };
     let now = TimestampMs(T0 + 99);
-    let stored = append_as(Origin::Client, &p(3), &config, now).unwrap();
+    let stored = append_as(Origin::Client, &sample(3), &config, now).unwrap();
     assert_eq!(
         (stored.header.max_timestamp, stored.log_append_time),
         (now, now)
@@ -121,7 +121,7 @@ fn rule_3_9_append_times_are_set_over_the_deltas_of_create_times() {
 }
 
 #[test]
-fn rule_3_9_a_producer_that_is_not_whole_is_refused_by_a_rebuild_only() {
+fn rule_3_9_a_producer_with_missing_fields_is_rejected_only_by_a_rebuild() {
     let of = |producer_id, producer_epoch, base_sequence, transactional| {
         let options = BatchOptions {
             producer_id: ProducerId(producer_id),
@@ -138,18 +138,18 @@ fn rule_3_9_a_producer_that_is_not_whole_is_refused_by_a_rebuild_only() {
         of(-5, -1, -1, false),
     ] {
         append(&sent, &config()).unwrap();
-        let answer = append(&sent, &storing(Compression::Gzip));
-        assert_eq!(kind(answer), ErrorKind::InvalidRecord);
+        let result = append(&sent, &topic(Compression::Gzip));
+        assert_eq!(kind(result), ErrorKind::InvalidRecord);
     }
-    append(&of(-5, 0, 0, true), &storing(Compression::Gzip)).unwrap();
-    append(&of(-1, 3, 5, false), &storing(Compression::Gzip)).unwrap();
+    append(&of(-5, 0, 0, true), &topic(Compression::Gzip)).unwrap();
+    append(&of(-1, 3, 5, false), &topic(Compression::Gzip)).unwrap();
 }
 
 #[test]
-fn d11_a_timestamp_below_none_is_refused_by_a_rebuild_only() {
-    let sent = patched(p(1), 27, (-2i64).to_be_bytes());
+fn d11_a_timestamp_below_minus_one_is_rejected_only_by_a_rebuild() {
+    let sent = patched(sample(1), BASE_TIMESTAMP_AT, (-2i64).to_be_bytes());
     append(&sent, &config()).unwrap();
-    let error = append(&sent, &storing(Compression::Gzip)).unwrap_err();
+    let error = append(&sent, &topic(Compression::Gzip)).unwrap_err();
     assert_eq!(
         (error.kind(), error.record_index()),
         (ErrorKind::InvalidTimestamp, Some(0))
@@ -157,7 +157,7 @@ fn d11_a_timestamp_below_none_is_refused_by_a_rebuild_only() {
 }
 
 #[test]
-fn rule_3_1_a_level_belongs_to_the_codec_that_the_topic_names() {
+fn rule_3_1_a_rebuild_uses_the_compression_level_of_the_topic() {
     let value = (0..4000u32)
         .map(|i| char::from(b'a' + (i.wrapping_mul(i) % 7) as u8))
         .collect::<String>();
@@ -165,7 +165,7 @@ fn rule_3_1_a_level_belongs_to_the_codec_that_the_topic_names() {
     let of = |level| {
         let config = LogConfig {
             compression_gzip_level: level,
-            ..storing(Compression::Gzip)
+            ..topic(Compression::Gzip)
         };
         append(&sent, &config).unwrap().bytes.len()
     };
@@ -173,19 +173,19 @@ fn rule_3_1_a_level_belongs_to_the_codec_that_the_topic_names() {
 }
 
 #[test]
-fn e8_a_rebuilt_batch_is_measured_again() {
+fn e8_max_message_bytes_also_applies_to_the_rebuilt_batch() {
     let value = "x".repeat(500);
-    let sent = packed(Codec::Gzip, &[(T0, Some("k"), Some(&value))]);
+    let sent = encode(Codec::Gzip, &[(T0, Some("k"), Some(&value))]);
     assert!(sent.len() < 200);
     let config = |compression, max| LogConfig {
         max_message_bytes: max,
-        ..storing(compression)
+        ..topic(compression)
     };
     append(&sent, &config(Compression::Producer, 200)).unwrap();
-    let answer = append(&sent, &config(Compression::Uncompressed, 200));
-    assert_eq!(kind(answer), ErrorKind::MessageTooLarge);
-    let answer = append(&sent, &config(Compression::Uncompressed, 570));
-    assert_eq!(kind(answer), ErrorKind::MessageTooLarge);
+    let result = append(&sent, &config(Compression::Uncompressed, 200));
+    assert_eq!(kind(result), ErrorKind::MessageTooLarge);
+    let result = append(&sent, &config(Compression::Uncompressed, 570));
+    assert_eq!(kind(result), ErrorKind::MessageTooLarge);
     let stored = append(&sent, &config(Compression::Uncompressed, 571)).unwrap();
     assert_eq!(stored.bytes.len(), 571);
     // An invalid record is reported instead of the size, even if it comes after the batch has become too large.
@@ -197,7 +197,7 @@ fn e8_a_rebuilt_batch_is_measured_again() {
             ..compacted()
         }
     };
-    let error = append(&packed(Codec::Gzip, &records), &compacted).unwrap_err();
+    let error = append(&encode(Codec::Gzip, &records), &compacted).unwrap_err();
     assert_eq!(listed(&error), [(1, 87)]);
 }
 
@@ -207,11 +207,11 @@ fn e8_max_message_bytes_is_inclusive() {
         max_message_bytes: max,
         ..config()
     };
-    append(&p(2), &with(90)).unwrap();
-    assert_eq!(kind(append(&p(3), &with(90))), ErrorKind::MessageTooLarge);
-    append(&p(3), &with(94)).unwrap();
+    append(&sample(2), &with(90)).unwrap();
     assert_eq!(
-        [p(1).len(), p(2).len(), p(3).len(), p(20).len()],
-        [72, 83, 94, 301]
+        kind(append(&sample(3), &with(90))),
+        ErrorKind::MessageTooLarge
     );
+    append(&sample(3), &with(94)).unwrap();
+    assert_eq!([1, 2, 3, 20].map(|n| sample(n).len()), [72, 83, 94, 301]);
 }

@@ -49,12 +49,12 @@ fn e18_null_keys_of_a_compacted_topic_are_all_listed() {
     assert_eq!(error.message().matches("batchIndex").count(), 3);
     // An empty key is not a null key.
     append(&keys(&[Some("")]), &compacted()).unwrap();
-    let answer = append_as(Origin::Coordinator, &keys(&[None]), &compacted(), NOW);
-    assert_eq!(kind(answer), ErrorKind::InvalidRecord);
+    let result = append_as(Origin::Coordinator, &keys(&[None]), &compacted(), NOW);
+    assert_eq!(kind(result), ErrorKind::InvalidRecord);
 }
 
 #[test]
-fn e18_a_timestamp_error_names_the_append_and_the_key_comes_first_in_a_record() {
+fn e18_a_timestamp_error_takes_precedence_in_the_append_and_a_null_key_in_a_record() {
     let late = T0 + 3_600_001;
     let records = [
         NULL_KEY,
@@ -68,7 +68,7 @@ fn e18_a_timestamp_error_names_the_append_and_the_key_comes_first_in_a_record() 
                 compression,
                 ..compacted()
             };
-            let error = append(&packed(codec, &records), &config).unwrap_err();
+            let error = append(&encode(codec, &records), &config).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidTimestamp);
             assert_eq!(listed(&error), [(0, 87), (1, 32), (2, 87)]);
             assert_eq!(
@@ -80,7 +80,7 @@ fn e18_a_timestamp_error_names_the_append_and_the_key_comes_first_in_a_record() 
 }
 
 #[test]
-fn rule_3_5_what_a_bad_record_says() {
+fn rule_3_5_a_timestamp_error_states_the_allowed_range() {
     let error = append(&plain(&at(T0 - 11)), &bounded(10, 20)).unwrap_err();
     assert_eq!(
         error.record_errors()[0].message,
@@ -94,72 +94,72 @@ fn rule_3_5_what_a_bad_record_says() {
 }
 
 #[test]
-fn e19_bounds_are_inclusive_and_no_timestamp_passes() {
+fn e19_timestamp_bounds_are_inclusive_and_a_missing_timestamp_is_accepted() {
     let config = bounded(1000, 2000);
     for codec in Codec::ALL {
-        for (timestamp, is_fine) in [
+        for (timestamp, is_valid) in [
             (T0 - 1001, false),
             (T0 - 1000, true),
             (T0 + 2000, true),
             (T0 + 2001, false),
             (-1, true),
         ] {
-            let answer = append(&packed(codec, &at(timestamp)), &config);
-            match answer {
+            let result = append(&encode(codec, &at(timestamp)), &config);
+            match result {
                 Ok(stored) => {
-                    assert!(is_fine);
+                    assert!(is_valid);
                     assert_eq!(stored.header.max_timestamp, TimestampMs(timestamp));
                 }
                 Err(error) => {
-                    assert!(!is_fine);
+                    assert!(!is_valid);
                     assert_eq!(listed(&error), [(0, 32)]);
                 }
             }
         }
     }
-    for (timestamp, is_fine) in [(0, true), (T0 + 3_600_000, true), (T0 + 3_600_001, false)] {
-        let answer = append(&plain(&at(timestamp)), &LogConfig::default());
-        assert_eq!(answer.is_ok(), is_fine, "{timestamp}");
+    for (timestamp, is_valid) in [(0, true), (T0 + 3_600_000, true), (T0 + 3_600_001, false)] {
+        let result = append(&plain(&at(timestamp)), &LogConfig::default());
+        assert_eq!(result.is_ok(), is_valid, "{timestamp}");
     }
 }
 
 #[test]
-fn rule_3_4_differences_wrap_as_in_kafka() {
+fn rule_3_4_timestamp_differences_wrap_on_overflow_as_in_kafka() {
     // For the timestamp i64::MIN, `now - timestamp` wraps to a negative number, so the record is not too old.
-    let sent = patched(plain(&at(T0)), 27, i64::MIN.to_be_bytes());
+    let sent = patched(plain(&at(T0)), BASE_TIMESTAMP_AT, i64::MIN.to_be_bytes());
     append(&sent, &bounded(1000, i64::MAX)).unwrap();
     // But `timestamp - now` wraps to a large positive number, so the record is too far in the future.
-    let answer = append(&sent, &bounded(1000, 2000));
-    assert_eq!(kind(answer), ErrorKind::InvalidTimestamp);
+    let result = append(&sent, &bounded(1000, 2000));
+    assert_eq!(kind(result), ErrorKind::InvalidTimestamp);
 }
 
 #[test]
-fn e19_a_topic_of_append_times_stamps_and_keeps_the_create_times_below() {
+fn e19_a_log_append_time_topic_changes_only_the_batch_header() {
     let now = TimestampMs(T0 + 7777);
     let records_5_6 = [(5, Some("k"), Some("v")), (6, Some("k"), Some("v"))];
     for codec in [Codec::None, Codec::Gzip] {
-        let sent = packed(codec, &records_5_6);
-        let stored = append_as(Origin::Client, &sent, &stamping(), now).unwrap();
+        let sent = encode(codec, &records_5_6);
+        let stored = append_as(Origin::Client, &sent, &append_time(), now).unwrap();
         assert_eq!(
             (stored.log_append_time, stored.header.max_timestamp),
             (now, now)
         );
         assert!(stored.header.attributes.is_log_append_time());
         assert_eq!(stored.bytes.len(), sent.len());
-        assert_eq!(stored.bytes[61..], sent[61..], "records are not touched");
+        assert_eq!(stored.bytes[RECORDS_AT..], sent[RECORDS_AT..]);
         assert_ne!(stored.header.crc, BatchHeader::parse(&sent).unwrap().crc);
         assert!(records(&stored.bytes).iter().all(|r| r.1 == now.0));
     }
     assert_eq!(plain(&records_5_6).len(), 79);
     for codec in [Codec::None, Codec::Gzip] {
-        let error = append(&flagged(codec, T0, T0), &stamping()).unwrap_err();
+        let error = append(&flagged(codec, T0, T0), &append_time()).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidTimestamp);
         assert_eq!(listed(&error), [(0, 32), (1, 32)]);
     }
 }
 
 #[test]
-fn e19_a_topic_of_create_times_takes_a_flagged_batch_by_its_max_timestamp() {
+fn e19_a_create_time_topic_validates_a_log_append_time_batch_by_its_max_timestamp() {
     for codec in [Codec::None, Codec::Zstd] {
         let stored = append(&flagged(codec, 5, T0), &config()).unwrap();
         assert!(!stored.header.attributes.is_log_append_time());
@@ -167,7 +167,7 @@ fn e19_a_topic_of_create_times_takes_a_flagged_batch_by_its_max_timestamp() {
         assert_eq!(
             records(&stored.bytes)[0].1,
             5,
-            "the deltas are the producer's"
+            "the record has its own timestamp again"
         );
         let error = append(&flagged(codec, 5, -1), &config()).unwrap_err();
         assert_eq!(listed(&error), [(0, 32), (1, 32)]);
@@ -177,9 +177,9 @@ fn e19_a_topic_of_create_times_takes_a_flagged_batch_by_its_max_timestamp() {
 }
 
 #[test]
-fn rule_3_5_a_list_is_bounded_and_its_count_is_not() {
+fn rule_3_5_a_list_of_record_errors_is_limited_but_all_errors_are_counted() {
     let records = vec![(T0, None, None); 10_050];
-    let error = append(&packed(Codec::Zstd, &records), &compacted()).unwrap_err();
+    let error = append(&encode(Codec::Zstd, &records), &compacted()).unwrap_err();
     assert_eq!(error.record_errors().len(), 10_000);
     assert!(error.message().contains("10050 record errors"));
 }

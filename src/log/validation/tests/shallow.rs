@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn look(bytes: &[u8], origin: Origin) -> Result<crate::log::validation::shallow::Analysis> {
+fn check(bytes: &[u8], origin: Origin) -> Result<crate::log::validation::shallow::Analysis> {
     analyze(
         bytes,
         origin,
@@ -24,29 +24,29 @@ fn stored(base: i64, epoch: i32, n: usize) -> Vec<u8> {
 fn with_length(length: i32) -> Vec<u8> {
     let mut bytes = plain(&[(T0, Some("a"), Some("1"))]);
     assert_eq!(bytes.len(), 70);
-    bytes[8..12].copy_from_slice(&length.to_be_bytes());
+    bytes[LENGTH_FIELD].copy_from_slice(&length.to_be_bytes());
     bytes
 }
 
 #[test]
-fn rule_2_1_each_step_of_the_iteration_ends_or_refuses() {
+fn rule_2_1_an_incomplete_batch_is_ignored_unless_its_length_or_magic_is_invalid() {
     // Fewer than 12 bytes end the input, whatever they contain. A length field below 14 is an error even without further bytes.
     for bytes in [&[0xff; 11][..], &[0; 10], &[]] {
-        assert_eq!(look(bytes, Origin::Client).unwrap().valid_bytes, 0);
+        assert_eq!(check(bytes, Origin::Client).unwrap().valid_bytes, 0);
     }
     assert_eq!(
-        kind(look(&[0; 12], Origin::Client)),
+        kind(check(&[0; 12], Origin::Client)),
         ErrorKind::CorruptMessage
     );
     // With 12 to 16 bytes the magic is missing, so the input just ends.
-    let good = p(1);
-    assert_eq!(look(&good[..16], Origin::Client).unwrap().valid_bytes, 0);
+    let good = sample(1);
+    assert_eq!(check(&good[..16], Origin::Client).unwrap().valid_bytes, 0);
     // The magic is checked even if the batch is incomplete.
-    let mut magic = p(1);
+    let mut magic = sample(1);
     for (value, is_known) in [(0u8, true), (1, true), (2, true), (3, false), (0xff, false)] {
         magic[16] = value;
         assert_eq!(
-            look(&magic[..17], Origin::Client).is_ok(),
+            check(&magic[..17], Origin::Client).is_ok(),
             is_known,
             "magic {value}"
         );
@@ -54,14 +54,14 @@ fn rule_2_1_each_step_of_the_iteration_ends_or_refuses() {
 }
 
 #[test]
-fn rule_2_1_a_bad_batch_behind_good_ones_refuses_all() {
+fn rule_2_1_a_corrupt_batch_after_valid_ones_fails_the_whole_append() {
     let mut bytes = stored(0, 5, 1);
     let mut bad = stored(1, 5, 1);
     bad[70] ^= 1;
     bytes.extend_from_slice(&bad);
     for origin in [Origin::Replication, Origin::RaftLeader] {
         assert_eq!(
-            kind(look(&bytes, origin)),
+            kind(check(&bytes, origin)),
             ErrorKind::CorruptMessage,
             "{origin:?}"
         );
@@ -69,37 +69,40 @@ fn rule_2_1_a_bad_batch_behind_good_ones_refuses_all() {
 }
 
 #[test]
-fn rule_2_2_what_follows_the_last_whole_batch_is_dropped() {
-    let good = p(2);
-    for (tail, is_fine) in [
+fn rule_2_2_an_incomplete_batch_at_the_end_is_dropped() {
+    let good = sample(2);
+    for (tail, is_valid) in [
         (&[0u8; 10][..], true),
         (&[0; 20], false),
-        (&p(1)[..40], true),
+        (&sample(1)[..40], true),
     ] {
         let bytes = [&good[..], tail].concat();
-        match look(&bytes, Origin::Client) {
-            Ok(found) => assert!(is_fine && found.valid_bytes == good.len()),
-            Err(error) => assert!(!is_fine && error.kind() == ErrorKind::CorruptMessage),
+        match check(&bytes, Origin::Client) {
+            Ok(found) => assert!(is_valid && found.valid_bytes == good.len()),
+            Err(error) => assert!(!is_valid && error.kind() == ErrorKind::CorruptMessage),
         }
     }
 }
 
 #[test]
 fn rule_2_3_1_a_raft_leader_has_its_own_epoch_in_every_batch() {
-    look(&stored(0, 5, 1), Origin::RaftLeader).unwrap();
+    check(&stored(0, 5, 1), Origin::RaftLeader).unwrap();
     for epoch in [4, 6, -1] {
         assert_eq!(
-            kind(look(&stored(0, epoch, 1), Origin::RaftLeader)),
+            kind(check(&stored(0, epoch, 1), Origin::RaftLeader)),
             ErrorKind::InvalidRecord
         );
     }
 }
 
 #[test]
-fn rule_2_3_2_the_base_offset_of_a_client_is_zero_and_comes_first() {
+fn rule_2_3_2_a_client_batch_needs_base_offset_zero() {
     let mut bytes = stored(5, 0, 1);
-    assert_eq!(kind(look(&bytes, Origin::Client)), ErrorKind::InvalidRecord);
-    look(&bytes, Origin::Coordinator).unwrap();
+    assert_eq!(
+        kind(check(&bytes, Origin::Client)),
+        ErrorKind::InvalidRecord
+    );
+    check(&bytes, Origin::Coordinator).unwrap();
     // The base offset is checked before the size and the checksum.
     bytes[70] ^= 1;
     let error = analyze(&bytes, Origin::Client, Some(LeaderEpoch(5)), 20);
@@ -112,7 +115,7 @@ fn rule_2_3_3_followers_skip_from_the_first_batch_of_a_later_epoch_on() {
     let first = bytes.len();
     bytes.extend(stored(9, 6, 1));
     bytes.extend(stored(10, 5, 1));
-    let found = look(&bytes, Origin::Replication).unwrap();
+    let found = check(&bytes, Origin::Replication).unwrap();
     assert_eq!((found.batches.len(), found.valid_bytes), (1, first));
     assert_eq!(
         (found.batches[0].1.base_offset, found.last_offset),
@@ -120,27 +123,27 @@ fn rule_2_3_3_followers_skip_from_the_first_batch_of_a_later_epoch_on() {
     );
     // In a skipped batch the length is checked, but the checksum is not.
     *bytes.last_mut().unwrap() ^= 1;
-    look(&bytes, Origin::Replication).unwrap();
+    check(&bytes, Origin::Replication).unwrap();
     let second = first + 72;
     bytes[second + 8..second + 12].copy_from_slice(&3i32.to_be_bytes());
     assert_eq!(
-        kind(look(&bytes, Origin::Replication)),
+        kind(check(&bytes, Origin::Replication)),
         ErrorKind::CorruptMessage
     );
     // If the first batch is skipped, nothing remains, which is not an error.
     assert_eq!(
-        look(&stored(9, 9, 1), Origin::Replication)
+        check(&stored(9, 9, 1), Origin::Replication)
             .unwrap()
             .valid_bytes,
         0
     );
     // A batch without a leader epoch is not skipped.
-    let found = look(&stored(9, -1, 1), Origin::Replication).unwrap();
+    let found = check(&stored(9, -1, 1), Origin::Replication).unwrap();
     assert_eq!(found.batches[0].1.leader_epoch, LeaderEpoch::NONE);
 }
 
 #[test]
-fn rule_2_3_5_last_offsets_rise_where_they_are_brought() {
+fn rule_2_3_5_last_offsets_must_increase_for_followers_and_raft_leaders() {
     let of = |bases: &[(i64, usize)]| -> Vec<u8> {
         bases
             .iter()
@@ -149,18 +152,18 @@ fn rule_2_3_5_last_offsets_rise_where_they_are_brought() {
     };
     for origin in [Origin::Replication, Origin::RaftLeader] {
         // Only last offsets are compared, and gaps are allowed.
-        look(&of(&[(0, 5), (3, 4)]), origin).unwrap();
-        look(&of(&[(0, 1), (9, 1)]), origin).unwrap();
+        check(&of(&[(0, 5), (3, 4)]), origin).unwrap();
+        check(&of(&[(0, 1), (9, 1)]), origin).unwrap();
         for bad in [of(&[(15, 2), (14, 1)]), of(&[(3, 2), (3, 2)])] {
-            assert_eq!(kind(look(&bad, origin)), ErrorKind::OffsetsOutOfOrder);
+            assert_eq!(kind(check(&bad, origin)), ErrorKind::OffsetsOutOfOrder);
         }
     }
-    look(&of(&[(3, 2), (3, 2)]), Origin::Coordinator).unwrap();
+    check(&of(&[(3, 2), (3, 2)]), Origin::Coordinator).unwrap();
 }
 
 #[test]
-fn rule_2_3_7_sizes_are_checked_but_for_followers_equality_passes() {
-    let batch = p(3);
+fn rule_2_3_7_max_message_bytes_is_inclusive_and_does_not_apply_to_followers() {
+    let batch = sample(3);
     assert_eq!(batch.len(), 94);
     for origin in [Origin::Client, Origin::Coordinator, Origin::RaftLeader] {
         let batch = stored(0, 5, 3);
@@ -178,9 +181,9 @@ fn rule_2_3_7_sizes_are_checked_but_for_followers_equality_passes() {
 }
 
 #[test]
-fn rule_2_3_8_a_header_that_is_not_whole_is_refused_behind_its_first_fields() {
-    let mut short = p(1)[..50].to_vec();
-    short[8..12].copy_from_slice(&38i32.to_be_bytes());
+fn rule_2_3_8_a_short_header_is_corrupt_but_base_offset_and_size_are_checked_first() {
+    let mut short = sample(1)[..50].to_vec();
+    short[LENGTH_FIELD].copy_from_slice(&38i32.to_be_bytes());
     let of = |bytes: &[u8], origin, max| kind(analyze(bytes, origin, Some(LeaderEpoch(-1)), max));
     assert_eq!(of(&short, Origin::Client, 100), ErrorKind::CorruptMessage);
     assert_eq!(of(&short, Origin::Client, 49), ErrorKind::MessageTooLarge);
@@ -193,35 +196,35 @@ fn rule_2_3_8_a_header_that_is_not_whole_is_refused_behind_its_first_fields() {
 }
 
 #[test]
-fn rule_2_3_10_checksum_beats_codec_and_the_last_codec_is_the_source() {
-    let mut unknown = patched(p(1), ATTRIBUTES_AT, [0, 5]);
+fn rule_2_3_10_the_codec_is_checked_after_the_crc_and_the_last_one_is_the_source_codec() {
+    let mut unknown = patched(sample(1), ATTRIBUTES_AT, [0, 5]);
     for origin in [Origin::Client, Origin::Replication] {
         assert_eq!(
-            kind(look(&unknown, origin)),
+            kind(check(&unknown, origin)),
             ErrorKind::UnsupportedCompressionType
         );
     }
     unknown[70] ^= 1;
     assert_eq!(
-        kind(look(&unknown, Origin::Client)),
+        kind(check(&unknown, Origin::Client)),
         ErrorKind::CorruptMessage
     );
-    let mut two = packed(Codec::Gzip, &[(T0, None, None)]);
-    two.extend(packed(Codec::Zstd, &[(T0, None, None)]));
-    two.extend(p(1));
+    let mut two = encode(Codec::Gzip, &[(T0, None, None)]);
+    two.extend(encode(Codec::Zstd, &[(T0, None, None)]));
+    two.extend(sample(1));
     assert_eq!(
-        look(&two, Origin::Client).unwrap().source_codec,
+        check(&two, Origin::Client).unwrap().source_codec,
         Codec::Zstd
     );
 }
 
 #[test]
-fn rule_2_5_the_result_tells_of_first_and_last() {
+fn rule_2_5_the_analysis_has_the_byte_range_and_header_of_each_batch() {
     let mut bytes = stored(3, 4, 2);
     bytes.extend(stored(7, 5, 3));
     let valid = bytes.len();
     bytes.extend([0; 5]);
-    let found = look(&bytes, Origin::Replication).unwrap();
+    let found = check(&bytes, Origin::Replication).unwrap();
     assert_eq!(found.valid_bytes, valid);
     let [first, last] = [0, 1].map(|index| found.batches[index].1);
     assert_eq!(first.base_offset, Offset(3));
@@ -238,32 +241,32 @@ fn rule_2_5_the_result_tells_of_first_and_last() {
     assert_eq!(ranges, [0..83, 83..177]);
     // With magic 1, the header does not have the first offset.
     let old = super::legacy::messages(1, 2);
-    let found = look(&old, Origin::Replication).unwrap();
+    let found = check(&old, Origin::Replication).unwrap();
     assert!(!found.batches[0].1.is_v2());
     assert_eq!(found.batches[0].1.last_offset, Offset(0));
     assert_eq!(found.last_offset, Offset(1));
 }
 
 #[test]
-fn hc29_every_lying_length_is_refused_or_a_partial_tail() {
+fn hc29_a_wrong_length_field_makes_a_batch_corrupt_or_incomplete() {
     for length in [-1, 0, 13, 14, 48, 49, i32::MAX - 11, i32::MAX] {
         assert_eq!(
-            kind(look(&with_length(length), Origin::Client)),
+            kind(check(&with_length(length), Origin::Client)),
             ErrorKind::CorruptMessage,
             "length {length}"
         );
     }
-    let found = look(&with_length(i32::MAX - 12), Origin::Client).unwrap();
+    let found = check(&with_length(i32::MAX - 12), Origin::Client).unwrap();
     assert_eq!(found.valid_bytes, 0);
     // If an incomplete batch follows a valid one, only the valid one is accepted.
     let good = with_length(58);
     let bytes = [&good[..], &good[..30]].concat();
-    let found = look(&bytes, Origin::Client).unwrap();
+    let found = check(&bytes, Origin::Client).unwrap();
     assert_eq!((found.valid_bytes, found.batches.len()), (70, 1));
 }
 
 #[test]
-fn hc33_c_a_follower_batch_whose_range_goes_back_is_corrupt() {
+fn hc33_c_a_follower_batch_with_its_last_offset_below_its_base_offset_is_corrupt() {
     let mut bytes = stored(0, 0, 1);
     let back = stored(5, 0, 1);
     bytes.extend(patched(back, LAST_OFFSET_DELTA_AT, (-3i32).to_be_bytes()));
@@ -274,7 +277,7 @@ fn hc33_c_a_follower_batch_whose_range_goes_back_is_corrupt() {
     // A last offset that overflows is below the base offset too.
     let far = patched(stored(i64::MAX, 0, 1), LAST_OFFSET_DELTA_AT, [0, 0, 0, 1]);
     assert_eq!(
-        kind(look(&far, Origin::Replication)),
+        kind(check(&far, Origin::Replication)),
         ErrorKind::CorruptMessage
     );
 }
@@ -287,21 +290,21 @@ fn hc33_d_a_follower_batch_may_cover_two_to_the_31_offsets() {
         i32::MAX.to_be_bytes(),
     );
     bytes.extend(stored(1 << 31, 0, 1));
-    let found = look(&bytes, Origin::Replication).unwrap();
+    let found = check(&bytes, Origin::Replication).unwrap();
     assert_eq!(found.last_offset, Offset(1 << 31));
 }
 
 #[test]
 fn hc34_an_unknown_magic_is_corrupt_and_an_unknown_codec_has_its_own_error() {
-    let magic_3 = patched(p(1), 16, [3]);
+    let magic_3 = patched(sample(1), 16, [3]);
     assert_eq!(
-        kind(look(&magic_3, Origin::Client)),
+        kind(check(&magic_3, Origin::Client)),
         ErrorKind::CorruptMessage
     );
     for codec in [5, 6, 7] {
-        let bytes = patched(p(1), ATTRIBUTES_AT, [0, codec]);
+        let bytes = patched(sample(1), ATTRIBUTES_AT, [0, codec]);
         assert_eq!(
-            kind(look(&bytes, Origin::Client)),
+            kind(check(&bytes, Origin::Client)),
             ErrorKind::UnsupportedCompressionType
         );
     }
