@@ -15,11 +15,11 @@ impl Cursor {
     /// false if the general path must read instead.
     pub(super) fn read_one_batch(&mut self, max_records: usize) -> Result<bool> {
         // Either the first call after a seek asks for one record, or the options ask for the smallest possible reads.
-        let is_wanted = match self.options.read_bytes {
+        let wants_one_batch = match self.options.read_bytes {
             0 => max_records == 1 && self.last_read_bytes == 0,
             bytes => bytes == 1,
         };
-        if !is_wanted || (1..POINT_BYTES_MAX).contains(&self.options.batch_bytes_max) {
+        if !wants_one_batch || (1..POINT_BYTES_MAX).contains(&self.options.batch_bytes_max) {
             return Ok(false);
         }
         let log = &*self.log;

@@ -494,10 +494,10 @@ impl Cursor {
                     self.grow_buffer(needed)?;
                 }
                 Err(e)
-                    if e.is_corrupt_data() && e.resume_offset().is_none() && self.is_blocked() =>
+                    if e.is_corrupt_data() && e.resume_offset().is_none() && self.ends_early() =>
                 {
-                    let is_known = std::mem::replace(&mut self.has_reported_end, true);
-                    return if is_known { Ok(false) } else { Err(e) };
+                    let was_reported = std::mem::replace(&mut self.has_reported_end, true);
+                    return if was_reported { Ok(false) } else { Err(e) };
                 }
                 // A raw read omits the batch that holds the high watermark, but a cursor can return its committed records.
                 Ok((read, _))
@@ -530,7 +530,7 @@ impl Cursor {
 
     /// Whether corruption ends the readable part of the log early.
     #[cold]
-    fn is_blocked(&self) -> bool {
+    fn ends_early(&self) -> bool {
         self.log.published.check_not_blocked().is_err()
             || self.options.isolation == Isolation::TxnCommitted
                 && self.log.reader.check_no_lost_marker().is_err()
@@ -662,8 +662,8 @@ impl Cursor {
         // Check the CRC before acting on the header: one flipped bit can make data look like a marker.
         if header.magic > 2 || batch.compute_crc() != header.crc {
             // Check the file too. If the batch is valid there now, the next call reads it again.
-            let range = self.log.check_batch_at(self.next).err();
-            let error = range.unwrap_or_else(|| {
+            let in_file = self.log.check_batch_at(self.next).err();
+            let error = in_file.unwrap_or_else(|| {
                 self.add_location(
                     Error::corrupt("the batch was corrupt when it was read"),
                     start,

@@ -25,8 +25,8 @@ pub(super) struct TxnAudit {
     /// The log's truncation counter for which these results are valid.
     truncations: u64,
     /// A version that changes when a read-only log reopens closed segments, which must then be checked again.
-    replaced: u64,
-    /// The log end offset when `truncations` or `replaced` last changed. The indexes below it may have been read from their files again.
+    last_erasure: u64,
+    /// The log end offset when `truncations` or `last_erasure` last changed. The indexes below it may have been read from their files again.
     reloaded_below: Offset,
     /// The base offsets of the segments that were checked.
     checked: SortedSet<Offset>,
@@ -53,11 +53,11 @@ impl Reader {
                 ..TxnAudit::default()
             };
         }
-        let replaced = self.published.rewrites().last_erasure;
-        if audit.replaced != replaced {
+        let last_erasure = self.published.rewrites().last_erasure;
+        if audit.last_erasure != last_erasure {
             audit.checked.clear();
             audit.lost_markers.clear();
-            audit.replaced = replaced;
+            audit.last_erasure = last_erasure;
             audit.reloaded_below = self.published.end_offset();
         }
         let loaded_below = self.loaded_below.max(audit.reloaded_below);

@@ -29,7 +29,7 @@ impl Refresher {
         // A truncation may have lowered the recovery point since it was read. It may also have left it after a gap without records.
         let fs = self.local.fs();
         let dir = self.local.dir();
-        let point = self.confirmed(&dir, checkpoint::RECOVERY_POINT_FILE, point)?;
+        let point = self.recheck_offset(&dir, checkpoint::RECOVERY_POINT_FILE, point)?;
         let history = read_writer_history(fs, &dir)?;
         let has_flushed = history.has_flushed_from(from, seen.stored.log_start, point);
         Ok(if has_flushed { point } else { from })

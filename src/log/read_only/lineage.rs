@@ -206,7 +206,7 @@ impl Refresher {
         if seen.listing.log(base).is_some_and(|known| known != active) {
             if self.stat_dir(&seen)?.is_none() {
                 seen.was_read_deleted = self.find(&seen, places)?.is_none();
-                return Ok(!seen.was_read_deleted || self.has_other_bytes(&seen)?);
+                return Ok(!seen.was_read_deleted || self.was_truncated_before_deletion(&seen)?);
             }
             if seen.listing.has_replaced(fs, &dir)? {
                 return Ok(true);
@@ -218,7 +218,7 @@ impl Refresher {
 
     /// Whether the active segment was truncated before its file was deleted. Returns false if the file is no longer open, because
     /// then it cannot be read either.
-    fn has_other_bytes(&self, seen: &Seen) -> Result<bool> {
+    fn was_truncated_before_deletion(&self, seen: &Seen) -> Result<bool> {
         match self.was_truncated(seen.last.as_ref()) {
             Err(e) if e.is_changed_meanwhile() => Ok(false),
             outcome => outcome,

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_owner_does_below_the_active_segment_is_told_apart() {
+    fn only_changes_up_to_the_active_segment_count_as_a_difference() {
         let before = listing(&[(0, 1), (10, 2), (20, 3)], &[]);
         let compare_with = |logs: &[(i64, u64)], swaps: &[i64]| {
             before.difference(&listing(logs, swaps), Offset(20))
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replacement_that_stays_half_done_is_news_once() {
+    fn an_interrupted_swap_is_no_difference_until_its_files_change() {
         let half_done = listing(&[(10, 2), (20, 3)], &[0]);
         assert_eq!(
             half_done.difference(&half_done, Offset(20)),

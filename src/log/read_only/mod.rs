@@ -400,7 +400,7 @@ impl Refresher {
             {
                 return Ok(Attempt::Reload(Offset::ZERO));
             }
-            if let Some(next) = self.compare(seen, &listing)? {
+            if let Some(next) = self.apply_listing(seen, &listing)? {
                 return Ok(next);
             }
             seen.listed = listed;
@@ -446,7 +446,7 @@ impl Refresher {
     }
 
     /// Updates the closed segments from the new listing `now`. Returns `None` on success, and otherwise what the refresh must do next.
-    fn compare(&self, seen: &Seen, now: &Listing) -> Result<Option<Attempt>> {
+    fn apply_listing(&self, seen: &Seen, now: &Listing) -> Result<Option<Attempt>> {
         let active = self.published.ends().0.segment_base;
         let first = |listing: &Listing| listing.bases_below(Offset::MAX).next();
         if first(now).is_some() && first(now) < first(&seen.listing) && !seen.listing.is_replacing()
@@ -518,7 +518,7 @@ impl Refresher {
 
     /// Reads the checkpoint file `name` again, from which `offset` was read earlier. Returns the present entry of the log in `dir`
     /// if that is lower, and otherwise `offset`.
-    fn confirmed(&self, dir: &Path, name: &str, offset: Offset) -> Result<Offset> {
+    fn recheck_offset(&self, dir: &Path, name: &str, offset: Offset) -> Result<Offset> {
         if offset <= Offset::ZERO {
             return Ok(offset);
         }
@@ -638,7 +638,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_is_taken_for_unchanged_only_when_its_time_can_tell() {
+    fn a_modification_time_is_trusted_only_after_a_second_listing_one_tick_later() {
         let at = |before, modified, now| {
             let modified = TimestampMs(modified);
             Some(Listed::again_at(before, modified, TimestampMs(now)))

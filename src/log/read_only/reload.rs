@@ -164,7 +164,7 @@ impl Refresher {
             },
         })?;
         // A truncation may have lowered the log start offset since it was read. Cursors must not resume at the old one.
-        seen.stored.log_start = self.confirmed(&dir, LOG_START_FILE, options.log_start)?;
+        seen.stored.log_start = self.recheck_offset(&dir, LOG_START_FILE, options.log_start)?;
         if seen.stored.log_start < options.log_start {
             seen.has_start_fallen = true;
             return self.reload(seen, Offset::ZERO, place);

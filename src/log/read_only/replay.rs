@@ -107,8 +107,8 @@ impl Refresher {
         let written = next_base.unwrap_or(seen.stored.recovery_point);
         let expected = self.published.end_offset();
         // Avoid scanning the zeros of a preallocated file to its end at every refresh.
-        let is_settled = !seen.is_new && self.published.check_not_blocked().is_ok();
-        let unwritten = if is_settled && written <= expected && seen.has_tail {
+        let is_steady = !seen.is_new && self.published.check_not_blocked().is_ok();
+        let unwritten = if is_steady && written <= expected && seen.has_tail {
             first_unwritten(segment, position..len)?
         } else {
             None
@@ -131,8 +131,8 @@ impl Refresher {
         let mut pending: Vec<PendingBatch> = Vec::new();
         loop {
             let step = reader.step()?;
-            let fits = matches!(&step, Step::Batch(batch) if batch.header.last_offset.relative_to(base).is_some());
-            if (!fits || pending.len() == BATCHES_MAX)
+            let is_in_range = matches!(&step, Step::Batch(batch) if batch.header.last_offset.relative_to(base).is_some());
+            if (!is_in_range || pending.len() == BATCHES_MAX)
                 && let Some(last) = pending.last()
             {
                 seen.last = Some(last.scanned);
@@ -140,7 +140,7 @@ impl Refresher {
                 pending.clear();
             }
             match step {
-                Step::Batch(scanned) if fits => {
+                Step::Batch(scanned) if is_in_range => {
                     let control = reader
                         .marker_of(&scanned)?
                         .map(|marker| marker.bytes().to_vec());

@@ -38,7 +38,7 @@ pub(super) struct Watching {
     /// How often the versions were requested. See [`CHECKS_MIN`].
     checks: u32,
     /// The segment whose content is watched.
-    followed: Option<FileIdentity>,
+    watched_file: Option<FileIdentity>,
     /// The earliest time at which to try to create the watch.
     next_attempt: Deadline,
     /// The versions at the start of the last refresh, and the checkpoints that it applied. `None` if that refresh was incomplete.
@@ -59,7 +59,7 @@ impl Watching {
             dir,
             watch: None,
             checks: 0,
-            followed: None,
+            watched_file: None,
             next_attempt: Deadline::AT_ONCE,
             settled: None,
             next_poll: Deadline::AT_ONCE,
@@ -181,8 +181,8 @@ impl Refresher {
             watching.next_poll = Deadline::within(POLL);
             return;
         };
-        let is_other_file = watching.followed != Some(file);
-        watching.followed = Some(file);
+        let is_other_file = watching.watched_file != Some(file);
+        watching.watched_file = Some(file);
         if is_other_file
             || before.file.is_none()
             || earlier.is_none_or(|earlier| earlier.entries != before.entries)

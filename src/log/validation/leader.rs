@@ -66,8 +66,8 @@ pub(in crate::log) fn validate_leader(
     let Some((_, first)) = analysis.batches.first() else {
         return Err(Error::invalid_record("an append has no batch"));
     };
-    let is_single = first.is_v2() || analysis.source_codec != Codec::None;
-    if is_single && analysis.batches.len() > 1 {
+    let must_be_single = first.is_v2() || analysis.source_codec != Codec::None;
+    if must_be_single && analysis.batches.len() > 1 {
         return Err(Error::invalid_record(format!(
             "an append must have one batch if it is compressed or of magic 2, but has {}",
             analysis.batches.len()

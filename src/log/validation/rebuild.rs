@@ -56,8 +56,8 @@ pub(super) fn rebuild<'a>(
             let finding = if decoder.is_foreign() {
                 Some(Finding::Magic)
             } else {
-                let declares = record.timestamp_type == TimestampType::LogAppendTime;
-                rules.finding(record.key.is_some(), record.timestamp, declares)
+                let is_append_time = record.timestamp_type == TimestampType::LogAppendTime;
+                rules.finding(record.key.is_some(), record.timestamp, is_append_time)
             };
             match finding {
                 Some(finding) => {

@@ -67,9 +67,9 @@ impl Rules {
         }
         if self.keeps_create_time && timestamp != TimestampMs::NONE {
             // The subtractions wrap on overflow, as in Kafka.
-            let is_out = self.now.wrapping_sub(timestamp.0) > self.before_max_ms
+            let is_out_of_range = self.now.wrapping_sub(timestamp.0) > self.before_max_ms
                 || timestamp.0.wrapping_sub(self.now) > self.after_max_ms;
-            return is_out.then_some(Finding::Timestamp);
+            return is_out_of_range.then_some(Finding::Timestamp);
         }
         declares_append_time.then_some(Finding::AppendTime)
     }
@@ -115,7 +115,7 @@ pub(super) struct Findings {
     listed: Vec<RecordError>,
     count: usize,
     flaws: RecordFlaws,
-    has_timestamp: bool,
+    has_timestamp_error: bool,
 }
 
 impl Findings {
@@ -140,7 +140,7 @@ impl Findings {
             Finding::NullKey => self.flaws.no_key += 1,
             Finding::Timestamp | Finding::AppendTime => {}
         }
-        self.has_timestamp |= matches!(finding, Finding::Timestamp | Finding::AppendTime);
+        self.has_timestamp_error |= matches!(finding, Finding::Timestamp | Finding::AppendTime);
         if self.listed.len() < LISTED_MAX {
             let error = rules.describe(finding, timestamp, offset);
             self.listed.push(RecordError { index, ..error });
@@ -157,7 +157,7 @@ impl Findings {
             self.count.min(LISTED_MAX),
             "every invalid record is listed, up to the limit"
         );
-        let error = if self.has_timestamp {
+        let error = if self.has_timestamp_error {
             Error::new(
                 ErrorKind::InvalidTimestamp,
                 "One or more records have been rejected due to invalid timestamp",
@@ -198,15 +198,14 @@ pub(in crate::log) fn check_built(
     now: TimestampMs,
 ) -> Result<()> {
     let rules = Rules::new(config, now);
-    let ends = [
+    let extremes = [
         builder.min_timestamp().unwrap_or(TimestampMs::NONE),
         builder.max_timestamp(),
     ];
     // If the lowest and the highest timestamp are in range, all are, provided that the difference from `now` does not wrap.
-    let complies = ends
-        .iter()
-        .all(|&end| rules.finding(!builder.has_null_key(), end, false).is_none());
-    if complies && now.0 >= 0 {
+    let has_keys = !builder.has_null_key();
+    let is_valid = |time| rules.finding(has_keys, time, false).is_none();
+    if extremes.into_iter().all(is_valid) && now.0 >= 0 {
         return Ok(());
     }
     let mut findings = Findings::default();
