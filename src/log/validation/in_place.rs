@@ -22,7 +22,7 @@ pub(super) enum OffsetRule {
     Any,
 }
 
-/// A summary of the records so far. The errors of single records are kept in a separate [`Findings`], so that this fits in registers.
+/// A summary of the records so far. Invalid records are collected apart, in [`Findings`], so that the summary fits in registers.
 struct Summary {
     /// The index of the next record.
     index: i64,
@@ -111,7 +111,7 @@ pub(super) fn keep(
         ))
         .at_record(to_index(index)));
     }
-    // Reject a malformed marker here, because producer state could not be rebuilt from it later (tests/spec/state.md 4.9).
+    // Reject a malformed transaction marker here, because producer state could not be rebuilt from it later (tests/spec/state.md 4.9).
     if header.attributes.is_control() && header.has_producer_id() {
         read_control_batch(batch, decoder)?;
     }
@@ -127,6 +127,7 @@ fn check_uncompressed(batch: &Batch<'_>, checks: &Checks<'_>) -> Result<Summary>
     let header = *batch.header();
     let mut summary = Summary::START;
     let mut findings = Findings::default();
+    // `skim` checks the structure of each record without copying it, and continues as long as the closure returns true.
     skim(batch.records_bytes(), header.record_count, |brief| {
         let timestamp = brief.timestamp(&header);
         let offset = brief.offset(&header);

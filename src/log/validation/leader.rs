@@ -30,7 +30,7 @@ pub(in crate::log) struct Validated {
 
 /// How the stored batch is produced.
 enum Strategy {
-    /// The batch that was sent is kept.
+    /// The batch is stored as it was sent. The rule says which offsets its records must have.
     Keep(OffsetRule),
     /// A new batch is built from the records.
     Rebuild(Target),
@@ -66,6 +66,7 @@ pub(in crate::log) fn validate_leader(
     let Some((_, first)) = analysis.batches.first() else {
         return Err(Error::invalid_record("an append has no batch"));
     };
+    // Only uncompressed messages of magic 0 or 1, each of which counts as a batch, may come several to an append.
     let must_be_single = first.is_v2() || analysis.source_codec != Codec::None;
     if must_be_single && analysis.batches.len() > 1 {
         return Err(Error::invalid_record(format!(
@@ -75,6 +76,7 @@ pub(in crate::log) fn validate_leader(
     }
     let rules = Rules::new(config, now);
     let batch_at = |range: &Range<usize>| Batch::new(bytes.get(range.clone()).unwrap_or_default());
+    // Each header is checked only when its batch is reached, so errors in the records of earlier batches come first.
     let batches = || {
         analysis.batches.iter().map(|(range, header)| {
             check_batch(first, header, origin)?;
@@ -88,6 +90,7 @@ pub(in crate::log) fn validate_leader(
         },
         Strategy::Rebuild(target) => {
             if analysis.source_codec == Codec::None && target.codec == Codec::None {
+                // This only converts old messages. Kafka then reports a malformed record in any batch before other errors.
                 let all = analysis.batches.iter().map(|(range, _)| batch_at(range));
                 check_structure(all, &mut scratch.decoder)?;
             }
@@ -129,6 +132,7 @@ fn strategy(analysis: &Analysis, origin: Origin, config: &LogConfig) -> Strategy
         let level = config.compression_level();
         return Strategy::Rebuild(Target { codec, level });
     }
+    // Kafka checks the offsets of records only if compression is involved. klog also checks those of every client.
     let allows_any_offsets =
         origin != Origin::Client && source == Codec::None && codec == Codec::None;
     Strategy::Keep(if allows_any_offsets {
@@ -156,7 +160,7 @@ fn check_batch(first: &BatchHeader, header: &BatchHeader, origin: Origin) -> Res
     }
     let range = i64::from(header.last_offset_delta()) + 1;
     let is_client = origin == Origin::Client;
-    // Kafka makes these checks only for clients, so its metric of invalid records counts only their failures.
+    // `flaws` feeds Kafka's metrics of invalid records. Kafka makes these checks only for clients, so only their failures count.
     let flaws = RecordFlaws {
         offset_or_sequence: u64::from(is_client),
         ..RecordFlaws::default()

@@ -7,7 +7,8 @@ pub enum Origin {
     /// A producer that writes to the leader. The log assigns the offsets, and validates everything.
     #[default]
     Client,
-    /// A follower that copies the batches of its leader. As in Kafka, a batch of an older leader epoch removes the later epochs.
+    /// A follower that copies the batches of its leader. As in Kafka, a batch of an older leader epoch removes the later epochs
+    /// from the leader epoch cache.
     Replication,
     /// A coordinator on the leader, which writes transaction markers and its own records. The log assigns the offsets.
     Coordinator,

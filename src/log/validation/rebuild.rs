@@ -53,6 +53,7 @@ pub(super) fn rebuild<'a>(
         decoder.begin(&batch)?;
         while let Some(parts) = decoder.advance(&batch)? {
             let record = decoder.view(&batch, &parts);
+            // A foreign record is an inner message whose magic differs from that of its wrapper.
             let finding = if decoder.is_foreign() {
                 Some(Finding::Magic)
             } else {
@@ -64,6 +65,7 @@ pub(super) fn rebuild<'a>(
                     findings.add(finding, index, record.timestamp, record.offset, rules);
                 }
                 None if findings.is_empty() => new.push(index, &record)?,
+                // The append will fail, so the remaining records are only checked.
                 None => {}
             }
             index += 1;
@@ -115,7 +117,8 @@ struct NewBatch<'b> {
     max_message_bytes: u32,
     /// The error of the first record that cannot be encoded. It is deferred, because violations of the topic's rules take precedence.
     rejected: Option<Error>,
-    /// Whether the batch has exceeded `max.message.bytes`. No more records are added then.
+    /// Whether the batch has exceeded `max.message.bytes`. No more records are added then. Never set if the batch will be
+    /// compressed, because its size is known only at the end.
     is_too_large: bool,
 }
 
@@ -129,7 +132,7 @@ impl NewBatch<'_> {
         } else if !self.is_too_large {
             self.builder
                 .push(record.timestamp, record.key, record.value, record.headers)?;
-            // Stop at the limit. Otherwise a small compressed input could demand any amount of memory.
+            // Stop at the limit. Otherwise a small compressed input could expand to any amount of memory.
             let size_bytes = self.builder.uncompressed_bytes();
             self.is_too_large =
                 self.codec == Codec::None && size_bytes > self.max_message_bytes as usize;

@@ -12,15 +12,18 @@ use crate::format::builder::BatchBuilder;
 use crate::format::skim::skim;
 use crate::types::{Offset, TimestampMs};
 
-/// The most record errors that are listed for one append. Kafka lists all, so a small compressed batch can demand a lot of memory.
+/// The most record errors that are listed for one append. Without a limit, as in Kafka, the list for a small compressed batch could
+/// take a lot of memory.
 const LISTED_MAX: usize = 10_000;
 
 /// The rules that a topic applies to every record of one append.
 #[derive(Clone, Copy)]
 pub(super) struct Rules {
     needs_key: bool,
+    /// Whether the topic's timestamp type is CreateTime.
     keeps_create_time: bool,
     now: i64,
+    /// `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms`.
     before_max_ms: i64,
     after_max_ms: i64,
 }
@@ -71,9 +74,11 @@ impl Rules {
                 || timestamp.0.wrapping_sub(self.now) > self.after_max_ms;
             return is_out_of_range.then_some(Finding::Timestamp);
         }
+        // As in Kafka, the timestamp type is checked only if the range was not: on a LogAppendTime topic, or without a timestamp.
         declares_append_time.then_some(Finding::AppendTime)
     }
 
+    /// Returns Kafka's record error for `finding`. The caller sets its `index`.
     fn describe(&self, finding: Finding, timestamp: TimestampMs, offset: Offset) -> RecordError {
         let (kind, message) = match finding {
             Finding::Magic => (
@@ -112,8 +117,10 @@ impl Rules {
 /// The invalid records of one batch.
 #[derive(Default)]
 pub(super) struct Findings {
+    /// The errors of the first [`LISTED_MAX`] invalid records.
     listed: Vec<RecordError>,
     count: usize,
+    /// The counts by cause, for Kafka's metrics of invalid records. Timestamp errors have no such metric.
     flaws: RecordFlaws,
     has_timestamp_error: bool,
 }
@@ -202,7 +209,8 @@ pub(in crate::log) fn check_built(
         builder.min_timestamp().unwrap_or(TimestampMs::NONE),
         builder.max_timestamp(),
     ];
-    // If the lowest and the highest timestamp are in range, all are, provided that the difference from `now` does not wrap.
+    // If the lowest and the highest timestamp are in range, all are, provided that no difference from `now` overflows. A builder has
+    // no timestamp below -1, and -1 is not compared. So with `now >= 0` both operands are non-negative, and cannot overflow.
     let has_keys = !builder.has_null_key();
     let is_valid = |time| rules.finding(has_keys, time, false).is_none();
     if extremes.into_iter().all(is_valid) && now.0 >= 0 {
@@ -210,6 +218,7 @@ pub(in crate::log) fn check_built(
     }
     let mut findings = Findings::default();
     let mut index = 0;
+    // `skim` passes the deltas of each record and whether it has a key, and continues as long as the closure returns true.
     skim(builder.records_bytes(), builder.record_count(), |brief| {
         let base = builder.base_timestamp().0;
         let timestamp = TimestampMs(base.wrapping_add(brief.timestamp_delta));

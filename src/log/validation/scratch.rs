@@ -20,7 +20,8 @@ thread_local! {
     static KEPT: Cell<Option<Box<Scratch>>> = const { Cell::new(None) };
 }
 
-/// Runs `work` with this thread's decoder and builder. The builder is empty, and the decoder applies a leader's checks.
+/// Runs `work` with this thread's decoder and builder. The builder is empty. The decoder checks the inner messages of
+/// a compressed wrapper (magic 0 or 1) as Kafka's leader does.
 pub(super) fn with_scratch<T>(config: &LogConfig, work: impl FnOnce(&mut Scratch) -> T) -> T {
     // In a thread-local destructor or an `atexit` handler, `KEPT` may already be destroyed. A temporary pair is used then.
     let kept = KEPT.try_with(Cell::take).ok().flatten();

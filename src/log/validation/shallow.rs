@@ -46,7 +46,7 @@ impl Analysis {
 }
 
 /// Checks the header and the checksum of each batch in `bytes`. An error in any batch rejects the whole append. Bytes after the
-/// last whole batch are ignored, and input without a batch is not an error.
+/// last whole batch are ignored, and input without a batch is not an error. `leader_epoch` is the epoch of the append.
 pub(in crate::log) fn analyze(
     bytes: &[u8],
     origin: Origin,
@@ -78,6 +78,7 @@ pub(in crate::log) fn analyze(
             is_skipping = true;
             continue;
         }
+        // An offset that does not increase is reported last, after the errors of `check` and an unknown codec.
         let is_rising = found.last_offset < header.last_offset;
         check(batch, &header, origin, leader_epoch, max_message_bytes)?;
         let codec = header.attributes.codec()?;
@@ -120,6 +121,7 @@ fn check(
             header.base_offset
         )));
     }
+    // A batch of magic 2 may be shorter than its header. Its last offset may then come from padding, so it is not checked.
     let is_whole = !header.is_v2() || batch.len() >= HEADER_BYTES;
     if origin.brings_offsets() && is_whole && header.last_offset < header.base_offset {
         return Err(Error::corrupt(format!(
@@ -154,7 +156,7 @@ pub(in crate::log) fn ensure_leader_epoch(
     .at_offset(header.base_offset))
 }
 
-/// Counts one checksum error. Kafka also counts a batch that is too short as one.
+/// One checksum error, for Kafka's metrics of invalid records. Kafka also counts a batch that is too short as one.
 const WRONG_CHECKSUM: RecordFlaws = RecordFlaws {
     no_key: 0,
     magic: 0,

@@ -1,4 +1,8 @@
-//! Tests `check_built`: records that klog encodes itself get the same errors as encoded batches, from the builder's summary.
+//! Tests `check_built`, which validates the records in a `BatchBuilder` from its summary: the lowest and highest timestamp, and whether
+//! a key is null. It must return the same errors as the validation of the encoded batch (tests/spec/state.md, examples E18 and E19).
+//!
+//! A record is written as (timestamp, key, value). `T0` and `NOW` are the current time.
+//! `listed` returns the per-record errors of an append as (record index, error code): 87 is INVALID_RECORD, 32 INVALID_TIMESTAMP.
 
 use super::super::check_built;
 use super::*;
@@ -6,6 +10,7 @@ use proptest::prelude::*;
 
 #[test]
 fn e18_e19_a_builder_gets_the_same_record_errors_as_its_encoded_batch() {
+    // By default, a timestamp may be at most one hour in the future.
     let late = T0 + 3_600_001;
     let records = [
         (T0, None, Some("v")),
@@ -25,6 +30,7 @@ fn e18_e19_a_builder_gets_the_same_record_errors_as_its_encoded_batch() {
 
 #[test]
 fn clearing_a_builder_resets_its_summary() {
+    // This record breaks both rules of `config` below: it is too old, and has no key.
     let mut builder = builder_of(&[(5, None, None)]);
     builder.clear();
     assert_eq!(builder.min_timestamp(), None);

@@ -1,10 +1,13 @@
 //! Tests appends of malformed and malicious batches: wrong counts and offsets, decompression bombs, broken streams and bad markers.
 //!
 //! Covers the append side of tests/spec/hard-cases.md HC30-HC32, HC33 (a, b), HC34 and HC35, and tests/spec/state.md 3.6.
+//!
+//! `sample(n)` is a valid batch of `n` records. `patched` overwrites bytes of a batch and recomputes its CRC; `seal` only recomputes it.
 
 use super::kept::commit_marker;
 use super::*;
 
+/// The configuration of a topic that limits the decompressed size of one record.
 fn limited(bytes: u32) -> LogConfig {
     LogConfig {
         max_decompressed_message_bytes: bytes,
@@ -16,10 +19,12 @@ const RECORDS: [Rec<'_>; 2] = [(T0, Some("a"), Some("1")), (T0, Some("b"), Some(
 
 #[test]
 fn hc30_a_wrong_record_count_is_rejected() {
+    // Sets the record count, and a last offset delta that agrees with it.
     let with_count = |bytes: Vec<u8>, count: i32| {
         let bytes = patched(bytes, COUNT_AT, count.to_be_bytes());
         patched(bytes, LAST_OFFSET_DELTA_AT, (count - 1).to_be_bytes())
     };
+    // A header without records. Its length field counts the 49 bytes of the header that follow that field.
     let mut empty = sample(1)[..RECORDS_AT].to_vec();
     empty[LENGTH_FIELD].copy_from_slice(&49i32.to_be_bytes());
     for bytes in [
@@ -68,11 +73,12 @@ fn hc31_a_large_batch_is_validated_without_keeping_its_decompressed_records() {
     let sent = encode(Codec::Zstd, &records);
     let stored = append(&sent, &config()).unwrap();
     assert_eq!(stored.bytes, sent);
+    // The buffers that this thread reuses for validation have stayed small.
     let retained = super::super::scratch::with_scratch(&config(), |scratch| {
         scratch.decoder.capacity_bytes() + scratch.builder.capacity_bytes()
     });
     assert!(retained < 1024 * 1024, "{retained} bytes");
-    // If the topic stores it uncompressed, the batch is too large. Finding that out need not hold the output either.
+    // If the topic stores it uncompressed, the batch is too large. The rebuild stops at `max.message.bytes`.
     let result = append(&sent, &topic(Compression::Uncompressed));
     assert_eq!(kind(result), ErrorKind::MessageTooLarge);
 }
@@ -81,6 +87,7 @@ fn hc31_a_large_batch_is_validated_without_keeping_its_decompressed_records() {
 fn hc32_truncated_compressed_data_is_corrupt() {
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let sent = encode(codec, &RECORDS);
+        // Truncate the compressed data near its start and near its end, and make the length field and the CRC match.
         for cut in [RECORDS_AT + 3, sent.len() - 5] {
             let mut bytes = sent[..cut].to_vec();
             let size = u32::try_from(cut - 12).unwrap();
@@ -91,7 +98,7 @@ fn hc32_truncated_compressed_data_is_corrupt() {
                 assert_eq!(
                     kind(result),
                     ErrorKind::CorruptMessage,
-                    "{codec} cut at {cut}"
+                    "{codec} truncated at {cut}"
                 );
             }
         }
@@ -100,7 +107,7 @@ fn hc32_truncated_compressed_data_is_corrupt() {
 
 #[test]
 fn hc33_wrong_offset_deltas_are_rejected() {
-    // In case (a) the first record has the offset delta 10. In case (b) all records have the delta 0.
+    // Byte 3 of these records is the offset delta, a zigzag varint that stores n as 2n. In case (a) the first record has the delta 10.
     let mut bytes = plain(&RECORDS);
     bytes[RECORDS_AT + 3] = 20;
     seal(&mut bytes);
@@ -109,6 +116,7 @@ fn hc33_wrong_offset_deltas_are_rejected() {
         (error.kind(), error.record_index()),
         (ErrorKind::InvalidRecord, Some(0))
     );
+    // In case (b) both records, which have the same size, have the delta 0.
     let mut payload = plain(&RECORDS)[RECORDS_AT..].to_vec();
     let second = payload.len() / 2;
     payload[second + 3] = 0;
@@ -122,36 +130,41 @@ fn hc33_wrong_offset_deltas_are_rejected() {
 
 #[test]
 fn hc34_unknown_attribute_bits_are_stored_as_sent() {
+    // Sets the attribute bits 7 to 14, which Kafka does not define.
     let sent = patched(sample(1), ATTRIBUTES_AT, [0x7f, 0x80]);
     assert_eq!(append(&sent, &config()).unwrap().bytes, sent);
 }
 
 #[test]
 fn hc35_a_malformed_transaction_marker_is_rejected() {
+    // A marker's key is a version (2 bytes) and a type (2 bytes; 1 is COMMIT). Its value is a version and a coordinator epoch (4 bytes).
     const COMMIT: Option<&[u8]> = Some(&[0, 0, 0, 1]);
     const VALUE: Option<&[u8]> = Some(&[0, 0, 0, 0, 0, 3]);
-    let as_coordinator = |key: Option<&[u8]>, value: Option<&[u8]>, producer: bool| {
+    let as_coordinator = |key: Option<&[u8]>, value: Option<&[u8]>, has_producer: bool| {
         let mut builder = BatchBuilder::new();
         builder.push(NOW, key, value, [].into_iter()).unwrap();
-        let id = if producer { 7 } else { -1 };
+        let id = if has_producer { 7 } else { -1 };
         let options = BatchOptions {
             producer_id: crate::types::ProducerId(id),
             producer_epoch: 0,
             control: true,
-            transactional: producer,
+            transactional: has_producer,
             ..BatchOptions::default()
         };
         let bytes = builder.finish(&options).unwrap().to_vec();
         append_as(Origin::Coordinator, &bytes, &config(), NOW)
     };
     as_coordinator(COMMIT, VALUE, true).unwrap();
+    // A later version of the value may have more bytes.
     as_coordinator(COMMIT, Some(&[0, 1, 0, 0, 0, 3, 9]), true).unwrap();
     for (key, value) in [
+        // Invalid keys: two types other than ABORT and COMMIT, too short, null, and a negative version.
         (Some(&[0u8, 0, 0, 2][..]), VALUE),
         (Some(&[0, 0, 0, 9]), VALUE),
         (Some(&[0, 0]), VALUE),
         (None, VALUE),
         (Some(&[0xff, 0xff, 0, 1]), VALUE),
+        // Invalid values: null, too short, and a negative version.
         (COMMIT, None),
         (COMMIT, Some(&[0])),
         (COMMIT, Some(&[0xff, 0xff, 0, 0, 0, 3])),

@@ -1,9 +1,14 @@
-//! Tests the validation of batches that are stored as they were sent (tests/spec/state.md 3.2, 3.3, 3.6-3.8 and 3.12).
+//! Tests in-place validation (tests/spec/state.md 3.2, 3.3, 3.6-3.8 and 3.12). A batch of magic 2 that has the topic's codec is *kept*:
+//! it is stored as it was sent. Other batches are *rebuilt*: their records are encoded again.
+//!
+//! `sample(n)` and `numbered(options, n)` build a valid batch of `n` records with the timestamps T0, T0+1 and so on. `patched`
+//! overwrites bytes of a batch, and `with_payload` replaces its records. Both recompute the CRC.
 
 use super::*;
 use crate::format::control::write_end_marker;
 use crate::types::ProducerId;
 
+/// The options of a valid batch of a transactional producer.
 const PRODUCER: BatchOptions = BatchOptions {
     base_offset: Offset(0),
     leader_epoch: LeaderEpoch(-1),
@@ -19,6 +24,7 @@ const PRODUCER: BatchOptions = BatchOptions {
     max_timestamp: None,
 };
 
+/// Builds a COMMIT marker at the offset `base`, with the coordinator epoch 3.
 pub(super) fn commit_marker(base: i64) -> Vec<u8> {
     let options = BatchOptions {
         base_offset: Offset(base),
@@ -41,6 +47,7 @@ fn with_deltas(codec: Codec, deltas: &[i32]) -> Vec<u8> {
     // All records have the same size. Each starts with one byte each for length, attributes, timestamp delta and offset delta.
     let size = payload.len() / deltas.len();
     for (record, delta) in payload.chunks_mut(size).zip(deltas) {
+        // A zigzag varint stores n as 2n.
         record[3] = u8::try_from(delta * 2).unwrap();
     }
     with_payload(&encode(codec, &records), &payload)
@@ -160,7 +167,7 @@ fn rule_3_6_a_malformed_record_fails_the_append_without_per_record_errors() {
     let records = [(T0, None, Some("v")), (T0, Some("k"), Some("v"))];
     for codec in Codec::ALL {
         let mut payload = plain(&records)[RECORDS_AT..].to_vec();
-        *payload.last_mut().unwrap() = 9; // An invalid header count.
+        *payload.last_mut().unwrap() = 9; // A header count of -5, as a zigzag varint.
         let bytes = with_payload(&encode(codec, &records), &payload);
         let error = append(&bytes, &compacted()).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidRecord, "{codec}");
@@ -171,20 +178,21 @@ fn rule_3_6_a_malformed_record_fails_the_append_without_per_record_errors() {
 #[test]
 fn rule_3_6_each_kind_of_malformed_record_is_rejected_with_every_codec() {
     // The fields of one valid record: length, attributes, timestamp delta, offset delta, key, value and header count.
+    // Lengths and counts are zigzag varints: the byte 2n means n, and 1 means -1. So this record has 7 bytes, a key of 1 and a null value.
     let good = [14u8, 0, 0, 0, 2, b'k', 1, 0];
     let bad: [(&str, &[u8]); 9] = [
-        ("negative size", &[1, 0, 0, 0, 2, b'k', 1, 0]),
-        ("longer than the rest", &[16, 0, 0, 0, 2, b'k', 1, 0]),
-        ("size below what is read", &[12, 0, 0, 0, 2, b'k', 1, 0]),
-        ("size above what is read", &[16, 0, 0, 0, 2, b'k', 1, 0, 0]),
+        ("negative length", &[1, 0, 0, 0, 2, b'k', 1, 0]),
+        ("length beyond the batch", &[16, 0, 0, 0, 2, b'k', 1, 0]),
+        ("length too small", &[12, 0, 0, 0, 2, b'k', 1, 0]),
+        ("length too large", &[16, 0, 0, 0, 2, b'k', 1, 0, 0]),
         ("negative header count", &[14, 0, 0, 0, 2, b'k', 1, 1]),
         ("more headers than bytes", &[14, 0, 0, 0, 2, b'k', 1, 4]),
-        ("negative header key", &[18, 0, 0, 0, 2, b'k', 1, 2, 1, 1]),
+        ("null header key", &[18, 0, 0, 0, 2, b'k', 1, 2, 1, 1]),
         (
-            "over-long size",
+            "overlong length varint",
             &[0x8e, 0x80, 0x80, 0x80, 0x80, 0x80, 0, 0],
         ),
-        ("nothing", &[]),
+        ("no record", &[]),
     ];
     for codec in Codec::ALL {
         let head = encode(codec, &[(T0, Some("k"), None)]);
@@ -193,6 +201,7 @@ fn rule_3_6_each_kind_of_malformed_record_is_rejected_with_every_codec() {
             let result = append(&with_payload(&head, payload), &config());
             assert_eq!(kind(result), ErrorKind::InvalidRecord, "{codec}: {what}");
         }
+        // The batch has two records, but its header counts one.
         let two = [good, good].concat();
         let result = append(&with_payload(&head, &two), &config());
         assert_eq!(kind(result), ErrorKind::InvalidRecord, "{codec}: one more");
@@ -262,10 +271,10 @@ fn rule_3_7_a_coordinator_batch_covers_as_many_offsets_as_it_has_records() {
 
 #[test]
 fn rule_3_8_correcting_the_max_timestamp_clears_unknown_attribute_bits() {
-    // If the header needs no change, even unknown attribute bits are kept.
+    // 0x7fc0 sets attribute bit 6 (delete horizon) and the unknown bits 7 to 14. If the header needs no change, all are preserved.
     let odd = patched(sample(2), ATTRIBUTES_AT, [0x7f, 0xc0]);
     assert_eq!(append(&odd, &config()).unwrap().bytes, odd);
-    // A wrong max timestamp is corrected (tests/spec/state.md E19). That keeps attribute bit 6 and clears the unknown bits.
+    // A wrong max timestamp is corrected (tests/spec/state.md, example E19). That clears the unknown bits, but not bit 6 (0x40).
     let options = BatchOptions {
         max_timestamp: Some(TimestampMs(T0 + 5)),
         ..BatchOptions::default()
@@ -280,7 +289,7 @@ fn rule_3_8_correcting_the_max_timestamp_clears_unknown_attribute_bits() {
     let negative = patched(sample(1), BASE_TIMESTAMP_AT, (-9i64).to_be_bytes());
     let stored = append(&negative, &config()).unwrap();
     assert_eq!(stored.header.max_timestamp, TimestampMs::NONE);
-    assert_eq!(records(&stored.bytes)[0].1, -9);
+    assert_eq!(records(&stored.bytes)[0].1, -9, "the record's timestamp");
 }
 
 #[test]
@@ -297,6 +306,7 @@ fn rule_3_12_a_coordinator_batch_without_records_is_rejected() {
     for count in [0i32, -1] {
         let header = sample(1)[..RECORDS_AT].to_vec();
         let mut bytes = patched(header, COUNT_AT, count.to_be_bytes());
+        // The length field counts the 49 bytes of the header that follow it. The CRC does not cover that field.
         bytes[LENGTH_FIELD].copy_from_slice(&49i32.to_be_bytes());
         for compression in [Compression::Producer, Compression::Gzip] {
             let result = append_as(Origin::Coordinator, &bytes, &topic(compression), NOW);

@@ -1,6 +1,12 @@
 //! Tests appends of messages with magic 0 and 1, which are converted to magic 2.
 //!
 //! Covers tests/spec/state.md 3.4 (checks 1 and 2), 3.10 and E17, and the append side of tests/spec/hard-cases.md HC36.
+//!
+//! A *wrapper* is a message whose value is a compressed set of *inner* messages. `sample(n)` is a batch of magic 2 with `n` records.
+//! `listed` returns the per-record errors of an append as (record index, error code): 87 is INVALID_RECORD, 32 INVALID_TIMESTAMP.
+//!
+//! The byte positions in a message of magic 1 are: offset 0, length 8, CRC 12, magic 16, attributes 17, timestamp 18, key length 26
+//! and key 30. Each message of `messages(1, n)` has 38 bytes. The third argument of `write_message` and `wrapper_of` is the attributes.
 
 use super::*;
 use crate::format::legacy::{OldMessage, write_message, write_wrapper};
@@ -25,6 +31,7 @@ pub(super) fn messages(magic: i8, n: u8) -> Vec<u8> {
     bytes
 }
 
+/// Builds a wrapper at `offset`, with the timestamp T0, around the encoded messages `inner`.
 pub(super) fn wrapper_of(
     magic: i8,
     codec: Codec,
@@ -52,6 +59,7 @@ pub(super) fn wrapper(magic: i8, codec: Codec, n: u8) -> Vec<u8> {
     wrapper_of(magic, codec, 0, i64::from(n) - 1, &messages(magic, n))
 }
 
+/// Returns the records that `messages(_, n)` should become, as (offset, timestamp, key, value).
 fn rows(n: i64, timestamp: impl Fn(i64) -> i64) -> Vec<(i64, i64, String, String)> {
     (0..n)
         .map(|i| (i, timestamp(i), format!("k{i}"), format!("v{i}")))
@@ -139,6 +147,7 @@ fn rule_3_4_2_the_checksum_of_an_inner_message_is_verified() {
 
 #[test]
 fn rule_3_4_1_an_inner_message_of_another_magic_is_a_record_error() {
+    // By default, a timestamp may be at most one hour in the future.
     let late = T0 + 3_600_001;
     let mixed = |timestamp| {
         let mut inner = messages(0, 1);
@@ -172,12 +181,13 @@ fn rule_3_10_the_structure_of_a_wrapper_is_checked_before_its_messages() {
     assert_eq!(
         error_of(&messages(1, 3), 1),
         ErrorKind::InvalidRecord,
-        "offset below the last"
+        "the wrapper's offset is below the last inner offset"
     );
+    // No message is shorter than 14 bytes.
     let mut short = messages(1, 1);
     short[LENGTH_FIELD].copy_from_slice(&13i32.to_be_bytes());
     assert_eq!(error_of(&short, 0), ErrorKind::CorruptMessage, "size 13");
-    // The error is the same if an earlier message is damaged too.
+    // The error is the same if an earlier message has a wrong checksum too.
     let mut late = messages(1, 2);
     late[30] ^= 1;
     late.extend(&short);
@@ -206,6 +216,7 @@ fn rule_3_10_a_wrapper_with_zstd_or_a_null_value_is_rejected() {
 #[test]
 fn d17_a_key_that_extends_beyond_its_message_is_invalid() {
     let mut bytes = messages(1, 1);
+    // Set the key length to 100, and recompute the CRC.
     bytes[26..30].copy_from_slice(&100i32.to_be_bytes());
     let crc = crate::format::crc::crc32(&bytes[16..]);
     bytes[12..16].copy_from_slice(&crc.to_be_bytes());
@@ -214,6 +225,7 @@ fn d17_a_key_that_extends_beyond_its_message_is_invalid() {
 
 #[test]
 fn rule_3_4_4_old_messages_have_a_timestamp_type_too() {
+    // The attribute bit of the timestamp type LogAppendTime.
     const APPEND_TIME: u8 = 8;
     let mut flagged = Vec::new();
     write_message(&mut flagged, 1, APPEND_TIME, &old(0, T0, None, b"v"));
@@ -260,6 +272,7 @@ fn e18_the_index_of_a_bad_record_restarts_with_each_message() {
 fn rule_3_10_an_uncompressed_conversion_reports_malformed_records_first() {
     let mut late = Vec::new();
     write_message(&mut late, 1, 0, &old(0, T0 + 9_000_000, Some(b"k"), b"v"));
+    // The first message is too far in the future. That is the error, unless a later batch is malformed.
     let good = [&late[..], &sample(1)].concat();
     assert_eq!(kind(append(&good, &config())), ErrorKind::InvalidTimestamp);
     let broken = patched(sample(1), COUNT_AT, 2i32.to_be_bytes());

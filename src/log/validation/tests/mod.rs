@@ -1,6 +1,7 @@
 //! Helpers that build appends for the tests of validation. Each submodule tests one concept.
 //!
-//! A test's name cites what it checks: a rule or an example of tests/spec/state.md, or a case of tests/spec/hard-cases.md.
+//! A test's name starts with what it checks: a rule (`rule_3_8`) or an example (`e19`) of tests/spec/state.md, a case of
+//! tests/spec/hard-cases.md (`hc33`), or a difference from Kafka in docs/reference/compatibility.md (`d11`).
 
 mod built;
 mod hostile;
@@ -25,6 +26,7 @@ use crate::types::{LeaderEpoch, Offset, TimestampMs};
 const T0: i64 = 1_700_000_000_000;
 const NOW: TimestampMs = TimestampMs(T0);
 
+// Byte positions in a batch of magic 2. The length field counts the bytes after it, so it is the size of the batch minus 12.
 const LENGTH_FIELD: std::ops::Range<usize> = 8..12;
 const ATTRIBUTES_AT: usize = 21;
 const LAST_OFFSET_DELTA_AT: usize = 23;
@@ -55,10 +57,12 @@ fn batch_with(options: &BatchOptions, records: &[Rec<'_>]) -> Vec<u8> {
     builder_of(records).finish(options).unwrap().to_vec()
 }
 
+/// Builds an uncompressed batch without a producer id.
 fn plain(records: &[Rec<'_>]) -> Vec<u8> {
     batch_with(&BatchOptions::default(), records)
 }
 
+/// Builds a batch with this codec and without a producer id.
 fn encode(codec: Codec, records: &[Rec<'_>]) -> Vec<u8> {
     let options = BatchOptions {
         codec,
@@ -77,6 +81,7 @@ fn numbered(options: &BatchOptions, n: usize) -> Vec<u8> {
     batch_with(options, &records)
 }
 
+/// Builds a valid, uncompressed batch of `n` [`numbered`] records.
 fn sample(n: usize) -> Vec<u8> {
     numbered(&BatchOptions::default(), n)
 }
@@ -109,6 +114,7 @@ fn config() -> LogConfig {
     LogConfig::default()
 }
 
+/// The configuration of a topic with this `compression.type`.
 fn topic(compression: Compression) -> LogConfig {
     LogConfig {
         compression,
@@ -126,6 +132,7 @@ fn compacted() -> LogConfig {
     }
 }
 
+/// The configuration of a topic with the timestamp type LogAppendTime.
 fn append_time() -> LogConfig {
     LogConfig {
         timestamp_type: TimestampType::LogAppendTime,
@@ -154,10 +161,12 @@ fn append_as(
     Ok(validated)
 }
 
+/// Validates `bytes` as the append of a client at the time [`NOW`].
 fn append(bytes: &[u8], config: &LogConfig) -> Result<Validated> {
     append_as(Origin::Client, bytes, config, NOW)
 }
 
+/// Returns the kind of error of a result that must have failed.
 fn kind<T>(result: Result<T>) -> ErrorKind {
     match result {
         Ok(_) => unreachable!("the append was accepted"),
@@ -165,7 +174,7 @@ fn kind<T>(result: Result<T>) -> ErrorKind {
     }
 }
 
-/// Returns the record errors of `error` as (record index, Kafka's error code).
+/// Returns the record errors of `error` as (record index, Kafka's error code): 87 is INVALID_RECORD, 32 INVALID_TIMESTAMP.
 fn listed(error: &Error) -> Vec<(usize, i32)> {
     let errors = error.record_errors();
     assert_eq!(error.record_index(), errors.first().map(|e| e.index));

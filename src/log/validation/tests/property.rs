@@ -40,6 +40,8 @@ fn origin() -> impl Strategy<Value = Origin> {
     ])
 }
 
+/// Generates the bytes of an append: a batch of magic 2, messages of magic 0 or 1, a compressed wrapper of those, a transaction marker,
+/// or random bytes.
 fn sent() -> impl Strategy<Value = Vec<u8>> {
     let codec = prop::sample::select(Codec::ALL.to_vec());
     let old = prop::sample::select(vec![Codec::Gzip, Codec::Snappy, Codec::Lz4]);
@@ -58,6 +60,7 @@ fn sent() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
+/// Validates `bytes`, and checks the invariants of each step that accepts them. Any error is allowed.
 fn check(bytes: &[u8], origin: Origin, config: &LogConfig) {
     let before = bytes.to_vec();
     let Ok(found) = analyze(
@@ -75,6 +78,7 @@ fn check(bytes: &[u8], origin: Origin, config: &LogConfig) {
         at = range.end;
     }
     assert_eq!(at, found.valid_bytes);
+    // The records of a follower or a Raft leader are not validated.
     if origin.brings_offsets() {
         return;
     }
@@ -88,6 +92,7 @@ fn check(bytes: &[u8], origin: Origin, config: &LogConfig) {
     assert_eq!(header.last_offset_delta() + 1, header.record_count);
     let is_append_time = config.timestamp_type == TimestampType::LogAppendTime;
     assert_eq!(header.attributes.is_log_append_time(), is_append_time);
+    // Each record is (offset, timestamp, key, value).
     let records = records(&stored.bytes);
     assert_eq!(records.len(), usize::try_from(header.record_count).unwrap());
     if origin == Origin::Client {
@@ -122,6 +127,7 @@ proptest! {
                 bytes[at] = value;
             }
         }
+        // Byte 16 is the magic. Recomputing the CRC lets the changed bytes reach the checks of the records.
         if has_valid_crc && bytes.get(16) == Some(&2) {
             seal(&mut bytes);
         }

@@ -1,4 +1,8 @@
-//! Tests the validation of batches that are rebuilt (tests/spec/state.md 3.1, 3.2 and 3.9, and the examples E8 and E17).
+//! Tests the validation of batches that are *rebuilt*: their records are encoded again, because the topic has another codec. Covers
+//! tests/spec/state.md 3.1, 3.2 and 3.9, and its examples E8 and E17.
+//!
+//! `sample(n)` and `numbered(options, n)` build a valid batch of `n` records with the timestamps T0, T0+1 and so on. `patched`
+//! overwrites bytes of a batch and recomputes its CRC.
 
 use super::*;
 use crate::format::record::Header;
@@ -51,6 +55,7 @@ fn rule_3_9_a_rebuild_keeps_the_producer_fields_and_the_transactional_flag_only(
         (ProducerId(7), 1, 0)
     );
     // A rebuild clears the unknown bits, the control flag and the delete horizon flag. Only a coordinator may send a control batch.
+    // 0x7ff4 has all of these, the transactional flag (0x10) and zstd (4). 0x11 is the transactional flag and gzip (1).
     let sent = patched(sent, ATTRIBUTES_AT, [0x7f, 0xf4]);
     let stored = append_as(Origin::Coordinator, &sent, &topic(Compression::Gzip), NOW);
     assert_eq!(stored.unwrap().header.attributes.0, 0x11);
@@ -132,6 +137,7 @@ fn rule_3_9_a_producer_with_missing_fields_is_rejected_only_by_a_rebuild() {
         };
         numbered(&options, 1)
     };
+    // Transactional without a producer id, then a producer id without an epoch, twice. Only -1 means "no producer id".
     for sent in [
         of(-1, -1, -1, true),
         of(7, -1, 0, false),
@@ -141,6 +147,7 @@ fn rule_3_9_a_producer_with_missing_fields_is_rejected_only_by_a_rebuild() {
         let result = append(&sent, &topic(Compression::Gzip));
         assert_eq!(kind(result), ErrorKind::InvalidRecord);
     }
+    // A rebuild accepts any other negative id, and an epoch and a sequence without an id.
     append(&of(-5, 0, 0, true), &topic(Compression::Gzip)).unwrap();
     append(&of(-1, 3, 5, false), &topic(Compression::Gzip)).unwrap();
 }
@@ -158,6 +165,7 @@ fn d11_a_timestamp_below_minus_one_is_rejected_only_by_a_rebuild() {
 
 #[test]
 fn rule_3_1_a_rebuild_uses_the_compression_level_of_the_topic() {
+    // A value that gzip compresses better at level 9 than at level 1.
     let value = (0..4000u32)
         .map(|i| char::from(b'a' + (i.wrapping_mul(i) % 7) as u8))
         .collect::<String>();
@@ -182,6 +190,7 @@ fn e8_max_message_bytes_also_applies_to_the_rebuilt_batch() {
         ..topic(compression)
     };
     append(&sent, &config(Compression::Producer, 200)).unwrap();
+    // Uncompressed, the batch has 571 bytes.
     let result = append(&sent, &config(Compression::Uncompressed, 200));
     assert_eq!(kind(result), ErrorKind::MessageTooLarge);
     let result = append(&sent, &config(Compression::Uncompressed, 570));
@@ -198,6 +207,7 @@ fn e8_max_message_bytes_also_applies_to_the_rebuilt_batch() {
         }
     };
     let error = append(&encode(Codec::Gzip, &records), &compacted).unwrap_err();
+    // Record 1 has no key: error code 87, INVALID_RECORD.
     assert_eq!(listed(&error), [(1, 87)]);
 }
 

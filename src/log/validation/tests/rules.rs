@@ -1,10 +1,14 @@
 //! Tests the rules for the key and the timestamp of each record (tests/spec/state.md 3.4 and 3.5, and the examples E18 and E19).
+//!
+//! A record is written as (timestamp, key, value). `T0` and `NOW` are the current time.
+//! `listed` returns the per-record errors of an append as (record index, error code): 87 is INVALID_RECORD, 32 INVALID_TIMESTAMP.
 
 use super::*;
 
 const NULL_KEY: Rec<'_> = (T0, None, Some("v"));
 const GOOD: Rec<'_> = (T0, Some("k"), Some("v"));
 
+/// The configuration of a topic that accepts timestamps from `before` ms in the past to `after` ms in the future.
 fn bounded(before: i64, after: i64) -> LogConfig {
     LogConfig {
         timestamp_before_max_ms: before,
@@ -13,10 +17,12 @@ fn bounded(before: i64, after: i64) -> LogConfig {
     }
 }
 
+/// One record with this timestamp.
 fn at(timestamp: i64) -> [Rec<'static>; 1] {
     [(timestamp, Some("k"), Some("v"))]
 }
 
+/// Builds a batch that is flagged as LogAppendTime, with `max` as its max timestamp. Its two records store `timestamp`.
 fn flagged(codec: Codec, timestamp: i64, max: i64) -> Vec<u8> {
     let options = BatchOptions {
         codec,
@@ -55,13 +61,14 @@ fn e18_null_keys_of_a_compacted_topic_are_all_listed() {
 
 #[test]
 fn e18_a_timestamp_error_takes_precedence_in_the_append_and_a_null_key_in_a_record() {
+    // By default, a timestamp may be at most one hour in the future.
     let late = T0 + 3_600_001;
     let records = [
         NULL_KEY,
         (late, Some("k"), Some("v")),
         (late, None, Some("v")),
     ];
-    // The result is the same whether the batch is kept or rebuilt.
+    // The result is the same whether the batch is stored as it was sent or is recompressed.
     for codec in Codec::ALL {
         for compression in [Compression::Producer, Compression::Lz4] {
             let config = LogConfig {
@@ -117,6 +124,7 @@ fn e19_timestamp_bounds_are_inclusive_and_a_missing_timestamp_is_accepted() {
             }
         }
     }
+    // The defaults allow any time in the past, and one hour in the future.
     for (timestamp, is_valid) in [(0, true), (T0 + 3_600_000, true), (T0 + 3_600_001, false)] {
         let result = append(&plain(&at(timestamp)), &LogConfig::default());
         assert_eq!(result.is_ok(), is_valid, "{timestamp}");
@@ -151,6 +159,7 @@ fn e19_a_log_append_time_topic_changes_only_the_batch_header() {
         assert!(records(&stored.bytes).iter().all(|r| r.1 == now.0));
     }
     assert_eq!(plain(&records_5_6).len(), 79);
+    // A producer must not set the type LogAppendTime itself.
     for codec in [Codec::None, Codec::Gzip] {
         let error = append(&flagged(codec, T0, T0), &append_time()).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidTimestamp);
@@ -169,6 +178,7 @@ fn e19_a_create_time_topic_validates_a_log_append_time_batch_by_its_max_timestam
             5,
             "the record has its own timestamp again"
         );
+        // The batch is rejected if it has no max timestamp, or one that is out of range.
         let error = append(&flagged(codec, 5, -1), &config()).unwrap_err();
         assert_eq!(listed(&error), [(0, 32), (1, 32)]);
         let error = append(&flagged(codec, 5, T0 - 1001), &bounded(1000, 2000)).unwrap_err();

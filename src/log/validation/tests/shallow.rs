@@ -1,7 +1,12 @@
 //! Tests the checks of batch headers: tests/spec/state.md 2, and the append side of tests/spec/hard-cases.md HC29, HC33 and HC34.
+//!
+//! `sample(n)` is a valid batch of `n` records, with 61 + 11n bytes. The header is the first 61 bytes, and has the magic at byte 16.
+//! Flipping a bit after the header, as in `bytes[70] ^= 1`, makes the CRC wrong. `patched` overwrites bytes and recomputes the CRC.
+//! The last argument of `analyze` is `max.message.bytes`.
 
 use super::*;
 
+/// Checks the batch headers in `bytes` as an append in leader epoch 5.
 fn check(bytes: &[u8], origin: Origin) -> Result<crate::log::validation::shallow::Analysis> {
     analyze(
         bytes,
@@ -21,6 +26,7 @@ fn stored(base: i64, epoch: i32, n: usize) -> Vec<u8> {
     numbered(&options, n)
 }
 
+/// Builds a batch of 70 bytes with this length field. The correct value is 58, because the field excludes the first 12 bytes.
 fn with_length(length: i32) -> Vec<u8> {
     let mut bytes = plain(&[(T0, Some("a"), Some("1"))]);
     assert_eq!(bytes.len(), 70);
@@ -71,6 +77,7 @@ fn rule_2_1_a_corrupt_batch_after_valid_ones_fails_the_whole_append() {
 #[test]
 fn rule_2_2_an_incomplete_batch_at_the_end_is_dropped() {
     let good = sample(2);
+    // 10 zeros are too few for a length field. 20 zeros have the invalid length 0. The third tail is the start of a valid batch.
     for (tail, is_valid) in [
         (&[0u8; 10][..], true),
         (&[0; 20], false),
@@ -124,8 +131,8 @@ fn rule_2_3_3_followers_skip_from_the_first_batch_of_a_later_epoch_on() {
     // In a skipped batch the length is checked, but the checksum is not.
     *bytes.last_mut().unwrap() ^= 1;
     check(&bytes, Origin::Replication).unwrap();
-    let second = first + 72;
-    bytes[second + 8..second + 12].copy_from_slice(&3i32.to_be_bytes());
+    let third = first + 72;
+    bytes[third + 8..third + 12].copy_from_slice(&3i32.to_be_bytes());
     assert_eq!(
         kind(check(&bytes, Origin::Replication)),
         ErrorKind::CorruptMessage
@@ -144,6 +151,7 @@ fn rule_2_3_3_followers_skip_from_the_first_batch_of_a_later_epoch_on() {
 
 #[test]
 fn rule_2_3_5_last_offsets_must_increase_for_followers_and_raft_leaders() {
+    // Builds one batch for each (base offset, record count).
     let of = |bases: &[(i64, usize)]| -> Vec<u8> {
         bases
             .iter()
@@ -182,6 +190,7 @@ fn rule_2_3_7_max_message_bytes_is_inclusive_and_does_not_apply_to_followers() {
 
 #[test]
 fn rule_2_3_8_a_short_header_is_corrupt_but_base_offset_and_size_are_checked_first() {
+    // A batch of 50 bytes with a matching length field.
     let mut short = sample(1)[..50].to_vec();
     short[LENGTH_FIELD].copy_from_slice(&38i32.to_be_bytes());
     let of = |bytes: &[u8], origin, max| kind(analyze(bytes, origin, Some(LeaderEpoch(-1)), max));
@@ -191,12 +200,14 @@ fn rule_2_3_8_a_short_header_is_corrupt_but_base_offset_and_size_are_checked_fir
         of(&short, Origin::Replication, 49),
         ErrorKind::CorruptMessage
     );
+    // Set the base offset to 1.
     short[7] = 1;
     assert_eq!(of(&short, Origin::Client, 49), ErrorKind::InvalidRecord);
 }
 
 #[test]
 fn rule_2_3_10_the_codec_is_checked_after_the_crc_and_the_last_one_is_the_source_codec() {
+    // No codec has the id 5.
     let mut unknown = patched(sample(1), ATTRIBUTES_AT, [0, 5]);
     for origin in [Origin::Client, Origin::Replication] {
         assert_eq!(
@@ -249,6 +260,7 @@ fn rule_2_5_the_analysis_has_the_byte_range_and_header_of_each_batch() {
 
 #[test]
 fn hc29_a_wrong_length_field_makes_a_batch_corrupt_or_incomplete() {
+    // Lengths that are too small for any message, for a header of magic 2, or for the record, and lengths that overflow when 12 is added.
     for length in [-1, 0, 13, 14, 48, 49, i32::MAX - 11, i32::MAX] {
         assert_eq!(
             kind(check(&with_length(length), Origin::Client)),
@@ -256,6 +268,7 @@ fn hc29_a_wrong_length_field_makes_a_batch_corrupt_or_incomplete() {
             "length {length}"
         );
     }
+    // The largest length that does not overflow only makes the batch incomplete.
     let found = check(&with_length(i32::MAX - 12), Origin::Client).unwrap();
     assert_eq!(found.valid_bytes, 0);
     // If an incomplete batch follows a valid one, only the valid one is accepted.
