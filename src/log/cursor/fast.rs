@@ -1,4 +1,5 @@
-//! The fast paths of a cursor: a point read of one batch, and the decoding of plain batches.
+//! The fast paths of a cursor: a *point read*, which reads only one batch, and the decoding of *plain* batches, which are uncompressed
+//! and not transactional.
 //!
 //! They make the same checks as the general path in `mod.rs`. A batch that fails a check is left to that path, which reports the error.
 
@@ -19,6 +20,7 @@ impl Cursor {
             0 => max_records == 1 && self.last_read_bytes == 0,
             bytes => bytes == 1,
         };
+        // A point read fetches up to `POINT_BYTES_MAX` bytes, so it cannot respect a lower limit on the batch size. 0 means no limit.
         if !wants_one_batch || (1..POINT_BYTES_MAX).contains(&self.options.batch_bytes_max) {
             return Ok(false);
         }
@@ -40,6 +42,7 @@ impl Cursor {
         if !log.published.is_unchanged_since(truncations) {
             return Ok(false);
         }
+        // The general path handles a batch that may be aborted, corruption, and a segment that was deleted meanwhile.
         let point = match found {
             Ok(Some(point))
                 if !point.is_transactional || self.options.isolation != Isolation::TxnCommitted =>
@@ -49,11 +52,13 @@ impl Cursor {
             Err(e) if !e.is_not_found() && !e.is_corrupt_data() => return Err(e),
             _ => return Ok(false),
         };
+        // Count the bytes in the log's read metrics.
         log.counters.gave(point.bytes.len());
         self.point_bytes = point.bytes.len();
         self.origin = (segment.base_offset(), point.position);
         self.batch_at = point.bytes.start;
         self.filled = point.bytes.end;
+        // Any value but 0 records that there was a read since the last seek.
         self.last_read_bytes = 1;
         self.has_reported_end = false;
         Ok(true)
@@ -71,6 +76,7 @@ impl Cursor {
         let buffer = &self.buffer[..self.filled];
         let decoded = &mut self.decoded;
         let mut next = self.next.max(self.wanted_from);
+        // Stop at a batch that has records to skip, or more records than the call still needs.
         while let Some(rest) = buffer.get(self.batch_at..)
             && let Some(header) = BatchHeader::parse(rest)
             && header.base_offset >= next

@@ -2,6 +2,9 @@
 //!
 //! A cursor reads whole batches into its buffer. The records that it returns point into that buffer, or into the decoder's buffer
 //! if they were compressed, and are valid until the next call. A call may stop inside a batch, and the next one continues there.
+//!
+//! The log may be *read-only*: another process writes its directory, and a *refresh* applies that process's changes. A *consumer's*
+//! log is a read-only log whose cursors refresh it when they reach its end.
 
 mod fast;
 mod truncation;
@@ -66,11 +69,12 @@ pub struct Cursor {
     filled: usize,
     /// The size that the last read requested; 0 if there was no read since the last seek.
     last_read_bytes: usize,
-    /// The size of the last batch that a point read has fetched, as an estimate for the next one.
+    /// The size of the last batch that a point read (a read of one batch) has fetched, as an estimate for the next one.
     point_bytes: usize,
     /// The position in `buffer` of the next batch to decode.
     batch_at: usize,
     decoder: RecordDecoder,
+    /// Recognizes the batches of aborted transactions, for [`Isolation::TxnCommitted`].
     aborted: Aborted,
     /// The batch whose records are only partly decoded.
     current: Option<Current>,
@@ -80,9 +84,11 @@ pub struct Cursor {
     decoded: Vec<DecodedRecord>,
     /// The batches that these records belong to.
     batch_infos: Vec<BatchInfo>,
-    /// How many of these records the caller has received and not given back. The next call returns the rest.
+    /// How many of these records the caller has received, less any that it has passed back with [`Self::give_back`].
+    /// The next call returns the rest.
     returned: usize,
-    /// An error that the next call returns, because the last call had valid records before it, and the position until then.
+    /// An error that is deferred to the next call, because the last call had valid records to return first. The offset is the
+    /// cursor's position until the error is returned.
     pending: Option<(Error, Offset)>,
     /// The base offset of the segment, and the position in it, that `buffer` was read from.
     origin: (Offset, u64),
@@ -90,8 +96,9 @@ pub struct Cursor {
     has_reported_end: bool,
     /// The truncation counter of the log for which the position and the read-ahead are valid.
     truncations: u64,
-    /// A shared copy of `truncations`, for the commits of a consumer that does not own the log.
+    /// A copy of `truncations` that another thread can read, for the offset commits of a consumer that does not own the log.
     shared_truncations: Option<SharedTruncations>,
+    /// See [`Self::skipped`].
     skipped: u64,
     /// Whether the cursor refreshes a consumer's read-only log when it reaches the end.
     refreshes: bool,
@@ -116,6 +123,7 @@ struct DecodedRecord {
 #[derive(Clone, Copy)]
 struct BatchInfo {
     header: BatchHeader,
+    /// The values from the header that are needed to build each [`Record`].
     facts: BatchFacts,
     /// The position of the batch in the buffer; `None` if its records were decompressed.
     batch_start: Option<usize>,
@@ -127,6 +135,7 @@ pub struct RecordSlice<'c> {
     decoded: &'c [DecodedRecord],
     batch_infos: &'c [BatchInfo],
     buffer: &'c [u8],
+    /// The decompressed records.
     inflated: &'c [u8],
 }
 
@@ -395,6 +404,7 @@ impl Cursor {
         if self.log.published.truncations() != self.truncations || self.log.local.is_deleted() {
             self.handle_truncation()?;
         }
+        // Return the records that the caller has given back first.
         if self.returned < self.decoded.len() {
             self.decoded.drain(..self.returned);
             let rest = self.decoded.get(..max).unwrap_or(&self.decoded);
@@ -422,6 +432,7 @@ impl Cursor {
                 if self.decoded.is_empty() {
                     return Err(error);
                 }
+                // Return the valid records now and the error in the next call. Until then the position is after the last record.
                 let at = self
                     .decoded
                     .last()
@@ -473,6 +484,7 @@ impl Cursor {
             match self.log.read_with_aborted(from, &mut self.buffer, &options) {
                 // Grow the buffer for the first batch. This repeats only if the log was truncated meanwhile and has a larger batch there.
                 Err(e) if e.kind() == ErrorKind::BufferTooSmall => {
+                    // The position of this error is the size that the buffer needs.
                     let needed = e.position().map_or(0, to_usize);
                     if needed <= self.buffer.len() {
                         return Err(e);
@@ -493,13 +505,15 @@ impl Cursor {
                     }
                     self.grow_buffer(needed)?;
                 }
+                // There is nothing to resume at. Report the corruption once, and then treat it as the end of the log.
                 Err(e)
                     if e.is_corrupt_data() && e.resume_offset().is_none() && self.ends_early() =>
                 {
                     let was_reported = std::mem::replace(&mut self.has_reported_end, true);
                     return if was_reported { Ok(false) } else { Err(e) };
                 }
-                // A raw read omits the batch that holds the high watermark, but a cursor can return its committed records.
+                // A read of whole batches omits the batch that has the high watermark inside it, but a cursor can return its records
+                // below that offset. So read that one batch without the isolation; `next_records` drops the records from the bound on.
                 Ok((read, _))
                     if read.bytes == 0
                         && self.inner_bound.is_none()
@@ -513,6 +527,7 @@ impl Cursor {
             }
         };
         if self.options.isolation == Isolation::TxnCommitted {
+            // With an inner bound, the read used `Isolation::LogEnd`, which returns no aborted transactions.
             self.aborted = Aborted::new(match self.inner_bound {
                 Some(_) => self.log.aborted_txns(from, read.next_offset)?,
                 None => aborted,
@@ -522,13 +537,15 @@ impl Cursor {
         self.has_reported_end = false;
         self.filled = read.bytes;
         self.batch_at = 0;
+        // An empty read may still advance, past offsets whose records compaction has removed.
         if read.bytes == 0 {
             self.next = self.next.max(read.next_offset);
         }
         Ok(read.bytes > 0)
     }
 
-    /// Whether corruption ends the readable part of the log early.
+    /// Whether corruption ends the readable part of the log early: a read-only log stops at it, or it may have destroyed the marker
+    /// of the transaction at the last stable offset.
     #[cold]
     fn ends_early(&self) -> bool {
         self.log.published.check_not_blocked().is_err()
@@ -542,7 +559,8 @@ impl Cursor {
         if let Some(offset) = error.resume_offset() {
             self.next = self.next.max(Offset(offset));
         }
-        // A lost marker makes the list of aborted transactions outdated, so drop the buffer and let the next call read again.
+        // The range may have held a transaction marker, so the list of aborted transactions may be outdated. Drop the buffer, and let
+        // the next call read again.
         self.batch_at = self.filled;
         error
     }
@@ -612,6 +630,7 @@ impl Cursor {
                 &mut self.decoded,
             );
             if self.decoded.len() >= max || self.decoder.inflated().len() >= INFLATED_BYTES_MAX {
+                // The call is full. The next call continues in this batch, after the last decoded record.
                 self.current = Some(current);
                 self.next = self.decoded.last().map_or(current.next_offset, |last| {
                     last.parts
@@ -621,6 +640,7 @@ impl Cursor {
                 });
                 return Ok(());
             }
+            // The fast path stops at an unusual record and before the last one, so decode one record on the general path.
             let Some(parts) = self
                 .decoder
                 .next_parts(&batch)
@@ -639,6 +659,7 @@ impl Cursor {
             if parts.offset >= self.wanted_from {
                 self.decoded.push(DecodedRecord { parts, batch_index });
             } else if batch_start.is_none() && self.decoded.is_empty() {
+                // Free the decompressed bytes of skipped records, as long as no decoded record points into them.
                 self.decoder.discard_consumed();
             }
         }
@@ -659,7 +680,7 @@ impl Cursor {
         let header = *batch.header();
         let next_offset = header.last_offset.saturating_next();
         self.wanted_from = self.wanted_from.max(self.next);
-        // Check the CRC before acting on the header: one flipped bit can make data look like a marker.
+        // Check the CRC before acting on the header: one flipped bit can make data look like a transaction marker.
         if header.magic > 2 || batch.compute_crc() != header.crc {
             // Check the file too. If the batch is valid there now, the next call reads it again.
             let in_file = self.log.check_batch_at(self.next).err();
@@ -678,6 +699,7 @@ impl Cursor {
         if is_hidden || is_aborted || header.last_offset < self.wanted_from {
             return Ok(None);
         }
+        // `begin_behind` keeps the decompressed bytes of earlier batches, which this call's records point into.
         self.decoder
             .begin_behind(&batch)
             .map_err(|e| self.add_location(e.at_offset(header.base_offset), start))?;

@@ -3,6 +3,9 @@
 //! The log counts its truncations. A cursor compares that counter with its own copy at each call and after each read, and drops its
 //! buffered batches if they differ. If records below its position were removed, one call fails and reports where the cursor
 //! resumes.
+//!
+//! A *read-only* log shows a directory that another process, its owner, writes. A *refresh* applies the owner's changes. It may reload
+//! the log, which also changes the counter.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -43,6 +46,7 @@ impl Cursor {
             let truncations = published.truncations();
             let removed = published.first_removed_below(position, self.truncations);
             let first_base = published.segments().first().map(|s| s.base_offset());
+            // Resume at the first removed offset, unless the log now starts later.
             let resume = removed.max(first_base).max(Some(published.start_offset()));
             if published.is_unchanged_since(truncations) {
                 break (truncations, removed, resume);
@@ -50,6 +54,7 @@ impl Cursor {
             std::hint::spin_loop();
         };
         let Some((removed, resume)) = removed.zip(resume) else {
+            // No record below the position was removed, so only the buffer is dropped.
             self.seek(position);
             self.set_truncations(truncations);
             self.has_reported_end = has_reported_end;
@@ -82,6 +87,8 @@ impl Cursor {
                 Ok(false) => self.read_batches(),
                 other => other,
             };
+            // Only a read-only log has a refresher. Its owner may have overwritten the bytes that were just read, so check for that,
+            // and drop them if the check fails.
             if self.log.refresher.is_some()
                 && matches!(filled, Ok(true))
                 && let Err(error) = self.log.refresh_if_overwritten()
@@ -93,7 +100,7 @@ impl Cursor {
                 if !matches!(filled, Ok(false)) || !may_refresh {
                     return filled;
                 }
-                // At the end of a consumer's log, refresh it once and read again.
+                // At the end of a read-only log that was opened for a consumer, refresh it once and read again.
                 may_refresh = false;
                 if !self.log.refresh_at_end()? {
                     return filled;
@@ -102,6 +109,7 @@ impl Cursor {
                     continue;
                 }
             }
+            // The counter has changed, so the read is discarded.
             self.next = from;
             self.handle_truncation()?;
             // A failed read refreshes a read-only log, and that may reload it every time. So limit the retries.
