@@ -1,4 +1,4 @@
-//! Finds the aborted transactions that a committed read must skip, and recognizes their batches.
+//! Finds the aborted transactions that a committed read (Kafka's `read_committed`) must skip, and recognizes their batches.
 //!
 //! Implements tests/spec/log.md 5.4, and tests/spec/state.md 5.6 and 5.7.
 
@@ -67,6 +67,7 @@ impl Aborted {
             return false;
         }
         if header.attributes.is_control() {
+            // The producer's ABORT marker ends the transaction. Any other control batch, even a malformed one, changes nothing.
             let decoder = self.decoder.get_or_insert_with(control::marker_decoder);
             if let Ok(ControlBatch::EndTxn(marker, _)) = control::read_control_batch(batch, decoder)
                 && !marker.commit
@@ -91,6 +92,7 @@ pub(super) fn overlapping(
             if txn.last_offset >= from && txn.first_offset < upto {
                 found.push(*txn);
             }
+            // Every transaction that started below `upto` had ended by this entry, so no later entry can overlap.
             if txn.completes(upto) {
                 return Ok(found);
             }
@@ -100,7 +102,8 @@ pub(super) fn overlapping(
 }
 
 impl Reader {
-    /// Returns the aborted transactions that overlap `from..upto`, including those that the transaction indexes lack.
+    /// Returns the aborted transactions that overlap `from..upto`, including those that a truncated or missing transaction index
+    /// lacks, which `txn_audit.rs` finds in the log.
     pub(crate) fn aborted_txns(&self, from: Offset, upto: Offset) -> Result<Vec<AbortedTxn>> {
         self.local.check_open()?;
         let segments = self.published.segments();

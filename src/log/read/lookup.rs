@@ -1,4 +1,5 @@
-//! Finds offsets by timestamp, and the offsets of the records that salvage has dropped. Implements tests/spec/log.md 6.
+//! Finds offsets by timestamp (tests/spec/log.md 6). Also finds the offsets that were lost to *salvage*, the repair that replaces corrupt
+//! batches with empty *filler* batches.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -61,14 +62,16 @@ impl Reader {
         Ok(None)
     }
 
+    /// Returns the limit on the decompressed size of one record.
     fn max_body_bytes(&self) -> usize {
         to_usize(u64::from(
             self.local.config().max_decompressed_message_bytes,
         ))
     }
 
-    /// Like Kafka, searches only the first segment whose largest timestamp qualifies, even if that record is deleted or compacted.
-    /// The rule `searches_later_segments` changes that.
+    /// Returns the first record with a timestamp of at least `target`. Like Kafka, searches only the first segment whose largest
+    /// timestamp reaches `target`, even if its matching records were deleted or compacted. If the log's configuration has
+    /// `searches_later_segments`, the search then continues in the later segments.
     pub(crate) fn find_timestamp(&self, target: TimestampMs) -> Result<Option<RecordTime>> {
         let end = self.published.ends().0;
         let segments = self.published.segments();
@@ -90,7 +93,7 @@ impl Reader {
         Ok(None)
     }
 
-    /// Searches the first segment that has the largest timestamp of the log.
+    /// Returns the record with the largest timestamp of the log. If several segments have that timestamp, the first is searched.
     pub(crate) fn find_max_timestamp(&self) -> Result<Option<RecordTime>> {
         let end = self.published.ends().0;
         let mut best: Option<(Arc<Segment>, MaxTimestamp)> = None;

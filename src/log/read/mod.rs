@@ -1,7 +1,8 @@
 //! Reads batches from a log, without taking the append lock.
 //!
-//! A read works on the published log end and segment list, and returns batches of one segment. Each call is a single attempt: if
-//! the log was truncated meanwhile, the caller repeats it. Implements tests/spec/log.md 2.12 and 5.1-5.5.
+//! A read works on the log end and the segment list that the writer has *published* for readers, and returns batches of one segment.
+//! Each call is a single attempt: if the log was truncated meanwhile, the caller repeats it. A *committed read* is one with
+//! [`Isolation::TxnCommitted`]. Implements tests/spec/log.md 2.12 and 5.1-5.5.
 
 mod committed;
 mod lookup;
@@ -37,6 +38,7 @@ pub(super) struct Reader {
     published: Arc<Published>,
     /// The log end offset when the log was loaded. This process has indexed all later transactions itself, so they need no audit.
     loaded_below: Offset,
+    /// The results of the audit, which finds the aborted transactions that the transaction indexes lack (`txn_audit.rs`).
     /// Allocated at first use, because most logs have no transactions.
     audit: Mutex<Option<Box<TxnAudit>>>,
 }
@@ -103,6 +105,7 @@ impl Reader {
         };
         match self.locate(offset, &options, &mut []) {
             Ok((found, Some(place))) => Ok(place.first.base_offset.max(found.log_start_offset)),
+            // An offset outside the log has no batch, which is not an error here.
             Err(e) if e.kind() != ErrorKind::OffsetOutOfRange => Err(e),
             _ => Ok(offset),
         }
@@ -152,6 +155,8 @@ impl Reader {
             is_first_larger: false,
         };
         if start >= upper {
+            // There is nothing to read. Fail if corruption is the reason: a read-only log may end at it, or it may have destroyed the
+            // marker of the transaction at the last stable offset.
             self.published.check_not_blocked()?;
             if upper < watermarks.high_watermark {
                 self.check_no_lost_marker()?;
@@ -164,6 +169,7 @@ impl Reader {
         let from_floor = segments.from_floor(start);
         let mut next_offset = upper;
         for (i, segment) in from_floor.iter().enumerate() {
+            // A segment from `upper` on has nothing to read. Only `AtMaxBytes` searches it, for the position that Kafka reports.
             let is_above = segment.base_offset() >= upper;
             if is_above && options.cut == ReadCut::BehindBatch {
                 break;
@@ -177,7 +183,7 @@ impl Reader {
             } else {
                 segment.bytes_below(upper, extent)?
             };
-            // Kafka finds the batch first, and then checks whether it may be read.
+            // `AtMaxBytes` does as Kafka: it finds the batch in the whole segment, and only then limits the read to the readable bytes.
             let searched = match options.cut {
                 ReadCut::AtMaxBytes => complete,
                 ReadCut::BehindBatch => readable,
@@ -220,6 +226,7 @@ struct Place {
     held_bytes: usize,
     /// How many bytes of the segment may be read.
     readable: u64,
+    /// The completely written bytes of the segment, and the offset that bounds its batches.
     extent: Extent,
     segments: Arc<SegmentList>,
     end: LogEnd,
@@ -240,6 +247,7 @@ impl Place {
         let run = self
             .segment
             .run_from(first, first.position + len as u64, self.extent, held)?;
+        // `AtMaxBytes` includes a partial batch at the end, unless corruption follows the valid batches (`is_blocked`).
         found.bytes = match cut {
             ReadCut::AtMaxBytes if !run.is_blocked => len,
             _ => to_usize(run.end - first.position),
@@ -262,6 +270,7 @@ impl Place {
             && options.first_batch == FirstBatch::IfItFits
     }
 
+    /// Returns `empty` with the location of the first batch: the result if no batch is read from here.
     fn empty_result(&self, options: &ReadOptions, empty: &ReadResult) -> ReadResult {
         ReadResult {
             segment_base_offset: self.segment.base_offset(),

@@ -19,7 +19,7 @@ pub struct ReadOptions {
 /// Where the result of a read may end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum ReadCut {
-    /// At the end of a batch.
+    /// After a whole batch, never inside one.
     #[default]
     BehindBatch,
     /// At `max_bytes`, even inside a batch, as in Kafka (tests/spec/log.md 2.12). If the buffer is too small for these bytes, the

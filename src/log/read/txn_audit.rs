@@ -24,9 +24,11 @@ use crate::types::Offset;
 pub(super) struct TxnAudit {
     /// The log's truncation counter for which these results are valid.
     truncations: u64,
-    /// A version that changes when a read-only log reopens closed segments, which must then be checked again.
+    /// The version of the log's last *erasure*: a replacement of closed segments that may have removed any record. A read-only log
+    /// counts every reopening of closed segments as one. All segments must then be checked again.
     last_erasure: u64,
-    /// The log end offset when `truncations` or `last_erasure` last changed. The indexes below it may have been read from their files again.
+    /// The log end offset when `truncations` or `last_erasure` last changed. The indexes below it may have been read from their files
+    /// again.
     reloaded_below: Offset,
     /// The base offsets of the segments that were checked.
     checked: SortedSet<Offset>,
@@ -60,6 +62,7 @@ impl Reader {
             audit.last_erasure = last_erasure;
             audit.reloaded_below = self.published.end_offset();
         }
+        // This process has indexed the transactions from this offset on itself, so only earlier segments are checked.
         let loaded_below = self.loaded_below.max(audit.reloaded_below);
         if offsets.start >= loaded_below && audit.unindexed.is_empty() {
             return Ok(Vec::new());
@@ -88,6 +91,7 @@ impl Reader {
         if stable >= watermarks.high_watermark {
             return Ok(());
         }
+        // Called only to check the segment that holds `stable`, which fills `lost_markers`.
         self.unindexed_aborts(&self.published.segments(), stable..stable.saturating_next())?;
         let audit = self.audit.lock();
         let lost = audit
@@ -122,8 +126,10 @@ impl Reader {
             while i == 0 || txns.first_open().is_some() {
                 let scanned = match reader.step()? {
                     Step::Batch(scanned) => scanned,
+                    // Without an open transaction, no marker that matters can have been lost.
                     Step::Corrupt(_) if txns.first_open().is_none() => continue,
                     Step::Corrupt(lost) => {
+                        // The size and the CRC of the corrupt bytes may show that they held no marker, or restore the one they held.
                         match LostMarkers::of(segment, &lost)? {
                             LostMarkers::None => {}
                             LostMarkers::Restored(marker) => {
@@ -145,6 +151,7 @@ impl Reader {
                     Step::End => break,
                 };
                 let marker = reader.marker_of(&scanned)?;
+                // Only batches of the first segment, from the log start offset on, open a transaction. Any marker can end one.
                 if (marker.is_some() || (i == 0 && scanned.header.last_offset >= start))
                     && let Some(txn) = txns.batch(&scanned.header, marker.as_ref())
                 {
@@ -188,6 +195,7 @@ fn add_if_missing(txn: AbortedTxn, indexed: &[AbortedTxn], unindexed: &mut Vec<A
         return;
     }
     match find(unindexed) {
+        // The checks of two segments can find the same transaction. Keep its earliest offset.
         Ok(at) => unindexed[at].first_offset = unindexed[at].first_offset.min(txn.first_offset),
         // The true last stable offset is unknown, because earlier transactions were not followed. A value that is too low is safe:
         // it only makes a search of the index continue further.

@@ -1,7 +1,8 @@
 //! Views: zero-copy access to stored batches, as memory and as a region of a file (docs/reference/c-abi.md).
 //!
 //! The bytes of a view stay valid until it is dropped. Retention, the cleaner and the truncation of whole segments only unlink
-//! files. A truncation inside a range that a view has pinned replaces the file instead of shortening it (`segment/replace.rs`).
+//! files. A view also *pins* its byte range: it registers the range as in use. A truncation inside a pinned range replaces the file
+//! instead of shortening it (`segment/replace.rs`).
 //!
 //! A view pins its range and then checks for a truncation. A truncation announces itself and then checks for pins. So if they race,
 //! at least one of them sees the other.
@@ -49,6 +50,7 @@ pub struct View {
     position: u64,
     is_first_larger: bool,
     readable_upto: Offset,
+    /// Counts these bytes in the metric of pinned bytes, until the view is dropped.
     _count: PinCount,
 }
 
@@ -114,6 +116,7 @@ impl View {
 impl Reader {
     /// Makes one attempt to open a view from the offset `start`. The caller checks for a truncation afterwards.
     pub(crate) fn view(&self, start: Offset, options: &ReadOptions) -> Result<View> {
+        // `place` locates the first batch, if there is one. `empty` is the result without any batch.
         let (empty, place) = self.locate(start, options, &mut [])?;
         let readable_upto = empty.readable_upto(options.isolation);
         let (found, end) = match &place {
@@ -125,6 +128,7 @@ impl Reader {
                 .segment
                 .file()
                 .pin(found.position..end, PinMemory::Mapped)?,
+            // An empty view pins nothing.
             _ => PinnedBytes::copied(Vec::new()),
         };
         let bytes = pinned.len() as u64;
