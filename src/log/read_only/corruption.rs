@@ -1,6 +1,8 @@
 //! Handles invalid bytes that a refresh finds in the active segment of a read-only log.
 //!
-//! They may be a write in progress, which a later refresh reads again. They are corruption only if the owner is known to have
+//! A read-only log shows a directory that another process, the *owner*, writes. A *refresh* applies the owner's changes.
+//!
+//! The bytes may be a write in progress, which a later refresh reads again. They are corruption only if the owner is known to have
 //! written past them. The log then ends there with an error, or with `klog.on.corruption=salvage` continues after them. No file is
 //! changed.
 
@@ -26,7 +28,8 @@ impl Refresher {
         if point <= from {
             return Ok(point);
         }
-        // A truncation may have lowered the recovery point since it was read. It may also have left it after a gap without records.
+        // A truncation may have lowered the recovery point since it was read. It may also have left it after a gap without records,
+        // which the writer history (`klog.writers`, the offsets at which the owner resumed appending) shows.
         let fs = self.local.fs();
         let dir = self.local.dir();
         let point = self.recheck_offset(&dir, checkpoint::RECOVERY_POINT_FILE, point)?;
@@ -56,6 +59,7 @@ impl Refresher {
         );
         let mut again = BatchReader::new(again, lost.offsets.clone(), Consumer::Recovery)
             .with_recovery_point(written);
+        // If the bytes are valid now, the next refresh replays them.
         let Step::Corrupt(_) = again.step()? else {
             return Ok(false);
         };
@@ -71,6 +75,7 @@ impl Refresher {
         // Do not skip trailing zeros, because the owner's next appends overwrite them.
         let end = lost.offsets.end;
         let lost = lost.without_zeros(segment.file(), end)?;
+        // The corrupt bytes may have held transaction markers. A single marker can sometimes be restored from its CRC.
         let markers = LostMarkers::of(segment, &lost)?;
         let mut writer = self.writer.lock();
         let markers = match markers {

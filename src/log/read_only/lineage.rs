@@ -1,6 +1,9 @@
 //! Decides whether a directory still holds the same log as a read-only reader knows, and from which offset its records were replaced.
 //!
-//! klog records each reuse of offsets in the writer history. A Kafka broker records it in the leader epochs.
+//! The *owner* is the process that writes the directory, and a *refresh* applies its changes. The owner reuses offsets after a truncation
+//! or a crash. klog records that in the *writer history* (`klog.writers`): after each load or truncation, appends get a new random
+//! *writer* id, which is stored with its first offset. A Kafka broker records it in the leader epochs. The *log id* is a random id in
+//! the log's `klog.properties`.
 //!
 //! - After a move or a restore, the log id and the topic id decide whether it is the same log. Without either, the writer history
 //!   decides, or else a `klog.properties` without an id. If nothing matches, the log is treated as deleted.
@@ -107,6 +110,7 @@ impl Writers {
         end: Offset,
     ) -> Result<bool> {
         let found = Self::read(fs, dir)?.history;
+        // It is the same log if its history has the last writer that is known here.
         if !self.is_empty() {
             let last_writer = self.history.writer_of(Offset::MAX);
             return Ok(found.start_of(last_writer).is_some());
@@ -166,11 +170,12 @@ impl Refresher {
     }
 
     /// Whether the owner may have reused known offsets since the last refresh, so that a read may have returned the new records.
-    /// This usually costs one check of the directory watch, or else three `stat` calls.
+    /// This usually costs one check for inotify events, or else three `stat` calls. `places` lists where a moved log may be.
     pub(crate) fn is_overwritten(
         &self,
         places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
     ) -> Result<bool> {
+        // Reusing offsets replaces a file, so none were reused if the directory's entries are unchanged since the last refresh.
         if self.has_entries_of(self.settled()) {
             return Ok(false);
         }
@@ -205,6 +210,7 @@ impl Refresher {
         // check whether the active segment's name now belongs to another file.
         if seen.listing.log(base).is_some_and(|known| known != active) {
             if self.stat_dir(&seen)?.is_none() {
+                // The directory is gone. A log that has moved must be refreshed. A deleted one stays readable, unless it was truncated.
                 seen.was_read_deleted = self.find(&seen, places)?.is_none();
                 return Ok(!seen.was_read_deleted || self.was_truncated_before_deletion(&seen)?);
             }
@@ -241,6 +247,7 @@ impl Refresher {
             Some(last) => is_replaced_in(&loaded.segments, &last.header)?,
             None => false,
         };
+        // If records are known to be missing or replaced, any differing epoch shows where. Otherwise only a newer epoch counts.
         let by_epoch = if is_replaced || loaded.end < end {
             first_of_other_epoch(&known, epochs)
         } else {
@@ -255,7 +262,8 @@ impl Refresher {
             None => end,
         };
         let first = first.min(loaded.end);
-        // If the history was lost meanwhile, only an unchanged last batch shows that the earlier records are the same.
+        // If the history was lost meanwhile, only an unchanged last batch shows that the earlier records are the same. Without that
+        // proof, assume that all records were replaced.
         let is_unknown =
             |writers: &Writers| writers.history.writer_of(first + -1) == WrittenBy::Unknown;
         let is_in_doubt = is_unknown(writers)
@@ -309,7 +317,8 @@ fn first_of_other_epoch(known: &EpochCache, now: &EpochCache) -> Option<Offset> 
     entries.map(|e| e.start_offset).filter(differs).min()
 }
 
-/// Whether `found` has offsets of the batch `known`, and is neither that batch nor what compaction or salvage left of it.
+/// Whether `found` has offsets of the batch `known`, and is neither that batch nor what compaction left of it, nor the empty
+/// batch that salvage puts in place of a corrupt one.
 fn replaces(found: &BatchHeader, known: &BatchHeader) -> bool {
     let is_cleaned = found.record_count == 0
         || (found.base_offset, found.last_offset, found.leader_epoch)

@@ -1,7 +1,8 @@
-//! Lists the segment files of a log that another process changes, and compares two listings.
+//! Lists the segment files of a log that another process (the *owner*) changes, and compares two listings.
 //!
-//! Listing a directory is not atomic: it may miss a file that is being renamed, or mix files from before and after a swap. A
-//! listing is therefore used only once a second one agrees on all closed segments, which the owner rarely changes.
+//! Listing a directory is not atomic: it may miss a file that is being renamed, or mix files from before and after a *swap*, in
+//! which the cleaner replaces segments by way of `.swap` files. A listing is therefore used only once a second one agrees on all closed
+//! segments, which the owner rarely changes.
 
 use std::path::Path;
 
@@ -47,6 +48,7 @@ impl Listing {
     ) -> Result<Option<Self>> {
         let mut taken = Self::default();
         let files = list_segment_files(fs, dir)?;
+        // Forget the cached identities of the files that inotify has reported, or all of them if any file may have changed.
         match watch.and_then(DirWatch::take_names) {
             Some(names) => {
                 for file in names.iter().filter_map(|name| SegmentFile::parse(name)) {
@@ -200,6 +202,7 @@ mod tests {
         }
     }
 
+    /// Builds a listing from the (base offset, inode) of each `.log` file, and the base offset of each `.swap` file.
     fn listing(logs: &[(i64, u64)], swaps: &[i64]) -> Listing {
         let mut listing = Listing::default();
         for &(base, inode) in logs {

@@ -7,6 +7,9 @@
 //! segments, and the log start offset. After a truncation, or if the active segment was replaced, the log is loaded again
 //! ([`reload`]), and its cursors learn which records were removed ([`lineage`]).
 //!
+//! Two things reveal changes. The *writer history* (`klog.writers`) gets an entry when the owner resumes appending after a load or a
+//! truncation, so it shows reused offsets. The *watch* ([`watch`]) turns inotify events into version numbers of the log's files.
+//!
 //! Readers can continue in a deleted file as long as it is open. A file that was closed meanwhile is never mistaken for a new file
 //! with the same name: the reader refreshes the log and tries again.
 
@@ -82,6 +85,7 @@ pub enum Refreshed {
 pub(super) struct Refresher {
     local: Arc<LocalLog>,
     published: Arc<Published>,
+    /// The state behind the append lock. Here it writes nothing, and only mirrors what the owner has written.
     writer: Arc<Writer>,
     producer_expiration_ms: i64,
     /// Held during a refresh. In the lock order it takes the place of the flush lock.
@@ -89,7 +93,7 @@ pub(super) struct Refresher {
     /// Caches the last check of `is_overwritten` that found no reused offset: the versions of the writer history and the leader
     /// epoch checkpoint, and the file that had the active segment's name then. No other lock is taken while this one is held.
     last_clean_check: Mutex<Option<([FileVersion; 2], FileIdentity)>>,
-    /// Whether `klog.properties` may have changed since the manager read it.
+    /// Whether `klog.properties`, which has the log's id and topic settings, may have changed since the manager read it.
     has_new_properties: AtomicBool,
     watching: Mutex<Watching>,
 }
@@ -100,7 +104,9 @@ pub(super) struct Refresher {
 pub(super) struct Seen {
     dir: FileIdentity,
     log_id: Option<Uuid>,
+    /// The version of `klog.properties`.
     properties: FileVersion,
+    /// The writer history.
     writers: Writers,
     listed: Listed,
     listing: Listing,
@@ -166,6 +172,7 @@ impl Listed {
         } else {
             0
         };
+        // A time in whole seconds suggests a file system that stores no fractions.
         let tick = if modified.0 % 1000 == 0 {
             TICK_MS
         } else {
@@ -243,7 +250,7 @@ impl Refresher {
     /// If the log's directory has disappeared, the log is searched for in `places`.
     ///
     /// `before` has the versions of the watched files before this refresh. The version of the parent directory, which holds the
-    /// checkpoint files, is 0 unless `stored` was read after the versions were.
+    /// checkpoint files, is 0 (unknown) unless `stored` was read after the versions were.
     pub(super) fn refresh(
         &self,
         stored: Option<&Stored>,
@@ -255,6 +262,7 @@ impl Refresher {
         if seen.outcome == Some(Refreshed::Gone) {
             return Ok(Refreshed::Gone);
         }
+        // The versions at the start of the last refresh, if that was complete.
         let settled = self.settled();
         let end = self.published.end_offset();
         // Without a fresh version of the parent directory, the previous one stays valid as long as the checkpoints are the same.
@@ -269,6 +277,7 @@ impl Refresher {
         seen.has_start_fallen |= stored.is_some_and(|now| now.log_start < seen.stored.log_start);
         seen.stored = stored.copied().unwrap_or(seen.stored);
         seen.outcome = None;
+        // If no file was created, deleted or renamed since then, try the fast path first.
         let is_complete = match before.zip(settled) {
             Some((now, then)) if now.has_entries_of(&then) => match self.refresh_tail(seen, now) {
                 Ok(false) => self.refresh_all(seen, places),
@@ -276,6 +285,7 @@ impl Refresher {
                 outcome => outcome,
             },
             versions => {
+                // If the watch has reported such a change, list the directory whatever its modification time says.
                 if versions.is_some_and(|(now, then)| now.entries != then.entries) {
                     seen.listed = Listed::NEVER;
                 }
@@ -285,6 +295,7 @@ impl Refresher {
         if !matches!(is_complete, Ok(true)) {
             before = None;
         }
+        // Record the versions only after a complete refresh, and schedule the next poll.
         self.settle(seen, before, self.published.end_offset() > end);
         is_complete?;
         Ok(*seen.outcome.get_or_insert(Refreshed::UpToDate))
@@ -300,7 +311,7 @@ impl Refresher {
         if self.replay(seen)? != Progress::AtEnd {
             return Ok(false);
         }
-        // New batches may come from a writer that has just started, so check the directory again.
+        // New batches may come from a restarted owner, which first replaces the writer history. So check the directory again.
         if self.published.end_offset() != end && !self.has_entries_of(Some(before)) {
             return Ok(false);
         }
@@ -375,6 +386,7 @@ impl Refresher {
     }
 
     /// One attempt of a full refresh: lists the directory if it may have changed, checks for a truncation, and replays new batches.
+    /// `is_first` says whether this is the first attempt of the refresh.
     fn refresh_once(&self, seen: &mut Seen, dir: &Stat, is_first: bool) -> Result<Attempt> {
         let mut is_relisted = false;
         let watch = self.watch();
@@ -394,7 +406,8 @@ impl Refresher {
             };
             // If a load finds the log start offset beyond the last batch, it rolls in memory only, while the owner keeps its segment.
             let active = self.published.ends().0.segment_base;
-            // Such an active segment has no file to compare, so any change of the directory may affect it.
+            // Such an active segment has no file to compare, so reload if the listing has changed. The first attempt reloads even if it
+            // has not, unless a segment swap is in progress.
             if seen.listing.log(active).is_none()
                 && (listing != seen.listing || is_first && !listing.is_replacing())
             {
@@ -417,7 +430,7 @@ impl Refresher {
         }
         let end = self.published.end_offset();
         let progress = self.replay(seen)?;
-        // The new batches may come from a writer that has just started, so check the history again.
+        // The new batches may come from a restarted owner, which first adds to the writer history. So check the history again.
         if self.published.end_offset() > end && !self.refresh_writers(seen)? {
             return Ok(Attempt::Reload(Offset::ZERO));
         }
@@ -455,10 +468,12 @@ impl Refresher {
             return Ok(Some(Attempt::Reload(Offset::ZERO)));
         }
         let difference = seen.listing.difference(now, active);
+        // The listings do not show what happened: the active segment was replaced, or a segment swap is in progress.
         let is_unknown = difference == Difference::Unknown;
         if is_unknown && seen.listing.log(active) != now.log(active) {
             return Ok(Some(Attempt::Reload(Offset::ZERO)));
         }
+        // List again if a segment that seems deleted is only being renamed.
         if !seen
             .listing
             .are_gone_since(now, active, self.local.fs(), &self.local.dir())?
@@ -565,7 +580,7 @@ impl Refresher {
         }
         self.published
             .rewrite_segments(|s| s.base_offset() < active, &closed);
-        // The files do not show why the owner replaced them, so assume that keys were erased.
+        // The files do not show why the owner replaced them, so assume that, unlike compaction, it removed the latest record of a key.
         self.published.note_erasure();
         Ok(true)
     }
@@ -606,6 +621,7 @@ impl Refresher {
             .first()
             .map_or(end, |s| s.base_offset());
         let start = stored.log_start.min(end).max(first);
+        // Only the first refresh after a load may lower the log start offset.
         if seen.is_new {
             self.published.mirror_start(start);
         }
@@ -639,6 +655,7 @@ mod tests {
 
     #[test]
     fn a_modification_time_is_trusted_only_after_a_second_listing_one_tick_later() {
+        // Lists a directory with the modification time `modified` at the monotonic time `now`, both in ms. The tick is 2000 ms.
         let at = |before, modified, now| {
             let modified = TimestampMs(modified);
             Some(Listed::again_at(before, modified, TimestampMs(now)))

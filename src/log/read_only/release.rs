@@ -1,12 +1,13 @@
-//! Closes the files that a read-only log no longer needs. An open file would keep its disk space after the owner has deleted it.
+//! Closes the files that a read-only log no longer needs. An open file would keep its disk space after the *owner*, the
+//! process that writes the log, has deleted it.
 
 use super::{Refreshed, Refresher, Seen};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::sorted::SortedSet;
 
 impl Refresher {
-    /// Makes the overlay of the last load keep only the files of segments that are still in the log. Otherwise it would keep every
-    /// file open that the load has opened.
+    /// Closes the files that the last load opened, except the `.log` and index files of segments that are still in use. The load ran
+    /// on an *overlay*, a file system that keeps changes in memory, and that would otherwise keep each underlying file open.
     pub(super) fn release_unused(&self, seen: &Seen) {
         let list = self.published.segments();
         let loaded = list.iter().filter(|segment| segment.is_in(&*seen.overlay));

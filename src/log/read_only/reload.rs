@@ -1,7 +1,9 @@
-//! Loads a read-only log: when it is opened, and again after its owner has truncated, moved or restored it.
+//! Loads a read-only log: when it is opened, and again after its *owner*, the process that writes it, has truncated, moved or
+//! restored it.
 //!
-//! The owner may change files during the load. So the listing and the writer history are read before the load, and the next refresh
-//! detects what has changed since. A reload replaces the state in place, so handles to the log stay valid.
+//! The owner may change files during the load. So two things are read before it: the listing of the segment files, and the *writer
+//! history* (`klog.writers`), which changes whenever the owner may reuse offsets. The next *refresh*, which applies the owner's
+//! changes, detects what has changed since. A reload replaces the state in place, so handles to the log stay valid.
 
 use std::sync::Arc;
 
@@ -53,9 +55,11 @@ pub(super) fn load(source: Source<'_>) -> Result<Load> {
 
 fn load_once(source: Source<'_>) -> Result<Load> {
     // List before the load, so that the next refresh detects files that are replaced during it.
+    // If the files keep changing, an empty listing is used, which makes that refresh load the log again.
     let listing = Listing::settled(&**source.fs, source.dir, None, &mut SortedMap::new())?
         .unwrap_or_default();
     let writers = Writers::read(&**source.fs, source.dir)?;
+    // `showing_locks` lets the load see whether the owner is running.
     let overlay = Arc::new(OverlayFs::new(Arc::clone(source.fs)).showing_locks());
     let fs = &(overlay.clone() as Arc<dyn FileSystem>);
     let loaded = load::load(Source { fs, ..source })?;
@@ -95,6 +99,7 @@ impl Refresher {
         seen: &Seen,
         places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
     ) -> Result<Option<(LogPlace, Stored, FileIdentity)>> {
+        // A cursor has read this log after its deletion. Nothing shows whether a restored copy has the same records.
         if seen.was_read_deleted {
             return Ok(None);
         }
@@ -106,10 +111,12 @@ impl Refresher {
                     stat => stat?.identity,
                 };
                 let found = Ids::read(self.local.fs(), &place.dir)?;
+                // The log id or the topic id decides. `None` means that there is no id to compare.
                 let is_same = match self.ids(seen).matches(&found) {
                     Some(is_same) => is_same,
                     // An empty log has no records that could be confused with those of another log.
                     None if self.published.end_offset() == Offset::ZERO => seen.log_id.is_none(),
+                    // This log has an id that the candidate lacks, and no writer history to compare instead.
                     None if seen.log_id.is_some() && seen.writers.is_empty() => false,
                     None => seen.writers.continues_in(
                         self.local.fs(),

@@ -1,4 +1,7 @@
-//! Replays the batches that the owner has appended since the last refresh, and follows its rolls.
+//! Replays the batches that were appended to a read-only log since its last refresh, and follows its rolls.
+//!
+//! A read-only log shows a directory that another process, the *owner*, writes. A *refresh* applies the owner's changes.
+//! [`Seen`] has the state of the last refresh, including its listing of the segment files.
 //!
 //! Each batch is validated as in recovery before readers can see it. An incomplete batch is left for a later refresh.
 
@@ -57,12 +60,14 @@ impl Refresher {
             let tail = self.replay_segment(&active, seen)?;
             seen.has_tail = tail != Tail::Nothing;
             if tail != Tail::Unfinished {
+                // No invalid bytes follow, so clear any corruption error at which an earlier refresh ended the log.
                 self.published.set_blocked(None);
             }
             if tail == Tail::Overflow {
                 return Ok(Progress::Diverged);
             }
             match seen.listing.base_above(active.base_offset()) {
+                // Do not move to the next segment while this one has invalid bytes, or may lack batches before the next one's base.
                 Some(_) if tail == Tail::Unfinished => break,
                 Some(base)
                     if base > self.published.end_offset()
@@ -104,9 +109,11 @@ impl Refresher {
         }
         let base = segment.base_offset();
         let next_base = seen.listing.base_above(base);
+        // The owner is known to have written all offsets below this one.
         let written = next_base.unwrap_or(seen.stored.recovery_point);
         let expected = self.published.end_offset();
-        // Avoid scanning the zeros of a preallocated file to its end at every refresh.
+        // Avoid scanning the zeros of a preallocated file to its end at every refresh. The full scan is needed after a load, after
+        // corruption, and if the owner is known to have written more.
         let is_steady = !seen.is_new && self.published.check_not_blocked().is_ok();
         let unwritten = if is_steady && written <= expected && seen.has_tail {
             first_unwritten(segment, position..len)?
@@ -119,7 +126,8 @@ impl Refresher {
         let bytes = position..unwritten.unwrap_or(len);
         let scan = BatchScan::new(Arc::clone(segment.file()), bytes);
         let offsets = expected..next_base.unwrap_or(Offset::MAX);
-        // Check the real files, because the load has rebuilt the indexes in its overlay.
+        // Find an offset at which a batch is known to end, to validate the last batch against. Check the real files, because the load
+        // has rebuilt the indexes in memory.
         let end = if written > expected {
             let range = base..offsets.end;
             proven_end(self.local.fs(), &self.local.dir(), &range, written)?
@@ -148,6 +156,7 @@ impl Refresher {
                 }
                 Step::Batch(_) => return Ok(Tail::Overflow),
                 Step::Corrupt(lost) => {
+                    // At the end of the last segment, or of one that was not synced at its roll, only flushed offsets must be intact.
                     let is_unsynced =
                         lost.is_tail && next_base.is_some() && self.may_lack_tail(base)?;
                     let written = if is_unsynced || lost.is_tail && next_base.is_none() {
@@ -196,6 +205,7 @@ impl Refresher {
                 .map(|txn| (txn.producer_id, txn.first_offset, txn.last_offset));
             Some(keys.collect::<Vec<_>>())
         };
+        // If reopening fails or the files disagree, the replayed segment stays in use.
         let closed = self
             .open_closed(before.base_offset())
             .unwrap_or_default()

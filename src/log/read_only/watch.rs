@@ -1,6 +1,9 @@
 //! Uses file system notifications to skip checks during a refresh, and decides when a waiting reader must poll instead.
 //!
-//! `io/changes.rs` turns inotify events into version numbers of the partition directory, the log directory and the active segment.
+//! A read-only log shows a directory that another process, the *owner*, writes. A *refresh* applies the owner's changes.
+//!
+//! A *watch* (`io/changes.rs`) turns inotify events into version numbers of the partition directory (`entries`), the log directory
+//! (`parent`) and the active segment (`file`). A *check* reads the pending events.
 //! This module compares them with the versions at the last refresh. Without a watch, and every 5 seconds, all checks run.
 //!
 //! | What has changed | What a refresh does |
@@ -10,7 +13,8 @@
 //! | The log directory | Also reads the checkpoints |
 //! | The partition directory | Also lists it, and calls `stat` for the segments whose names were reported |
 //!
-//! An append through a memory mapping causes no event. It is possible only in a segment that ends in zeros, so such a log is polled.
+//! An append through a memory mapping causes no event. It is possible only in a segment that ends in preallocated zeros, so such a
+//! log is polled.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +37,7 @@ const REPORTED_MIN: u32 = 16;
 /// The watch on a log's files, and its state at the last refresh. Its mutex is a leaf in the log's lock order.
 #[derive(Debug)]
 pub(super) struct Watching {
+    /// The identity of the partition directory.
     dir: FileIdentity,
     watch: Option<Arc<DirWatch>>,
     /// How often the versions were requested. See [`CHECKS_MIN`].
@@ -112,7 +117,7 @@ impl Refresher {
         watching.next_attempt = Deadline::NEVER;
     }
 
-    /// Signals `bell` at the next reported change. Returns false if the log is not watched.
+    /// Signals `bell`, on which a reader waits, at the next reported change. Returns false if the log is not watched.
     pub(crate) fn ring_on_change(&self, bell: &Arc<Bell>) -> bool {
         self.expect_refreshes();
         let watch = self.versions(AsOf::LastCheck).and_then(|_| self.watch());
@@ -151,6 +156,7 @@ impl Refresher {
     /// Returns when a waiting reader must next refresh the log, as of the last check.
     pub(crate) fn next_poll(&self) -> Deadline {
         let watching = self.watching.lock();
+        // A change that was reported since the last complete refresh makes the next refresh due at once.
         let is_quiet = || {
             watching
                 .quiet()
@@ -178,11 +184,13 @@ impl Refresher {
         let (Some(watch), Some(before), Some(file)) =
             (&watching.watch, before, seen.listing.log(active))
         else {
+            // Without a watch, a complete refresh or a file for the active segment, events prove nothing.
             watching.next_poll = Deadline::within(POLL);
             return;
         };
         let is_other_file = watching.watched_file != Some(file);
         watching.watched_file = Some(file);
+        // Watch the active segment again if it is another file, is not watched, or may have been replaced under its name.
         if is_other_file
             || before.file.is_none()
             || earlier.is_none_or(|earlier| earlier.entries != before.entries)
@@ -190,6 +198,7 @@ impl Refresher {
             watch.follow(&path_of(&self.local.dir(), active, SegmentFileKind::Log));
         }
         if has_grown {
+            // The log has grown although the version of its file has not changed, so the owner appends through a mapping.
             let is_unreported =
                 watching.has_tail && earlier.is_some_and(|earlier| earlier.file == before.file);
             watching.reports_due = if is_unreported {
@@ -199,6 +208,7 @@ impl Refresher {
             };
             watching.since_growth = Stopwatch::start();
         }
+        // Poll fast if appends cause no events, and ever more slowly if they only might not. Otherwise wait until the versions expire.
         watching.next_poll = if before.file.is_none() || seen.has_tail && watching.reports_due > 0 {
             Deadline::within(POLL)
         } else if seen.has_tail {
