@@ -34,6 +34,7 @@ impl LostMarkers {
             return Ok(Self::None);
         }
         let len = u32::try_from(lost.bytes.end - lost.bytes.start).unwrap_or(u32::MAX);
+        // A single batch of another size is not a marker. Several batches may include any number of markers.
         if !END_MARKER_BYTES.contains(&len) {
             return Ok(if lost.is_one_batch {
                 Self::None
@@ -45,6 +46,7 @@ impl LostMarkers {
         segment.file().read_at(&mut bytes, lost.bytes.start)?;
         // The CRC does not cover the base offset, the leader epoch, the length and the magic, so set them to valid values.
         stamp(&mut bytes, lost.offsets.start, LeaderEpoch::NONE);
+        // The length field excludes the first 12 bytes: the base offset and the field itself.
         bytes[SIZE_AT..PREFIX_BYTES].copy_from_slice(&(len - 12).to_be_bytes());
         bytes[MAGIC_AT] = 2;
         // A marker is so short that its CRC identifies a single flipped bit. Try the bytes as they are, then with each bit flipped.
@@ -94,6 +96,7 @@ pub(in crate::log) fn end_marker(txn: &OpenTxn, commit: bool, offset: Offset) ->
         ..BatchOptions::default()
     };
     let mut builder = BatchBuilder::new();
+    // The coordinator epoch is negative if no earlier marker of this producer is known.
     let coordinator_epoch = txn.coordinator_epoch.max(0);
     let marker = control::write_end_marker(
         &mut builder,

@@ -66,6 +66,7 @@ impl Salvage {
     ) -> Result<Self> {
         let dir = Arc::from(dir);
         let mut segments = open_all(fs, &dir)?;
+        // Ignore the empty segments that a failed roll has left inside the offset range of an earlier one.
         let shadowed = check_layout(&segments)?;
         segments.retain(|segment| !shadowed.contains(&segment.base_offset()));
         let epochs = EpochFile::open(fs, &dir)?.0.cache().clone();
@@ -84,6 +85,7 @@ impl Salvage {
             plan: Self::default(),
         };
         for (index, (segment, limit)) in with_limits(&segments, Offset::MAX).enumerate() {
+            // An offset at which a batch is known to end. It validates the base offset of the last batch, which no CRC covers.
             let end = match shutdown {
                 Shutdown::Clean => recovery_point,
                 Shutdown::Unclean => segment.proven_end(limit, recovery_point)?,
@@ -108,11 +110,13 @@ impl Salvage {
     }
 }
 
-/// Returns the offset after a corrupt range, limited to what fits in the segment. At the end of the log no later batch bounds the
+/// Returns the offset after a corrupt range, limited to the offsets that the segment can hold.
+/// At the end of the log no later batch bounds the
 /// range, so the offset comes from the recovery point and, if it is consistent, the header of the corrupt batch.
 pub(super) fn known_end(lost: &Corruption, segment: &Segment, recovery_point: Offset) -> Offset {
     let end = match lost.header {
         _ if lost.offsets.end < Offset::MAX => lost.offsets.end,
+        // A dense header starts at the first lost offset, and its record count confirms its last offset.
         Some(header) if check::is_dense(&header, &lost.offsets) => {
             header.last_offset.next().max(recovery_point)
         }
@@ -131,6 +135,7 @@ struct Planner<'a> {
     epochs: EpochCache,
     /// The leader epoch of the last intact batch, for new batches at offsets that `epochs` does not cover.
     last_epoch: LeaderEpoch,
+    /// The transactions that are open at the current offset.
     txns: TxnReplay,
     /// The batches of each open transaction, with the index of their segment.
     txn_batches: HashMap<ProducerId, Vec<(usize, Scanned)>>,
@@ -147,6 +152,7 @@ impl Planner<'_> {
     fn keep(&mut self, index: usize, scanned: &Scanned, marker: Option<&Batch<'_>>) {
         let header = &scanned.header;
         self.last_epoch = header.leader_epoch;
+        // There is a rewrite once the first corrupt range has been passed.
         if !self.plan.rewrites.is_empty() {
             self.plan.rescued += records(header);
         }
@@ -171,6 +177,7 @@ impl Planner<'_> {
         let path = segment.path(SegmentFileKind::Log);
         self.plan.notes.push(format!("{}: {lost}", path.display()));
         self.plan.unreadable += lost.offsets.end.0.abs_diff(lost.offsets.start.0);
+        // Preallocated zeros at the end of the file held no marker, so they are not examined.
         let written = lost
             .clone()
             .without_zeros(segment.file(), lost.offsets.end)?;
@@ -207,6 +214,7 @@ impl Planner<'_> {
     ) -> Result<SortedMap<Offset, Vec<u8>>> {
         let segments = &self.segments[index..];
         let mut outcomes = outcome::of_each(self.fs, self.dir, segments, self.txns.open(), lost)?;
+        // Proven aborts come first, because their markers have fixed offsets. The other markers take any lost offset that is free.
         outcomes.order_by_key(|(_, outcome)| *outcome);
         let mut markers = SortedMap::new();
         let mut free = (lost.start.0..lost.end.0).map(Offset);

@@ -16,8 +16,8 @@ use crate::log::replay::OpenTxn;
 use crate::segment::Segment;
 use crate::types::{Offset, ProducerId};
 
-/// What happened to a transaction in a corrupt range. The order of the variants is the order in which salvage assigns offsets to
-/// new markers.
+/// What happened to a transaction in a corrupt range. The order of the variants is the order in which salvage, the repair that
+/// drops corrupt batches, assigns offsets to new markers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Outcome {
     /// Its ABORT marker was in the range, at this offset.
@@ -65,6 +65,7 @@ fn by_indexes(segments: &[Arc<Segment>], txn: &OpenTxn, lost: &Range<Offset>) ->
             if is_own && entry.last_offset < lost.end {
                 return Ok(Outcome::AbortedAt(entry.last_offset));
             }
+            // It was aborted only after the range, or it still held back the last stable offset at a later abort.
             if is_own
                 || (entry.last_offset >= lost.end && entry.last_stable_offset == txn.first_offset)
             {

@@ -1,4 +1,4 @@
-//! The planned content of a salvaged segment: the old file with some byte ranges replaced.
+//! The planned content of a segment after *salvage*, the repair that drops corrupt batches: the old file with some byte ranges replaced.
 //!
 //! Only the replacements are in memory. All other bytes are read from the old file, so even a dry run holds no segment in memory.
 //! The offset index is deleted before the file changes, so that the next load recovers the segment and rebuilds its indexes.
@@ -50,7 +50,8 @@ impl Rewrite {
         self.edits.iter().map(|(start, (end, _))| *start..*end)
     }
 
-    /// Replaces the segment file atomically. In a dry run, `overlay` is the file system below `fs`.
+    /// Replaces the segment file atomically. In a dry run, `overlay` is the file system below `fs`, which keeps all changes in
+    /// memory. It then serves the new content from `self` instead of from a copy.
     pub(crate) fn install(self, fs: &dyn FileSystem, overlay: Option<&OverlayFs>) -> Result<()> {
         let segment = Arc::clone(&self.segment);
         let path = segment.path(SegmentFileKind::Log);
@@ -62,24 +63,27 @@ impl Rewrite {
         if let Some(overlay) = overlay {
             overlay.substitute(&staged, Arc::new(self))?;
         } else {
+            // The new file must not be readable by more users than the old one.
             let audience = Audience::of(fs, [&path])?;
             copy_to_file(fs, &self, 0..self.len()?, &staged, audience)?;
         }
         fs.set_modified(&staged, segment.modified()?)?;
         remove_index(fs, &segment)?;
         fs.rename(&staged, &path)?;
+        // Sync the directory again. The sync in `remove_index` only made sure that the index is gone before the file changes.
         sync_name(fs, &path)
     }
 
     /// Returns the new length if the only change is that the file loses its end.
     fn kept_prefix(&self) -> Result<Option<u64>> {
         let len = self.len()?;
+        // If the new file ends where the first edit starts, the edits only remove the rest of the old file.
         let first_edit = self.edits.keys().next();
         Ok((first_edit == Some(&len)).then_some(len))
     }
 
-    /// Truncates the file in place. A repair plan lists such a change as a truncation and saves only the lost end, so it does not
-    /// allow replacing the file.
+    /// Truncates the file in place. The plan of `klog repair` lists such a change as a truncation and saves only the lost end, so
+    /// the file must not be replaced.
     fn truncate(&self, fs: &dyn FileSystem, len: u64) -> Result<()> {
         let path = self.segment.path(SegmentFileKind::Log);
         let file = fs.open(&path, OpenMode::ReadWrite)?;
