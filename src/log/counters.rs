@@ -104,7 +104,7 @@ impl LogCounters {
     }
 
     /// Counts the bytes that a read has returned.
-    pub(super) fn gave(&self, bytes: usize) {
+    pub(super) fn count_read(&self, bytes: usize) {
         self.bytes_out.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 

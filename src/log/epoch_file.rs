@@ -93,7 +93,7 @@ impl EpochFile {
 
     /// Marks the file as loose, because the process that wrote it may have been killed before the log's first flush. A file without
     /// epochs has nothing to lose, and is left as it is, as in Kafka.
-    pub(super) fn distrust(&mut self) {
+    pub(super) fn mark_loose(&mut self) {
         self.is_loose = !self.cache.is_empty();
     }
 
@@ -120,7 +120,7 @@ impl EpochFile {
     }
 
     /// As [`Self::store_as`], but does not sync the directory. Until the caller does, power loss may restore the old file.
-    pub(super) fn store_unnamed(&mut self, next: EpochCache) -> Result<()> {
+    pub(super) fn store_without_dir_sync(&mut self, next: EpochCache) -> Result<()> {
         self.store_by(next, replace_file_unnamed)
     }
 

@@ -237,7 +237,7 @@ impl Log {
 
     /// Adds to the `bytes_out` metric, for a caller that has read from a segment directly.
     pub(crate) fn count_read(&self, bytes: usize) {
-        self.counters.gave(bytes);
+        self.counters.count_read(bytes);
     }
 
     pub(crate) fn key_files(&self) -> &KeyFiles {

@@ -87,7 +87,7 @@ impl Segment {
 
     /// Returns the offset up to which the time index is known to be complete, even if a crash has shortened its file. That is the offset
     /// after its last entry, or the base offset if it has none.
-    pub(crate) fn timed_end(&self) -> Result<Offset> {
+    pub(crate) fn time_index_end(&self) -> Result<Offset> {
         let times =
             self.leading_entries(SegmentFileKind::TimeIndex, time_index::ENTRY_BYTES, |_| {
                 true

@@ -72,7 +72,7 @@ fn wait_until(log: &Log, mut watch: Watch, patience: &Patience<'_>) -> Result<Of
             log.published().enlist(&watched, Arc::clone(bell) as _)
         },
         || {
-            let found = log.published().look_for(&mut watch)?;
+            let found = log.published().check_watch(&mut watch)?;
             if found.is_none() && log.is_followed() && !patience.is_none() {
                 if as_of == AsOf::Now || log.next_poll().has_passed() {
                     log.poll_owner(std::mem::replace(&mut as_of, AsOf::LastCheck))?;
@@ -80,7 +80,7 @@ fn wait_until(log: &Log, mut watch: Watch, patience: &Patience<'_>) -> Result<Of
                 let again = Look::Watching(log.next_poll());
                 return Ok(log
                     .published()
-                    .look_for(&mut watch)?
+                    .check_watch(&mut watch)?
                     .map_or(again, Look::There));
             }
             Ok(found.map_or(Look::NotYet, Look::There))

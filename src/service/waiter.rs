@@ -187,7 +187,7 @@ impl<T: Tag> Armed<T> {
         if let Some(space) = &self.space {
             return ended.and_then(|()| space.outcome()).transpose();
         }
-        match ended.and_then(|()| self.log.published().look_for(&mut self.watch.lock())) {
+        match ended.and_then(|()| self.log.published().check_watch(&mut self.watch.lock())) {
             Ok(found) => found
                 .map(Ok)
                 .or_else(|| self.failure.lock().clone().map(Err)),

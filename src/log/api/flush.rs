@@ -118,7 +118,7 @@ impl Log {
     }
 
     /// Makes the directory of a new log durable, before a checkpoint refers to it.
-    pub(crate) fn ensure_named(&self) -> Result<()> {
+    pub(crate) fn sync_if_new(&self) -> Result<()> {
         self.flusher.sync_if_new()
     }
 

@@ -361,7 +361,7 @@ impl Log {
     }
 
     /// As [`Self::expire_producers`], for a read-only log.
-    pub(crate) fn expire_followed_producers(&self) {
+    pub(crate) fn expire_read_only_producers(&self) {
         self.writer.lock().expire_producers();
     }
 }

@@ -28,7 +28,7 @@ impl Log {
         let read = self.read_from(start, |start| {
             self.reader.read(start, buffer, options, None)
         })?;
-        self.counters.gave(read.bytes);
+        self.counters.count_read(read.bytes);
         Ok(read)
     }
 
@@ -44,7 +44,7 @@ impl Log {
             aborted.clear();
             self.reader.read(start, buffer, options, Some(&mut aborted))
         })?;
-        self.counters.gave(read.bytes);
+        self.counters.count_read(read.bytes);
         Ok((read, aborted))
     }
 
@@ -52,7 +52,7 @@ impl Log {
     /// also call [`Log::aborted_txns`] from `start` to [`View::next_offset`].
     pub fn view(&self, start: Offset, options: &ReadOptions) -> Result<View> {
         let view = self.read_from(start, |start| self.reader.view(start, options))?;
-        self.counters.gave(view.bytes().len());
+        self.counters.count_read(view.bytes().len());
         Ok(view)
     }
 

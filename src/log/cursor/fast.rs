@@ -53,7 +53,7 @@ impl Cursor {
             _ => return Ok(false),
         };
         // Count the bytes in the log's read metrics.
-        log.counters.gave(point.bytes.len());
+        log.counters.count_read(point.bytes.len());
         self.point_bytes = point.bytes.len();
         self.origin = (segment.base_offset(), point.position);
         self.batch_at = point.bytes.start;

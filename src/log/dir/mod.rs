@@ -214,7 +214,7 @@ impl DirHealth {
     }
 
     /// Records the directory's file lock for [`Self::check_still_owns`]. The lock is held until the caller drops the result.
-    pub(crate) fn locked_by(&self, lock: Box<dyn FileLock>) -> Arc<dyn FileLock> {
+    pub(crate) fn record_lock(&self, lock: Box<dyn FileLock>) -> Arc<dyn FileLock> {
         let lock = Arc::from(lock);
         self.lock.get_or_init(|| Arc::downgrade(&lock));
         lock

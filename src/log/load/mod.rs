@@ -283,7 +283,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
     let (mut epochs, epoch_state) = EpochFile::open(fs, dir)?;
     if options.new_name.is_none() && may_never_have_been_flushed(options) {
         // The file may be unsynced, so it is written again even if its epochs do not change.
-        epochs.distrust();
+        epochs.mark_loose();
     }
     let mut loader = Loader {
         fs,

@@ -66,7 +66,7 @@ impl Loader<'_> {
                 && segment.size_bytes() >= RECOVERED_BYTES_MIN
                 && producers.is_snapshot_empty(end)? =>
             {
-                segment.timed_end().map(|timed| timed.min(end))
+                segment.time_index_end().map(|timed| timed.min(end))
             }
             _ => return Ok(None),
         };

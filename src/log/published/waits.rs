@@ -203,7 +203,7 @@ impl Published {
     }
 
     /// Wakes `wake` whenever the log is closed or deleted, or its directory goes offline.
-    pub(crate) fn wake_at_end(&self, wake: Weak<dyn Wake>) {
+    pub(crate) fn wake_on_close(&self, wake: Weak<dyn Wake>) {
         let health = self.local.health();
         let mut entries = self.waits.entries();
         self.waits.register_with(&mut entries, &health);

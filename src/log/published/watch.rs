@@ -73,7 +73,7 @@ impl Watch {
         }
     }
 
-    /// Whether [`Published::look_for`] would return an offset or report a truncation. This may run under the append lock.
+    /// Whether [`Published::check_watch`] would return an offset or report a truncation. This may run under the append lock.
     pub(super) fn is_due(&mut self, log: &Published) -> bool {
         self.passed(log).is_some() || self.truncated_to(log).is_some()
     }
@@ -156,7 +156,7 @@ impl Published {
     /// Returns the value of the awaited end once the condition holds, and `None` until then. Fails if the log is closed or deleted, or
     /// its directory is offline. If the log was truncated below the awaited offset, fails with OFFSET_OUT_OF_RANGE and the target of
     /// the truncation.
-    pub(crate) fn look_for(&self, watch: &mut Watch) -> Result<Option<Offset>> {
+    pub(crate) fn check_watch(&self, watch: &mut Watch) -> Result<Option<Offset>> {
         self.local.check_open()?;
         if let Some(value) = watch.passed(self) {
             return Ok(Some(value));

@@ -78,8 +78,8 @@ impl WriterGuard<'_> {
         if !epochs.truncate_from_start(start).is_change() {
             return Ok(());
         }
-        // `store_unnamed` replaces the file without a sync of the directory.
-        let Err(error) = self.state.epochs.store_unnamed(epochs) else {
+        // `store_without_dir_sync` replaces the file without a sync of the directory.
+        let Err(error) = self.state.epochs.store_without_dir_sync(epochs) else {
             return Ok(());
         };
         let error = self.local.record_error(error);

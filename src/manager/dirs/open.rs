@@ -77,7 +77,7 @@ pub(in crate::manager) fn open_dirs(
     ensure_any_online(&dirs)?;
     for dir in dirs.iter().filter(|dir| dir.is_online()) {
         match lock_dir(fs, context.disk(), &dir.path) {
-            Ok(Some(lock)) => *dir.lock.lock() = Some(dir.health.locked_by(lock)),
+            Ok(Some(lock)) => *dir.lock.lock() = Some(dir.health.record_lock(lock)),
             Ok(None) => {
                 return Err(Error::new(
                     ErrorKind::DirLocked,

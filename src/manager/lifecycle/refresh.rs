@@ -241,7 +241,7 @@ impl Lifecycle {
         if now.0.abs_diff(last.0) >= interval_ms.unsigned_abs() {
             *last = now;
             for log in self.registry.logs() {
-                log.expire_followed_producers();
+                log.expire_read_only_producers();
             }
         }
     }

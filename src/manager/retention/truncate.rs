@@ -148,7 +148,7 @@ impl Retention {
                 ));
             }
             // The checkpoint entry must not outlive the log.
-            log.ensure_named()?;
+            log.sync_if_new()?;
             limits.push((log, Limit::StartAtLeast(target)));
         }
         // The checkpoint comes first, so that records that a reader saw deleted cannot return.

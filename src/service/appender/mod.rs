@@ -182,7 +182,7 @@ impl Appender {
             own: Weak::clone(own),
         });
         let weak: Weak<Core> = Arc::downgrade(&core);
-        log.published().wake_at_end(weak);
+        log.published().wake_on_close(weak);
         Ok(Self { core })
     }
 
