@@ -226,14 +226,35 @@ fn what_lies_behind_a_torn_segment_never_comes_back_whatever_crashes_come() {
 
 #[test]
 fn a_split_of_a_segment_is_finished_or_undone_whatever_crashes_come() {
+    crash_a_split(2, false);
+}
+
+/// Power loss may keep any of the renames that are not synced yet.
+#[test]
+fn a_split_into_three_parts_keeps_the_middle_one() {
+    crash_a_split(3, false);
+}
+
+/// The last part has the torn batch too, and so looks like a torn `.swap` file.
+#[test]
+fn a_split_of_a_torn_segment_keeps_its_whole_batches() {
+    crash_a_split(2, true);
+    crash_a_split(3, true);
+}
+
+/// Crashes at every operation of a load that splits a segment into this many `parts`.
+fn crash_a_split(parts: i64, is_torn: bool) {
     let config = crash::config(&[]);
     let far = 3_000_000_000;
-    let offsets: Vec<i64> = (0..5).chain(far..far + 5).collect();
+    let mut offsets: Vec<i64> = (0..parts).flat_map(|n| n * far..n * far + 5).collect();
     let disk = SimFs::new();
     let dir = format!("{}/a-0", crash::DIR);
     klog::io::create_dir_all(&disk, dir.as_ref()).unwrap();
-    write_segment(&disk, 0, "", &offsets, "old", false);
+    write_segment(&disk, 0, "", &offsets, "old", is_torn);
     disk.sync_all();
+    if is_torn {
+        offsets.pop();
+    }
     let expected: Vec<_> = offsets
         .iter()
         .map(|&offset| (offset, "old".to_owned()))

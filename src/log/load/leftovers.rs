@@ -74,6 +74,17 @@ pub(super) fn settle(
 
     match check_swaps(fs, dir, &files)? {
         Swaps::None => {}
+        // A split copies the invalid bytes of the old segment too, so they are no reason to undo it. Recovery handles them.
+        Swaps::Broken(part, _) if super::split::is_part(fs, dir, &files, part)? => {
+            let text = format!("finished the split that wrote {}", part.name());
+            notes.note(FindingKind::Repaired, text);
+            let old = in_state(&files, FileState::Live).filter(|f| has_replacement(&files, f));
+            remove_all(fs, dir, old)?;
+            // The parts become live while the old segment still exists, because the next load needs it to recognize them.
+            changed |= rename_swaps(fs, dir, &files)?;
+            fs.sync_dir(dir)?;
+            files.retain(|f| f.state != FileState::Swap);
+        }
         Swaps::Broken(broken, problem) => {
             notes.note(
                 FindingKind::Repaired,
@@ -98,26 +109,31 @@ pub(super) fn settle(
                     range.start, range.end
                 ),
             );
-            // An old segment with the base offset of a new one is always deleted, even if the new one is empty and covers no offset.
-            let has_replacement = |old: &SegmentFile| {
-                old.kind != SegmentFileKind::Snapshot
-                    && files.contains(&SegmentFile {
-                        kind: SegmentFileKind::Log,
-                        state: FileState::Swap,
-                        ..*old
-                    })
-            };
             let old = in_state(&files, FileState::Live)
-                .filter(|f| range.contains(&f.offset) || has_replacement(f));
+                .filter(|f| range.contains(&f.offset) || has_replacement(&files, f));
             changed |= remove_all(fs, dir, old)?;
         }
     }
     // The `.deleted` files are removed only now, because undoing a broken swap restores some of them.
     changed |= remove_all(fs, dir, in_state(&files, FileState::Deleted))?;
     changed |= apply_start_marker(fs, dir, &mut files)?;
+    changed |= rename_swaps(fs, dir, &files)?;
+    if changed {
+        fs.sync_dir(dir)?;
+    }
+    Ok(changed)
+}
+
+/// Whether a new segment has the base offset of `old`. That one is always deleted, even if the new one is empty and covers no offset.
+fn has_replacement(files: &[SegmentFile], old: &SegmentFile) -> bool {
+    let new = SegmentFile::live(old.offset, SegmentFileKind::Log).in_state(FileState::Swap);
+    old.kind != SegmentFileKind::Snapshot && files.contains(&new)
+}
+
+/// Gives the `.swap` files their live names. Returns whether there were any. The caller syncs the last rename.
+fn rename_swaps(fs: &dyn FileSystem, dir: &Path, files: &[SegmentFile]) -> Result<bool> {
     let mut previous = None;
-    for swap in in_state(&files, FileState::Swap) {
-        changed = true;
+    for swap in in_state(files, FileState::Swap) {
         // Sync between segments, so that the renames are durable in order. The next load would delete a segment that has its final
         // name but is between two remaining `.swap` files.
         if previous.is_some_and(|base| base != swap.offset) {
@@ -126,10 +142,7 @@ pub(super) fn settle(
         previous = Some(swap.offset);
         rename_to_live(fs, dir, swap)?;
     }
-    if changed {
-        fs.sync_dir(dir)?;
-    }
-    Ok(changed)
+    Ok(previous.is_some())
 }
 
 /// Removes a [`start_marker`] and the empty segment at its offset, so that the log starts at the next segment. Call this once the old

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
-use crate::io::{Audience, FileSystem, copy_to_file};
+use crate::io::{Audience, File, FileSystem, OpenMode, copy_to_file};
 use crate::segment::{BatchScan, Segment, SegmentOptions, rename_files};
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs};
 
@@ -30,7 +30,7 @@ pub(super) fn split(
     options: SegmentOptions,
 ) -> Result<Vec<Offset>> {
     let segment = Segment::open(fs, dir, base, options, TimestampMs(0))?;
-    let parts = parts_of(&segment)?;
+    let parts = parts_of(Arc::clone(segment.file()), segment.size_bytes())?;
     if parts.iter().all(|part| part.base == base) {
         return Err(Error::new(
             ErrorKind::SegmentOverflow,
@@ -47,41 +47,58 @@ pub(super) fn split(
         let cleaned = path(part.base, FileState::Cleaned);
         // Only users who may read the old segment may read its parts.
         let audience = Audience::of(&**fs, [segment.path(SegmentFileKind::Log)])?;
-        copy_to_file(
-            &**fs,
-            &**segment.file(),
-            part.start..part.end,
-            &cleaned,
-            audience,
-        )?;
+        let bytes = part.start..part.end;
+        copy_to_file(&**fs, &**segment.file(), bytes, &cleaned, audience)?;
         fs.set_modified(&cleaned, modified)?;
     }
     fs.sync_dir(dir)?;
     // Highest base offset first: after a crash, a remaining `.cleaned` file shows that the `.swap` files above it are incomplete.
     for part in parts.iter().rev() {
-        fs.rename(
-            &path(part.base, FileState::Cleaned),
-            &path(part.base, FileState::Swap),
-        )?;
+        let cleaned = path(part.base, FileState::Cleaned);
+        fs.rename(&cleaned, &path(part.base, FileState::Swap))?;
         fs.sync_dir(dir)?;
     }
     rename_files(&**fs, dir, base, FileState::Live, FileState::Deleted)?;
     fs.sync_dir(dir)?;
+    // One at a time, because a load deletes a live segment that is between two `.swap` files.
     for part in &parts {
-        fs.rename(
-            &path(part.base, FileState::Swap),
-            &path(part.base, FileState::Live),
-        )?;
+        let swap = path(part.base, FileState::Swap);
+        fs.rename(&swap, &path(part.base, FileState::Live))?;
+        fs.sync_dir(dir)?;
     }
-    fs.sync_dir(dir)?;
     Ok(parts.iter().map(|part| part.base).collect())
+}
+
+/// Whether the file `swap` is a part of a split whose old segment, one of `files`, has already been renamed to `.deleted`.
+pub(super) fn is_part(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    files: &[SegmentFile],
+    swap: SegmentFile,
+) -> Result<bool> {
+    let swap_bytes = fs.stat(&dir.join(swap.name()))?.len;
+    let is_swap = |part: &Part| part.base == swap.offset && part.end - part.start == swap_bytes;
+    for old in files {
+        if old.state != FileState::Deleted || old.kind != SegmentFileKind::Log {
+            continue;
+        }
+        let file = fs.open(&dir.join(old.name()), OpenMode::Read)?;
+        let size_bytes = file.len()?;
+        let parts = match parts_of(file, size_bytes) {
+            Err(e) if !e.is_io() => continue,
+            parts => parts?,
+        };
+        if parts.iter().any(is_swap) && parts.iter().any(|part| part.base != old.offset) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Divides a segment into parts. Each part takes batches as long as their offsets are at most `MAX_RELATIVE_OFFSET` above its base
 /// offset. Invalid bytes at the end of the file stay with the last part, where recovery handles them.
-fn parts_of(segment: &Arc<Segment>) -> Result<Vec<Part>> {
-    let size_bytes = segment.size_bytes();
-    let mut scan = BatchScan::headers(Arc::clone(segment.file()), 0..size_bytes);
+fn parts_of(file: Arc<dyn File>, size_bytes: u64) -> Result<Vec<Part>> {
+    let mut scan = BatchScan::headers(file, 0..size_bytes);
     let mut parts: Vec<Part> = Vec::new();
     loop {
         let scanned = match scan.next_batch() {
