@@ -311,7 +311,8 @@ impl Refresher {
         if self.replay(seen)? != Progress::AtEnd {
             return Ok(false);
         }
-        // New batches may come from a restarted owner, which first replaces the writer history. So check the directory again.
+        // New batches may come from an owner that has just restarted or truncated. It then replaces the file of the writer history
+        // first, so check the directory again.
         if self.published.end_offset() != end && !self.has_entries_of(Some(before)) {
             return Ok(false);
         }
@@ -430,7 +431,7 @@ impl Refresher {
         }
         let end = self.published.end_offset();
         let progress = self.replay(seen)?;
-        // The new batches may come from a restarted owner, which first adds to the writer history. So check the history again.
+        // The new batches may come from an owner that has just restarted or truncated, so check the writer history again.
         if self.published.end_offset() > end && !self.refresh_writers(seen)? {
             return Ok(Attempt::Reload(Offset::ZERO));
         }

@@ -110,9 +110,8 @@ impl Salvage {
     }
 }
 
-/// Returns the offset after a corrupt range, limited to the offsets that the segment can hold.
-/// At the end of the log no later batch bounds the
-/// range, so the offset comes from the recovery point and, if it is consistent, the header of the corrupt batch.
+/// Returns the offset after a corrupt range, limited to the offsets that the segment can hold. At the end of the log no later batch
+/// bounds the range, so the offset comes from the recovery point and, if it is consistent, the header of the corrupt batch.
 pub(super) fn known_end(lost: &Corruption, segment: &Segment, recovery_point: Offset) -> Offset {
     let end = match lost.header {
         _ if lost.offsets.end < Offset::MAX => lost.offsets.end,
