@@ -23,8 +23,8 @@ pub struct LogBounds {
     pub start: Offset,
     /// The log end offset.
     pub end: Offset,
-    /// The last stable offset, or a lower bound that the caller imposes. Records at or above it are not cleaned, because they may belong
-    /// to an open transaction or be unreplicated.
+    /// The last stable offset, or a smaller offset if the caller wants to protect more records. Records at or above it are not cleaned,
+    /// because they may belong to an open transaction or be unreplicated.
     pub last_stable: Offset,
 }
 

@@ -71,7 +71,7 @@ impl<'a> Eraser<'a> {
         // Delete the key index, klog's files for finding records by key. It may contain a key even if none of its records is left.
         self.log.key_files().erase()?;
         if let Some(last) = affected.last() {
-            // The active segment cannot be replaced, so roll it first.
+            // If the last affected segment is the active one, roll it first, because the active segment cannot be replaced.
             if last.base_offset() == self.log.ends().0.segment_base {
                 self.log.roll_for_upkeep()?;
             }
@@ -82,8 +82,8 @@ impl<'a> Eraser<'a> {
             // Tell readers that keys may be gone. This precedes the error check, because a failed rewrite may have replaced the segment.
             self.log.published().note_erasure();
             rewritten?;
-            // Delete each old segment before rewriting the next, so that only one extra copy takes disk space. The largest time makes
-            // every delayed deletion due now.
+            // Delete each old segment before rewriting the next, so that only one extra copy takes disk space. A replaced segment is
+            // normally deleted after a delay. Passing the largest possible time as "now" ends all such delays.
             drop(segment);
             self.log.remove_due(TimestampMs(i64::MAX))?;
         }

@@ -30,7 +30,8 @@ pub struct Examined {
 
 impl Examined {
     /// Changes the snapshot as if a segment were split at `end`, so that a dry run can predict what cleaning the first part would free.
-    /// All of that part counts as dirty, and the records from `end` on are uncleanable.
+    /// Here `end` is not the end of the log, but an offset inside that segment with its file position. The segment's records before
+    /// `end` count as dirty, and the records from `end` on are uncleanable.
     pub(crate) fn split_at(mut self, end: LogEnd) -> Self {
         self.end = end;
         self.cleanable.first_dirty = self.cleanable.first_dirty.min(end.segment_base);
@@ -82,7 +83,7 @@ pub fn examine(
             largest_timestamp,
         });
     }
-    // An empty active segment would not be rolled.
+    // Add the imaginary segment, unless the active segment is empty and would therefore not be rolled.
     if active == Active::AsIfRolled && segments.last().is_some_and(|last| last.bytes > 0) {
         segments.push(DirtySegment {
             base: end.offset,

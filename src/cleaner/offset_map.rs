@@ -5,7 +5,10 @@
 //!
 //! The table uses linear probing, and its used slots are sorted by hash. A key's *home*, the first slot that is probed, increases with
 //! its hash. A key is stored at its home, or after it if keys with smaller hashes are in the way. This order lets the table grow in
-//! place, so it takes only the memory that the keys need, and growing does not exceed the limit.
+//! place, so it takes only the memory that the keys need, and does not have to build a second table.
+//!
+//! Probing does not wrap around. Keys that are pushed past the last home are stored in *overflow slots* at the end of the table. The
+//! memory limit bounds only the number of homes, so the overflow slots can exceed it slightly.
 //!
 //! Implements tests/spec/cleaner.md 7 and docs/reference/compatibility.md D80.
 
@@ -19,7 +22,7 @@ pub const SLOT_BYTES: u64 = 24;
 
 /// The initial number of slots.
 const FIRST_SLOTS: usize = 1024;
-/// The number of slots that are added when probing runs past the end of the table.
+/// The number of overflow slots that are added when probing runs past the end of the table.
 const EXTENSION_SLOTS: usize = 64;
 /// A table that is below its maximum size grows when more than this fraction (numerator, denominator) is used.
 const USED_BEFORE_GROWTH: (usize, usize) = (7, 10);
@@ -85,8 +88,8 @@ pub struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// Creates a map with at most `memory_bytes` of slots, of which the fraction `load_factor` may be used. Fails with INVALID_CONFIG
-    /// if the factor is invalid or not even one key fits (tests/spec/cleaner.md 3.11).
+    /// Creates a map with at most `memory_bytes` of slots, not counting overflow slots. The fraction `load_factor` of them may be used.
+    /// Fails with INVALID_CONFIG if the factor is invalid or not even one key fits (tests/spec/cleaner.md 3.11).
     pub fn new(memory_bytes: u64, load_factor: f64) -> Result<Self> {
         let mut key = [0; 16];
         getrandom::fill(&mut key).map_err(|e| {
@@ -196,8 +199,10 @@ impl OffsetMap {
         }
     }
 
-    /// Maps a key to an offset. The new offset replaces the previous one even if the new one is smaller. Fails if the map is full, even
-    /// for a key that it already has, as Kafka's mapping stops there too (tests/spec/cleaner.md 5.3).
+    /// Maps a key to an offset. The new offset replaces the previous one even if the new one is smaller.
+    ///
+    /// Fails if the map is full, even if the key is already in the map and would need no new slot. This matches Kafka, whose cleaner
+    /// stops adding records as soon as its map is full (tests/spec/cleaner.md 5.3).
     pub fn put(&mut self, hash: KeyHash, offset: Offset) -> Result<()> {
         self.replace(hash, offset).map(drop)
     }
@@ -222,8 +227,11 @@ impl OffsetMap {
 
     /// Stores a key that is not in the map yet. `place` is where it belongs unless the table has to grow first.
     fn insert(&mut self, hash: KeyHash, offset: Offset, place: Place) -> Result<()> {
-        let (used, of) = USED_BEFORE_GROWTH;
-        let place = if self.homes < self.slots_max && (self.keys + 1) * of > self.homes * used {
+        let (numerator, denominator) = USED_BEFORE_GROWTH;
+        let can_grow = self.homes < self.slots_max;
+        // Whether the keys, including the new one, would use more than that fraction of the homes.
+        let is_crowded = (self.keys + 1) * denominator > self.homes * numerator;
+        let place = if can_grow && is_crowded {
             self.grow()?;
             self.place_of(hash)
         } else {
@@ -458,7 +466,7 @@ mod tests {
         assert!(map.memory_bytes() < 40_000 * SLOT_BYTES);
         fill(&mut map, 10_000..900_000);
         assert!(map.is_full());
-        // The overflow slots at the end of the table take a little extra memory.
+        // The limit allows 1,000,000 homes. The overflow slots are not counted against it, and take a little extra memory.
         assert!(map.memory_bytes() < 1_050_000 * SLOT_BYTES);
     }
 

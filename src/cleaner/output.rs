@@ -81,7 +81,7 @@ impl<'l> Files<'l> {
         if let Some(writer) = &self.writer {
             let size = writer.segment().size_bytes() + self.buffer.len() as u64;
             let base = writer.segment().base_offset();
-            // An empty segment accepts any batch, because a new segment would have no more space.
+            // An empty segment is never full. A batch that is larger than `bytes_max` would not fit in the next segment either.
             let is_full = size > 0 && size + bytes.len() as u64 > self.bytes_max;
             if is_full {
                 written += self.start_segment(header.base_offset)?;
@@ -115,6 +115,7 @@ impl<'l> Files<'l> {
         if let Some(writer) = &mut self.writer
             && written > 0
         {
+            // `store` writes the bytes to the file. `commit` then adds the batches to the segment's size and indexes, and does not sync.
             writer.store(&self.buffer)?;
             writer.commit(&self.headers);
         }

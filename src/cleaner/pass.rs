@@ -5,9 +5,9 @@
 //!    merged, and each such *group* is rewritten on its own.
 //!
 //! The log does not change until a group's new segments are complete on disk. A swap then replaces the old segments atomically: it
-//! renames the synced `.cleaned` files to `.swap`, renames the old files to `.deleted`, and drops the `.swap` suffix. Erasing a key
-//! copies and swaps segments in the same way. A pass that stops early leaves the groups that it has swapped. That is harmless, because
-//! cleaning them again gives the same result.
+//! renames the synced `.cleaned` files to `.swap`, renames the old files to `.deleted`, and drops the `.swap` suffix. `erase.rs`, which
+//! removes all records of a key, copies and swaps segments in the same way. If a pass stops early, the groups that it has swapped stay
+//! cleaned. That is harmless, because cleaning them again gives the same result.
 //!
 //! Both phases check the CRC of every batch (docs/reference/compatibility.md D81). A key with a flipped bit must not cause a valid
 //! record to be dropped, and a corrupt batch must not be rewritten with a new, valid CRC.
@@ -200,8 +200,8 @@ struct Pass<'a> {
 impl Pass<'_> {
     /// Runs both phases, and returns the new first dirty offset.
     fn run(&mut self) -> Result<Offset> {
-        // A pass that was stopped may not have waited out the throttle delay for its bytes. Wait for the rest of that delay first, or
-        // each new attempt would read more bytes and lengthen it.
+        // An earlier pass may have been stopped while it was waiting for the throttle. The throttle still counts that pass's bytes, so
+        // wait for the rest of its delay before reading anything. Otherwise each new attempt would read more bytes and lengthen the delay.
         self.reporter.wait_for_throttle(0)?;
         // Collect the aborted transactions of each segment, including any that its transaction index lacks. An aborted record that was
         // mistaken for a committed one would replace the last committed value of its key.
@@ -372,8 +372,9 @@ impl Pass<'_> {
             // The mapped range also covers an offset gap at the end of the segment (KAFKA-8764).
             self.map.set_latest_offset(next + -1);
         }
-        // Make the commit markers durable before older records are dropped. Otherwise power loss could undo the commit of a record after
-        // the flushed record that it supersedes is gone.
+        // Make the commit markers durable before older records are dropped. Suppose that a transactional record supersedes an older,
+        // flushed one, and its commit marker is not synced. If the older record were dropped, a power loss could then remove the marker,
+        // and the key would have no committed value left.
         if mapping.has_txns && self.options.purpose == Purpose::Clean {
             self.log.sync_markers()?;
         }
@@ -472,7 +473,8 @@ impl Pass<'_> {
             let locate = |e| source.name.locate(e, &scanned);
             let batch = source.reader.bytes_of(&scanned).map_err(locate)?;
             let is_control = header.attributes.is_control();
-            // A data batch uses the same type as a marker. For it, `can_discard` means that its transaction was aborted.
+            // A `Marker` is also built for a data batch, so that the code below handles both alike. For a data batch, `can_discard` means
+            // that its transaction was aborted.
             let marker = if is_control {
                 copy.transactions.on_control(&batch).map_err(locate)?
             } else {
@@ -580,7 +582,8 @@ fn map_batch(
     decoder.begin(batch)?;
     loop {
         keys.clear();
-        // `give_usual` is the decoder's fast path, used here for uncompressed batches. The loop below decodes the records that it leaves.
+        // `give_usual` is the decoder's fast path, used here for uncompressed batches. It may stop early, and the loop below then decodes
+        // the remaining records.
         if !decoder.is_inflating() {
             decoder.give_usual(batch, CHUNK_RECORDS, |parts| {
                 let hash = match parts.key.of(batch.bytes()) {

@@ -2,8 +2,8 @@
 //! Groups can finish records out of order, so this also removes records from the middle of the log.
 //!
 //! The other records keep their offsets. A batch with no record left is dropped, unless it has a producer id or is the last batch of
-//! the new segment. Such a batch remains as an empty batch, so that producer sequences stay complete, and an offset gap between two
-//! segments still means lost records.
+//! the new segment. In both cases it remains as an empty batch. The first rule keeps producer sequences complete. The second keeps
+//! the segment's last offset, because klog takes an offset gap between two segments as a sign of lost records.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -57,8 +57,11 @@ impl Needed {
         offset >= self.from || self.offsets.binary_search(&offset).is_ok()
     }
 
-    /// Returns whether every offset in `range` that `later`, a more recent set, needs is also needed here.
+    /// Returns whether this set contains all offsets of `later`, a more recent set, within `range`. If not, a consumer group was created
+    /// or reset meanwhile, and a rewrite that is based on this set would remove records that are needed again.
     pub(crate) fn includes(&self, later: &Self, range: &Range<Offset>) -> bool {
+        // `later` has two parts: all offsets from `later.from` on, and the listed ones. The first must not start earlier in `range` than
+        // the same part of this set. The second is checked offset by offset.
         later.from.max(range.start) >= self.from.min(range.end)
             && later
                 .listed(range)
@@ -182,8 +185,9 @@ impl<'a> QueueCleaner<'a> {
 
     /// Replaces consecutive closed segments, which end at the offset `end`, with one segment. Returns the number of bytes written.
     ///
-    /// Once the new segment is complete, `confirm` receives a closure that atomically swaps it in. `confirm` must either call that
-    /// closure or fail. The swap fails if the log's truncation counter is no longer `shape`.
+    /// `confirm` lets the caller check that none of the removed records has become needed again. Once the new segment is complete,
+    /// `confirm` receives a closure that atomically swaps it in, and must either call that closure or fail. The swap fails if the log's
+    /// truncation counter is no longer `shape`.
     pub(crate) fn rewrite(
         &mut self,
         segments: &[Arc<Segment>],

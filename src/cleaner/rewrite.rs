@@ -170,8 +170,8 @@ impl Rewriter {
         let uses_bitmap = self.superseded.covers(batch.header());
         loop {
             self.judged.clear();
-            // `give_usual` is the decoder's fast path, used here for uncompressed batches. The loop below decodes the records that it
-            // leaves.
+            // `give_usual` is the decoder's fast path, used here for uncompressed batches. It may stop early, and the loop below then
+            // decodes the remaining records.
             if uses_bitmap && !self.decoder.is_inflating() {
                 self.decoder.give_usual(batch, CHUNK_RECORDS, |parts| {
                     let facts = RecordFacts {
@@ -286,6 +286,7 @@ impl Rewriter {
         const STEP_BYTES: u128 = 1024;
         let mut all = 0;
         let mut steps: Vec<(Offset, u128)> = Vec::new();
+        // This call only visits the records, so the closure returns false for each.
         self.mark_dropped(batch, |record| {
             all += uncompressed_bytes(record);
             if all >= steps.last().map_or(0, |(_, bytes)| *bytes) + STEP_BYTES {

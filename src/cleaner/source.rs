@@ -56,8 +56,10 @@ impl Source {
         }
     }
 
-    /// Returns the next batch. Any defect fails with CORRUPT_MESSAGE, and is not skipped. With a corrupt, higher base offset, for
-    /// example, old records would supersede newer ones. A batch above the memory limit fails with TOO_LARGE.
+    /// Returns the next batch. Fails with CORRUPT_MESSAGE at a defect, and with TOO_LARGE if the batch is above the memory limit.
+    ///
+    /// A defect is never skipped or tolerated, because the cleaner could then drop valid records. For example, suppose that corruption
+    /// has raised the base offset of an old batch. Its records would look like the latest ones, and supersede newer values of their keys.
     pub(super) fn next(&mut self) -> Result<Option<Scanned>> {
         let scanned = match self.reader.step().map_err(|e| e.in_file(&self.name.0))? {
             Step::Batch(scanned) => scanned,

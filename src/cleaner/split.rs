@@ -57,8 +57,9 @@ fn rewrite(
         // A split needs no offset map, so the map gets 0 bytes.
         &PassOptions::new(log.now(), 0),
     );
-    // The log may have a disk space limit, and delete its oldest records when it reaches that limit. A batch that is followed by at
-    // least that many bytes will then be deleted anyway, so all such batches stay together in the first part.
+    // The log may have a disk space limit, and delete its oldest records when it reaches that limit. It can then retain at most
+    // `retained_bytes_max` bytes. A batch that is followed by at least that many bytes will be deleted anyway. Splitting among such
+    // batches would gain nothing, so they all stay together in the first part.
     let retained_bytes_max = match log.budget() {
         Some(budget) if log.config().deletes_when_full() => budget.limit,
         _ => u64::MAX,

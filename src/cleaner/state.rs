@@ -73,7 +73,7 @@ impl States {
             .any(|state| matches!(state, State::InProgress(_) | State::Aborted(_)))
     }
 
-    /// Asks all running tasks to stop, without changing any state.
+    /// Asks all running tasks to stop. Unlike [`Self::abort_and_pause`], this does not pause their logs.
     pub fn abort_all(&self) {
         for state in self.0.values() {
             if let State::InProgress(watch) = state {

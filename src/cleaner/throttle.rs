@@ -51,7 +51,8 @@ impl Throttle {
 
     /// Counts bytes that were read or written, and waits until the rate allows them.
     pub fn passed(&self, bytes: u64) {
-        // The whole lifetime of the throttle counts as the age of the pass. The closure never fails, so neither does the call.
+        // `pause` needs to know how long the pass has been running. No pass is given here, so the time since the throttle was created
+        // is used. The closure never fails, so neither does the call.
         let _ = self.pause(bytes, self.origin.elapsed(), &|| Ok(true));
     }
 
