@@ -5,6 +5,9 @@
 //!
 //! A log directory keeps a *reserve* of space for the writes that free space, such as tombstones. The *rank* of a write says how much of
 //! that space it may use; an append starts with the lowest, `Plain`. The *listener* is the manager's set of hooks (`link.rs`).
+//!
+//! Before the first append after loading, `prepare_first_append` lowers any consumer group position that is beyond the log end offset.
+//! The group would otherwise skip the new records. That step may block.
 
 use crate::config::{LogConfig, TimestampType};
 use crate::error::{Error, ErrorKind, Result};
@@ -31,7 +34,8 @@ pub(crate) struct AppendContext<'a> {
     pub(crate) precondition: Option<&'a mut dyn Precondition>,
     /// A callback that receives the assigned offsets before the write, and may reject it. Only a leader append calls it.
     pub(crate) witness: Option<&'a dyn Witness>,
-    /// What the caller has already decided about the space of this append.
+    /// Set if the caller has already dealt with space for this append. It has the rank to try if the first attempt finds no space, and
+    /// says whether unconsumed records were already deleted for the append.
     pub(crate) admitted: Option<Admitted>,
 }
 
@@ -57,7 +61,7 @@ pub(crate) trait Precondition: std::fmt::Debug + Send + Sync {
 
 /// The state that one attempt of an append passes to the next.
 struct Retry {
-    /// How far the next attempt may fill the directory.
+    /// How much of the reserve the next attempt may use.
     rank: Rank,
     /// Whether unconsumed records were already deleted to free space for this append.
     losses: Losses,
@@ -159,8 +163,8 @@ impl Log {
         if !has_open_txn {
             return append();
         }
-        // Consumers cannot pass the transaction until it ends, so they could never free space. The marker may therefore use all reserved
-        // space.
+        // This marker must not be rejected for lack of space. Consumers cannot read past the transaction until it ends, so the space of
+        // consumed records could never be freed. `essential` lets the append use the whole reserve.
         self.essential(append)
     }
 
@@ -253,8 +257,8 @@ impl Log {
         }
         self.prepare_first_append()?;
         if may_flush {
-            // A changed `klog.properties` (the log's stored configuration) is synced now. The flush would store it after the write, when
-            // a failure could no longer leave the log unchanged.
+            // Sync a changed `klog.properties` (the log's stored configuration) before the write, so that a failure leaves the log
+            // unchanged. Otherwise the flush would store the file, and could fail when the records are already appended.
             while let Err(error) = self.flusher.sync_properties() {
                 self.retry_if_space_is_freed(error, Need::of(self, Request::of(0)))?;
             }
@@ -334,13 +338,15 @@ impl Log {
         let Err(error) = self.retry_if_resumed(error) else {
             return Ok(());
         };
-        // On a full disk, tombstones start again with a part of the reserve, because compaction can free nothing without them.
+        // If a batch of tombstones finds the disk full, it borrows a part of the reserve, and the append starts again. Compaction can
+        // free nothing without tombstones.
         if self.should_borrow(&error, incoming) {
             debug_assert!(retry.borrowing.is_none(), "an append borrows only once");
             let borrowing = self.dir_health().space().borrow(Borrower::Tombstones);
             *retry = Retry::new(admitted, Some(borrowing));
             return Ok(());
         }
+        // For a lack of space, `find_space` raises the rank or frees space. It returns any other error, which ends the append.
         let chosen = admitted.map(|write| write.rank);
         retry.rank = self.find_space(error, incoming, retry.rank, chosen, &retry.losses)?;
         Ok(())
@@ -455,13 +461,13 @@ impl Log {
         self.writer.lock().store_first_epoch()
     }
 
-    /// Whether the next append must first add an entry to the *writer history* (`klog.writers`), as it must after each load or
-    /// truncation. That costs syncs.
+    /// Whether the next append must first add an entry to the *writer history* (`klog.writers`), as it must after loading and after
+    /// a truncation. That file records where appends resumed, so that a reused offset can be detected. Adding an entry costs syncs.
     pub(crate) fn lacks_writer(&self) -> bool {
         self.writer.lock().lacks_writer()
     }
 
-    /// Runs the syncs that must precede the first append after a load, so that this append need not wait for them.
+    /// Runs the syncs that must precede the first append after loading, so that this append need not wait for them.
     pub(crate) fn start_writer(&self) -> Result<()> {
         self.prepare_first_append()?;
         loop {

@@ -20,10 +20,10 @@
 //! - A *witness* is a callback of the caller that receives the assigned offsets before step 4, and may still reject the write.
 //! - The *rank* of a write says how much of the directory's reserved space it may use. `Plain` writes use none.
 //!
-//! The append locks are held across the sync of step 4, because the entry names the position of each batch. Those bytes cannot be
-//! written before the sync, or a power cut could keep only some of them, and no later append can be written before them. So appends
-//! to these logs wait for that one sync. If the write has a commit, so does every use of the committed offsets. Reads and other logs
-//! do not wait.
+//! The append locks are held across the sync of step 4, because the entry names the position of each batch. The batches cannot be
+//! written to the segments before the sync, because a power cut could then keep only some of them. A later append must follow them in
+//! the segment, so appends to these logs wait for that one sync. If the write commits offsets, every use of the committed offsets waits
+//! too. Reads and other logs do not wait.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ use crate::types::{LeaderEpoch, Offset, TimestampMs};
 const PART_BYTES_MAX: usize = 256;
 /// The most bytes that the tails and the new batches of an entry may have together, if it is to carry the tails.
 const CARRIED_BYTES_MAX: u64 = 256 << 10;
-/// Those bytes are also limited to the journal's size divided by this number.
+/// The tails and the new batches together are also limited to the journal's size divided by this number.
 const JOURNAL_PER_CARRIED_BYTE: u64 = 8;
 
 /// A batch for a log, or a condition on it.
@@ -74,7 +74,8 @@ pub(crate) struct Refusal {
     pub(crate) error: Error,
     /// The index of the failed write in its group, and that of the item in the write. `None` if no single item caused the failure.
     pub(crate) at: Option<(usize, usize)>,
-    /// The space that was needed: in the log of that item if that log has reached its own size limit, and otherwise in the directory.
+    /// The space that the write needed. If the failed item's log has reached its own size limit, this is the space needed in that log.
+    /// Otherwise it is the space needed in the whole directory.
     pub(crate) request: Request,
 }
 
@@ -268,8 +269,8 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
         if steps.is_empty() {
             let health = Arc::clone(&claim.health);
             announce(writes)?;
-            // If the failure took the directory offline, the write may be in the journal, and no other write can reuse its offsets. So
-            // they stay announced.
+            // If `commit` fails, report to the witnesses that the offsets were not used. The exception is a failure that took the
+            // directory offline. The write may then be in the journal, and no other write can reuse its offsets.
             commit(&mut written, claim).inspect_err(|_| {
                 if health.check().is_ok() {
                     retract(writes);
@@ -460,11 +461,13 @@ impl Claim {
         request.bytes += entry.bytes;
         request.transient = entry.transient;
         request.reused = entry.reused;
+        // `judge` takes the directory offline if the error is a disk failure.
         let held = health.space().claim(&request).map_err(|e| Refusal {
             request,
             ..Refusal::of(at, health.judge(e))
         })?;
-        // A later compaction or split may copy these batches, so the directory must keep enough space free for that.
+        // A later compaction or segment split may have to copy these batches. Raise each log's *demand*, the space that the directory
+        // keeps free for such a copy.
         if request.rewrite > 0 {
             for share in shares {
                 let rewrite = share.request().rewrite;

@@ -39,8 +39,10 @@ impl Log {
         let own_end = self.end_offset();
         let readable = source.first_readable();
         let start = source.start_offset();
-        // The copy must start over if a truncation has lowered the source's log start offset, or has left a gap between that offset
-        // and the source's first segment.
+        // The copy must start over if a truncation has changed where the source begins. There are two cases:
+        // - The source now begins before the copy, because the truncation has lowered its log start offset.
+        // - The source begins after the copy, and after its own log start offset. A full truncation has left that gap before its first
+        //   segment. Retention leaves no such gap.
         let starts_elsewhere = own_first > readable || (own_first < readable && start < readable);
         let from = if starts_elsewhere {
             readable
@@ -60,8 +62,9 @@ impl Log {
         // Before format v2, the base offset of a compressed message is stored inside it, so the first readable offset is used instead.
         let first = BatchHeader::parse(batches).filter(BatchHeader::is_v2);
         let first = first.map_or(readable, |first| first.base_offset.min(readable));
-        // The copy also starts over if it has no record that the source still has, unless it ends exactly where the source's first batch
-        // begins. If the source's log start offset is inside a batch, the copy begins with that whole batch.
+        // The copy also starts over if it has no record that the source still has (`own_end <= readable`). That is unnecessary if it
+        // ends exactly at `first`, where the source's first batch begins. `first` is below `readable` if the source's log start offset
+        // is inside a batch, because the copy then begins with that whole batch.
         if starts_elsewhere || (own_end <= readable && own_end != first) {
             return Ok(CopyStep::BeginAt { first, start });
         }

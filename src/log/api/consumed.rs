@@ -11,14 +11,18 @@ impl Log {
     /// Returns the offset to commit, and the identity of the records below it. Returns `None` unless the log is read-only.
     ///
     /// The *identity* is stored with a commit, and shows later whether the offset still refers to the same records. It describes them as
-    /// of the last refresh, even if the process that owns the log has replaced them since. The offset is `offset`, lowered to the first
-    /// offset that a truncation has removed since the log's truncation counter was `truncations`.
+    /// of the last refresh, when this process last read the log's state from disk. The process that owns the log may have replaced them
+    /// since.
+    ///
+    /// The returned offset is normally `offset`. `truncations` is an earlier value of the log's truncation counter. If a truncation since
+    /// then has removed records below `offset`, the first removed offset is returned instead.
     pub(crate) fn identify_seen(
         &self,
         offset: Offset,
         truncations: u64,
     ) -> Option<(Offset, CommitIdentity)> {
-        // The identity is read first, so that the history of truncations has every truncation that the identity reflects.
+        // Read the identity before looking for truncations. In the other order, a refresh in between could give the identity of the
+        // records after a truncation, with an offset that was not lowered for it.
         let identity = self.refresher.as_ref()?.identity();
         let removed = self.published.first_removed_below(offset, truncations);
         let offset = removed.unwrap_or(offset);

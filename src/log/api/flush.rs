@@ -95,15 +95,18 @@ impl Log {
         self.flusher.flush_scheduled()
     }
 
-    /// Syncs the segments whose rolls have deferred their sync. If an append has requested the *roll marker*, the file that tells
-    /// recovery which segments may be unsynced, creates that instead.
+    /// Does the background work for *deferred* rolls, which start a new segment without waiting for the sync of the old one. Normally
+    /// this syncs the old segments.
+    ///
+    /// A deferred roll needs the *roll marker*, the file that tells recovery which segments may be unsynced. If an append has requested
+    /// that file, this call only creates it.
     pub(crate) fn sync_deferred_rolls(&self) -> Result<()> {
         self.flusher.sync_deferred_rolls()
     }
 
     /// Stores the indexes and a producer snapshot of a large active segment. From the next checkpoint on, recovery and readers in other
-    /// processes can skip its synced part. A failure is not returned, because they then only scan more. A failure that may have lost data
-    /// takes the directory offline.
+    /// processes can skip its synced part. A failure is not returned, because they then only have to scan more of the segment. A failure
+    /// that may have lost data still takes the directory offline.
     pub(crate) fn summarize(&self) {
         if self.published.ends().0.position >= crate::log::writer::SUMMARY_BYTES_MIN
             && let Err(error) = self.flusher.summarize()
@@ -173,7 +176,7 @@ impl Log {
     }
 
     /// Shuts the log down cleanly: its records, indexes and a producer snapshot become durable. Later calls on the log fail with
-    /// CLOSED. That is so even if this call fails; the next load then runs recovery. A read-only log writes nothing.
+    /// CLOSED. That is so even if this call fails; the next startup then runs recovery. A read-only log writes nothing.
     #[doc(hidden)]
     pub fn close(&self) -> Result<()> {
         if self.local.is_read_only() {
@@ -191,7 +194,8 @@ impl Log {
         self.flusher
             .close()
             .map_err(|e| resumed.err().unwrap_or(e))?;
-        // The manifest, the file that lists the log's segments, may still be written by the call that closed the log.
+        // Add the new segments to the manifest, the file that lists the log's segments. A closed log normally does not write that file.
+        // `was_open` allows it for the call that has just closed the log, but not for a repeated close.
         self.remover.list_new_segments(was_open);
         Ok(())
     }

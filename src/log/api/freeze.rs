@@ -1,6 +1,11 @@
-//! Freezes a log, in order to delete it or to switch it to the files of a copy in another directory.
+//! Freezes a log, so that it can be deleted or moved to another log directory. While a log is frozen, changes wait and reads continue.
 //!
-//! While a log is frozen, changes wait and reads continue. A move keeps the same [`Log`], so handles stay valid.
+//! A *move* first copies the records into a second log in the target directory. This is Kafka's future log, here called the *copy*.
+//! The manager then freezes the original log, and finishes the move:
+//!
+//! 1. It copies the last records and closes the copy. [`Frozen::write_state`] adds the leader epochs and the producer state.
+//! 2. It gives the copy's directory its final name, loads the copy from there, and calls [`Frozen::restore_epochs`].
+//! 3. [`Frozen::go_on_from`] switches the original [`Log`] object to the copy's files. The application's handles to it stay valid.
 //!
 //! Implements tests/spec/manager.md 9.3, 9.4.
 
@@ -21,7 +26,8 @@ pub struct Frozen<'l> {
     log: &'l Log,
     /// Excludes flushes, which would sync files that the move is about to abandon.
     _flush: FlushGuard<'l>,
-    /// Excludes changes to the log's manifest, the file that lists its segments.
+    /// The lock of the log's *manifest*, the file that lists its segments. It keeps other threads from writing that file while the
+    /// directory is renamed. The value inside the lock is not used here.
     _manifest: parking_lot::MutexGuard<'l, Option<Offset>>,
 }
 
@@ -36,7 +42,10 @@ impl Log {
             _flush: flush,
             _manifest: self.remover.freeze_manifest(),
         };
-        // No replay of the directory's journal of atomic writes may write to files that are about to be moved or deleted.
+        // Writes that span several logs are first stored in the log directory's *journal*, a write-ahead log. After a crash, startup
+        // replays the journal into the segments. It must not do that to segments that have been moved or deleted.
+        // `leave_journal` syncs the journaled writes to the segments below an offset, so that they are never replayed. `Offset::MAX`
+        // selects all segments of this log.
         self.local.leave_journal(Offset::MAX).map(|()| frozen)
     }
 
@@ -51,13 +60,14 @@ impl Log {
 }
 
 impl Frozen<'_> {
-    /// Durably writes the leader epochs and the producer state into `dir`, for a copy whose log end offset is `end`. They cannot be
-    /// rebuilt from the batches once records have been deleted.
+    /// Durably writes the frozen log's leader epochs and producer state into `dir`, the directory of the copy. `end` is the copy's log
+    /// end offset. The copy cannot rebuild this state from its batches, because the batches that it came from may have been deleted.
     pub fn write_state(&self, fs: &dyn FileSystem, dir: &Path, end: Offset) -> Result<()> {
         let writer = self.log.writer.lock_frozen();
         let epochs = epoch_checkpoint::write(writer.epochs().entries());
         replace_file(fs, &dir.join(epoch_checkpoint::FILE), &epochs)?;
-        // No load uses a producer snapshot at or below the log start offset.
+        // The producer snapshot would be at the offset `end`. Loading deletes any snapshot at or below the log start offset, so writing
+        // one there is useless.
         if end <= self.log.start_offset() {
             return Ok(());
         }
@@ -66,22 +76,29 @@ impl Frozen<'_> {
         fs.sync_dir(dir)
     }
 
-    /// Durably replaces the leader epochs of a loaded copy with those of the log. Loading the copy has dropped the epochs without
-    /// records.
+    /// Durably replaces the leader epochs of `copy` with those of the frozen log. Call it after loading the copy.
+    ///
+    /// [`Self::write_state`] has already written these epochs, but loading drops an epoch that has no records yet. The log stays in use
+    /// during a move, and must not lose such an epoch.
     pub fn restore_epochs(&self, copy: &Log) -> Result<()> {
-        let own = self.log.writer.lock_frozen().epochs().clone();
-        (copy.writer.lock_frozen())
-            .change_epochs(|epochs| std::mem::replace(epochs, own) != *epochs)
+        let original_epochs = self.log.writer.lock_frozen().epochs().clone();
+        (copy.writer.lock_frozen()).change_epochs(|copy_epochs| {
+            let has_changed = *copy_epochs != original_epochs;
+            *copy_epochs = original_epochs;
+            has_changed
+        })
     }
 
-    /// Switches the log to the files of `copy`, which holds the same records.
+    /// Switches the frozen log to the files of `copy`, which holds the same records. Later reads and appends use those files.
     #[expect(
         clippy::needless_pass_by_value,
         reason = "the copy is unusable afterwards"
     )]
     pub fn go_on_from(&self, copy: Log) {
-        // The interval of `flush.ms` starts again. The old `.deleted` files are removed with the old directory.
+        // Closing the copy has synced all records. That counts as a flush, so the interval of `flush.ms` starts again.
         self.log.flusher.note_flushed();
+        // The *retired* files are the `.deleted` files that wait for their delayed deletion. They are in the old directory, which the
+        // move deletes as a whole, so the log no longer has to track them.
         self.log.remover.forget_retired();
         self.log
             .writer
@@ -93,11 +110,16 @@ impl Frozen<'_> {
     pub fn mark_deleted(&self) {
         let mut writer = self.log.writer.lock_frozen();
         self.log.local.mark_deleted();
+        // A log's *demand* is the space that its log directory keeps free for it, for example to compact a segment. A deleted log needs
+        // no such space, so this sets its demand to zero.
         writer.update_demand();
         self.log.published.wake_all();
     }
 
-    /// Rejects appends until the log is reopened. A failed move calls this if the log's directory may no longer be the current copy.
+    /// Rejects appends until the log is reopened.
+    ///
+    /// The manager calls this if a move has failed and could not be undone. The next startup may then complete the move, and use the
+    /// files in the target directory. Records that were appended to the old directory meanwhile would be lost.
     pub fn refuse_appends(&self, cause: Error) {
         self.log.writer.lock_frozen().mark_broken(cause);
     }

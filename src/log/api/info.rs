@@ -187,8 +187,10 @@ impl Log {
     }
 
     /// Makes the high watermark manual: from now on the caller sets it, as a broker must. It resumes at its last checkpointed value,
-    /// or at the log start offset if there is none. It stays at the log end offset if the log has been appended to since its load, or
-    /// was passed to `get_or_create_log` without a manual high watermark.
+    /// or at the log start offset if there is none.
+    ///
+    /// In two cases it stays at the log end offset instead: if the log has been appended to since it was loaded, and if the log was
+    /// opened with `get_or_create_log` without asking for a manual high watermark.
     ///
     /// Prefer `CreateOptions::is_watermark_manual`, which is stored with the log.
     pub fn leave_high_watermark_to_caller(&self) -> Result<()> {
@@ -200,7 +202,7 @@ impl Log {
     }
 
     /// Makes the high watermark manual provisionally, because it was manual in an earlier run. This *hold* lasts until the application
-    /// opens the log and chooses.
+    /// opens the log, and chooses whether the high watermark is manual.
     pub(crate) fn hold_watermark(&self) {
         let mut writer = self.writer.lock();
         self.published
@@ -211,6 +213,7 @@ impl Log {
     /// Records that the application has opened the log without asking for a manual high watermark. If [`Self::hold_watermark`] had
     /// made it manual, it follows the log end offset again. Returns whether that was the case.
     pub(crate) fn release_watermark(&self) -> bool {
+        // Forget the checkpointed value, so that the high watermark does not fall back to it if it is made manual later.
         self.published.forget_loaded_watermark();
         // The flag is checked twice, so that an ordinary open does not wait for the append lock.
         if !self.published.is_watermark_held() {
@@ -307,8 +310,9 @@ impl Log {
         assigned.map_err(|e| self.local.record_error(e))
     }
 
-    /// Reads the writer history from the disk. That file records where appends resumed after each load or truncation, so that a reused
-    /// offset can be detected. For a read-only log the result can be newer than the last refresh.
+    /// Reads the writer history from the disk. That file records where appends resumed after loading or a truncation, so that a
+    /// reused offset can be detected. For a read-only log the result can be newer than the rest of its state, which changes only when it
+    /// is refreshed.
     #[doc(hidden)]
     pub fn writer_history(&self) -> Result<WriterHistory> {
         writer_history::load(&self.local)
