@@ -1,7 +1,11 @@
 //! The calls from a log up to its manager: consumer positions, hooks into appends, and a read-only log's directories.
 //!
-//! A *position* is a consumer group's committed offset in this log. The groups in `klog.retention.groups` *hold* records: retention by
-//! age keeps what they have not consumed. The rule `expires_unconsumed` of a store (klog's `Store` API) lifts that hold.
+//! A *position* is a consumer group's committed offset in this log. The groups in `klog.retention.groups` *hold* records: retention by age
+//! keeps what they have not consumed.
+//!
+//! A *store* (klog's `Store` API) can set a strict maximum age for a topic. The log then has the rule `expires_unconsumed`, and retention
+//! by age deletes unconsumed records too. Only a *dead job* delays that. It is a record of a work queue whose processing has failed for
+//! good, and of which there is no dead letter (a copy in another topic) yet.
 
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,8 +31,7 @@ pub(crate) trait Consumers: Debug + Send + Sync {
     /// A group's position, made durable first.
     fn durable_position(&self, log: &Log, group: &str) -> Result<Option<Offset>>;
 
-    /// The first *dead job*: a record of a store's work queue that has failed for good, and that its group keeps in the log in place of a
-    /// dead letter.
+    /// The offset of the first dead job, which its group keeps in the log because it has no dead letter.
     fn first_dead_job(&self, log: &Log) -> Option<Offset>;
 }
 
@@ -100,8 +103,11 @@ impl Log {
         self.local.identity(|| identity::read(&self.local))
     }
 
-    /// Replaces a corrupt writer history (`klog.writers`), which is a part of the log's identity. A consumer in another process reads
-    /// that file again only once it has been replaced.
+    /// Replaces a corrupt writer history (`klog.writers`) with a valid file that records the loss. The history is a part of the log's
+    /// identity, which offset commits refer to.
+    ///
+    /// A consumer in another process reads that file again only once it has been replaced. Until then its commits would refer to the lost
+    /// history, and would be ignored.
     pub(crate) fn replace_corrupt_history(&self) -> Result<()> {
         if self
             .identity()?
@@ -145,8 +151,8 @@ impl Log {
         self.link.needs_rewind.load(Ordering::SeqCst) && self.link.consumers.get().is_some()
     }
 
-    /// Before the first append since the load, lowers the positions that are beyond the log end. Their groups would otherwise skip the
-    /// new records. This must succeed before any append.
+    /// Before the first append since the log was loaded, lowers the positions that are beyond the log end. Their groups would otherwise
+    /// skip the new records. This must succeed before any append.
     #[inline]
     pub(super) fn prepare_first_append(&self) -> Result<()> {
         if self.link.needs_rewind.load(Ordering::SeqCst)
@@ -171,7 +177,7 @@ impl Log {
             let position = consumers.position(self, group);
             position.is_ok_and(|position| position >= Some(offset))
         };
-        // The durable positions come last, because they cost a sync.
+        // `first_unconsumed` checks the durable positions. It comes last, because it costs a sync.
         !config.retention_groups.is_empty()
             && config.retention_groups.iter().all(has_passed)
             && self.first_unconsumed() >= offset
@@ -218,7 +224,8 @@ impl Log {
             .map_or(Offset::MAX, |(position, _)| position)
     }
 
-    /// As [`Self::first_unconsumed`], but exact only to the segment. Once one group is in the first segment, the others are not read.
+    /// As [`Self::first_unconsumed`], for retention, which deletes only whole segments. If a group is still in the first segment, no
+    /// segment is fully consumed. This then returns the log start offset, without reading the positions of the remaining groups.
     pub(crate) fn consumed_segments_end(&self) -> Offset {
         let Some(consumers) = self.link.consumers.get() else {
             return Offset::MAX;
@@ -242,8 +249,8 @@ impl Log {
         slowest
     }
 
-    /// The offset from which `expires_unconsumed` deletes nothing, because a dead job there has no dead letter yet. [`Offset::MAX`] if
-    /// there is no such job.
+    /// The offset of the first dead job, or [`Offset::MAX`] if there is none. Even with the rule `expires_unconsumed`, retention by age
+    /// deletes nothing from this offset on.
     pub(crate) fn first_dead_job(&self) -> Offset {
         let consumers = self.link.consumers.get();
         let first = consumers.and_then(|consumers| consumers.first_dead_job(self));
@@ -260,7 +267,8 @@ impl Log {
         ))
     }
 
-    /// Describes what the slowest group loses if the setting named `key` raises the log start offset to `start`.
+    /// Describes the unconsumed records that the slowest group loses if the log start offset rises to `start`. Returns `None` if it loses
+    /// none. `key` is the name of the size limit that the text gives as the cause, such as `retention.bytes`.
     pub(crate) fn unconsumed_below(&self, start: Offset, key: &str) -> Option<String> {
         if start <= self.start_offset() {
             return None;
@@ -268,7 +276,7 @@ impl Log {
         let (position, group) = self
             .slowest_group()
             .filter(|(position, _)| *position < start)?;
-        // Under this rule, no size limit deletes unconsumed records, so the cause is their age.
+        // With `expires_unconsumed`, only the maximum age deletes unconsumed records, and a size limit never does.
         let key = if self.config().rules.expires_unconsumed {
             "the maximum age"
         } else {
@@ -280,9 +288,10 @@ impl Log {
         ))
     }
 
-    /// Adds to a metric the offsets that were just deleted, and that a group in `klog.retention.groups` had not consumed. Must follow
-    /// each call that raises the log start offset, even a failed one. Passes on that call's `outcome`.
+    /// Adds to a metric the offsets that were just deleted although a group in `klog.retention.groups` had not consumed them. Each call
+    /// that may raise the log start offset must pass its `outcome` through here, even a failure. `outcome` is returned unchanged.
     pub(super) fn count_unread<T>(&self, outcome: T) -> T {
+        // The offsets that the log start offset has passed since the last call.
         let deleted = self.published.take_passed();
         if let Some(deleted) = deleted
             && let Some(consumers) = self.link.consumers.get()

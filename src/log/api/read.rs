@@ -141,6 +141,7 @@ impl Log {
     /// missing file or corrupt data. A read-only log (one with a `refresher`) may also not know the latest appends yet.
     #[cold]
     fn may_be_stale(&self, error: &Error) -> bool {
+        // The offset is out of range, but not below the log start offset, so it is beyond the known end.
         let is_beyond_end = self.refresher.is_some()
             && error.kind() == ErrorKind::OffsetOutOfRange
             && error.offset() >= Some(self.start_offset().0);

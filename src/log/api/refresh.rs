@@ -1,8 +1,12 @@
 //! The methods that refresh a read-only log: they apply what its *owner*, the process that writes it, has changed on disk.
 //!
-//! A refresh is started by the log's manager, by a waiter, or by a read that has met outdated state. Where possible the log's files
-//! are *watched*: the file system sends notices of changes, which `io/changes.rs` turns into [`Versions`]. Unchanged versions let a
-//! refresh skip work. `read_only/mod.rs` has the refresh itself.
+//! A refresh is started by the log's manager, by a thread that waits for records, or by a read that has met outdated state.
+//! `read_only/mod.rs` has the refresh itself. Only a read-only log has a `refresher`.
+//!
+//! Where possible the log's files are *watched*: the file system sends notices of changes, which `io/changes.rs` turns into [`Versions`].
+//! These are numbers that change with the entries of the partition directory, with those of the log directory (its `parent`), and with the
+//! content of the watched file. Unchanged versions let a refresh skip work. `AsOf` says whether to check for new notices now, or to use the
+//! result of the last check.
 
 use std::sync::Arc;
 
@@ -21,8 +25,8 @@ impl Log {
         let Some(refresher) = &self.refresher else {
             return Ok(Refreshed::UpToDate);
         };
-        // `stored` was read before these versions, so they cannot vouch for the log directory (`parent`), which has the checkpoint files.
-        // The version 0 means unknown.
+        // The caller has read `stored` earlier, and the checkpoint files may have changed since. They are in the log directory, so its
+        // current version must not be recorded as applied. It is replaced with 0, which means unknown.
         let before = refresher
             .versions(AsOf::Now)
             .map(|now| Versions { parent: 0, ..now });
@@ -45,13 +49,14 @@ impl Log {
         let Some(refresher) = &self.refresher else {
             return Ok(());
         };
-        // The checkpoints need not be read again if no entry of the log directory or the partition directory has changed.
+        // The checkpoints need not be read again if no entry of the log directory or the partition directory has changed since the last
+        // complete refresh. `settled` returns the versions at the start of that refresh.
         let before = refresher.versions(as_of);
-        let has_checkpoints = before
+        let are_checkpoints_current = before
             .zip(refresher.settled())
             .is_some_and(|(now, then)| now.parent == then.parent && now.has_entries_of(&then));
         let stored = match self.owner_dirs() {
-            Some(dirs) if !has_checkpoints => Some(dirs.stored(self)?),
+            Some(dirs) if !are_checkpoints_current => Some(dirs.stored(self)?),
             _ => None,
         };
         let refreshed = refresher.refresh(stored.as_ref(), before, || self.places())?;
@@ -61,8 +66,9 @@ impl Log {
         Ok(())
     }
 
-    /// Waits for a running refresh, and repeats the last one if it has failed. Halfway through a refresh, a log can have compacted
-    /// segments, but still lack the newer records that superseded the removed ones.
+    /// Waits for a running refresh, and repeats the last one if it has failed. This keeps the caller from seeing a half-applied refresh. In
+    /// that state the log may already show a compacted segment, but not yet the newer records for whose keys compaction has removed the
+    /// older ones. Those keys would seem to be missing.
     pub(crate) fn complete_refresh(&self) -> Result<()> {
         match &self.refresher {
             Some(refresher) if refresher.has_failed() => self.catch_up_with_owner(),
@@ -126,6 +132,7 @@ impl Log {
     /// Starts to watch the files of a read-only log if possible, and returns their versions.
     pub(crate) fn watch_files(&self, as_of: AsOf) -> Option<Versions> {
         let refresher = self.refresher.as_ref()?;
+        // Otherwise the watch starts only after several checks, so that a short inspection creates none.
         refresher.expect_refreshes();
         refresher.versions(as_of)
     }

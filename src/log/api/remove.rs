@@ -42,6 +42,7 @@ impl Log {
         self.local.check_changeable()?;
         let expired = self.expired_under(config)?;
         if expired.segments > 0 {
+            // The warning names the size limit, because by default retention by age keeps unconsumed records (`link.rs`).
             self.warn_of_unconsumed(expired.log_start, "retention.bytes");
             self.count_unread(self.remover.begin_retention(&expired))?;
         }
@@ -146,21 +147,21 @@ impl Log {
         self.remover.segments_and_shape()
     }
 
-    /// Creates a `.cleaned` segment to pass to [`Self::replace_segments`]. Until that call, a load would remove it.
+    /// Creates a `.cleaned` segment to pass to [`Self::replace_segments`]. If the process ends before that call, loading removes it.
     #[doc(hidden)]
     pub fn create_cleaned(&self, base: Offset) -> Result<SegmentWriter> {
         self.remover.create_cleaned(base)
     }
 
-    /// Removes the files of a `.cleaned` segment. A failure is ignored, because the next swap or load removes them.
+    /// Removes the files of a `.cleaned` segment. A failure is ignored, because the next swap or the next startup removes them.
     #[doc(hidden)]
     pub fn discard_cleaned(&self, base: Offset) {
         let _ = self.remover.discard_cleaned(base);
     }
 
-    /// Replaces `old` segments with `new` ones, which are complete and synced. Fails with CLEAN_ABORTED, changing nothing, if the
-    /// log was truncated since `shape` or an old segment was deleted. After a failure halfway, the next change of
-    /// the log or the next load finishes the swap.
+    /// Replaces `old` segments with `new` ones, which are complete and synced. Fails with CLEAN_ABORTED, changing nothing, if the log was
+    /// truncated since `shape` or an old segment was deleted. After a failure halfway, the swap is finished when the log is next changed or
+    /// loaded.
     #[doc(hidden)]
     pub fn replace_segments(
         &self,
@@ -170,15 +171,16 @@ impl Log {
     ) -> Result<()> {
         self.remover.replace_segments(new, old, shape)?;
         if self.local.health().space().any_budget().is_some() {
-            // Under a size limit, the space reserved for compaction fits only one group of segments, so the old files are removed at
-            // once. A failed removal stays queued.
+            // The directory has a size limit, or is on the disk of a store (klog's `Store` API). The space reserved for compaction then
+            // fits only one group of segments, so the old files are removed at once. A failed removal stays queued.
             let _ = self.remove_due(TimestampMs(i64::MAX));
+            // The free space that the directory keeps for this log depends on its largest segment, which the swap may have changed.
             self.writer.lock().update_demand();
         }
         Ok(())
     }
 
-    /// Adds the new segments to the log's *manifest*, the file by which a load notices a lost segment. Does nothing unless the log has a
+    /// Adds the new segments to the log's *manifest*, the file by which loading notices a lost segment. Does nothing unless the log has a
     /// manifest or belongs to a store (klog's `Store` API).
     pub(crate) fn list_new_segments(&self) {
         self.remover.list_new_segments(false);
@@ -198,6 +200,7 @@ impl Log {
     /// caller tries again. Any other error is returned.
     #[cold]
     pub(super) fn retry_if_resumed(&self, error: Error) -> Result<()> {
+        // A change fails with BUSY while a swap or a truncation is unfinished.
         if error.kind() == ErrorKind::Busy {
             self.resume()
         } else {
@@ -222,7 +225,7 @@ impl Log {
         if !self.has_spilled_files() {
             return Ok(());
         }
-        // This check also writes the spilled files.
+        // `check_writable` writes the spilled files, because a log that has any accepts no appends.
         let written = self.writer.lock().check_writable();
         written.or_else(|e| if e.is_no_space() { Ok(()) } else { Err(e) })
     }

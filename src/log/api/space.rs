@@ -1,16 +1,24 @@
 //! What a writer does at a size limit or on a full disk: it lets the manager free space, and tries again.
 //!
-//! A directory with a size limit does not let ordinary appends fill it (`io/space/mod.rs` has the rules). The terms are:
+//! A directory with a size limit does not let ordinary appends fill it, because freeing space needs some space too (`io/space/mod.rs` has
+//! the rules). It keeps two amounts free:
 //!
-//! - *Headroom*: space that is kept free for offset commits, rolls and *rewrites* (the compaction or split of a segment). A log's
-//!   *demand* is the headroom that it needs beyond the ordinary amount.
-//! - *Relief reserve*: further free space, for the writes that free at least what they add, such as tombstones.
-//! - *Rank*: how much of that space a write may use. `Plain` uses none. `Relief` and `Advance` may use the relief reserve, and a *loan*:
-//!   idle headroom that the manager grants for one attempt. An *essential* change may use everything.
-//! - *Request*: the bytes that a write needs, with its rank. *Budget*: the sizes of all these parts under one limit.
+//! - The *headroom* is for offset commits, rolls and *rewrites* (the compaction or split of a segment). A log that needs more than the
+//!   ordinary headroom, for example for an oversized segment, registers that as its *demand*.
+//! - The *relief reserve* is for the writes that free at least what they add, such as tombstones.
 //!
-//! The disk of a store (klog's `Store` API) counts as such a limit. Any other directory keeps only a small *disk reserve*, from which
-//! tombstones may *borrow* when the disk is full. A log's *own limit* is its `retention.bytes`, if that refuses appends.
+//! A *budget* holds the sizes of these amounts under one limit. A write makes a *request*: the bytes that it needs, and its *rank*. The
+//! rank says which of the reserved space the write may use. The ranks in this file are:
+//!
+//! - `Plain`, for ordinary appends, uses none of it.
+//! - `Relief`, for tombstones, and `Advance`, here for a roll that the application requests, may use the relief reserve. They may also get
+//!   a *loan*: idle headroom that the manager grants for one attempt.
+//! - An *essential* change, such as an offset commit, may use everything.
+//!
+//! A store (klog's `Store` API) treats the size of its disk as such a limit. Any other directory without a limit keeps only a small *disk
+//! reserve*, from which tombstones may *borrow* when the disk is full.
+//!
+//! A log can also have its *own limit*: `retention.bytes`, if the log refuses appends at that size.
 
 use std::cell::Cell;
 use std::sync::{Arc, Weak};
@@ -39,7 +47,8 @@ pub(crate) struct Need<'a> {
     pub(crate) tombstones: &'a [(&'a Log, &'a [u8])],
 }
 
-/// Whether unread records were deleted for a write, in any of its attempts. It is then too late to refuse the write.
+/// Whether the manager has deleted unread records to free space for a write, in any of its attempts. It is then too late to refuse the
+/// write, because the records would have been lost for nothing.
 #[derive(Default)]
 pub(crate) struct Losses(Cell<bool>);
 
@@ -88,8 +97,9 @@ pub(crate) struct Refused {
 }
 
 impl Log {
-    /// Handles a lack of space for `incoming`, by raising its rank or by freeing space, and returns the rank for the next attempt. Any
-    /// other `error` is returned. `chosen` is the rank for a second attempt, if the caller has decided on it.
+    /// Handles an append of `incoming` that has failed with `error` at `rank`. If space was lacking, raises the rank or frees space, and
+    /// returns the rank for the next attempt. Any other `error` is returned. `chosen` is the rank for a second attempt, if the caller has
+    /// decided on it.
     #[cold]
     pub(super) fn find_space(
         &self,
@@ -126,6 +136,7 @@ impl Log {
     #[cold]
     pub(super) fn should_borrow(&self, error: &Error, incoming: &Incoming<'_>) -> bool {
         let (bytes, batches) = incoming.batches();
+        // Only a directory without a relief reserve borrows. A thread that is already borrowing gains nothing from another attempt.
         let is_disk_full = error.is_no_space() && error.is_io() && !self.has_relief_for(error);
         is_disk_full && !is_borrowing() && batches == 1 && self.only_deletes(bytes)
     }
@@ -256,7 +267,8 @@ impl Log {
             .map(|segment| segment.size_bytes())
             .sum::<u64>()
             .saturating_sub(deleted);
-        // A segment with one batch cannot be split, so the largest such segment determines the headroom for rewrites.
+        // The headroom for rewrites must fit the copy's largest segment. The copy divides an oversized segment between its batches, so only
+        // a segment with a single batch keeps its size. The first segment is skipped if records at its start are deleted.
         let unsplittable = segments
             .iter()
             .skip(usize::from(deleted > 0))
@@ -265,7 +277,9 @@ impl Log {
             .map(|segment| segment.size_bytes())
             .max()
             .unwrap_or(0);
-        // Any two adjacent segments of the copy together exceed the size at which it rolls. A segment that fits is never divided.
+        // Estimate how many segments the copy will have. It rolls only when the next batch does not fit, so any two adjacent segments
+        // together exceed `roll_bytes`. That allows at most two segments per `roll_bytes`, and one more. Data that fits in one segment is
+        // never divided.
         let roll_bytes = roll_bytes_in(to, &config);
         let segments_for = |bytes| {
             if bytes <= roll_bytes {
@@ -279,13 +293,13 @@ impl Log {
             .map(|segment| segments_for(segment.size_bytes()));
         Request {
             bytes,
-            // Both counts are upper bounds.
+            // The estimate for all bytes together and the sum of the estimates per segment are both upper bounds, so the lower is used.
             rolls: segments_for(bytes).min(one_by_one.sum()),
             ..request_for(largest, 1, &config, Rank::Plain)
         }
     }
 
-    /// Frees space for a roll that the application has requested, because such a roll must not use the headroom.
+    /// Frees space for a roll that the application has requested. Unlike a roll that an append causes, it must not use the headroom.
     pub(super) fn free_space_to_roll(&self) -> Result<()> {
         let Some(budget) = self.budget() else {
             return Ok(());
@@ -326,7 +340,7 @@ impl Log {
         } = if bytes == 0 {
             self.last_refusal()
         } else {
-            // No batch is larger, and sums of sizes cannot overflow.
+            // No batch is larger than `u32::MAX`. The cap keeps sums of sizes from overflowing.
             let own_bytes = bytes.min(u64::from(u32::MAX));
             Refused {
                 request: request_for(own_bytes, 1, &self.config(), Rank::Plain),
@@ -334,7 +348,8 @@ impl Log {
                 log: Weak::new(),
             }
         };
-        // The rank is capped at `Relief`. Its loan is dropped, because a loan is valid for one attempt only.
+        // The request may be that of an earlier write. Its rank is capped at `Relief`, and its loan is dropped, because a loan is valid for
+        // one attempt only.
         request.rank = request.rank.min(Rank::Relief { loan: 0 }).with_loan(0);
         // An atomic write may have failed at the limit of another log.
         let other = log.upgrade().filter(|log| log.check_open().is_ok());
