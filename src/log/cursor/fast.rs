@@ -15,7 +15,8 @@ impl Cursor {
     /// A point read: fills the buffer with only the batch at the cursor's position, if the caller is unlikely to want more. Returns
     /// false if the general path must read instead.
     pub(super) fn read_one_batch(&mut self, max_records: usize) -> Result<bool> {
-        // Either the first call after a seek asks for one record, or the options ask for the smallest possible reads.
+        // With the default read size (0), the first call after a seek must ask for one record. Otherwise the options must ask for the
+        // smallest possible reads, of 1 byte.
         let wants_one_batch = match self.options.read_bytes {
             0 => max_records == 1 && self.last_read_bytes == 0,
             bytes => bytes == 1,
@@ -36,6 +37,7 @@ impl Cursor {
         if !(log.start_offset().max(segment.base_offset())..upper).contains(&self.next) {
             return Ok(false);
         }
+        // The part of the segment that may be read: below the log end, and below the isolation's limit.
         let mut extent = end.extent_of(segment, later.first());
         extent.limit = extent.limit.min(upper);
         let found = segment.read_point(self.next, extent, self.point_bytes, &mut self.buffer);

@@ -3,8 +3,13 @@
 //! A cursor reads whole batches into its buffer. The records that it returns point into that buffer, or into the decoder's buffer
 //! if they were compressed, and are valid until the next call. A call may stop inside a batch, and the next one continues there.
 //!
-//! The log may be *read-only*: another process writes its directory, and a *refresh* applies that process's changes. A *consumer's*
-//! log is a read-only log whose cursors refresh it when they reach its end.
+//! Three cases need special care:
+//!
+//! - Corruption. A call returns the valid records before it, and the next call returns the error. The cursor then continues after the
+//!   corrupt range. If nothing after it is readable, the error is reported once, and the corruption then acts as the log end.
+//! - A high watermark inside a batch. The cursor reads that batch, but returns only the records below this *inner bound*.
+//! - A *read-only* log: another process writes its directory, and a *refresh* applies that process's changes. A *consumer's* log is a
+//!   read-only log whose cursors refresh it when they reach its end.
 
 mod fast;
 mod truncation;
@@ -59,8 +64,10 @@ pub enum ControlRecords {
 pub struct Cursor {
     log: Arc<Log>,
     options: CursorOptions,
-    /// Records below this offset are skipped. At first it is the requested offset, which may be inside a batch. Later it is the
-    /// position before the current batch: in a corrupt log, a record below that would lead the cursor back to this batch forever.
+    /// Records below this offset are skipped. At first it is the requested offset, which may be inside a batch.
+    ///
+    /// It is raised to the cursor's position at the start of a batch, because a corrupt batch may hold a record with a lower offset.
+    /// Returning that record would move the position back, and the cursor would read the same batch forever.
     wanted_from: Offset,
     /// The offset at which the next read starts. Only a seek or a truncation moves it back to an earlier batch.
     next: Offset,
@@ -96,7 +103,8 @@ pub struct Cursor {
     has_reported_end: bool,
     /// The truncation counter of the log for which the position and the read-ahead are valid.
     truncations: u64,
-    /// A copy of `truncations` that another thread can read, for the offset commits of a consumer that does not own the log.
+    /// A copy of `truncations` that another thread can read. When a consumer of a read-only log commits an offset, the copy shows whether
+    /// its cursor has seen the latest truncation.
     shared_truncations: Option<SharedTruncations>,
     /// See [`Self::skipped`].
     skipped: u64,
@@ -328,7 +336,8 @@ impl Cursor {
             || self.batch_at < self.filled
     }
 
-    /// Like [`Self::has_read_ahead`], but false if the last record of the current batch was returned and no batch follows in the buffer.
+    /// Whether the buffer has more records to return: the rest of the current batch, or a further batch. Unlike [`Self::has_read_ahead`],
+    /// this is false if the current batch has no records left and no batch follows.
     pub(crate) fn has_buffered_records(&self) -> bool {
         let is_amid_batch = |batch: Current| self.position() < batch.next_offset;
         self.current.is_some_and(is_amid_batch) || self.batch_at < self.filled
@@ -482,7 +491,8 @@ impl Cursor {
         let from = self.next;
         let (read, aborted) = loop {
             match self.log.read_with_aborted(from, &mut self.buffer, &options) {
-                // Grow the buffer for the first batch. This repeats only if the log was truncated meanwhile and has a larger batch there.
+                // The first batch does not fit, so grow the buffer and read again. That happens a second time only if the log was truncated
+                // meanwhile, and now has a larger batch at this offset.
                 Err(e) if e.kind() == ErrorKind::BufferTooSmall => {
                     // The position of this error is the size that the buffer needs.
                     let needed = e.position().map_or(0, to_usize);
@@ -490,7 +500,7 @@ impl Cursor {
                         return Err(e);
                     }
                     if needed > INFLATED_BYTES_MAX {
-                        // The length may be corrupt, so validate the batch before allocating that much.
+                        // The batch is unusually large. Its length may be corrupt, so validate it before allocating that much.
                         self.log
                             .check_batch_at(from)
                             .map_err(|e| self.resume_after(e))?;
@@ -505,15 +515,16 @@ impl Cursor {
                     }
                     self.grow_buffer(needed)?;
                 }
-                // There is nothing to resume at. Report the corruption once, and then treat it as the end of the log.
+                // No readable offset follows this corruption. Report it once, and then treat it as the end of the log.
                 Err(e)
                     if e.is_corrupt_data() && e.resume_offset().is_none() && self.ends_early() =>
                 {
                     let was_reported = std::mem::replace(&mut self.has_reported_end, true);
                     return if was_reported { Ok(false) } else { Err(e) };
                 }
-                // A read of whole batches omits the batch that has the high watermark inside it, but a cursor can return its records
-                // below that offset. So read that one batch without the isolation; `next_records` drops the records from the bound on.
+                // The read is empty although there are readable offsets, so the high watermark is inside the next batch. A read of whole
+                // batches omits that batch, but a cursor can return its records below the high watermark. So read that one batch without
+                // the isolation. `next_records` drops the records from the bound on.
                 Ok((read, _))
                     if read.bytes == 0
                         && self.inner_bound.is_none()
@@ -544,8 +555,11 @@ impl Cursor {
         Ok(read.bytes > 0)
     }
 
-    /// Whether corruption ends the readable part of the log early: a read-only log stops at it, or it may have destroyed the marker
-    /// of the transaction at the last stable offset.
+    /// Whether corruption ends the readable part of the log early. There are two cases:
+    ///
+    /// - A read-only log stops at corruption.
+    /// - The corruption may have destroyed a transaction marker. That transaction then seems open, and a read-committed cursor cannot pass
+    ///   the last stable offset.
     #[cold]
     fn ends_early(&self) -> bool {
         self.log.published.check_not_blocked().is_err()
@@ -608,6 +622,7 @@ impl Cursor {
                 None => return Ok(()),
             },
         };
+        // Move past the batch in advance, so that an error leaves the cursor after it. This is undone below if the call fills up first.
         self.current = None;
         self.next = self.next.max(current.next_offset);
         let bytes = self.buffer.get(current.start..current.end);
@@ -640,7 +655,7 @@ impl Cursor {
                 });
                 return Ok(());
             }
-            // The fast path stops at an unusual record and before the last one, so decode one record on the general path.
+            // The decoder's fast path leaves unusual records and the batch's last record to the general path. Decode one record there.
             let Some(parts) = self
                 .decoder
                 .next_parts(&batch)

@@ -87,8 +87,8 @@ impl Cursor {
                 Ok(false) => self.read_batches(),
                 other => other,
             };
-            // Only a read-only log has a refresher. Its owner may have overwritten the bytes that were just read, so check for that,
-            // and drop them if the check fails.
+            // Only a read-only log has a refresher. Its owner may have overwritten the bytes that were just read. If so, the log is
+            // refreshed, which changes the counter. If that check itself returns an error, the bytes are dropped.
             if self.log.refresher.is_some()
                 && matches!(filled, Ok(true))
                 && let Err(error) = self.log.refresh_if_overwritten()
@@ -112,7 +112,8 @@ impl Cursor {
             // The counter has changed, so the read is discarded.
             self.next = from;
             self.handle_truncation()?;
-            // A failed read refreshes a read-only log, and that may reload it every time. So limit the retries.
+            // On a read-only log, a failed read causes a refresh. That may reload the log and change the counter every time, so the retries
+            // are limited.
             failures += usize::from(filled.is_err() && self.log.refresher.is_some());
             if failures == FAILED_READS_MAX {
                 return filled;
