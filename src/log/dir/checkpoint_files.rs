@@ -1,7 +1,8 @@
 //! Writes the checkpoint files of a log directory. It skips unchanged files, and may *postpone* a write when the disk is full.
 //!
-//! A stale checkpoint is harmless until records are appended or a log is created, because it would describe those wrongly. So an append
-//! and the creation of a log first write the postponed files.
+//! A postponed write leaves a stale checkpoint on the disk. That is harmless until records are appended or a log is created. The stale
+//! offsets would then be applied to the new records: an old recovery point, for example, would mark them as synced. So an append and the
+//! creation of a log first write the postponed files.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +22,8 @@ pub(crate) enum Urgency {
     Now,
     /// Now, unless the file already has this content.
     IfChanged,
-    /// As `IfChanged`, but the caller syncs the directory, and writes no further checkpoint if that fails.
+    /// As `IfChanged`, for a shutdown. The directory is not synced here, because the caller does that once for all files. If that sync
+    /// fails, the caller must write no further checkpoint.
     AtClose,
     /// Now if possible. Without disk space or file descriptors, the write is postponed until the next change of a log in the directory.
     /// The call then succeeds if space was lacking, and returns the error if descriptors were.
@@ -34,6 +36,7 @@ pub(super) struct CheckpointFiles {
     state: Mutex<State>,
     /// Whether `State::postponed` has entries, so that an append can check without the lock.
     has_postponed: AtomicBool,
+    /// Whether the log start offset checkpoint was malformed, so that deleted records may be readable again.
     has_lost_log_starts: AtomicBool,
 }
 
@@ -93,8 +96,8 @@ impl DirHealth {
     ) -> Result<()> {
         let mut state = self.checkpoints.state.lock();
         if matches!(urgency, Urgency::IfChanged | Urgency::AtClose) {
-            // A file of zero bytes also means "no entries". By default it is replaced with Kafka's form of an empty list. The rule
-            // `accepts_empty_checkpoints` saves that write.
+            // A file of zero bytes also means "no entries". By default it is replaced with Kafka's form of an empty list. A directory with
+            // the rule `accepts_empty_checkpoints` leaves it as it is, which saves a write and a sync.
             let may_stay_empty = || {
                 self.rules().accepts_empty_checkpoints
                     && content == checkpoint::write(&Offsets::default())
@@ -161,6 +164,7 @@ impl DirHealth {
         } else {
             replace_file
         };
+        // `judge` takes the directory offline if the error may have lost data.
         replace(fs, &self.path().join(name), content).map_err(|e| self.judge(e))?;
         state
             .stored

@@ -1,12 +1,15 @@
 //! Writes the redo journal of a log directory, which makes an atomic write to several logs durable with one sync. `format/journal.rs`
 //! describes the file, and `redo.rs` replays it after a crash.
 //!
-//! Each entry holds the batches of a write. It is needed until its *targets*, the segments that receive these batches, are synced. The
-//! entry is then made *obsolete*: the header, which names the first sequence number to replay, is advanced past it. A *checkpoint* of
-//! the journal does this for all entries.
+//! Each entry holds the batches of one write, and has a sequence number. The entry is needed until its *targets*, the segments that receive
+//! these batches, are synced. The file's header names the first sequence number to replay. Advancing that number past an entry makes the
+//! entry *obsolete*, and its space can be reused. A *checkpoint* of the journal syncs all targets and makes all entries obsolete.
 //!
-//! The file has two halves. While one half fills, the targets of the other are synced a few at a time, and then its entries are made
-//! obsolete. A write therefore seldom waits for more than one sync besides its own.
+//! The file has two halves. New entries fill the *current* half. Meanwhile the targets of the other, *older* half are synced a few at a
+//! time, and then its entries are made obsolete. A write therefore seldom waits for more than one sync besides its own.
+//!
+//! An *oversized* entry is larger than a half. It is written alone, at the start of the file, and may grow the file beyond its normal
+//! capacity.
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -82,8 +85,11 @@ impl DirHealth {
 }
 
 impl Journal<'_> {
-    /// Returns the disk space that an entry of `bytes` needs: the least by which the file must grow (`bytes`), how much of that
-    /// [`Self::trim`] frees again (`transient`), and the present size of the file (`reused`).
+    /// Returns the disk space that an entry of `bytes` needs. The fields of the request are:
+    ///
+    /// - `bytes`: the least by which the file must grow.
+    /// - `transient`: the part of that growth beyond the normal capacity, which [`Self::trim`] frees again.
+    /// - `reused`: the present size of the file.
     pub(crate) fn request_for(&self, bytes: u64) -> Request {
         let len = self.open.as_ref().map_or(0, |open| open.len);
         let growth = (ENTRIES_AT + bytes).saturating_sub(len);
@@ -129,9 +135,11 @@ impl Journal<'_> {
             "a replay finds only aligned entries"
         );
         let is_older_obsolete = open.retire_older_step(bytes).map_err(judge)?;
+        // A restart would not replay the entry if the file was removed, or if another process has taken over the directory.
         health
             .check_still_owns(&health.path().join(journal::FILE))
             .map_err(|e| health.fail(e))?;
+        // Completes the entry with the salt and its sequence number.
         journal::seal(entry, open.salt, open.next);
         let written = open.file.write_at(entry, open.position);
         if let Err(error) = written.and_then(|()| open.file.sync()) {
@@ -285,8 +293,8 @@ impl JournalFile {
     /// Moves `position` to a range of `bytes` that is within the file and holds only obsolete entries. Grows the file if necessary.
     fn make_space(&mut self, bytes: u64, health: &DirHealth) -> Result<()> {
         let half_end = self.half_at + self.half_bytes;
-        // An entry that is larger than a half is written at the start of the file. Both it and the entry after it need a checkpoint
-        // first.
+        // An oversized entry overwrites both halves, so all earlier entries must be obsolete first. `position` is beyond the end of the
+        // half only after such an entry, which must in turn be obsolete before the next one is written.
         if bytes > self.half_bytes || self.position > half_end {
             self.checkpoint()?;
         } else if self.position + bytes > half_end {
@@ -375,6 +383,7 @@ impl JournalFile {
 
     /// Syncs the older targets, and durably makes the entries before the sequence number `first` obsolete.
     fn retire_older(&mut self, first: u64) -> Result<()> {
+        // The older half is already obsolete, and no entry of the current half is to become so.
         if self.older.is_empty() && first == self.half_first {
             return Ok(());
         }

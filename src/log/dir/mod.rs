@@ -171,7 +171,7 @@ impl DirHealth {
         Self::watched(path, Arc::new(shared))
     }
 
-    /// Lets loads skip the synced part of a large active segment, because the caller (a backup) verifies every batch itself. It has no
+    /// Lets loading skip the synced part of a large active segment, because the caller (a backup) verifies every batch itself. It has no
     /// effect on a directory of a manager.
     pub(crate) fn leave_verifying_to_caller(&mut self) {
         if let Some(shared) = Arc::get_mut(&mut self.shared) {
@@ -203,9 +203,10 @@ impl DirHealth {
         publish();
     }
 
-    /// Waits for a running [`Self::publishing`]. If the caller has seen a record of an atomic write, any reader then sees all of them.
+    /// Waits for a running [`Self::publishing`]. If the caller has already seen one record of an atomic write, then after this call every
+    /// reader sees all records of that write.
     pub(crate) fn await_publishing(&self) {
-        // The check must not be moved before the caller's reads.
+        // The fence keeps the check of the lock from being reordered before the caller's earlier reads.
         std::sync::atomic::fence(Ordering::SeqCst);
         if self.visibility.is_locked() {
             drop(self.visibility.lock());

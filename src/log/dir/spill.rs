@@ -52,7 +52,7 @@ pub(crate) fn is_allowed() -> bool {
     SCOPE.get().is_some()
 }
 
-/// Whether the load or deletion that runs on this thread has spilled a file.
+/// Whether this thread has spilled a file in its current call of [`allow`].
 pub(crate) fn has_spilled() -> bool {
     SCOPE.get() == Some(true)
 }
