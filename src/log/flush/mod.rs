@@ -1,8 +1,11 @@
 //! Flushes a log: this module has the flush lock, and every sync of the log's records.
 //!
-//! Most flushes are one sync of the active segment's file. The first flush of a new log also syncs its directory entries, and the first
-//! flush after a *deferred* roll, which leaves the old segment unsynced, also syncs the earlier segments ([`roll`]). A log is *inherited*
-//! if the process that last owned it was killed. Its directory entries may then be unsynced too.
+//! Most flushes are one sync of the active segment's file. Three cases need more:
+//!
+//! - The first flush of a *new* log also stores its `klog.properties` and syncs its directory entries.
+//! - A log is *inherited* if the process that last owned it was killed. Its directory entries may be unsynced too, so its first flush syncs
+//!   them.
+//! - A *deferred* roll leaves the old segment unsynced. The next flush also syncs the earlier segments ([`roll`]).
 //!
 //! One flush runs at a time, outside the append lock, so appends continue. The threads that wait for it share the next flush
 //! ([`group`]).
@@ -96,7 +99,8 @@ impl Flusher {
         self.guard(Some(Held::enter(Level::Flush)))
     }
 
-    /// Takes the flush lock in order to freeze the log. The lock order is not checked, because a move also flushes the log's copy.
+    /// Takes the flush lock in order to *freeze* the log: to make all changes wait, as a move to another directory does. The lock order is
+    /// not checked, because a move also takes the flush lock of the log's copy.
     pub(super) fn lock_to_freeze(&self) -> FlushGuard<'_> {
         self.guard(None)
     }
@@ -116,8 +120,8 @@ impl Flusher {
             if is_done() && !self.has_unsynced_entries() {
                 return Ok(());
             }
-            // `is_done` is always true for an empty new log. So each waiter loops, and checks whether the leader has also synced the
-            // directory entries.
+            // `join` returns `None` once another thread has flushed and `is_done` is true. That says nothing about the directory entries:
+            // for an empty new log, `is_done` is always true. So the loop checks them again.
             if let Some(leader) = self.group.join(is_done) {
                 break leader;
             }
@@ -143,8 +147,8 @@ impl Flusher {
         self.flush(self.published.end_offset(), Offset::MAX)
     }
 
-    /// Starts the write-back of unflushed records, without waiting for it. If that fails, the pool of file descriptors keeps the error
-    /// for the flush that follows.
+    /// Starts the write-back of unflushed records, without waiting for it. A failure is not returned, because the flush that follows
+    /// reports it: the pool of file descriptors, which opens the segment files, remembers the error.
     pub(super) fn start_flush(&self) {
         if self.local.check_changeable().is_ok()
             && self.published.recovery_point() < self.published.end_offset()
@@ -211,8 +215,11 @@ impl Flusher {
         })
     }
 
-    /// Syncs the rollback of an append that failed with `error`, so that power loss cannot restore its batches. This is safe even in
-    /// an offline directory, because no sync of this file has failed. Returns the error to report: `error`, or that of the sync.
+    /// Syncs the rollback of an append that failed with `error`, so that power loss cannot restore its batches. Returns the error to
+    /// report: `error`, or that of the sync.
+    ///
+    /// This runs even if the failed append has taken the directory offline. The result of the sync can be trusted, because no earlier sync
+    /// of this file has failed.
     pub(super) fn sync_rollback(&self, error: Error) -> Error {
         let mut writer = self.writer.lock();
         if !writer.sync_state().take_rollback() {
@@ -226,8 +233,8 @@ impl Flusher {
         }
     }
 
-    /// Makes the transaction markers in the log durable before compaction acts on them. Otherwise power loss could undo the
-    /// commit of a record that has already replaced a flushed one.
+    /// Makes the transaction markers in the log durable before compaction acts on them. Compaction removes a flushed record once a
+    /// committed one has replaced it. If power loss then undid that commit, the key would have neither value.
     pub(super) fn sync_txn_markers(&self) -> Result<()> {
         let flush = self.lock();
         self.local.check_open()?;
@@ -264,7 +271,8 @@ impl Flusher {
     pub(super) fn sync_inherited_dir(&self) -> Result<()> {
         let is_synced = self.has_durable_dir.load(Ordering::SeqCst)
             || self.has_synced_inherited_dir.load(Ordering::SeqCst);
-        // `lock` could deadlock: a move may have frozen the log, and be waiting for the caller.
+        // `lock` waits while the log is frozen, and could deadlock: the move that has frozen the log may be waiting for the caller.
+        // `lock_frozen` does not wait for the freeze to end.
         if !is_synced && self.writer.lock_frozen().sync_state().is_inherited() {
             self.local.check_has_dir()?;
             self.local.sync_dir().map_err(|e| self.record_failure(e))?;
@@ -273,8 +281,8 @@ impl Flusher {
         Ok(())
     }
 
-    /// Writes a summary of the active segment (its indexes and a producer snapshot) if one is due, and makes it durable together with
-    /// the records that it covers.
+    /// Writes a *summary* of the active segment, if one is due: its indexes and a producer snapshot. With a summary, recovery can skip the
+    /// synced part of a large segment. The summary is made durable together with the records that it covers.
     pub(super) fn summarize(&self) -> Result<()> {
         let Some(summary) = self.writer.lock().summarize()? else {
             return Ok(());
@@ -291,8 +299,11 @@ impl Flusher {
         *self.unsynced_properties.lock() = Some(file);
     }
 
-    /// Replaces the content of a new log's `klog.properties`, before the first flush stores it. Returns false if it is too late for
-    /// that. Also returns false if `content` is shorter than the old content, because the file is overwritten in place.
+    /// Replaces the content that the first flush of a new log will store in `klog.properties`. Until that flush the file has a provisional
+    /// name (`is_new`).
+    ///
+    /// Returns false if the flush has already stored the file. Also returns false if `content` is shorter than the old content: the
+    /// provisional file is overwritten in place, so the end of the old content would remain.
     pub(super) fn amend_new_properties(&self, content: &[u8]) -> bool {
         // The properties are unlocked while `has_unsynced_entries` takes the append lock, so they are checked again afterwards.
         let is_provisional = self
@@ -320,7 +331,8 @@ impl Flusher {
             let store = || file.store(self.local.fs(), &self.local.dir());
             // An essential write may use the space that the directory has reserved.
             match self.local.shared().spaces().essential(store) {
-                // This thread is freeing space, as retention does, and must not wait for that space. The file stays deferred.
+                // `spill::is_allowed` is true on a thread that is loading the log or freeing space, as retention does. That work must not
+                // itself depend on free space, so the file stays deferred.
                 Err(e) if e.is_no_space() && spill::is_allowed() => return Ok(()),
                 stored => stored.map_err(|e| self.local.record_error(e))?,
             }
@@ -341,10 +353,12 @@ impl Flusher {
             // Appends fail from here on, so the final flush cannot miss one.
             self.local.mark_closed();
             self.published.wake_all();
+            // `only_changes` returns the changed files of the active segment if nothing else can be unsynced, and otherwise `None`.
             is_writable
                 .and_then(|()| writer.finish_active())
                 .and_then(|()| writer.only_changes())
         };
+        // After the syncs, `store_for_close` writes the leader epochs and a producer snapshot.
         let store = |changes: Option<FileChanges>| {
             self.lock().sync_for_close(changes)?;
             self.writer.lock().store_for_close(changes.is_some())

@@ -29,8 +29,10 @@ impl Flusher {
         }
     }
 
-    /// Performs [`RollStep::FlushFirst`]. Before a synchronous roll, this finishes and syncs the old segment. After the roll, it syncs
-    /// the new directory entries. Concurrent appends all wait here, and only the first one finds work to do.
+    /// Performs [`RollStep::FlushFirst`], the syncs that the writer needs before it can continue. A synchronous roll needs this twice.
+    /// Before the roll, it finishes and syncs the old segment. After the roll, it syncs the new directory entries.
+    ///
+    /// Concurrent appends all wait here, and only the first one finds work to do.
     pub(crate) fn flush_before_append(&self) -> Result<()> {
         let flush = self.lock();
         flush.sync_entries()?;
@@ -44,13 +46,13 @@ impl Flusher {
             }
             writer.finish_active().map_err(|e| self.record_failure(e))
         };
-        // Recovery must not find a roll marker once a synchronous roll is complete, so the marker is removed first. The outcome is
-        // recorded even after a failure, which cancels the pending roll.
+        // Recovery must not find a roll marker once a synchronous roll is complete, so `stop_deferring` removes the marker first.
         let synced = finished
             .and_then(|()| flush.stop_deferring())
             .and_then(|()| flush.sync_active(Segment::sync_all))
             .and_then(|end| flush.sync_txn_index_entry().map(|()| end))
             .inspect(|&end| self.raise_recovery_point(end));
+        // After a failure this passes `None`, which cancels the pending roll.
         self.writer
             .lock()
             .sync_state()
