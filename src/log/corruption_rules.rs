@@ -1,7 +1,12 @@
-//! The settings that decide how loading treats corruption: `klog.on.corruption`, `klog.verify.on.open`, and the kind of load.
+//! The settings that decide how loading treats corruption.
 //!
-//! Loading can fail at corruption, truncate the log there, or *salvage* it: rewrite the segment without its corrupt batches. A *store* is
-//! klog's API for applications. Its logs have no replicas, so it has stricter defaults than a broker.
+//! `klog.on.corruption` selects the *policy*: loading fails at corruption, truncates the log there, or *salvages* it, which rewrites the
+//! segment without its corrupt batches. Three further choices refine that:
+//!
+//! - [`ActiveScan`]: how much of the active segment is checked.
+//! - [`StrictRecovery`]: whether the policy is overridden, so that only a torn tail is truncated. This is the default for a *store*, klog's
+//!   API for applications, because its logs have no replicas.
+//! - [`Custody`]: who is loading, and therefore who keeps the bytes that are removed from a corrupt log.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,22 +24,23 @@ use crate::types::TopicPartition;
 pub(crate) struct CorruptionRules {
     /// `klog.on.corruption`.
     pub(crate) policy: OnCorruption,
-    /// `klog.verify.on.open`.
+    /// `klog.verify.on.open`: whether the checksum of every batch is verified after loading.
     pub(crate) verifies: bool,
     pub(crate) active_scan: ActiveScan,
     pub(crate) strict: StrictRecovery,
     pub(crate) custody: Custody,
-    /// Whether the log is outside [`Custody::Only`]. Corruption then leaves it unchanged, and fails the load with CANCELLED, whatever the
-    /// policy is.
+    /// Whether a command that works only on some logs ([`Custody::Only`]) has not selected this log. If such a log is corrupt, it is left
+    /// unchanged and loading it fails with CANCELLED, whatever the policy is.
     pub(crate) is_spared: bool,
 }
 
-/// How much of the active segment a load checks.
+/// How much of the active segment is checked when a log is loaded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum ActiveScan {
     /// Recovery may skip the synced part of a large segment, and so leaves corruption there to its readers.
     Unsynced,
-    /// As `Unsynced`, in a read-only log too, because the caller verifies every batch.
+    /// The synced part may be skipped as with `Unsynced`, but even in a read-only log. This is for a caller that verifies every batch
+    /// itself, such as a backup.
     LeftToCaller,
     /// Recovery after a crash scans the whole segment.
     #[default]
@@ -50,11 +56,13 @@ impl CorruptionRules {
         custody: Custody,
         strict: StrictRecovery,
     ) -> Self {
-        // `strict` is `Never` unless `klog.on.corruption` has its default: unset, or `fail` in a store.
+        // The caller passes a `strict` other than `Never` only if `klog.on.corruption` has its default: unset, or `fail` in a store.
         let has_default_policy = !matches!(strict, StrictRecovery::Never);
+        // A store that is set to salvage scans the whole active segment, to find corruption that earlier startups have skipped.
         let salvages_active =
             broker.rules.salvages_active_segments && broker.on_corruption == OnCorruption::Salvage;
-        // `Purpose::Program` is an application, as opposed to a run of the command-line tool.
+        // Skipping the synced part is for an application (`Purpose::Program`) with default settings. The command-line tool, an explicit
+        // policy and `klog.verify.on.open` all get the full scan after a crash.
         let active_scan = if salvages_active && matches!(custody, Custody::Quarantine) {
             ActiveScan::Always
         } else if has_default_policy && !broker.verify_on_open && purpose == Purpose::Program {
@@ -76,7 +84,8 @@ impl CorruptionRules {
     pub(super) fn is_strict(&self, fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
         match (self.strict, &self.custody, dir.parent()) {
             (StrictRecovery::Always, ..) => Ok(true),
-            // A read-only log removes nothing, so it needs no such protection.
+            // Only a normal load and a dry run ask `applies` about the log directory. A read-only log removes nothing, so it needs no such
+            // protection.
             (
                 StrictRecovery::Where(applies),
                 Custody::Quarantine | Custody::DryRun(_),
@@ -86,7 +95,8 @@ impl CorruptionRules {
         }
     }
 
-    /// The rules for the log in `dir`, which differ from the manager's only with [`Custody::Only`].
+    /// Returns the rules for the log in `dir`. They are the manager's, except that [`Custody::Only`] is resolved for this log: it becomes
+    /// `Quarantine`, with `is_spared` set if the command has not selected the log.
     pub(super) fn of_log(&self, dir: &Path) -> Self {
         let Custody::Only(logs) = &self.custody else {
             return self.clone();
@@ -112,24 +122,26 @@ pub(crate) enum StrictRecovery {
     /// No log. `klog.on.corruption` decides.
     #[default]
     Never,
-    /// The logs in the log directories for which the function returns true. The function is called only when loading finds corruption.
+    /// The logs in the log directories for which the function returns true. This protects a store's directory when a manager that is not a
+    /// store opens it. The function is called only when loading finds corruption.
     Where(fn(&dyn FileSystem, &Path) -> Result<bool>),
     /// All logs.
     Always,
 }
 
-/// The kind of load, which determines who preserves the bytes that loading removes from a corrupt log.
+/// Who is loading the log. That determines who preserves the bytes that loading removes from a corrupt log.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Custody {
-    /// A normal load. It saves the bytes in the *quarantine*, a subdirectory of the partition directory.
+    /// Normal loading, which saves the bytes in the *quarantine*, a subdirectory of the partition directory.
     #[default]
     Quarantine,
-    /// A command that works on these logs. As `Quarantine` for them and for `__consumer_offsets`. Any other corrupt log is not loaded.
+    /// A command that works only on the listed logs. They and `__consumer_offsets` are loaded as with `Quarantine`. Any other log is loaded
+    /// only if it is not corrupt.
     Only(Arc<SortedSet<TopicPartition>>),
     /// `klog repair`, which has already saved the bytes and has chosen truncation.
     Repair,
     /// A dry run. The bytes stay on disk, because loading changes only this in-memory overlay of the file system.
     DryRun(Arc<OverlayFs>),
-    /// A read-only load. The bytes stay on disk, and the log reports the corruption to its readers.
+    /// A read-only open. The bytes stay on disk, and the log reports the corruption to its readers.
     ReadOnly,
 }

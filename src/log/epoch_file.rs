@@ -39,7 +39,7 @@ pub(super) struct EpochFile {
     is_loose: bool,
 }
 
-/// The state in which a load has found the file.
+/// The state in which loading has found the file.
 #[derive(Debug)]
 pub(super) enum EpochFileState {
     /// The file is valid or missing.
@@ -91,8 +91,8 @@ impl EpochFile {
         &mut self.cache
     }
 
-    /// Marks the file as loose, because the process that wrote it may have been killed before the log's first flush. A file without
-    /// epochs has nothing to lose, and is left as it is, as in Kafka.
+    /// Marks a loaded file as loose, so that it is written again. This is for a log whose last owner may have been killed before the log's
+    /// first flush. A file without epochs has nothing to lose, and is left as it is, as in Kafka.
     pub(super) fn mark_loose(&mut self) {
         self.is_loose = !self.cache.is_empty();
     }
@@ -141,8 +141,8 @@ impl EpochFile {
         self.store_by(first_epochs(), replace_file_unnamed)
     }
 
-    /// Drops the epoch that [`Self::store_first`] has stored from the cache of a log that is still empty. The file is not rewritten:
-    /// every load drops an epoch without records, so the file is already equivalent to an empty one.
+    /// Undoes [`Self::store_first`] in the cache, for a loaded log that is still empty. The file is not rewritten, which saves a write.
+    /// That is safe because loading always drops an epoch without records, so the file is equivalent to an empty one.
     pub(super) fn forget_first(&mut self) {
         if self.stored == Some(first_epochs()) {
             self.cache = EpochCache::default();

@@ -20,8 +20,8 @@ use crate::types::TimestampMs;
 
 /// How long no file is written after a lack of space or a failure. Without this pause, the index would be rebuilt again and again.
 const PAUSE_MS: i64 = 600_000;
-/// The files must leave a fifth of the log directory's size limit free. That is more than a work queue keeps free for its consumers, so
-/// the index never takes their space.
+/// The files must leave a fifth of the log directory's size limit free. A work queue (in klog's `Store` API) keeps some space free so that
+/// its consumers can still write. A fifth is more than that, so the index never takes their space.
 const MARGIN_DIVISOR: u64 = 5;
 
 /// The key index files of one log.
@@ -30,7 +30,7 @@ pub(crate) struct KeyFiles {
     local: Arc<LocalLog>,
     /// Whether the index's subdirectory may exist.
     is_present: AtomicBool,
-    /// The version of the log that the files reflect: the version at the load, or that of the last [`Self::note_updated`]. A log's
+    /// The version of the log that the files reflect: the version when it was loaded, or that of the last [`Self::note_updated`]. A log's
     /// version changes whenever records are removed.
     updated_for: Mutex<Version>,
     /// No file is written before this time on the monotonic clock.
@@ -54,8 +54,7 @@ impl KeyFiles {
         self.is_present.load(SeqCst)
     }
 
-    /// Whether the files may still hold the keys of removed records, because the log has reached `version` without an index updating
-    /// them.
+    /// Whether the files may still hold the keys of removed records: the log is now at `version`, but the files reflect another.
     pub(crate) fn is_outdated(&self, version: Version) -> bool {
         self.is_present() && *self.updated_for.lock() != version
     }
@@ -85,8 +84,8 @@ impl KeyFiles {
 
     /// Returns the ids of the existing files, in order. A directory that cannot be listed is treated as empty.
     pub(crate) fn list(&self) -> Vec<RunId> {
-        // A read-only log lists the directory in any case, because the process that writes the log may have created the directory since
-        // the load.
+        // `check_owned` fails for a read-only log. Such a log cannot rely on `is_present`, because the process that writes the log may have
+        // created the subdirectory meanwhile.
         if !self.is_present() && self.local.check_owned().is_ok() {
             return Vec::new();
         }
@@ -148,7 +147,7 @@ impl KeyFiles {
         written.unwrap_or_else(|| Err(Error::new(ErrorKind::LogFull, "no space is spare")))
     }
 
-    /// Removes a file. A failure is ignored, because the next load of the index removes a leftover file.
+    /// Removes a file. A failure is ignored, because a leftover file is removed when the index is next loaded.
     pub(crate) fn remove(&self, id: RunId) {
         if self.check_changeable().is_ok() {
             let _changing = self.changing.lock();
