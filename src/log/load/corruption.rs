@@ -3,9 +3,11 @@
 //! Invalid bytes count as corruption if they had been flushed, or if intact data follows them. Otherwise they are the torn write of a
 //! crash. The policy is applied before anything is truncated.
 //!
-//! `Custody` says what kind of load this is. A normal load (`Custody::Quarantine`) first saves flushed bytes in the *quarantine*, a
-//! subdirectory of the partition. `klog repair` has saved them itself, and a dry run or a read-only load changes no file. To *salvage* a
-//! segment is to rewrite it without its corrupt batches, instead of truncating the log there.
+//! `Custody` says who is loading the log. Normal loading (`Custody::Quarantine`) first saves flushed bytes in the *quarantine*, a
+//! subdirectory of the partition. `klog repair` has saved them itself, and a dry run or a read-only open changes no file.
+//!
+//! To *salvage* a segment is to rewrite it without its corrupt batches, instead of truncating the log there. *Strict* recovery replaces
+//! the policy for logs that have no replica to restore records from: it truncates only what may be a torn write, and fails otherwise.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -46,25 +48,25 @@ impl Loader<'_> {
             .iter()
             .rev()
             .take_while(|s| s.base_offset() > segment.base_offset());
-        // A roll may start a new segment before the old one is synced. From `unsynced_from` on, later segments therefore do not prove
-        // that the tail of this one ever reached the disk.
+        // Intact data follows if the invalid range ends before the file does, or if a later segment has records. But a later segment counts
+        // only if this one was synced before the roll. The segments from `unsynced_from` on may not have been.
         let was_synced = segment.base_offset() < self.unsynced_from;
         let has_intact = !lost.is_tail || was_synced && later.any(|s| s.size_bytes() > 0);
-        // The writer history (`klog.writers`) records offset gaps. The recovery point may be beyond a gap although no bytes were flushed
-        // for it. After a clean shutdown, all data was flushed.
+        // Offsets below the recovery point were flushed, unless they never had records. The writer history (`klog.writers`) lists such
+        // offset gaps. After a clean shutdown, the intact data that follows was flushed too, whatever the recovery point is.
         let history = read_writer_history(&**self.fs, self.dir)?;
         let is_flushed = history.has_flushed_from(
             lost.offsets.start,
             self.options.log_start,
             self.options.recovery_point,
         ) || (has_intact && self.options.shutdown == Shutdown::Clean);
-        // Anything else is the torn write of a crash.
+        // Invalid bytes that are unflushed, with nothing intact after them, are the torn write of a crash.
         let is_corruption = is_flushed || has_intact;
         let is_strict = self.rules.is_strict(&**self.fs, self.dir)?;
-        // An empty arm allows the truncation. In a *strict* load, only a torn write may be truncated, whatever the policy is.
+        // An empty arm allows the truncation.
         match (self.rules.policy, &self.rules.custody) {
             (_, Custody::Repair) => {}
-            // A command that works on other logs must not change this one.
+            // This log is *spared*: the running command works on other logs, and must not change this one.
             _ if is_corruption && self.rules.is_spared => {
                 let text = format!(
                     "{}: {lost}; this command does not recover the log, so it is unchanged; run `klog repair` to see the choices",
@@ -89,6 +91,7 @@ impl Loader<'_> {
             }
             _ => {}
         }
+        // A read-only log ends before the corruption, and reports it to its readers.
         self.is_blocked |= is_corruption && matches!(self.rules.custody, Custody::ReadOnly);
         let removed = lost.bytes.start..segment.size_bytes();
         let bytes = removed.end - removed.start;

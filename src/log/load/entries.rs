@@ -23,8 +23,8 @@ pub(in crate::log) fn list_segment_files(
     Ok(segment_files(&fs.list(dir)?))
 }
 
-/// Returns the segment files among `entries`, sorted by offset and kind. It omits two files of klog's own that are *disguised*, that is,
-/// named like deleted indexes.
+/// Returns the segment files among `entries`, sorted by offset and kind. It omits klog's manifest and roll marker. These two are
+/// *disguised*: they are named like deleted indexes, so that Kafka, which would not keep them up to date, removes them.
 pub(super) fn segment_files(entries: &[DirEntry]) -> Vec<SegmentFile> {
     let mut files: Vec<SegmentFile> = entries
         .iter()

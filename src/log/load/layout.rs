@@ -101,8 +101,8 @@ fn check_name(segment: &Segment, limit: Offset) -> Result<()> {
     if !(Offset::ZERO..base).contains(&offset) || !scan.has_valid_crc(&first)? {
         return Ok(());
     }
-    // The CRC does not cover a batch's base offset. If there are enough offsets for the batch between the one in the file name and the
-    // next batch, then the batch's base offset is corrupt, and the name is right.
+    // The CRC does not cover a batch's base offset, so that field may be corrupt while the name is right. This is assumed if the batch
+    // fits between `base` and the next batch. `slack` is the number of offsets that it would leave unused there.
     let next = scan.offset_field_at(first.end())?.unwrap_or(limit);
     if next < Offset::MAX && check::slack(&first.header, &(base..next)) >= 0 {
         return Ok(());

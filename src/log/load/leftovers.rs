@@ -4,11 +4,20 @@
 //! the old segments are renamed to `.deleted`, and the new ones get their final, *live* names. An interrupted swap is completed if its
 //! new segments are complete, and is undone otherwise.
 //!
-//! A crash can interrupt this cleanup too, and the next load has only the remaining files to decide by. So the order matters, and a
+//! Three operations use swaps:
+//! - The cleaner replaces segments with compacted ones.
+//! - A *split* divides one segment whose offsets overflow its index into several *parts* (`split.rs`). It copies the bytes unchecked, so
+//!   a part can be complete and still hold a corrupt batch. Once the old segment is `.deleted`, such a swap is completed, not undone.
+//! - A backup updates its copy of a log (`src/backup/install.rs`). It may add a *start marker*, which makes the swap delete the first
+//!   segments of the copy too ([`start_marker`]).
+//!
+//! A crash can interrupt this cleanup too, and the next startup has only the remaining files to decide by. So the order matters, and a
 //! directory sync separates the steps:
 //! - When a swap is undone, its `.cleaned` files or its corrupt `.swap` file are deleted last. Without them, the other `.swap` files
 //!   would look like a complete swap.
 //! - When a swap is completed, the old segments are deleted before the `.swap` files get their live names.
+//! - A split with a corrupt part is the exception. Its old segment is the only proof that the part is complete, so the `.deleted` file
+//!   is removed last.
 //!
 //! Implements tests/spec/log.md 8.1-8.3 and W9, and tests/spec/hard-cases.md HC15 and HC16.
 
@@ -23,7 +32,7 @@ use crate::segment::BatchScan;
 use crate::sorted::SortedSet;
 use crate::types::Offset;
 
-/// Completes or undoes an interrupted swap in `dir` and removes its `.deleted` files, like the first step of a load.
+/// Completes or undoes an interrupted swap in `dir` and removes its `.deleted` files, like the first step of loading.
 pub(crate) fn settle_swaps(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     let files = super::list_segment_files(fs, dir)?;
     settle(fs, dir, files, &mut LoadNotes::default()).map(drop)
@@ -32,10 +41,10 @@ pub(crate) fn settle_swaps(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
 /// Returns the file name of the *start marker* for the segment at `base`. The marker is an empty `.snapshot.swap` file. Kafka never swaps
 /// a snapshot, so the name has no other meaning.
 ///
-/// A backup writes the marker (`src/backup/install.rs`) when one swap must also delete the first segments of the copied log. A swap
-/// deletes only old segments within its own offsets, so the backup extends it downwards with an empty segment at `base`. The marker says
-/// to delete that empty segment too. Otherwise the log would still start at `base`, and the deleted records would look like an offset
-/// gap.
+/// For example, a backup's copy has the segments 0 and 6, and the source now has only a different segment 6:
+/// 1. A swap deletes only the old segments within the offsets of its new ones. To cover segment 0, the backup adds an empty new segment 0.
+/// 2. That alone would leave a log that starts at 0, in which the offsets 0 to 5 look like a gap instead of being out of range.
+/// 3. So the backup also writes the marker for offset 0. Completing the swap then drops the empty segment, and the log starts at 6.
 pub(crate) fn start_marker(base: Offset) -> SegmentFile {
     SegmentFile::live(base, SegmentFileKind::Snapshot).in_state(FileState::Swap)
 }
@@ -74,13 +83,18 @@ pub(super) fn settle(
 
     match check_swaps(fs, dir, &files)? {
         Swaps::None => {}
-        // A split copies the invalid bytes of the old segment too, so they are no reason to undo it. Recovery handles them.
+        // The invalid file is a complete part of a split, which has copied invalid bytes from the old segment. So the split is
+        // completed, and recovery handles those bytes.
         Swaps::Broken(part, _) if super::split::is_part(fs, dir, &files, part)? => {
             let text = format!("finished the split that wrote {}", part.name());
             notes.note(FindingKind::Repaired, text);
-            let old = in_state(&files, FileState::Live).filter(|f| has_replacement(&files, f));
-            remove_all(fs, dir, old)?;
-            // The parts become live while the old segment still exists, because the next load needs it to recognize them.
+            // The old `.log` is already `.deleted`, but its indexes may still have their live names. They must not become the indexes
+            // of the part with the same base offset.
+            let stale_indexes =
+                in_state(&files, FileState::Live).filter(|f| has_replacement(&files, f));
+            remove_all(fs, dir, stale_indexes)?;
+            // The parts get their live names before the `.log.deleted` file is removed below. After another crash, `is_part` needs that
+            // file to recognize the remaining parts.
             changed |= rename_swaps(fs, dir, &files)?;
             fs.sync_dir(dir)?;
             files.retain(|f| f.state != FileState::Swap);
@@ -95,7 +109,7 @@ pub(super) fn settle(
             );
             let originals = originals_of(&files);
             changed |= restore_originals(fs, dir, &originals, notes)?;
-            // The broken file is deleted last. Without it, the next load would take the rest for a complete set.
+            // The broken file is deleted last. Without it, the next startup would take the rest for a complete set.
             let swaps = in_state(&files, FileState::Swap);
             changed |= remove_all(fs, dir, swaps.filter(|&f| *f != broken))?;
             changed |= remove_all(fs, dir, [&broken])?;
@@ -109,6 +123,7 @@ pub(super) fn settle(
                     range.start, range.end
                 ),
             );
+            // An empty new segment covers no offset, so `range` may miss the old segment that it replaces.
             let old = in_state(&files, FileState::Live)
                 .filter(|f| range.contains(&f.offset) || has_replacement(&files, f));
             changed |= remove_all(fs, dir, old)?;
@@ -124,18 +139,21 @@ pub(super) fn settle(
     Ok(changed)
 }
 
-/// Whether a new segment has the base offset of `old`. That one is always deleted, even if the new one is empty and covers no offset.
-fn has_replacement(files: &[SegmentFile], old: &SegmentFile) -> bool {
-    let new = SegmentFile::live(old.offset, SegmentFileKind::Log).in_state(FileState::Swap);
-    old.kind != SegmentFileKind::Snapshot && files.contains(&new)
+/// Whether the `live` file is the `.log` or an index of an old segment, and a new segment has the same base offset.
+///
+/// Returns false for a producer snapshot. A snapshot describes the records before its offset, not the segment that starts there.
+fn has_replacement(files: &[SegmentFile], live: &SegmentFile) -> bool {
+    let new = SegmentFile::live(live.offset, SegmentFileKind::Log).in_state(FileState::Swap);
+    live.kind != SegmentFileKind::Snapshot && files.contains(&new)
 }
 
 /// Gives the `.swap` files their live names. Returns whether there were any. The caller syncs the last rename.
 fn rename_swaps(fs: &dyn FileSystem, dir: &Path, files: &[SegmentFile]) -> Result<bool> {
     let mut previous = None;
     for swap in in_state(files, FileState::Swap) {
-        // Sync between segments, so that the renames are durable in order. The next load would delete a segment that has its final
-        // name but is between two remaining `.swap` files.
+        // Sync between segments, so that the renames are durable in offset order. Otherwise, of three new segments, power loss could
+        // leave only the middle one renamed. The next startup would find it within the offsets of the two `.swap` files, and delete it
+        // as an old segment.
         if previous.is_some_and(|base| base != swap.offset) {
             fs.sync_dir(dir)?;
         }
@@ -159,7 +177,7 @@ fn apply_start_marker(
         kind: SegmentFileKind::Log,
         ..marker
     };
-    // The segment is missing if an interrupted load has removed it already. A backup never marks a segment that has records. If this one
+    // The segment is missing if an interrupted cleanup has removed it already. A backup never marks a segment that has records. If this one
     // has any, only the marker is removed.
     let is_empty = files.contains(&segment) && fs.stat(&dir.join(segment.name()))?.len == 0;
     if is_empty {
@@ -183,9 +201,13 @@ fn originals_of(files: &[SegmentFile]) -> Vec<SegmentFile> {
         return Vec::new();
     };
     let later = bases(FileState::Live).filter(|&base| base > first);
-    // Without a later live segment the range is empty, and nothing is restored. A swap of the cleaner always has such a segment, because
-    // the cleaner never replaces the active one.
+    // Without a later live segment the range is empty, and nothing is restored. By the kind of swap:
+    // - The cleaner never replaces the active segment, so there is always a later one.
+    // - A backup does not rename its old segments to `.deleted`, so it has nothing to restore.
+    // - A split of the last segment has no later one. But once its old segment is `.deleted`, `settle` completes it instead, unless the
+    //   size of the invalid part has changed since it was synced.
     let next_live = later.min().unwrap_or(first);
+    // Producer snapshots stay deleted. They hold no records, and loading rebuilds the producer state from the remaining ones and the log.
     in_state(files, FileState::Deleted)
         .filter(|f| f.kind != SegmentFileKind::Snapshot)
         .filter(|f| first <= f.offset && f.offset < next_live)

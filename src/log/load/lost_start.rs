@@ -1,8 +1,8 @@
 //! Repairs the producer snapshots of a log whose log start offset was lost with its checkpoint file.
 //!
 //! Without the checkpoint, the log start offset falls back to the first segment's base offset, and deleted records become readable again.
-//! A snapshot that was rebuilt from the former log start offset lacks the transactions that were open before that offset, so a
-//! `read_committed` fetch would return their records.
+//! Suppose that the log start offset was 100, and a snapshot was rebuilt by replaying the log from there. That snapshot lacks a transaction
+//! whose records are all below 100, and which is still open. Once they are readable again, a `read_committed` fetch would return them.
 //!
 //! Such an *incomplete* snapshot is deleted. That loses nothing, because the rebuild had already dropped the producers of deleted
 //! segments from it. Every other snapshot stays, because it may be the only record of such a producer.

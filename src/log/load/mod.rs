@@ -3,8 +3,8 @@
 //!
 //! Any error leaves the log unopened, and an I/O error never truncates data. The steps are:
 //!
-//! 1. Remove `.cleaned` and `.deleted` files. Validate `.swap` files, then complete or drop the swap. If the log start offset
-//!    checkpoint is malformed, also remove each producer snapshot that lacks a transaction which was open before the lost offset.
+//! 1. Complete or undo an interrupted swap of segments, and remove `.cleaned` and `.deleted` files (`leftovers.rs`). If the checkpoint of
+//!    the log start offsets is malformed, also remove the producer snapshots that lack an open transaction (`lost_start.rs`).
 //! 2. Open the segments and rebuild missing or invalid indexes.
 //! 3. After a crash, recover every segment from the recovery point. After a clean shutdown, check the last segment from its last
 //!    index entry. By default the log ends at the first invalid batch.
@@ -14,13 +14,19 @@
 //! Recovered segments are synced and checkpointed, so an interrupted recovery resumes. The syncs are needed because a killed process may
 //! leave bytes that are readable but only in the page cache.
 //!
-//! Recovery skips the syncs only if the log ends at its checkpointed recovery point, which was written after a sync, and its last segment
-//! has an offset index. The index matters because a truncation lowers the recovery point without that guarantee, but removes the index
-//! first. The files of such a log are *inherited*: its directory is synced before its first change. A clean shutdown syncs only the files
-//! that have changed since the load (`src/log/writer/close.rs`).
+//! Recovery skips the syncs if the records are known to be durable already. That takes two facts:
+//! - The log ends at its checkpointed recovery point. A recovery point is normally checkpointed after a sync.
+//! - The last segment has an offset index. A truncation lowers the checkpoint without that guarantee, but it removes that index first.
 //!
-//! The *owner* of a log is the process that writes it. A read-only load or a dry run may run beside the owner, and changes nothing on the
-//! disk. To *salvage* a log is to rewrite its corrupt segments without their corrupt batches.
+//! The files of such a log are *inherited*: they are used as the previous process left them. The log's directory is synced before the
+//! first change, and a clean shutdown syncs only the files that have changed since loading (`src/log/writer/close.rs`).
+//!
+//! Two repairs make loading start again from step 1. A *split* divides a segment whose offsets overflow its index (`split.rs`). A
+//! *salvage* rewrites corrupt segments without their corrupt batches.
+//!
+//! The *owner* of a log is the process that writes it. Another process may load the log at the same time, read-only or as a dry run, and
+//! changes nothing on the disk. `Custody` says which of these applies; `Custody::Quarantine` is the owner. A *store* is klog's API for
+//! applications, whose logs differ from Kafka's in a few rules.
 
 mod ahead;
 mod corruption;
@@ -223,7 +229,8 @@ fn load_with_restarts(source: Source<'_>) -> Result<Loaded> {
             );
         } else {
             match corruption::salvage(fs, dir, options, &rules.custody, &mut notes) {
-                // A power cut must not keep a log on a full disk closed, because only an open log can free space.
+                // The disk is too full to salvage, and the corrupt bytes were never flushed, as after power loss. They are truncated
+                // instead: the log must open, because only an open log can free space.
                 Err(e)
                     if e.is_no_space()
                         && restart == Some(Restart::Salvage { is_flushed: false }) =>
@@ -282,7 +289,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
 
     let (mut epochs, epoch_state) = EpochFile::open(fs, dir)?;
     if options.new_name.is_none() && may_never_have_been_flushed(options) {
-        // The file may be unsynced, so it is written again even if its epochs do not change.
+        // The leader epoch file may be unsynced (*loose*), so it is written again even if its epochs do not change.
         epochs.mark_loose();
     }
     let mut loader = Loader {
@@ -309,8 +316,8 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         restart,
     };
     changed |= loader.open_segments(files)?;
-    // A store (klog's API for applications) writes the first leader epoch of a new log in advance. While the log is unused, the file is
-    // left as it is, which saves a write.
+    // A store writes the first leader epoch of a new log in advance. Loading drops an epoch without records, which would rewrite the file.
+    // While the log is unused, the epoch is dropped only from the cache, which saves that write.
     let is_unused = |only: &Segment| only.base_offset() == Offset::ZERO && only.size_bytes() == 0;
     if options.config.rules.keeps_unused_epoch_file
         && matches!(&loader.segments[..], [only] if is_unused(only))
@@ -364,12 +371,13 @@ struct Loader<'a> {
     had_segments: bool,
     /// See [`Loaded::has_manifest`].
     has_manifest: bool,
-    /// Whether a read-only log ends at corruption. A refresh reports or skips the corruption, even below the log start offset.
+    /// Whether a read-only log ends early, at corruption. Its segments are then kept even if they end below the log start offset, because
+    /// a later refresh reports or skips the corruption.
     is_blocked: bool,
     /// See [`Loaded::recovered_below`].
     recovered_below: Offset,
     files: LoadedFiles,
-    /// The producer snapshot from which the last segment was recovered.
+    /// The offset of the producer snapshot at which recovery started, if it skipped the start of the last segment (`synced.rs`).
     resumed_at: Option<Offset>,
     /// The last segment that had an offset index file before the load.
     last_indexed: Option<Offset>,
@@ -432,7 +440,8 @@ impl Loader<'_> {
         if self.has_lost_start {
             lost_start::remove_incomplete_snapshots(&**self.fs, self.dir, &segments)?;
         }
-        // After a crash, recovery rebuilds the indexes from the segment that contains the recovery point on, or from the first one.
+        // After a crash, recovery starts at the segment that contains the recovery point, or else at the first one. It rebuilds the indexes
+        // from there on, so only those of earlier segments are checked here.
         let recovery_point = self.options.recovery_point;
         let recovered_from = segments
             .partition_point(|s| s.base_offset() <= recovery_point)
@@ -564,7 +573,7 @@ impl Loader<'_> {
     }
 
     fn create_segment(&self, base: Offset) -> Result<SegmentWriter> {
-        // Zeros below the stored recovery point would look like corrupt flushed data.
+        // Preallocation fills the file with zeros. Below the checkpointed recovery point, they would look like corrupt flushed data.
         let may_preallocate = base >= self.options.recovery_point;
         let bytes = if may_preallocate {
             preallocation(&self.options.config)
@@ -658,8 +667,8 @@ impl Loader<'_> {
             end,
             now: self.now,
         };
-        // After a clean shutdown, Kafka gives a log without records a snapshot, which the next load removes. Rebuilding as after a crash
-        // avoids that snapshot.
+        // After a clean shutdown, the rebuild follows Kafka and writes a snapshot even for a log without records. The next startup only
+        // removes it again. To avoid that snapshot, the state is rebuilt as after a crash.
         let omits_snapshot = self.options.config.rules.omits_needless_snapshots && log_start == end;
         let shutdown = if omits_snapshot {
             Shutdown::Unclean
@@ -689,7 +698,8 @@ impl Loader<'_> {
                 segment.file().rest();
             }
         }
-        // Inherited files get their directory sync before their first change, and a new log at its first flush.
+        // Sync the directory if loading has changed it. Two kinds of log sync it later instead: one with inherited files before its first
+        // change, and a new one at its first flush.
         let is_changed =
             changed || (self.notes.segments_recovered > 0 && self.files == LoadedFiles::Durable);
         if is_changed && self.options.new_name.is_none() {

@@ -66,8 +66,8 @@ impl Loader<'_> {
             prefix,
             mut aborted,
         } = self.scan_start(&segment, synced, &producers);
-        // The snapshots above the start of the scan may describe records that recovery truncates. The rebuild must not use them, but they
-        // are deleted only further down.
+        // The snapshots above the start of the scan are *outdated*: they may describe records that recovery truncates. The rebuild must not
+        // use them. Their files are deleted only after the scan, once the corruption policy has allowed any truncation.
         self.outdated.extend(producers.set_aside_above(known_below));
         let range = RebuildRange {
             log_start,
@@ -155,8 +155,8 @@ impl Loader<'_> {
         if let Some(synced) = synced {
             return ScanStart {
                 known_below: synced.end,
-                // The rebuild deletes snapshots at or below its log start offset. This one is needed even if the real log start offset
-                // has passed it.
+                // The rebuild deletes snapshots at or below the log start offset that it is given. The snapshot at `synced.end` is needed
+                // even if the real log start offset has passed it, so the rebuild is given a lower one.
                 log_start: log_start.min(synced.end + -1),
                 prefix: synced.prefix,
                 aborted: synced.aborted,
@@ -164,7 +164,8 @@ impl Loader<'_> {
         }
         let base = segment.base_offset();
         let is_first = self.segments.first().map(|first| first.base_offset()) == Some(base);
-        // Nothing precedes the first segment, so it needs no new snapshot. The rebuild writes none if it starts at `base`.
+        // No records precede the first segment, so no snapshot needs to be written at its base offset. The rebuild writes none if it is
+        // given `base` as the log start offset.
         let needs_no_snapshot = is_first && producers.snapshot_until(base).is_none();
         ScanStart {
             known_below: base,
@@ -250,8 +251,8 @@ impl Loader<'_> {
                 return Ok(Some(writer));
             }
             if truncated > 0 || self.has_lost_tail(writer.segment(), limit)? {
-                // The segments after a gap cannot be reached by reading in order, so they are removed. That precedes the
-                // truncation: after a crash between the two steps, nothing else would reveal the gap.
+                // Records are lost here, so the later segments are removed, or the log would have a gap. They are removed before the
+                // invalid bytes are truncated. In the other order, a crash between the two steps would leave a gap that looks valid.
                 for later in queue.by_ref() {
                     self.retire_after_truncation(&later)?;
                     if let Some(progress) = &self.options.progress {

@@ -1,9 +1,11 @@
 //! Splits a segment whose offsets are too far from its base offset for the 32-bit entries of an index. Old versions of Kafka could
 //! write such segments. Implements tests/spec/log.md 8.6, 11.1 and 11.4.
 //!
-//! The new files replace the old segment as in compaction, through the names `.cleaned` and `.swap`. So after a crash, loading finds
-//! either the old segment or all new ones ([`super::leftovers`]). The new segments have no indexes yet. The load that requested the split
-//! starts again and recovers them.
+//! The new segments are called *parts*. They replace the old segment as in compaction, through the names `.cleaned` and `.swap`. After a
+//! crash, loading undoes or completes that replacement ([`super::leftovers`]).
+//!
+//! The bytes are copied unchecked, so a part may hold a corrupt batch of the old segment. The parts have no indexes yet. After the split,
+//! loading starts again and recovers them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -60,7 +62,8 @@ pub(super) fn split(
     }
     rename_files(&**fs, dir, base, FileState::Live, FileState::Deleted)?;
     fs.sync_dir(dir)?;
-    // One at a time, because a load deletes a live segment that is between two `.swap` files.
+    // Lowest base offset first, with a sync after each. If power loss left a renamed part between two `.swap` files, loading would delete
+    // it as an old segment.
     for part in &parts {
         let swap = path(part.base, FileState::Swap);
         fs.rename(&swap, &path(part.base, FileState::Live))?;
@@ -70,6 +73,9 @@ pub(super) fn split(
 }
 
 /// Whether the file `swap` is a part of a split whose old segment, one of `files`, has already been renamed to `.deleted`.
+///
+/// Nothing records a split, so this computes the parts of each `.log.deleted` file again. It looks for one with the base offset and the
+/// size of `swap`, and does not compare the bytes.
 pub(super) fn is_part(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -88,6 +94,7 @@ pub(super) fn is_part(
             Err(e) if !e.is_io() => continue,
             parts => parts?,
         };
+        // `split` refuses a segment whose only part has the segment's own base offset. A match with such a segment is another kind of swap.
         if parts.iter().any(is_swap) && parts.iter().any(|part| part.base != old.offset) {
             return Ok(true);
         }

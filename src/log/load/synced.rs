@@ -1,9 +1,10 @@
-//! Decides when a load may skip the synced part of the active segment, although the log was not shut down cleanly. After a clean
-//! shutdown, every load skips it.
+//! Decides when loading may skip the *synced part* of the active segment, although the log was not shut down cleanly. That part ends at
+//! the newest producer snapshot at or below the recovery point. The snapshot supplies its producer state, and the index files its index
+//! entries. After a clean shutdown, loading skips the flushed records anyway.
 //!
-//! The *owner* of a log is the process that writes it; its loads have `Custody::Quarantine`. While the owner is running, a read-only load
-//! in another process starts its scan at the newest producer snapshot below the recovery point. It takes the earlier index entries from
-//! the index files. The owner's recovery does the same for a log without producers.
+//! The *owner* of a log is the process that writes it; it loads with `Custody::Quarantine`. The synced part is skipped in two cases:
+//! - Another process opens the log read-only while the owner is running.
+//! - The log is recovered after a crash, it has no producers, and `ActiveScan` allows it.
 //!
 //! The owner keeps the snapshot and the index files recent: once another 4 MiB of the active segment are durable, the next checkpoint of
 //! the recovery points writes them and flushes the log (`src/log/writer/summary.rs`). A store (klog's API for applications) requests such
@@ -35,7 +36,7 @@ pub(super) struct Synced {
 
 impl Loader<'_> {
     /// Returns the part of `segment` that the scan may skip, or `None` if the whole segment must be scanned. `limit` is the base offset
-    /// of the next segment. A read-only load of a directory without a running owner scans all of it too.
+    /// of the next segment.
     pub(super) fn synced_part(
         &self,
         segment: &Segment,
@@ -46,6 +47,7 @@ impl Loader<'_> {
         let Some(end) = snapshot.filter(|end| *end > segment.base_offset() && *end < limit) else {
             return Ok(None);
         };
+        // Whether the synced part may be skipped even if no owner is running. With `LeftToCaller`, the caller verifies every batch itself.
         let may_skip = match self.rules.active_scan {
             ActiveScan::Unsynced => matches!(self.rules.custody, Custody::Quarantine),
             ActiveScan::LeftToCaller => true,
@@ -87,8 +89,8 @@ impl Loader<'_> {
         }
     }
 
-    /// Returns the offset below which the recovery point checkpoint proves the last segment to be durable, if it proves that. If
-    /// the log ends at this offset, recovery syncs nothing.
+    /// Returns the checkpointed recovery point if `segment` is the last one, and its records below that point are certainly durable. If
+    /// the log turns out to end exactly there, recovery need not sync it.
     pub(super) fn synced_below(&self, segment: &Segment, limit: Offset) -> Option<Offset> {
         let point = self.options.recovery_point;
         let base = segment.base_offset();
@@ -96,7 +98,8 @@ impl Loader<'_> {
         // No earlier segment needs recovery, and no roll has left one unsynced.
         let is_only_unflushed = point >= base && self.unsynced_from == Offset::MAX;
         let is_owner = matches!(self.rules.custody, Custody::Quarantine);
-        // Deleting records raises the recovery point to the log start offset without a sync.
+        // Deleting records raises the recovery point to the log start offset without a sync, so only a higher one proves a flush. At `base`
+        // no proof is needed, because the segment has no records below it.
         let is_flushed = point > self.options.log_start || point == base;
         // A truncation lowers the checkpoint too, but removes the offset index before it shortens the segment. So the checkpoint is
         // a proof only if the index exists.
