@@ -41,9 +41,10 @@ impl History {
         self.0.push((counter, removed));
     }
 
-    /// Lowers `position` to the offset that `bound` selects (`first` or `target`) of each truncation that ended after the counter was
-    /// `counter`. Returns `None` if none of them lowers it. A truncation does not affect a position beyond its old log end offset, which
-    /// never referred to the removed records.
+    /// Applies to `position` the truncations that ended after the counter was `counter`. Each lowers it to the offset that `bound` selects,
+    /// `first` or `target`. Returns the new position, or `None` if it is unchanged.
+    ///
+    /// A truncation does not affect a position beyond its old log end offset. Such a position never referred to the removed records.
     pub(super) fn lower(
         &self,
         position: Offset,

@@ -6,6 +6,9 @@
 //!
 //! A *read-only* log belongs to another process, its *owner*, and only mirrors that process's changes. The *journal* is the directory's
 //! write-ahead log for *atomic writes*, which append to several logs at once. It makes records durable without a flush.
+//!
+//! The high watermark either follows the log end offset or is *manual*: set by the application. The application chooses when it opens
+//! the log, which is after loading. Until then the checkpointed high watermark is remembered, because a manual one must resume from it.
 
 mod end;
 mod history;
@@ -53,11 +56,12 @@ pub(crate) struct Published {
     rewrites: Mutex<Rewrites>,
     /// The log start offset.
     start: AtomicI64,
-    /// The offsets that the log start offset has passed since the last [`Self::take_passed`]. Boxed, because it is rarely set.
+    /// The offsets that the log start offset has passed since the last [`Self::take_passed`], for the metric of records that were deleted
+    /// unread. Boxed, because it is rarely set.
     passed: Mutex<Option<Box<Range<Offset>>>>,
     /// The log start offset in the checkpoint when the log was loaded.
     stored_start_at_load: Offset,
-    /// The local log start offset when the log was loaded.
+    /// The log start offset that loading derived from the local segments. With tiered storage, the checkpointed one may be lower.
     local_start_at_load: Offset,
     recovery_point: AtomicI64,
     /// The journal of atomic writes has made the log durable below this offset.
@@ -68,17 +72,17 @@ pub(crate) struct Published {
     /// The highest recovery point that may be checkpointed while derived files, such as indexes, are *spilled*: kept only in memory
     /// because the disk is full (`dir/spill.rs`).
     checkpoint_limit: AtomicI64,
-    /// Set from the load until the application chooses whether it sets the high watermark itself (*manual*), or lets it follow the log
-    /// end offset.
+    /// The checkpointed high watermark. It is kept from loading until the application chooses whether the high watermark is manual.
     loaded_watermark: Mutex<Option<LoadedWatermark>>,
-    /// Whether the high watermark is manual only because it was manual in an earlier run. Changes only under the append lock.
+    /// Whether the high watermark is *held*: manual because it was manual in an earlier run, until the application chooses. Changes only
+    /// under the append lock.
     is_watermark_held: AtomicBool,
     /// The corruption that makes a read-only log end early, if there is any.
     blocked: Mutex<Option<Error>>,
     waits: Arc<WaitList>,
 }
 
-/// The checkpointed high watermark of a log whose load has set the high watermark to the log end offset.
+/// A checkpointed high watermark that is not in use, because loading has set the high watermark to the log end offset.
 #[derive(Clone, Copy, Debug)]
 struct LoadedWatermark {
     checkpointed: Offset,
@@ -191,8 +195,8 @@ impl Published {
         let stored = self.stored_start_at_load;
         let local = self.local_start_at_load;
         let config = self.local.config();
-        // A log that is not known to be tiered is treated as such if its checkpointed start was positive, but below its first local
-        // record.
+        // The configuration may not say whether the log is tiered (`may_be_tiered`). A checkpointed start that is positive, but below the
+        // first local record, is then taken as a sign that the records in between are remote.
         let is_kept = config.tiered
             || (config.deletion.may_be_tiered && stored > Offset::ZERO && stored < local);
         (is_kept && start == local && stored <= local).then_some(stored)
@@ -283,8 +287,8 @@ impl Published {
     /// Returns the high watermark to write to the checkpoint file. Until the application opens the log or appends to it, that is the
     /// value which the load found in the checkpoint.
     pub(crate) fn stored_high_watermark(&self) -> Offset {
-        // The lock keeps the two values consistent: a truncation publishes its log end under it, and a manual high watermark is
-        // published before the loaded one is forgotten.
+        // The published ends are read under this lock, so that they match `loaded`. A truncation publishes its log end under the same lock.
+        // A manual high watermark is published before `loaded` is cleared.
         let loaded = self.loaded_watermark.lock();
         let (end, watermarks) = self.ends();
         match *loaded {
@@ -379,7 +383,7 @@ impl Truncation<'_> {
         self.0.end.publish(end, watermarks);
     }
 
-    /// Switches to the files of a copy that has the same records.
+    /// Ends a move between log directories: switches to the files of `copy`, the future log, which has the same records.
     pub(super) fn move_to(&self, copy: &Published) {
         self.0.segments.store(copy.segments());
         self.0.local.move_to(&copy.local);
@@ -389,7 +393,7 @@ impl Truncation<'_> {
             .store(copy.recovered_below.load(SeqCst), SeqCst);
     }
 
-    /// Switches to a new load of a read-only log.
+    /// Switches to the segments and offsets of a read-only log that was loaded again.
     pub(super) fn reload(&self, loaded: &Loaded) {
         self.0.set_blocked(None);
         self.0.mirror_start(loaded.log_start);

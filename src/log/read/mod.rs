@@ -3,6 +3,9 @@
 //! A read works on the log end and the segment list that the writer has *published* for readers, and returns batches of one segment.
 //! Each call is a single attempt: if the log was truncated meanwhile, the caller repeats it. A *committed read* is one with
 //! [`Isolation::TxnCommitted`]. Implements tests/spec/log.md 2.12 and 5.1-5.5.
+//!
+//! A read ends in one of two ways. [`ReadCut::BehindBatch`], the default, ends it after a whole batch. [`ReadCut::AtMaxBytes`] reproduces
+//! Kafka's fetch: it may end inside a batch, and it reports a segment and a position even if it returns nothing.
 
 mod committed;
 mod lookup;
@@ -36,7 +39,8 @@ const AHEAD_BYTES_MAX: usize = 64 * 1024;
 pub(super) struct Reader {
     local: Arc<LocalLog>,
     published: Arc<Published>,
-    /// The log end offset when the log was loaded. This process has indexed all later transactions itself, so they need no audit.
+    /// The log end offset when the log was loaded. Below it, a transaction index may be truncated or missing, so an *audit* checks the
+    /// indexes against the log. This process has indexed all later transactions itself.
     loaded_below: Offset,
     /// The results of the audit, which finds the aborted transactions that the transaction indexes lack (`txn_audit.rs`).
     /// Allocated at first use, because most logs have no transactions.
@@ -155,8 +159,8 @@ impl Reader {
             is_first_larger: false,
         };
         if start >= upper {
-            // There is nothing to read. Fail if corruption is the reason: a read-only log may end at it, or it may have destroyed the
-            // marker of the transaction at the last stable offset.
+            // There is nothing to read. Fail if corruption is the reason, which can happen in two ways. A read-only log may end early, at
+            // a corrupt batch. Or a transaction marker may be corrupt, so that the last stable offset does not advance.
             self.published.check_not_blocked()?;
             if upper < watermarks.high_watermark {
                 self.check_no_lost_marker()?;
