@@ -1,7 +1,7 @@
 //! A log's partition directory, its configuration and topic id, and whether it may be used.
 //!
-//! The *owner* of a log is the process that writes it. Other processes can open the log read-only. When the disk is full, the owner may
-//! keep indexes and other files that can be rebuilt in memory. Such files are *spilled* (`dir/spill.rs`).
+//! The *owner* of a log is the process that writes it. Other processes can open the log read-only. Some files, such as indexes, are
+//! *derived*: they can be rebuilt from the records. On a full disk the owner may *spill* them: keep them only in memory (`dir/spill.rs`).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -150,8 +150,9 @@ impl LocalLog {
         }));
     }
 
-    /// Ensures that recovery does not rewrite this log's segments below `base` from the directory's journal of atomic writes. Call this
-    /// before those segments are truncated, replaced or moved.
+    /// Releases this log's segments below `base` from the log directory's *journal*. The journal holds copies of the appends that span
+    /// several logs, and recovery writes them to the segments again. Call this before those segments are truncated, replaced or moved, so
+    /// that recovery does not write to them. `Offset::MAX` releases all segments.
     pub(super) fn leave_journal(&self, base: Offset) -> Result<()> {
         self.health().journal().release(&self.partition, base)
     }
@@ -285,7 +286,8 @@ impl LocalLog {
         let Some(fs) = self.spill_fs() else {
             return Ok(());
         };
-        // This thread may spill files, for example to delete segments. It must proceed on a full disk, so it writes none.
+        // The calling thread is allowed to spill, for example because it deletes segments. Such work must succeed on a full disk, so it
+        // does not try to write the spilled files.
         if spill::is_allowed() {
             return Ok(());
         }

@@ -43,8 +43,9 @@ pub(crate) fn store(fs: &dyn FileSystem, dir: &Path, manifest: &Manifest) -> Res
 /// Durably removes the segments for which `is_deleted` returns true from the manifest. Call this before deleting them. It needs no
 /// free space: if the manifest cannot be written, the file is removed.
 ///
-/// `is_synced` says that the last call for this log succeeded. Only then is the write skipped if none of the segments is listed. A call
-/// that failed or was killed may have unlisted them only in the page cache, and power loss would list them again.
+/// If none of the segments is listed, the write can be skipped, but only if the file is durable. `is_synced` says that it is, because the
+/// last call for this log succeeded. A call that failed or was killed may have unlisted the segments only in the page cache, and power loss
+/// would list them again.
 pub(super) fn unlist(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -92,7 +93,7 @@ fn reconciled(
         for of_segment in files.chunk_by(|a, b| a.offset == b.offset) {
             let base = of_segment[0].offset;
             // An index without its `.log` shows a lost segment, but only before the last segment: power loss can leave the index of a
-            // new last segment without its `.log`.
+            // new last segment without its `.log`. The lost segment is added to the list, so that `reconcile` below finds it missing.
             if last_listed < Some(base)
                 && Some(base) < last
                 && manifest.lost.iter().all(|lost| lost.offsets.start != base)

@@ -171,6 +171,7 @@ impl Log {
         // The segments that the load has renamed to `.deleted`.
         let retired = std::mem::take(&mut loaded.retired);
         let (log, notes) = Self::assemble(place, Some(fs), options, loaded);
+        // Computing the last stable offset may read the log. `assemble` cannot report a failure of that read, so it is repeated here.
         log.writer.lock().check_stable_offset()?;
         for base in retired {
             log.remover.remove_later(base);
@@ -282,7 +283,8 @@ impl Log {
             self.flusher.shorten_interval(after.flush_ms);
         }
         if before.cleanup_policy != after.cleanup_policy || before.rules != after.rules {
-            // These settings determine how much free space the log needs for its own maintenance.
+            // These settings determine the log's *demand*: how much free space it needs for its own maintenance. `lock_frozen` takes the
+            // append lock even while the log is frozen, for example by a move.
             self.writer.lock_frozen().update_demand();
         }
         // An append that waits for space may be possible with the new limits.

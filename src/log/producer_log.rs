@@ -52,8 +52,8 @@ pub(super) struct ProducerLog {
     unsynced: Option<Arc<dyn File>>,
     /// The offset of that snapshot.
     unsynced_offset: Offset,
-    /// The offset of the *inherited* snapshot: one without producers that was loaded after a crash. The load has skipped its sync, so it
-    /// may be unsynced.
+    /// The offset of the *inherited* snapshot, which may be unsynced. After a crash, loading syncs the snapshot that it reads, unless that
+    /// snapshot has no producers. It is then inherited, and is synced later if it is needed.
     inherited: Option<Offset>,
 }
 
@@ -199,9 +199,11 @@ impl ProducerLog {
         }
     }
 
-    /// Takes a snapshot cheaply, by renaming the last one to the present offset. That requires that the last one is above `base`, and
-    /// that neither it nor the present state has producers. The file is then valid under either name, so nothing needs a sync. Returns
-    /// whether there is now a snapshot of the present state.
+    /// Takes a snapshot cheaply, by renaming the last one to the present offset. Returns whether there is now a snapshot of the present
+    /// state.
+    ///
+    /// Neither the last snapshot nor the present state may have producers. The file is then valid under either name, so nothing needs a
+    /// sync. The last snapshot must also be above `base`, the base offset of the active segment, because snapshots at base offsets stay.
     pub(super) fn reuse_snapshot(&mut self, base: Offset) -> Result<bool> {
         let last = self.last_snapshot;
         if self.map_end <= last {
@@ -326,9 +328,10 @@ impl ProducerLog {
         Ok(())
     }
 
-    /// Removes the snapshots that the next load would remove. Call it once there is a snapshot at the log end. A log without records
-    /// keeps the snapshots that are outside its offsets: if none were left, Kafka's load would assume that they were lost, and write new
-    /// ones.
+    /// Removes the snapshots that the next startup would remove. Call it once there is a snapshot at the log end.
+    ///
+    /// In a log without records, every snapshot is out of range. They are kept all the same: if Kafka found none at startup, it would
+    /// assume that they were lost, and write new ones.
     pub(super) fn tidy(&mut self, segment_bases: &[Offset], range: RebuildRange) -> Result<()> {
         self.remove_strays(segment_bases)?;
         if range.end > range.log_start {
@@ -363,7 +366,8 @@ impl ProducerLog {
         // After a clean shutdown without snapshots, Kafka assumes that there are no producers, and writes empty snapshots. klog writes
         // the same files, but with the producers that it finds in the batches (docs/reference/compatibility.md D49).
         let lacks_snapshots = self.snapshots.is_empty() && shutdown == Shutdown::Clean;
-        // A state that has no producers at or beyond `range.end` is taken to have none at `range.end`, so it needs no replay.
+        // The state in memory may already reach `range.end` or beyond, as before a truncation. If it has no producers, the state at
+        // `range.end` is assumed to have none either, and no batch is replayed.
         let was_empty = !lacks_snapshots && self.producers.is_empty() && self.map_end >= range.end;
         self.drop_out_of_range(range)?;
         if lacks_snapshots {

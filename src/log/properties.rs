@@ -14,7 +14,8 @@ use crate::error::Result;
 use crate::format::log_properties::{FILE, NEW_FILE, parse};
 use crate::io::{DirEntry, FileSystem, OpenMode, read_file, remove_file_if_exists, replace_file};
 
-/// The change marker of a log that has no `klog.properties` yet. There, the usual marker would be read as the provisional file.
+/// The change marker of a log that has no `klog.properties` yet. The usual marker, an empty `NEW_FILE`, would be mistaken there for the
+/// provisional file of a new log.
 const FIRST_CHANGE_MARKER: &str = "klog.properties.new.tmp";
 
 /// The content of a `klog.properties`.
