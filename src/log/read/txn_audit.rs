@@ -2,6 +2,9 @@
 //!
 //! A `.txnindex` has no checksum and exists only if a transaction was aborted, so a truncated or missing file looks healthy.
 //! So each segment is scanned once, at first use. Entries that the index files lack are kept in memory, and no file is changed.
+//!
+//! The scan may also meet corrupt bytes while a transaction is open. They may have held its marker, so it may seem to stay open forever.
+//! Such ranges are remembered, so that a committed read which stops at that transaction can report the corruption.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,8 +27,8 @@ use crate::types::Offset;
 pub(super) struct TxnAudit {
     /// The log's truncation counter for which these results are valid.
     truncations: u64,
-    /// The version of the log's last *erasure*: a replacement of closed segments that may have removed any record. A read-only log
-    /// counts every reopening of closed segments as one. All segments must then be checked again.
+    /// The version number of the log's last *erasure*: a replacement of closed segments that may have removed any record. A read-only log
+    /// counts every reopening of closed segments as an erasure. After a new erasure, all segments must be checked again.
     last_erasure: u64,
     /// The log end offset when `truncations` or `last_erasure` last changed. The indexes below it may have been read from their files
     /// again.
@@ -62,7 +65,8 @@ impl Reader {
             audit.last_erasure = last_erasure;
             audit.reloaded_below = self.published.end_offset();
         }
-        // This process has indexed the transactions from this offset on itself, so only earlier segments are checked.
+        // `loaded_below` is the log end offset when the indexes were last read from their files. This process has indexed all later
+        // transactions itself, so only the segments below that offset are checked.
         let loaded_below = self.loaded_below.max(audit.reloaded_below);
         if offsets.start >= loaded_below && audit.unindexed.is_empty() {
             return Ok(Vec::new());
@@ -115,6 +119,7 @@ impl Reader {
         let mut txns = TxnReplay::default();
         let start = self.published.start_offset();
         for (i, (segment, limit)) in with_limits(segments, end.offset).enumerate() {
+            // Later segments are read only to find the markers of transactions that are still open.
             if i > 0 && txns.first_open().is_none() {
                 break;
             }
@@ -138,7 +143,7 @@ impl Reader {
                                     add_if_missing(txn, &indexed, unindexed);
                                 }
                             }
-                            // Only the index can say how the open transactions ended.
+                            // The markers are lost, so stop following the open transactions. Only the index can say how they ended.
                             LostMarkers::Unknown => {
                                 audit
                                     .lost_markers

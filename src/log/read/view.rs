@@ -116,7 +116,7 @@ impl View {
 impl Reader {
     /// Makes one attempt to open a view from the offset `start`. The caller checks for a truncation afterwards.
     pub(crate) fn view(&self, start: Offset, options: &ReadOptions) -> Result<View> {
-        // `place` locates the first batch, if there is one. `empty` is the result without any batch.
+        // `place` is the location of the first batch, if there is one. `empty` is a read result that has no batches yet.
         let (empty, place) = self.locate(start, options, &mut [])?;
         let readable_upto = empty.readable_upto(options.isolation);
         let (found, end) = match &place {
@@ -157,6 +157,7 @@ impl Place {
         if options.cut == ReadCut::BehindBatch && self.is_first_left_out(options) {
             return Ok((found, None));
         }
+        // Add the consecutive batches that fit to `found`. No buffer is passed, because a view copies nothing.
         self.take_run(self.wanted_bytes(options), None, options.cut, &mut found)?;
         Ok((found, Some(found.position + found.bytes as u64)))
     }
