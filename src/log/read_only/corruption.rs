@@ -2,9 +2,9 @@
 //!
 //! A read-only log shows a directory that another process, the *owner*, writes. A *refresh* applies the owner's changes.
 //!
-//! The bytes may be a write in progress, which a later refresh reads again. They are corruption only if the owner is known to have
-//! written past them. The log then ends there with an error, or with `klog.on.corruption=salvage` continues after them. No file is
-//! changed.
+//! The bytes may be a write in progress, which a later refresh reads again. They are corruption only if the owner is known to have written
+//! past them. The log is then *blocked*: it ends before these bytes, and reports an error there. With `klog.on.corruption=salvage` it
+//! continues after them instead. No file is changed.
 
 use std::sync::Arc;
 
@@ -28,8 +28,10 @@ impl Refresher {
         if point <= from {
             return Ok(point);
         }
-        // A truncation may have lowered the recovery point since it was read. It may also have left it after a gap without records,
-        // which the writer history (`klog.writers`, the offsets at which the owner resumed appending) shows.
+        // The recovery point suggests corruption, but it can mislead in two ways:
+        // - A truncation may have lowered it since it was read. So read the checkpoint again.
+        // - The offsets between `from` and the recovery point may be a gap that a truncation has left, in which no record was ever flushed.
+        //   The writer history (`klog.writers`) records such gaps.
         let fs = self.local.fs();
         let dir = self.local.dir();
         let point = self.recheck_offset(&dir, checkpoint::RECOVERY_POINT_FILE, point)?;
@@ -38,8 +40,8 @@ impl Refresher {
         Ok(if has_flushed { point } else { from })
     }
 
-    /// Handles the invalid bytes `lost` at the known end of the active segment. The owner has written the offsets below `written`.
-    /// Returns whether the log continues after these bytes.
+    /// Handles the invalid bytes `lost`, which follow the last replayed batch of the active segment. The owner is known to have written the
+    /// offsets below `written`. Returns whether the log continues after these bytes.
     pub(super) fn pass_corruption(
         &self,
         segment: &Segment,
@@ -47,8 +49,8 @@ impl Refresher {
         written: Offset,
     ) -> Result<bool> {
         if lost.is_tail && lost.offsets.start >= written {
-            // This is not corruption. Clear the error of an earlier refresh, which may have used a recovery point from before a
-            // truncation.
+            // Nothing is known to be written here, so this may be a write in progress. An earlier refresh may have blocked the log because
+            // it used a recovery point from before a truncation, so clear that error.
             self.published.set_blocked(None);
             return Ok(false);
         }
@@ -63,6 +65,7 @@ impl Refresher {
         let Step::Corrupt(_) = again.step()? else {
             return Ok(false);
         };
+        // If no later batch shows where the lost offsets end, derive that from `written` and the header of the corrupt batch.
         lost.offsets.end = known_end(&lost, segment, written);
         if self.local.shared().corruption().policy != OnCorruption::Salvage {
             let error = lost
@@ -72,7 +75,7 @@ impl Refresher {
             self.published.set_blocked(Some(error.context(advice)));
             return Ok(false);
         }
-        // Do not skip trailing zeros, because the owner's next appends overwrite them.
+        // Exclude preallocated zeros at the end of the file from the range to skip, because the owner's next appends overwrite them.
         let end = lost.offsets.end;
         let lost = lost.without_zeros(segment.file(), end)?;
         // The corrupt bytes may have held transaction markers. A single marker can sometimes be restored from its CRC.

@@ -1,19 +1,24 @@
-//! Decides whether a directory still holds the same log as a read-only reader knows, and from which offset its records were replaced.
+//! Answers two questions for a read-only log: is a directory still the same log, and from which offset were its records replaced?
 //!
-//! The *owner* is the process that writes the directory, and a *refresh* applies its changes. The owner reuses offsets after a truncation
-//! or a crash. klog records that in the *writer history* (`klog.writers`): after each load or truncation, appends get a new random
-//! *writer* id, which is stored with its first offset. A Kafka broker records it in the leader epochs. The *log id* is a random id in
-//! the log's `klog.properties`.
+//! The *owner* is the process that writes the directory, and a *refresh* applies its changes. *Known* means: as of the last refresh.
 //!
-//! - After a move or a restore, the log id and the topic id decide whether it is the same log. Without either, the writer history
-//!   decides, or else a `klog.properties` without an id. If nothing matches, the log is treated as deleted.
-//! - The first replaced offset is the lowest of: the first offset with a different writer, the first with a different leader epoch,
-//!   and the new log end offset.
-//! - The last known batch reveals any other replacement. If it differs and nothing shows where the change begins, the log is
-//!   treated as truncated to its log start offset.
+//! After a truncation or a crash, the owner reuses offsets for new records. A Kafka broker reveals that through a new leader epoch. klog
+//! reveals it in the *writer history* (`klog.writers`): whenever appends resume after startup or a truncation, they get a new random
+//! *writer* id, which is stored with its first offset. So if an offset has a different writer than before, its record was replaced.
 //!
-//! A log that was truncated or moved is loaded again in place. Between refreshes, the owner may overwrite bytes that the log still
-//! indexes. So after each read, a cursor checks whether the writer history or the leader epoch checkpoint has changed.
+//! **Is it the same log?** This is asked after a move or a restore. The first rule that applies decides. If no directory matches, the log
+//! is treated as deleted.
+//! 1. If both sides have a topic id or a *log id* (a random id in `klog.properties`), the ids must be equal.
+//! 2. If the known log ends at offset 0, it matches any directory, unless it has a log id.
+//! 3. If a writer history is known, the directory's history must contain its last writer.
+//! 4. Otherwise neither side may have a log id, and the directory must have a `klog.properties`.
+//!
+//! **Which records were replaced?** The first replaced offset is the lowest of: the first offset with a different writer, the first with a
+//! different leader epoch, and the new log end offset. As a safeguard, the last known batch is compared too. If it differs and nothing
+//! shows where the change begins, the log is treated as truncated to its log start offset.
+//!
+//! A log that was truncated or moved is loaded again in place. Until the refresh that does so, its indexes may point to bytes that the
+//! owner has overwritten. So after each read, a cursor checks whether the writer history or the leader epoch checkpoint has changed.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -115,10 +120,12 @@ impl Writers {
             let last_writer = self.history.writer_of(Offset::MAX);
             return Ok(found.start_of(last_writer).is_some());
         }
-        // Power loss can destroy the id of a new log. A different log that was created since would have an id.
+        // No writer is known either. The directory may still be this log if it has no log id, because power loss can destroy the id of a
+        // new log. A different log that was created since would have an id.
         let properties = PropertiesFile::read(fs, dir)?
             .and_then(|file| log_properties::parse(&file.content).ok());
         let has_no_id = properties.is_some_and(|stored| stored.log_id.is_none());
+        // The histories must also agree, except that a new writer may have started exactly at `end`, after all known records.
         let difference = self.history.first_difference(&found);
         Ok(has_no_id && difference.is_none_or(|first| first == end))
     }
@@ -176,6 +183,7 @@ impl Refresher {
         places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
     ) -> Result<bool> {
         // Reusing offsets replaces a file, so none were reused if the directory's entries are unchanged since the last refresh.
+        // `settled()` has the versions of the watched files (`watch.rs`) at that refresh.
         if self.has_entries_of(self.settled()) {
             return Ok(false);
         }
@@ -186,7 +194,9 @@ impl Refresher {
             FileVersion::of(fs, &dir.join(epoch_checkpoint::FILE))?,
         ];
         let base = self.published.ends().0.segment_base;
+        // The identity of the file that has the active segment's name now.
         let active = FileVersion::of(fs, &path_of(&dir, base, SegmentFileKind::Log))?.0;
+        // An earlier call has examined exactly these files, and has found no reused offset.
         if *self.last_clean_check.lock() == Some((versions, active)) {
             return Ok(false);
         }
@@ -195,7 +205,7 @@ impl Refresher {
         let end = self.published.end_offset();
         if !seen.writers.is_current(fs, &dir)? {
             let now = Writers::read(fs, &dir)?;
-            // A deleted log can be read until the next refresh.
+            // A missing history file does not count as reuse, so that a deleted log can be read until the next refresh.
             if now.version != FileVersion::MISSING && seen.writers.first_reused(&now, end).is_some()
             {
                 return Ok(true);
@@ -206,8 +216,9 @@ impl Refresher {
         if first_of_newer_epoch(self.writer.lock().epochs(), &stored).is_some_and(|at| at < end) {
             return Ok(true);
         }
-        // Restoring a backup erases the history of a truncation, while the open files still have the records written after it. So
-        // check whether the active segment's name now belongs to another file.
+        // The owner may have truncated the log, appended to it, and then restored a backup. The restored history shows no truncation, but
+        // the files that are open here have the new records. A restore creates new files, so check whether the active segment's name now
+        // belongs to another file.
         if seen.listing.log(base).is_some_and(|known| known != active) {
             if self.stat_dir(&seen)?.is_none() {
                 // The directory is gone. A log that has moved must be refreshed. A deleted one stays readable, unless it was truncated.
@@ -247,7 +258,8 @@ impl Refresher {
             Some(last) => is_replaced_in(&loaded.segments, &last.header)?,
             None => false,
         };
-        // If records are known to be missing or replaced, any differing epoch shows where. Otherwise only a newer epoch counts.
+        // If the last known batch was replaced or the log has become shorter, records are certainly gone, and any differing epoch shows
+        // where. Otherwise only an epoch that is newer than all known ones is evidence of a truncation.
         let by_epoch = if is_replaced || loaded.end < end {
             first_of_other_epoch(&known, epochs)
         } else {
@@ -262,8 +274,9 @@ impl Refresher {
             None => end,
         };
         let first = first.min(loaded.end);
-        // If the history was lost meanwhile, only an unchanged last batch shows that the earlier records are the same. Without that
-        // proof, assume that all records were replaced.
+        // The records below `first` seem unchanged. But the new history may have lost the writer of the last of them, which the old history
+        // had. Then the only proof is a last known batch that is unchanged. There is no such proof if records were removed (`first < end`),
+        // or if no last batch is known. In that case, assume that all records were replaced.
         let is_unknown =
             |writers: &Writers| writers.history.writer_of(first + -1) == WrittenBy::Unknown;
         let is_in_doubt = is_unknown(writers)
@@ -283,8 +296,10 @@ impl Refresher {
         }))
     }
 
-    /// Returns the offset at which the gap before the offset `reused` starts, or `reused` if there is no gap. A truncation to an
-    /// offset inside a batch leaves such a gap, because it removes the whole batch. Gaps from compaction and from earlier
+    /// Returns the start of the offset gap that ends at `reused`, or `reused` if there is no gap.
+    ///
+    /// A truncation to an offset inside a batch removes the whole batch. For example, truncating to 15 removes a batch with the offsets 10
+    /// to 19. The new writer starts at 15, but the records from 10 on are gone, so the result is 10. Gaps from compaction and from earlier
     /// truncations are ignored.
     fn start_of_gap(&self, seen: &Seen, loaded: &Loaded, reused: Offset) -> Result<Offset> {
         // Also check the stored cleanup policy, because the manager applies a new one only after this refresh.
@@ -295,6 +310,7 @@ impl Refresher {
         }
         let before = last_batch_below(&loaded.segments, reused)?;
         let gap = before.map_or(Offset::ZERO, |(_, batch)| batch.header.last_offset.next());
+        // A gap below the first offset of the writer that used to have `reused` comes from an earlier truncation.
         let lowest = seen.writers.history.start_of_writer(reused);
         Ok(gap.max(lowest).max(loaded.log_start).min(reused))
     }
@@ -317,8 +333,12 @@ fn first_of_other_epoch(known: &EpochCache, now: &EpochCache) -> Option<Offset> 
     entries.map(|e| e.start_offset).filter(differs).min()
 }
 
-/// Whether `found` has offsets of the batch `known`, and is neither that batch nor what compaction left of it, nor the empty
-/// batch that salvage puts in place of a corrupt one.
+/// Whether the batch `found`, which starts at or below the last offset of `known`, has replaced `known`. That is so if their offsets
+/// overlap and their headers differ, with two exceptions:
+/// - `found` is empty. Compaction leaves such batches, and so does salvage in place of a corrupt batch.
+/// - `found` is `known` after compaction: it has the same offsets and leader epoch, and fewer records or a new delete horizon.
+///
+/// A `known` batch in a message format before v2 never counts as replaced.
 fn replaces(found: &BatchHeader, known: &BatchHeader) -> bool {
     let is_cleaned = found.record_count == 0
         || (found.base_offset, found.last_offset, found.leader_epoch)

@@ -39,7 +39,7 @@ pub(super) enum Difference {
 }
 
 impl Listing {
-    /// Lists a directory once. Returns `None` if a file was deleted meanwhile.
+    /// Lists a directory once. Returns `None` if a file was deleted meanwhile. For `watch` and `known`, see [`Self::settled`].
     fn take(
         fs: &dyn FileSystem,
         dir: &Path,
@@ -82,7 +82,8 @@ impl Listing {
 
     /// Lists a directory until two listings in a row agree on the closed segments. Returns `None` if those keep changing.
     ///
-    /// `known` caches the identities of `.log` files. A cached file needs no `stat` unless `watch` has reported its name.
+    /// `known` caches the identities of `.log` files. `watch` reports the names of changed files through inotify. A cached file needs no
+    /// `stat` unless its name was reported.
     pub(super) fn settled(
         fs: &dyn FileSystem,
         dir: &Path,
@@ -117,7 +118,8 @@ impl Listing {
         {
             let live = SegmentFile::live(base, SegmentFileKind::Log);
             let swap = live.in_state(FileState::Swap);
-            // One of the two names exists at every moment of a swap, but a rename can fall between two checks. So check both repeatedly.
+            // During a swap the file has either its `.log` or its `.swap` name. If it is renamed between two checks, both can miss it, so
+            // the names are checked alternately several times. A name that `now` already has is no news, and is skipped.
             for file in [live, swap, live, swap, live] {
                 let is_known = now.files.contains(&file);
                 if !is_known && exists(fs, &dir.join(file.name()))? {

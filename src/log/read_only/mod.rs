@@ -7,11 +7,17 @@
 //! segments, and the log start offset. After a truncation, or if the active segment was replaced, the log is loaded again
 //! ([`reload`]), and its cursors learn which records were removed ([`lineage`]).
 //!
-//! Two things reveal changes. The *writer history* (`klog.writers`) gets an entry when the owner resumes appending after a load or a
-//! truncation, so it shows reused offsets. The *watch* ([`watch`]) turns inotify events into version numbers of the log's files.
+//! Two things reveal changes:
+//! - The *writer history* (`klog.writers`) gets an entry when the owner resumes appending after startup or a truncation, so it shows reused
+//!   offsets.
+//! - The *watch* ([`watch`]) turns inotify events into version numbers: one for the entries of the partition directory, one for those of
+//!   its parent, which holds the checkpoint files, and one for the content of the active segment.
 //!
-//! Readers can continue in a deleted file as long as it is open. A file that was closed meanwhile is never mistaken for a new file
-//! with the same name: the reader refreshes the log and tries again.
+//! Without an event, the directory's modification time decides whether it is listed again. That time advances in *ticks*, so two changes
+//! within one tick leave the same time. A listing is therefore trusted only if it started at least one tick after the last change.
+//!
+//! Readers can continue in a deleted file as long as it is open. A file that was closed meanwhile is never mistaken for a new file with the
+//! same name: the reader refreshes the log and tries again.
 
 mod corruption;
 mod lineage;
@@ -52,7 +58,7 @@ use listing::{Difference, Listing};
 use replay::Progress;
 use watch::Watching;
 
-/// The most times that one refresh or load starts again because the owner has changed files meanwhile.
+/// The most times that a refresh, or the loading of a log, starts again because the owner has changed files meanwhile.
 pub(super) const ATTEMPTS_MAX: usize = 20;
 /// The tick of a file system's clock, if it stores whole seconds. A directory can change twice within one tick, so its modification
 /// time is trusted only after a second listing this much later.
@@ -90,8 +96,9 @@ pub(super) struct Refresher {
     producer_expiration_ms: i64,
     /// Held during a refresh. In the lock order it takes the place of the flush lock.
     seen: Mutex<Seen>,
-    /// Caches the last check of `is_overwritten` that found no reused offset: the versions of the writer history and the leader
-    /// epoch checkpoint, and the file that had the active segment's name then. No other lock is taken while this one is held.
+    /// What `is_overwritten` (`lineage.rs`) saw when it last found that no offset was reused: the versions of the writer history file and
+    /// the leader epoch checkpoint, and the identity of the file with the active segment's name. While these are the same, it need not read
+    /// the files again. No other lock is taken while this one is held.
     last_clean_check: Mutex<Option<([FileVersion; 2], FileIdentity)>>,
     /// Whether `klog.properties`, which has the log's id and topic settings, may have changed since the manager read it.
     has_new_properties: AtomicBool,
@@ -114,11 +121,11 @@ pub(super) struct Seen {
     identities: SortedMap<Offset, FileIdentity>,
     /// Whether the active segment has bytes after its last batch, such as zeros.
     has_tail: bool,
-    /// The file system of the last load.
+    /// The overlay file system on which the log was last loaded.
     overlay: Arc<OverlayFs>,
     /// The result of the last refresh; `None` if it has failed.
     outcome: Option<Refreshed>,
-    /// Whether the log has not been refreshed since it was loaded. It may lack changes that the owner made during the load.
+    /// Whether the log has not been refreshed since it was loaded. It may lack changes that the owner made during loading.
     is_new: bool,
     /// Whether the checkpointed log start offset has decreased, which a truncation can cause.
     has_start_fallen: bool,
@@ -163,8 +170,11 @@ impl Listed {
         }
     }
 
-    /// Whether the directory's present modification time proves that the last listing is still valid. That listing must have
-    /// started at least one tick after the change. The wall clock can show this only on a local file system, which shares it.
+    /// Whether the directory's present modification time proves that the last listing is still valid. The time must be unchanged, and that
+    /// listing must have started at least one tick after the change. There are two ways to know this:
+    /// - An earlier listing, at least one tick before it, already saw the same modification time.
+    /// - By the wall clock, the modification time was at least one tick old. This needs a local file system (`is_local`), because a remote
+    ///   one has its own clock.
     fn is_current(&self, modified: TimestampMs, is_local: bool) -> bool {
         let apart = self.last.0.saturating_sub(self.first.0);
         let age = if is_local {
@@ -249,8 +259,8 @@ impl Refresher {
     /// Applies the owner's changes since the last refresh. `stored` has the owner's checkpoints, if the caller has read them again.
     /// If the log's directory has disappeared, the log is searched for in `places`.
     ///
-    /// `before` has the versions of the watched files before this refresh. The version of the parent directory, which holds the
-    /// checkpoint files, is 0 (unknown) unless `stored` was read after the versions were.
+    /// `before` has the versions that the watch reported before this refresh. `before.parent` stands for the checkpoint files. The caller
+    /// sets it to 0 (unknown) unless it has read `stored` after the versions, because `stored` could otherwise be older than that version.
     pub(super) fn refresh(
         &self,
         stored: Option<&Stored>,
@@ -265,7 +275,8 @@ impl Refresher {
         // The versions at the start of the last refresh, if that was complete.
         let settled = self.settled();
         let end = self.published.end_offset();
-        // Without a fresh version of the parent directory, the previous one stays valid as long as the checkpoints are the same.
+        // `before.parent` will be recorded as the version whose checkpoints were applied. If this call has no such version, keep the one
+        // from the last refresh, provided that the checkpointed values are the same. Otherwise record 0 (unknown).
         if let Some(before) = &mut before
             && (before.parent == 0 || stored.is_none())
         {
@@ -277,7 +288,7 @@ impl Refresher {
         seen.has_start_fallen |= stored.is_some_and(|now| now.log_start < seen.stored.log_start);
         seen.stored = stored.copied().unwrap_or(seen.stored);
         seen.outcome = None;
-        // If no file was created, deleted or renamed since then, try the fast path first.
+        // If no file was created, deleted or renamed since the last refresh, try the fast path first.
         let is_complete = match before.zip(settled) {
             Some((now, then)) if now.has_entries_of(&then) => match self.refresh_tail(seen, now) {
                 Ok(false) => self.refresh_all(seen, places),
@@ -311,8 +322,8 @@ impl Refresher {
         if self.replay(seen)? != Progress::AtEnd {
             return Ok(false);
         }
-        // New batches may come from an owner that has just restarted or truncated. It then replaces the file of the writer history
-        // first, so check the directory again.
+        // New batches may come from an owner that has just restarted or truncated. Such an owner replaces `klog.writers` before it appends,
+        // which changes the directory's entries. So check them again.
         if self.published.end_offset() != end && !self.has_entries_of(Some(before)) {
             return Ok(false);
         }
@@ -330,7 +341,8 @@ impl Refresher {
             seen.outcome.is_none(),
             "a running refresh has no outcome yet"
         );
-        // Steps and failures are counted separately, so that one failure after many rolls does not fail the refresh.
+        // `steps` counts the successful attempts that left more to do, as after a roll. `failures` counts the consecutive attempts that
+        // failed because a file changed. They are separate, so that one failure after many rolls does not fail the refresh.
         let mut steps = 0;
         let mut failures = 0;
         while steps < ATTEMPTS_MAX {
@@ -391,6 +403,7 @@ impl Refresher {
     fn refresh_once(&self, seen: &mut Seen, dir: &Stat, is_first: bool) -> Result<Attempt> {
         let mut is_relisted = false;
         let watch = self.watch();
+        // Having a watch is taken to mean that the file system is local.
         if !seen.listed.is_current(dir.modified, watch.is_some()) {
             let listed = Listed::again_at(Some(seen.listed), dir.modified, SystemClock.monotonic());
             if !self.refresh_ids(seen)? {
@@ -405,10 +418,11 @@ impl Refresher {
             else {
                 return Ok(Attempt::Again);
             };
-            // If a load finds the log start offset beyond the last batch, it rolls in memory only, while the owner keeps its segment.
+            // The active segment may exist only in memory: if loading finds the log start offset beyond the last batch, it rolls on the
+            // overlay, while the owner keeps its old segment.
             let active = self.published.ends().0.segment_base;
-            // Such an active segment has no file to compare, so reload if the listing has changed. The first attempt reloads even if it
-            // has not, unless a segment swap is in progress.
+            // Such a segment has no file in which the owner's changes would show, so only a reload can apply them. Reload whenever the
+            // listing has changed. Also reload once per refresh if it has not, unless the cleaner is in the middle of swapping segments.
             if seen.listing.log(active).is_none()
                 && (listing != seen.listing || is_first && !listing.is_replacing())
             {
@@ -469,7 +483,8 @@ impl Refresher {
             return Ok(Some(Attempt::Reload(Offset::ZERO)));
         }
         let difference = seen.listing.difference(now, active);
-        // The listings do not show what happened: the active segment was replaced, or a segment swap is in progress.
+        // `Unknown` has two causes, and both need a reload. If the active segment was replaced, the whole log is in doubt. If the cleaner
+        // is swapping segments, the records below the active segment need no recovery.
         let is_unknown = difference == Difference::Unknown;
         if is_unknown && seen.listing.log(active) != now.log(active) {
             return Ok(Some(Attempt::Reload(Offset::ZERO)));
@@ -484,7 +499,8 @@ impl Refresher {
         if is_unknown {
             return Ok(Some(Attempt::Reload(active)));
         }
-        // Even an unchanged listing can differ from the segments, because the load may have completed an interrupted swap in memory.
+        // Even if the listing is unchanged, it can differ from the segments in memory: loading may have completed an interrupted swap on
+        // the overlay only. So compare the two as well, unless the `.swap` files are still there.
         let is_same = difference == Difference::Unchanged
             && (now.is_replacing() || now.has_bases(&self.published.segments(), active));
         if !is_same && !self.refresh_closed(seen, now, active)? {
@@ -548,7 +564,8 @@ impl Refresher {
         Ok(now.unwrap_or_default().clamp(Offset::ZERO, offset))
     }
 
-    /// Whether records below the known log start offset have become readable again. Only a load can rebuild their transactions.
+    /// Whether records below the known log start offset have become readable again. The state of their transactions can be rebuilt only by
+    /// loading the log again.
     fn starts_earlier(&self, seen: &Seen) -> bool {
         let start = self.published.start_offset();
         seen.has_start_fallen
@@ -581,7 +598,8 @@ impl Refresher {
         }
         self.published
             .rewrite_segments(|s| s.base_offset() < active, &closed);
-        // The files do not show why the owner replaced them, so assume that, unlike compaction, it removed the latest record of a key.
+        // The files do not show why the owner replaced them. So assume the worst, an *erasure*: a rewrite that, unlike compaction, may have
+        // removed the latest record of a key.
         self.published.note_erasure();
         Ok(true)
     }
@@ -604,6 +622,7 @@ impl Refresher {
     /// Whether the active segment's file is shorter than its known size, or no longer has the `last` known batch.
     fn was_truncated(&self, last: Option<&Scanned>) -> Result<bool> {
         let active = Arc::clone(self.writer.lock().active());
+        // `take_in_growth` returns the file's present length. The overlay otherwise keeps showing the length that it saw last.
         if active.file().take_in_growth()? < active.size_bytes() {
             return Ok(true);
         }
@@ -622,7 +641,7 @@ impl Refresher {
             .first()
             .map_or(end, |s| s.base_offset());
         let start = stored.log_start.min(end).max(first);
-        // Only the first refresh after a load may lower the log start offset.
+        // Only the first refresh after loading may lower the log start offset. `mirror_start` sets it, while `raise_start` only raises it.
         if seen.is_new {
             self.published.mirror_start(start);
         }

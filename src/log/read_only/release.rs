@@ -6,8 +6,10 @@ use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::sorted::SortedSet;
 
 impl Refresher {
-    /// Closes the files that the last load opened, except the `.log` and index files of segments that are still in use. The load ran
-    /// on an *overlay*, a file system that keeps changes in memory, and that would otherwise keep each underlying file open.
+    /// Closes the files that were opened while the log was loaded, except the `.log` and index files of segments that are still in use.
+    ///
+    /// The log was loaded on an *overlay*, a file system that keeps changes in memory. The overlay keeps each underlying file open until it
+    /// is told to release it.
     pub(super) fn release_unused(&self, seen: &Seen) {
         let list = self.published.segments();
         let loaded = list.iter().filter(|segment| segment.is_in(&*seen.overlay));

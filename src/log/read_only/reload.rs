@@ -1,9 +1,9 @@
 //! Loads a read-only log: when it is opened, and again after its *owner*, the process that writes it, has truncated, moved or
 //! restored it.
 //!
-//! The owner may change files during the load. So two things are read before it: the listing of the segment files, and the *writer
-//! history* (`klog.writers`), which changes whenever the owner may reuse offsets. The next *refresh*, which applies the owner's
-//! changes, detects what has changed since. A reload replaces the state in place, so handles to the log stay valid.
+//! The owner may change files while the log is being loaded. To detect that, two things are read before loading starts: the listing of the
+//! segment files, and the *writer history* (`klog.writers`), which changes whenever the owner may reuse offsets. The next *refresh*, which
+//! applies the owner's changes, compares the files with them. A reload replaces the state in place, so handles to the log stay valid.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use crate::types::Offset;
 /// A loaded log, with the state that later refreshes compare its files against.
 pub(super) struct Load {
     pub(super) loaded: Loaded,
-    /// Read before the load, as is `writers`.
+    /// The segment files. This and `writers` were read before loading started.
     pub(super) listing: Listing,
     pub(super) writers: Writers,
     /// The file system that the log was loaded on, which holds the changes of recovery in memory.
@@ -46,6 +46,7 @@ pub(super) fn load(source: Source<'_>) -> Result<Load> {
             Err(e) if !e.is_changed_meanwhile() => return Err(e),
             Err(_) if !exists(&**source.fs, source.dir)? => return Err(gone(source.dir)),
             Err(_) if loads < ATTEMPTS_MAX => {}
+            // Loading has succeeded, but the writer history has changed meanwhile, so the result may mix old and new records.
             Ok(Load { writers, .. })
                 if loads < ATTEMPTS_MAX && !writers.is_current(&**source.fs, source.dir)? => {}
             outcome => return outcome,
@@ -54,12 +55,12 @@ pub(super) fn load(source: Source<'_>) -> Result<Load> {
 }
 
 fn load_once(source: Source<'_>) -> Result<Load> {
-    // List before the load, so that the next refresh detects files that are replaced during it.
-    // If the files keep changing, an empty listing is used, which makes that refresh load the log again.
+    // List the files first, so that the next refresh detects those that are replaced during loading. If the files keep changing, an empty
+    // listing is used, which makes that refresh load the log again.
     let listing = Listing::settled(&**source.fs, source.dir, None, &mut SortedMap::new())?
         .unwrap_or_default();
     let writers = Writers::read(&**source.fs, source.dir)?;
-    // `showing_locks` lets the load see whether the owner is running.
+    // Recovery writes to an overlay, which keeps the changes in memory. `showing_locks` lets it see whether the owner is running.
     let overlay = Arc::new(OverlayFs::new(Arc::clone(source.fs)).showing_locks());
     let fs = &(overlay.clone() as Arc<dyn FileSystem>);
     let loaded = load::load(Source { fs, ..source })?;
@@ -78,7 +79,8 @@ fn load_once(source: Source<'_>) -> Result<Load> {
 }
 
 impl Refresher {
-    /// Reloads the log from the first of `places` that holds it, after its owner has moved or restored it.
+    /// Reloads the log from the first of `places` that holds it, after its owner has moved or restored it. `places` returns the candidate
+    /// directories, each with the log's entries in the checkpoint files there.
     pub(super) fn relocate(
         &self,
         seen: &mut Seen,
@@ -114,7 +116,8 @@ impl Refresher {
                 // The log id or the topic id decides. `None` means that there is no id to compare.
                 let is_same = match self.ids(seen).matches(&found) {
                     Some(is_same) => is_same,
-                    // An empty log has no records that could be confused with those of another log.
+                    // An empty log has no records that could be confused with those of another log. So any candidate matches, unless this
+                    // log has a log id, which the candidate lacks.
                     None if self.published.end_offset() == Offset::ZERO => seen.log_id.is_none(),
                     // This log has an id that the candidate lacks, and no writer history to compare instead.
                     None if seen.log_id.is_some() && seen.writers.is_empty() => false,
@@ -170,7 +173,8 @@ impl Refresher {
                 None => self.local.health().has_lost_log_starts(),
             },
         })?;
-        // A truncation may have lowered the log start offset since it was read. Cursors must not resume at the old one.
+        // A truncation may have lowered the checkpointed log start offset since it was read. Cursors must not resume at the old, higher
+        // offset, so in that case load the log once more.
         seen.stored.log_start = self.recheck_offset(&dir, LOG_START_FILE, options.log_start)?;
         if seen.stored.log_start < options.log_start {
             seen.has_start_fallen = true;
@@ -189,7 +193,7 @@ impl Refresher {
         seen.is_new = true;
         seen.has_start_fallen = false;
         if new.loaded.end == Offset::ZERO {
-            // A restored log may be a copy from before it had an id.
+            // A restored empty log may be a copy from before the log had an id. So adopt the id that the directory has now, even if none.
             seen.log_id = ids.log;
         }
         let topic_id = new.loaded.topic_id;

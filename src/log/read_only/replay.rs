@@ -4,6 +4,12 @@
 //! [`Seen`] has the state of the last refresh, including its listing of the segment files.
 //!
 //! Each batch is validated as in recovery before readers can see it. An incomplete batch is left for a later refresh.
+//!
+//! Two habits of the owner need special handling:
+//! - It may preallocate the active segment, which then ends in zeros, and append through a memory mapping. Such an append stores the
+//!   batch's length field last, so a length of zero marks the end of the written batches.
+//! - It may roll without syncing the old segment at once. After a crash, that segment may lack its last batches although a later segment
+//!   exists.
 
 use std::sync::Arc;
 
@@ -20,7 +26,7 @@ use crate::types::Offset;
 
 /// The most batches that are published each time the append lock is taken.
 const BATCHES_MAX: usize = 512;
-/// The most length fields that [`first_unwritten`] reads. Finding the end that way avoids a scan of the zeros after it.
+/// The most length fields that [`first_unwritten`] reads in search of the end of the written batches.
 const PROBES_MAX: usize = 32;
 
 /// The result of a replay.
@@ -41,7 +47,7 @@ enum Tail {
     Nothing,
     /// Bytes that are not a valid batch. The owner may still be writing them.
     Unfinished,
-    /// A batch whose offsets are too far from the base offset.
+    /// A batch whose offsets are too far from the segment's base offset to be stored as relative offsets.
     Overflow,
 }
 
@@ -67,7 +73,8 @@ impl Refresher {
                 return Ok(Progress::Diverged);
             }
             match seen.listing.base_above(active.base_offset()) {
-                // Do not move to the next segment while this one has invalid bytes, or may lack batches before the next one's base.
+                // Do not move to the next segment while this one ends in invalid bytes. Nor if there is an offset gap before the next one
+                // and this one may be unsynced, because the gap may then be lost batches.
                 Some(_) if tail == Tail::Unfinished => break,
                 Some(base)
                     if base > self.published.end_offset()
@@ -81,7 +88,8 @@ impl Refresher {
                     has_rolled = true;
                 }
                 Some(base) => {
-                    // The next segment starts below the log end offset. If it is empty, a failed roll has left it, and a load removes it.
+                    // The next segment starts below the log end offset. If it is empty, it is a harmless leftover of a failed roll, which
+                    // loading removes.
                     let path = path_of(&self.local.dir(), base, SegmentFileKind::Log);
                     return Ok(if self.local.fs().stat(&path)?.len == 0 {
                         Progress::AtEnd
@@ -102,7 +110,8 @@ impl Refresher {
     /// Validates and publishes the batches after the known size of the active `segment`. Returns what follows them.
     fn replay_segment(&self, segment: &Arc<Segment>, seen: &mut Seen) -> Result<Tail> {
         let position = segment.size_bytes();
-        // This length dates from the check for a truncation, or from opening the segment.
+        // This is not the file's present length, but the one that the overlay file system last saw: when this refresh checked for a
+        // truncation, or when the segment was opened.
         let len = segment.file().len()?;
         if len <= position {
             return Ok(Tail::Nothing);
@@ -112,8 +121,9 @@ impl Refresher {
         // The owner is known to have written all offsets below this one.
         let written = next_base.unwrap_or(seen.stored.recovery_point);
         let expected = self.published.end_offset();
-        // Avoid scanning the zeros of a preallocated file to its end at every refresh. The full scan is needed after a load, after
-        // corruption, and if the owner is known to have written more.
+        // If the file ended in zeros at the last refresh, find the end of its batches from their length fields, so that not every refresh
+        // scans all the zeros. This shortcut is not taken right after loading, while the log ends at corruption, or if the owner is known
+        // to have written more than was replayed.
         let is_steady = !seen.is_new && self.published.check_not_blocked().is_ok();
         let unwritten = if is_steady && written <= expected && seen.has_tail {
             first_unwritten(segment, position..len)?
@@ -126,8 +136,9 @@ impl Refresher {
         let bytes = position..unwritten.unwrap_or(len);
         let scan = BatchScan::new(Arc::clone(segment.file()), bytes);
         let offsets = expected..next_base.unwrap_or(Offset::MAX);
-        // Find an offset at which a batch is known to end, to validate the last batch against. Check the real files, because the load
-        // has rebuilt the indexes in memory.
+        // No CRC covers the base offset of a batch, and no later batch confirms that of the last one. So the reader checks it against the
+        // recovery point, if the files prove that a batch ended there. `proven_end` gets the real files, because loading has rebuilt the
+        // indexes in memory.
         let end = if written > expected {
             let range = base..offsets.end;
             proven_end(self.local.fs(), &self.local.dir(), &range, written)?
@@ -140,6 +151,7 @@ impl Refresher {
         loop {
             let step = reader.step()?;
             let is_in_range = matches!(&step, Step::Batch(batch) if batch.header.last_offset.relative_to(base).is_some());
+            // Publish the pending batches when the group is full, and before anything other than a valid batch is handled.
             if (!is_in_range || pending.len() == BATCHES_MAX)
                 && let Some(last) = pending.last()
             {
@@ -156,7 +168,9 @@ impl Refresher {
                 }
                 Step::Batch(_) => return Ok(Tail::Overflow),
                 Step::Corrupt(lost) => {
-                    // At the end of the last segment, or of one that was not synced at its roll, only flushed offsets must be intact.
+                    // Invalid bytes are corruption only below `written`. At the end of the last segment they may be a write in progress,
+                    // and at the end of a segment that was not synced at its roll, a torn write. In both cases only the offsets that were
+                    // flushed must be intact.
                     let is_unsynced =
                         lost.is_tail && next_base.is_some() && self.may_lack_tail(base)?;
                     let written = if is_unsynced || lost.is_tail && next_base.is_none() {
@@ -216,7 +230,8 @@ impl Refresher {
         Ok(())
     }
 
-    /// Whether the segment at `base` may have lost its tail, because the owner has deferred its sync at a roll.
+    /// Whether the segment at `base` may have lost its last batches in a crash, because the owner did not sync it when it rolled. A marker
+    /// file names the first such segment.
     fn may_lack_tail(&self, base: Offset) -> Result<bool> {
         let from = marker_file::unsynced_from(self.local.fs(), &self.local.dir())?;
         Ok(from.is_some_and(|from| from <= base))

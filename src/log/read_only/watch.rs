@@ -1,10 +1,13 @@
-//! Uses file system notifications to skip checks during a refresh, and decides when a waiting reader must poll instead.
+//! Uses file system notifications to skip work during a refresh, and decides when a waiting reader must poll instead.
 //!
 //! A read-only log shows a directory that another process, the *owner*, writes. A *refresh* applies the owner's changes.
 //!
-//! A *watch* (`io/changes.rs`) turns inotify events into version numbers of the partition directory (`entries`), the log directory
-//! (`parent`) and the active segment (`file`). A *check* reads the pending events.
-//! This module compares them with the versions at the last refresh. Without a watch, and every 5 seconds, all checks run.
+//! A *watch* (`src/io/changes.rs`) turns inotify events into three version numbers: of the entries of the partition directory (`entries`),
+//! of those of the log directory (`parent`), and of the content of the active segment (`file`). A *check* reads the pending events and
+//! updates the versions. This module compares them with the versions at the last refresh, so that a refresh can skip steps as in the table.
+//!
+//! Without a watch, every refresh is a full one. The versions also *expire* every 5 seconds, which forces a full refresh, because some
+//! changes cause no event, such as the renaming of a higher directory.
 //!
 //! | What has changed | What a refresh does |
 //! |---|---|
@@ -13,8 +16,8 @@
 //! | The log directory | Also reads the checkpoints |
 //! | The partition directory | Also lists it, and calls `stat` for the segments whose names were reported |
 //!
-//! An append through a memory mapping causes no event. It is possible only in a segment that ends in preallocated zeros, so such a
-//! log is polled.
+//! An append through a memory mapping causes no event. It is possible only in a segment that ends in preallocated zeros, so such a log is
+//! polled. Polling is fast once an append without an event was seen. Otherwise it slows down while the log is idle.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,10 +34,10 @@ const POLL: Duration = Duration::from_millis(20);
 const IDLE_POLL: Duration = Duration::from_secs(1);
 /// A log is watched only after this many checks, so that a short inspection creates no watches.
 const CHECKS_MIN: u32 = 4;
-/// After an append without an event, a log is polled until this many appends have caused one.
+/// After an append without an event, a log is polled at the fast interval [`POLL`] until this many appends have caused an event.
 const REPORTED_MIN: u32 = 16;
 
-/// The watch on a log's files, and its state at the last refresh. Its mutex is a leaf in the log's lock order.
+/// The watch on a log's files, and its state at the last refresh. No other lock of the log is taken while its mutex is held.
 #[derive(Debug)]
 pub(super) struct Watching {
     /// The identity of the partition directory.
@@ -74,7 +77,8 @@ impl Watching {
         }
     }
 
-    /// Returns the versions and checkpoints of the last refresh, and the present versions, if no change of the log was reported since.
+    /// If no change of the partition directory or the active segment was reported since the last refresh, returns the versions at that
+    /// refresh, the checkpoints that it applied, and the present versions. The log directory may have changed.
     fn quiet(&self) -> Option<(Versions, Stored, Versions)> {
         let (then, stored) = self.settled?;
         let now = self.watch.as_ref()?.versions(AsOf::LastCheck)?;
@@ -83,7 +87,8 @@ impl Watching {
 }
 
 impl Refresher {
-    /// Returns the present versions of the log's files, or `None` if they are not watched. Creates the watch when that is due.
+    /// Returns the versions of the log's files, or `None` if they are not watched. `as_of` says whether to read the pending events first.
+    /// Creates the watch once this was called `CHECKS_MIN` times, and tries again later if that fails.
     pub(crate) fn versions(&self, as_of: AsOf) -> Option<Versions> {
         let mut watching = self.watching.lock();
         let found = watching
@@ -198,7 +203,7 @@ impl Refresher {
             watch.follow(&path_of(&self.local.dir(), active, SegmentFileKind::Log));
         }
         if has_grown {
-            // The log has grown although the version of its file has not changed, so the owner appends through a mapping.
+            // If the log has grown although the version of its file has not changed, the owner appends through a mapping.
             let is_unreported =
                 watching.has_tail && earlier.is_some_and(|earlier| earlier.file == before.file);
             watching.reports_due = if is_unreported {
@@ -208,7 +213,10 @@ impl Refresher {
             };
             watching.since_growth = Stopwatch::start();
         }
-        // Poll fast if appends cause no events, and ever more slowly if they only might not. Otherwise wait until the versions expire.
+        // There are three cases:
+        // - The active segment is not watched, or a recent append caused no event. Poll fast.
+        // - The segment ends in zeros, so an append without an event is possible. The longer the log is idle, the slower the polling.
+        // - Every append causes an event. No refresh is due until the versions expire.
         watching.next_poll = if before.file.is_none() || seen.has_tail && watching.reports_due > 0 {
             Deadline::within(POLL)
         } else if seen.has_tail {
