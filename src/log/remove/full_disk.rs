@@ -9,8 +9,9 @@ use crate::segment::remove_files;
 use crate::types::Offset;
 
 impl Remover {
-    /// Frees a few blocks and an inode by *spilling* one file: it is kept only in memory until there is space again (`dir/spill.rs`). The
-    /// file is an index, or a producer snapshot that no load would use. Returns whether there was such a file.
+    /// Frees a few blocks and an inode by *spilling* one file: the file is kept only in memory until there is space again
+    /// (`src/log/dir/spill.rs`). It is an index, or a producer snapshot at or below the log start offset, which loading never uses. Returns
+    /// whether there was such a file.
     pub(crate) fn borrow_space(&self) -> Result<bool> {
         let writer = self.writer.lock();
         writer.check_writable()?;
@@ -36,8 +37,8 @@ impl Remover {
     /// Removes the oldest segment without the usual delay, if it is not the active segment and ends at or below both `limit` and the
     /// high watermark. Returns `None` if there is no such segment.
     ///
-    /// This needs no checkpoint, because a log never starts below its first segment. Each removal is durable before the next one, so
-    /// power loss leaves no gap.
+    /// The new log start offset needs no checkpoint, because loading never sets it below the base offset of the first segment. Each removal
+    /// is durable before the next one, so power loss leaves no gap.
     pub(crate) fn remove_oldest(&self, limit: Offset) -> Result<Option<Deleted>> {
         let (_flush, mut writer) = self.lock_for_deletion(limit)?;
         let list = self.published.segments();
@@ -48,12 +49,13 @@ impl Remover {
         if next.base_offset() > limit.min(writer.high_watermark()) {
             return Ok(None);
         }
-        // The segment must first leave the manifest, the file that lists the segments, or a load would report it as lost.
+        // First remove the segment from the manifest, the file that lists the segments, or the next startup would report it as lost.
         let _unlisted = self.unlist(&|base| base < next.base_offset())?;
         let mut remove = || {
             // Readers that still use the segment must be able to continue without its file names.
             oldest.detach()?;
-            // The next segment may be new. Its file name will be the only record of the log end offset, so it must be durable first.
+            // The next segment may be new and empty. Its file name is then the only remaining record of the log end offset, so that name
+            // must be durable first.
             self.local.sync_dir()?;
             remove_file_if_exists(self.local.fs(), &oldest.path(SegmentFileKind::Log))?;
             // This second sync makes the removal durable. Other processes no longer find the segment, so this process drops it too, even
@@ -67,14 +69,16 @@ impl Remover {
             }
             writer.remove_snapshot(oldest.base_offset())?;
             if next.size_bytes() == 0 {
-                // No load uses a snapshot at the log start offset. Its inode may be the only one that this removal gains.
+                // This snapshot is now at the log start offset, where loading never uses one. Removing it matters if the log has rolled
+                // just to delete its last records: the new segment takes inodes too, so this one may be the only net gain.
                 writer.remove_snapshot(next.base_offset())?;
             }
             Ok(())
         };
         remove().map_err(|e| self.local.record_error(e))?;
         writer.trim_epochs(next.base_offset())?;
-        // No checkpoint has the new log start offset, so a load would not trim the epochs again. The new epoch file must be durable.
+        // Startup trims the leader epochs to the checkpointed log start offset, and no checkpoint has the new one. So the trimmed epoch
+        // file must be durable.
         self.local
             .sync_dir()
             .map_err(|e| self.local.record_error(e))?;

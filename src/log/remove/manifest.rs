@@ -1,8 +1,10 @@
-//! Maintains a log's *manifest*, the list of its segments by which a load notices a lost one.
+//! Maintains a log's *manifest*, a file that lists its segments, so that startup can detect a lost segment.
 //!
-//! Every listed segment must exist and must not be empty, even after power loss. So a segment is *unlisted* (removed from the list)
-//! durably before it is deleted, and is added only once it has a flushed record. If a segment is added late, a load can merely miss the
-//! loss of that segment. So a background task adds segments, without a sync.
+//! Every listed segment must exist and must not be empty, even after power loss. Otherwise startup would report a loss that never happened.
+//! So a segment is *unlisted* (removed from the list) durably before it is deleted, and is added only once it has a flushed record.
+//!
+//! Adding a segment late does little harm: if it is lost in the meantime, the loss merely goes unnoticed. So a background task adds
+//! segments, without a sync.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::SeqCst};
 
@@ -18,8 +20,8 @@ use crate::types::Offset;
 
 /// How often the file is checked although there is no new segment. Another program may have removed it.
 const CHECK_INTERVAL_MS: i64 = 60_000;
-/// A manifest that is older than this gets a new modification time, so that an external job that deletes old files does not remove it
-/// with the segments.
+/// A manifest that is older than this gets a new modification time. An external job that deletes files by age would otherwise remove the
+/// manifest together with the old segments, and their loss would go unnoticed.
 const AGE_MS_MAX: i64 = 3_600_000;
 
 /// This state is allocated at its first use, because most partitions of a broker never need it.
@@ -27,13 +29,13 @@ const AGE_MS_MAX: i64 = 3_600_000;
 pub(super) struct ManifestState {
     /// Whether the log was loaded with a manifest. It then maintains the file even if its configuration does not ask for one.
     was_loaded: bool,
-    /// The warning about listed segments that the load did not find.
+    /// The warning about listed segments that were missing when the log was loaded.
     loss_at_load: Option<String>,
-    /// Locked while the file is used. All segments up to this base offset are known to be listed.
+    /// All segments up to this base offset are known to be listed. The mutex also guards the file.
     listed_to: Mutex<Option<Offset>>,
     /// Whether the file is durable, so that power loss cannot restore the entry of a deleted segment.
     is_synced: AtomicBool,
-    /// The number of [`Unlisted`] guards.
+    /// The number of running deletions, each of which holds an [`Unlisted`] guard.
     deletions: AtomicUsize,
     /// When the file is next checked, on the monotonic clock.
     next_check_ms: AtomicI64,
@@ -52,7 +54,7 @@ impl ManifestState {
     }
 }
 
-/// While this exists, no segment is added to the manifest.
+/// A guard that is held during a deletion. While it exists, no segment is added to the manifest, so an unlisted one cannot return.
 pub(super) struct Unlisted<'a>(&'a ManifestState);
 
 impl Drop for Unlisted<'_> {
@@ -84,8 +86,10 @@ impl Remover {
         listed_to
     }
 
-    /// Durably removes segments from the manifest. Call it under the flush lock, before their deletion. An additional call before
-    /// taking that lock does the syncs early, so that appends do not wait for them.
+    /// Durably removes from the manifest the segments whose base offset satisfies `is_deleted`. Call it under the flush lock, and keep the
+    /// guard until the segments are deleted.
+    ///
+    /// A caller may also call it once before taking that lock. The first call then does the syncs, so that appends do not wait for them.
     pub(super) fn unlist(&self, is_deleted: &dyn Fn(Offset) -> bool) -> Result<Unlisted<'_>> {
         self.manifest().deletions.fetch_add(1, SeqCst);
         let unlisted = Unlisted(self.manifest());
@@ -164,6 +168,7 @@ impl Remover {
                 bytes: budget.block,
                 ..Request::default()
             };
+            // `refusing` returns the limit that this block would exceed, if any.
             if health.space().refusing(&block, 0).is_some() {
                 return Ok(false);
             }
@@ -171,8 +176,8 @@ impl Remover {
         manifest.segments.extend(bases.iter().copied());
         // A crash may have left an earlier list in the temporary file. If that file were reused, power loss could bring its content back.
         remove_file_if_exists(fs, &dir.join(format!("{FILE}.tmp")))?;
-        // A manifest that records a loss is synced, so that power loss cannot erase that record. `replace_file_loosely` syncs nothing,
-        // and `replace_file_unnamed` syncs the file but not its directory.
+        // `lost` records the segments that were found missing. If there are any, the file is synced, so that power loss cannot erase that
+        // record. `replace_file_loosely` syncs nothing, and `replace_file_unnamed` syncs the file but not its directory.
         let replace = if manifest.lost.is_empty() {
             replace_file_loosely
         } else {

@@ -1,7 +1,7 @@
 //! Everything that removes records from a log: retention, truncation, the cleaner's swap, and deletion on a full disk.
 //!
-//! A deleted segment is first *retired*: its files are renamed to `.deleted`. They are removed after `file.delete.delay.ms`, or by the
-//! next load. Readers keep them open meanwhile.
+//! A deleted segment is first *retired*: its files are renamed to `.deleted`. They are removed after `file.delete.delay.ms`, or at the next
+//! startup. Readers keep them open meanwhile.
 //!
 //! Implements tests/spec/log.md 11.5 and tests/spec/manager.md 5.9.
 
@@ -51,6 +51,7 @@ pub(super) struct Remover {
 }
 
 impl Remover {
+    /// `has_manifest` says whether the log was loaded with a manifest. `loss` is the warning about listed segments that were missing.
     pub(super) fn new(
         local: &Arc<LocalLog>,
         published: &Arc<Published>,
@@ -71,15 +72,17 @@ impl Remover {
         }
     }
 
-    /// Takes the flush lock and the append lock, in order to delete records below `upto`. On return, the log's directory and all
-    /// segments that had rolled before the call are durable. So flushed records are never deleted in favour of an unsynced segment.
+    /// Takes the flush lock and the append lock, in order to delete records below `upto`. On return, the log's directory and all segments
+    /// that had rolled before the call are durable. Otherwise power loss could take the newer, unsynced segments after the older, flushed
+    /// ones have been deleted.
     fn lock_for_deletion(&self, upto: Offset) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
         let flush = self.lock_and_resume()?;
         self.local.check_open()?;
-        // If power loss removed a new log but kept its checkpointed log start offset, that would hide records in a re-created log.
+        // Sync the directory of a log that is new, or that the previous process may have left unsynced. Otherwise power loss could remove
+        // the log but keep its checkpointed log start offset, which would hide the first records of a re-created log.
         flush.sync_new_or_inherited()?;
-        // A roll may have left its old segment unsynced. `sync_rolled` syncs those up to an offset, and returns with the append lock
-        // held.
+        // A roll may have left its old segment unsynced. `sync_rolled` syncs such segments up to the given offset, and returns with the
+        // append lock held.
         let mut writer = flush.sync_rolled(self.published.end_offset())?;
         // More segments may have rolled during those syncs. Of these, only the ones that end at or below `upto` must be durable too.
         if upto <= writer.end() && !writer.sync_state().unsynced().is_empty() {
@@ -96,8 +99,8 @@ impl Remover {
         self.retire_snapshot(writer, segment.base_offset())
     }
 
-    /// Renames the producer snapshot at `base` to `.deleted`. If another thread has removed the segment's other files meanwhile, the
-    /// segment is queued again, so that the snapshot is removed too.
+    /// Renames the producer snapshot at `base` to `.deleted`. Another thread may already have taken `base` from the queue and removed the
+    /// segment's other files. In that case `base` is queued again, so that the snapshot is removed too.
     fn retire_snapshot(&self, writer: &mut WriterGuard<'_>, base: Offset) -> Result<()> {
         writer.retire_snapshot(base)?;
         if !self

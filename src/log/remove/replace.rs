@@ -1,12 +1,15 @@
 //! The cleaner's swap of new segments for old ones. Implements tests/spec/log.md 11.1-11.3 and tests/spec/cleaner.md 8.
 //!
 //! Power loss leaves the old segments or the new ones, never a misleading mixture:
-//! 1. The new files, complete and synced, are renamed from `.cleaned` to `.swap`, highest base offset first. While one is still
-//!    `.cleaned`, a load treats the set as unfinished.
-//! 2. The old files are renamed to `.deleted`, lowest base offset first. A load that finds `.swap` files removes the old
-//!    segments in their range itself. For each old segment beyond that range, the rename is synced separately: if a later
-//!    segment were deleted before an earlier one, a record that a tombstone had deleted would return.
+//! 1. The new files, complete and synced, are renamed from `.cleaned` to `.swap`, highest base offset first. As long as one is still
+//!    `.cleaned`, startup discards the whole set.
+//! 2. The old files are renamed to `.deleted`, lowest base offset first. After a crash, startup itself removes the old segments in the
+//!    offset range of the `.swap` files, so their renames need no separate syncs.
 //! 3. The new files lose their suffix, lowest base offset first.
+//!
+//! If the cleaner has removed all records of the last old segments, these are *beyond* the range of the `.swap` files, and startup keeps
+//! them. So in step 2, each of their renames is synced before the next. Otherwise a crash could delete a segment with a tombstone and keep
+//! an earlier one, and the record that the tombstone had deleted would return.
 
 use std::sync::Arc;
 
@@ -46,7 +49,8 @@ impl Remover {
 
     /// Creates an empty segment whose files have the suffix `.cleaned`.
     pub(crate) fn create_cleaned(&self, base: Offset) -> Result<SegmentWriter> {
-        // After a swap has failed halfway, a `.cleaned` file would make a load discard the only copy of its records.
+        // First complete a swap that has failed halfway. Its `.swap` files may be the only copy of their records, and a new `.cleaned` file
+        // would make startup discard them.
         self.resume()?;
         self.writer.lock().check_writable()?;
         self.cleaned.lock().insert(base);
@@ -80,7 +84,7 @@ impl Remover {
         let (_flush, _unlisted, swap) = self.prepare_swap(new, old, shape).inspect_err(|_| {
             for segment in new {
                 if self.local.check_open().is_ok() {
-                    // If this fails too, the next swap or load removes the files.
+                    // If this fails too, the next swap or startup removes the files.
                     let _ = self.discard_cleaned(segment.base_offset());
                 }
             }
@@ -103,8 +107,9 @@ impl Remover {
         let has = |segments: &[Arc<Segment>], base| {
             segments.iter().any(|segment| segment.base_offset() == base)
         };
-        // The *manifest*, the file that lists the segments, may name only segments that exist and are not empty. So an old segment is
-        // removed from it unless a non-empty one takes its base offset. The first call does the syncs before appends are locked out.
+        // The *manifest*, the file that lists the segments, may name only segments that exist and are not empty. So `unlist` removes an old
+        // segment from it, unless a non-empty new one takes its base offset. `unlist` is called twice. The first call does the syncs before
+        // any lock is taken, so that appends do not wait for them.
         let mut non_empty = new.to_vec();
         non_empty.retain(|segment| segment.size_bytes() > 0);
         let is_deleted = |base| has(old, base) && !has(&non_empty, base);
@@ -114,9 +119,10 @@ impl Remover {
         self.check_replaceable(&writer, old, shape)?;
         let active = writer.active().base_offset();
         drop(writer);
-        // No replay of the directory's journal of atomic writes may write to a replaced segment.
+        // The log directory has a journal with copies of recent atomic writes (appends to several logs). After a crash, startup writes them
+        // to their old file positions, which would corrupt a new segment. So mark the entries for segments below `active` as obsolete.
         self.local.leave_journal(active)?;
-        // This second call, under the flush lock, is the one that guards the swap.
+        // The second call of `unlist`, under the flush lock, is the one that the swap relies on.
         let unlisted = self.unlist(&is_deleted)?;
         let failed = |e| self.local.record_error(e);
         // Readers keep using the files while their names change.
@@ -129,7 +135,7 @@ impl Remover {
             end = end.max(segment.read_next_offset().map_err(failed)?);
             leftovers.remove(&segment.base_offset());
         }
-        // A `.cleaned` file of an earlier attempt would make a load discard this swap, even after step 2.
+        // A `.cleaned` file of an earlier attempt would make startup discard this swap, even after step 2.
         for base in leftovers {
             self.discard_cleaned(base).map_err(failed)?;
         }
@@ -166,7 +172,7 @@ impl Remover {
 
     /// Performs step 1 of the module comment.
     fn rename_to_swap(&self, new: &[Arc<Segment>]) -> Result<()> {
-        // All `.cleaned` files must be durable first, or a load could mistake a partial set for a complete one.
+        // All `.cleaned` files must be durable first, or startup could mistake a partial set for a complete one.
         self.local.sync_dir()?;
         for segment in new.iter().rev() {
             segment.rename_to(FileState::Swap)?;
@@ -176,8 +182,8 @@ impl Remover {
         Ok(())
     }
 
-    /// Undoes step 1. A leftover `.swap` file would replace newer data at the next load, so if this fails, the log accepts no other
-    /// change until it has been repeated.
+    /// Undoes step 1. At the next startup, a leftover `.swap` file would replace newer data. So if the undo fails, the log accepts no other
+    /// change until the undo has been repeated.
     pub(super) fn undo_swap(&self, swap: Swap) -> Result<()> {
         self.remove_swaps(&swap.new).map_err(|error| {
             self.suspend(Unfinished::Undo(swap));
@@ -185,8 +191,8 @@ impl Remover {
         })
     }
 
-    /// Removes the new files. The lowest segment is first renamed back to `.cleaned` and removed last, so that a load after a crash at
-    /// any point treats the set as unfinished.
+    /// Removes the new files. The lowest segment is first renamed back to `.cleaned` and removed last. So after a crash at any point,
+    /// startup finds a `.cleaned` file and discards the set.
     fn remove_swaps(&self, new: &[Arc<Segment>]) -> Result<()> {
         let fs = self.local.fs();
         let dir = self.local.dir();
@@ -217,8 +223,8 @@ impl Remover {
         let old_bases: SortedSet<Offset> = old.iter().map(|old| old.base_offset()).collect();
         let is_old = |segment: &Segment| old_bases.contains(&segment.base_offset());
         for segment in old {
-            // After a crash, a load would not remove a segment beyond the new ones, so its deletion must be durable and in order (step
-            // 2).
+            // Startup would not remove a segment beyond the new ones, so its deletion must be durable and in order (see the module
+            // comment).
             let is_beyond = segment.base_offset() >= *end;
             if is_beyond {
                 self.rename_log_first(segment, FileState::Deleted)?;
@@ -229,11 +235,12 @@ impl Remover {
             }
         }
         for segment in new.iter().filter(|new| new.state() != FileState::Live) {
-            // A load deletes every segment between the remaining `.swap` files, so these are renamed in order.
+            // Startup deletes every segment between the remaining `.swap` files, even a new one that has already lost its suffix. So each
+            // rename must be durable before the next.
             self.local.sync_dir()?;
             self.rename_log_first(segment, FileState::Live)?;
             segment.rename_to(FileState::Live)?;
-            // Close the file, because errors report the name under which it was opened.
+            // Close the file, so that its next use opens it under the new name. Errors report the name under which a file was opened.
             segment.file().rest();
         }
         debug_assert!(

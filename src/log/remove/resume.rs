@@ -1,7 +1,7 @@
 //! Completes a segment swap or a truncation that has failed halfway.
 //!
-//! The files are then in a state that a load would complete. The log is *suspended*: it accepts no other change until the remaining
-//! steps have run, so each change first tries them again. Every step is safe to repeat.
+//! The files are then in an intermediate state, which the next startup would complete. Until the remaining steps have run, the log is
+//! *suspended*: it accepts no other change. So each change first tries those steps again. Every step is safe to repeat.
 
 use super::replace::Swap;
 use super::truncate::Truncation;
@@ -36,8 +36,8 @@ impl Remover {
         }
         self.local.check_open()?;
         self.local.health().check()?;
-        // If the change fails again, its step calls `suspend`, which puts it back. It runs as `essential`: it may use all space that the
-        // directory has reserved.
+        // If the change fails again, its step calls `suspend`, which stores it again. `essential` lets the change use the disk space that
+        // the directory keeps in reserve.
         let change = self.unfinished.lock().take();
         self.local
             .shared()
@@ -54,8 +54,8 @@ impl Remover {
         Ok(flush)
     }
 
-    /// Suspends the log, and keeps the rest of a change for the next change or the manager's background task. The caller holds the flush
-    /// lock.
+    /// Suspends the log, and stores the remaining steps. The next change of the log retries them, and so does the manager's background
+    /// task, which is scheduled here. The caller holds the flush lock.
     pub(super) fn suspend(&self, change: Unfinished) {
         *self.unfinished.lock() = Some(Box::new(change));
         self.writer.set_suspended(true);

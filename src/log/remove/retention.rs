@@ -96,7 +96,8 @@ pub fn expired_segments(segments: &[SegmentAge], input: &RetentionInput) -> usiz
     count
 }
 
-/// Extends the first `from` expired segments while `predicate` holds (tests/spec/log.md 10.3). An empty last segment never expires.
+/// Given that the first `from` segments have expired, adds the following ones as long as `predicate` holds, and returns the new count
+/// (tests/spec/log.md 10.3). An empty last segment never expires.
 fn expired_prefix(
     segments: &[SegmentAge],
     from: usize,
@@ -106,7 +107,8 @@ fn expired_prefix(
     let mut count = from;
     while let Some(segment) = segments.get(count) {
         let is_empty_last = count + 1 == segments.len() && segment.size_bytes == 0;
-        // In Kafka's order, because each call of the size predicate subtracts from the excess.
+        // The conditions are evaluated in Kafka's order. That matters because the size predicate has a side effect: each call subtracts the
+        // segment from the excess bytes.
         if segment.upper > input.high_watermark || !predicate(count, segment) || is_empty_last {
             break;
         }
@@ -117,10 +119,13 @@ fn expired_prefix(
 
 /// Reads the largest timestamps into `ages`, up to the first segment that has not expired.
 ///
-/// With `distrusts_future_timestamps`, a timestamp so far ahead that an append would now reject it is taken to come from a wrong clock.
-/// Such a segment is older than the later ones, so it gets their timestamp and expires with them. But the present clock may be the wrong
-/// one, so this needs evidence: the expired later segments must have at least as many bytes as the future-dated ones. Their files must be
-/// old too, because a program can give new records old timestamps.
+/// A segment that was written under a wrong clock can have a timestamp far in the future, which would stop retention by age. The rule
+/// `distrusts_future_timestamps` handles that. A segment is *future-dated* if an append would now reject its timestamp as too far ahead. It
+/// was written before the later segments, so once they have expired, it gets their timestamp and expires with them.
+///
+/// But the present clock may be the wrong one, so this needs evidence:
+/// - The expired later segments must have at least as many bytes as the future-dated ones.
+/// - The modification times of their files must have expired too, because a program can give new records old timestamps.
 fn read_ages(
     ages: &mut [SegmentAge],
     segments: &[&Arc<Segment>],
@@ -182,10 +187,12 @@ pub struct Deleted {
 impl Remover {
     /// Finds the segments that have expired under `config`.
     ///
-    /// `first_unconsumed()` is the committed offset of the slowest group in `klog.retention.groups`. The records from there on do not
-    /// expire by age, or by size if `klog.on.full=refuse`. With the rule `expires_unconsumed`, only those from `first_dead_job()` on are
-    /// safe from age; a *dead job* is a work queue's record that has failed for good, and has no dead letter yet. Both offsets are
-    /// costly, so they are requested only when needed.
+    /// Consumer groups can keep records from expiring. The two closures return offsets that are costly to find, so they are called only
+    /// when needed:
+    /// - `first_unconsumed()` is the committed offset of the slowest group in `klog.retention.groups`. The records from there on do not
+    ///   expire by age. With `klog.on.full=refuse`, they do not expire by size either.
+    /// - `first_dead_job()` replaces it for expiry by age under the rule `expires_unconsumed`. A *dead job* is a record of a work queue
+    ///   that has failed for good. It must stay in the log as long as it has no dead letter.
     pub(crate) fn expired(
         &self,
         config: &LogConfig,
@@ -212,7 +219,8 @@ impl Remover {
             watermarks.high_watermark,
             self.local.clock().now(),
         );
-        // A log that refuses appends at its limit keeps its unconsumed segments, so the limit is raised to their size.
+        // With `klog.on.full=refuse`, a full log rejects appends instead of deleting unconsumed records. So for this pass, raise the size
+        // limit until the unconsumed segments fit. Without groups, no record counts as consumed.
         if config.on_full == Some(OnFull::Refuse)
             && let Some(limit) = &mut input.bytes_max
             && ages.iter().map(|age| age.size_bytes).sum::<u64>() >= *limit
@@ -226,7 +234,8 @@ impl Remover {
             let kept = ages.iter().filter(|age| age.upper > consumed);
             *limit = (*limit).max(kept.map(|age| age.size_bytes).sum());
         }
-        // A timestamp costs opening the segment's indexes, so only those that decide something are read.
+        // Reading a segment's timestamp opens its indexes. So first count what expires without regard to age, and read timestamps only for
+        // the segments after those.
         let by_size = RetentionInput {
             age_max_ms: None,
             ..input
@@ -333,8 +342,8 @@ impl Remover {
                 .at_offset(start));
         }
         if start > self.published.start_offset() {
-            // The last stable offset depends on where partly deleted transactions now begin. This search reads, so it may fail, and comes
-            // first.
+            // A transaction may begin below the new log start offset and continue above it. The last stable offset then depends on its
+            // first remaining batch. The search for that batch reads the log and may fail, so it comes before any change.
             writer.search_partly_deleted(start)?;
             prepare(&mut writer)?;
             writer.raise_start(start);
@@ -344,8 +353,8 @@ impl Remover {
 
     /// Deletes the segments that are wholly below the log start offset.
     pub(crate) fn delete_below_start(&self) -> Result<Deleted> {
-        // The segments must first leave the manifest, the file that lists them, or a load would report them as lost. It is updated once
-        // before the locks are taken, so that appends do not wait for its syncs, and again under the locks.
+        // First remove the segments from the manifest, the file that lists them, or the next startup would report them as lost. It is
+        // updated once before the locks are taken, so that appends do not wait for its syncs, and again under the locks.
         let start = self.published.start_offset();
         let list = self.published.segments();
         let first_kept = list.floor(start).map(|segment| segment.base_offset());
@@ -377,8 +386,8 @@ impl Remover {
             self.retire_segment(&mut writer, segment).map_err(failed)?;
         }
         self.local.sync_dir().map_err(failed)?;
-        // This comes last: while the segments are in the segment list, checkpoints keep the log start offset and the next pass retries a
-        // failure.
+        // This comes last, so that the segments stay in the segment list if a step above fails. Checkpoints then keep the log start offset,
+        // and the next pass tries the deletion again.
         self.published.remove_segments_below(first_kept);
         Ok(self.report_deleted(expired))
     }

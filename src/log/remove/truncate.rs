@@ -65,8 +65,8 @@ impl Remover {
         self.truncate(target, |_| target)
     }
 
-    /// Removes the batches from `target` on, where `target` is below the log start offset. The log is then empty, and keeps its log
-    /// start offset.
+    /// Truncates to a `target` that is below the log start offset: removes the batches from `target` on. The log is then empty, but ends at
+    /// its log start offset instead of at `target`. So the already deleted records in between do not become readable again.
     pub(crate) fn truncate_deleted(&self, target: Offset) -> Result<bool> {
         self.truncate(target, |end| end.min(self.published.start_offset()))
     }
@@ -90,7 +90,7 @@ impl Remover {
             // `target` is below the first segment, so no segment remains.
             return self.restart(&mut writer, end, end).map(|()| true);
         };
-        // The segment is read first, so that an unreadable segment fails the call before anything has changed.
+        // Plan first: that reads the segment, so an unreadable segment fails the call before anything has changed.
         let plan = kept.plan_cut(target)?;
         let aborted = plan.aborted();
         let first_removed = plan.first_removed();
@@ -101,6 +101,7 @@ impl Remover {
         let above = &segments.as_slice()[list.len()..];
         let start = self.published.start_offset().min(end);
         let high_watermark = writer.high_watermark().min(end);
+        // The closure applies the plan in memory, and reopens `kept` as the active segment.
         writer.begin_truncation(list, start, high_watermark, end, first_removed, || {
             kept.take_cut(plan, self.local.clock().now()).map(Some)
         })?;
@@ -125,15 +126,18 @@ impl Remover {
         self.restart(&mut writer, target, start)
     }
 
-    /// Takes the flush lock and the append lock. On return, all rolled segments are durable, and the roll marker (the file that tells
-    /// recovery that some may not be) is removed. No replay of the directory's journal of atomic writes can restore truncated records.
+    /// Takes the flush lock and the append lock, and prepares the files for a truncation.
     fn lock_for_truncation(&self) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
         let flush = self.lock_and_resume()?;
+        // Sync the directory of a log that is new, or that the previous process may have left unsynced.
         flush.sync_new_or_inherited()?;
         self.local.check_open()?;
+        // Sync the segments that a roll has left unsynced, and remove the marker file that tells recovery about them.
         flush.stop_deferring()?;
         let writer = self.writer.lock();
         writer.check_writable()?;
+        // The log directory has a journal with copies of recent atomic writes (appends to several logs), which startup replays after a
+        // crash. That could bring truncated records back. So mark this log's entries as obsolete. `Offset::MAX` selects all its segments.
         self.local.leave_journal(Offset::MAX)?;
         Ok((flush, writer))
     }
@@ -146,7 +150,8 @@ impl Remover {
         let none = SegmentList::new([]);
         // The high watermark is never below the log start offset, even if that exceeds the log end offset.
         let high_watermark = target.max(start);
-        // The records from offset 0 on are removed, and there is no active segment to reopen.
+        // `Offset::ZERO` is the first removed offset, so all records count as removed. The closure returns no active segment, because none
+        // remains.
         writer.begin_truncation(none, start, high_watermark, target, Offset::ZERO, || {
             Ok(None)
         })?;
