@@ -1,7 +1,7 @@
 //! Reconstructs the transaction markers that a corrupt range may have held.
 //!
-//! A transaction that has lost its marker would share the outcome of its producer's next transaction. The size and the CRC of the
-//! range may show that it held no marker, or restore the marker. Otherwise the transaction index may prove the outcome.
+//! A transaction that has lost its marker would seem to stay open, and its producer's next marker would commit or abort it too. The size
+//! and the CRC of the range may show that it held no marker, or restore the marker. Otherwise the transaction index may prove the outcome.
 
 use std::ops::Range;
 use std::path::Path;
@@ -49,7 +49,8 @@ impl LostMarkers {
         // The length field excludes the first 12 bytes: the base offset and the field itself.
         bytes[SIZE_AT..PREFIX_BYTES].copy_from_slice(&(len - 12).to_be_bytes());
         bytes[MAGIC_AT] = 2;
-        // A marker is so short that its CRC identifies a single flipped bit. Try the bytes as they are, then with each bit flipped.
+        // The corruption may be a single flipped bit. A marker is so short that its CRC identifies that bit, so it can be repaired. Try the
+        // bytes as they are (the mask 0), then with each bit flipped in turn, until the CRC matches.
         let flips = (PREFIX_AND_MAGIC_BYTES..bytes.len())
             .flat_map(|at| (0..8).map(move |bit| (at, 1 << bit)));
         for (at, mask) in std::iter::once((0, 0)).chain(flips) {

@@ -1,7 +1,10 @@
 //! Salvage: drops the corrupt batches of a log and keeps all others at their offsets.
 //!
-//! An empty batch (a *filler*) takes the place of the lost offsets, as after compaction. So the log end offset is unchanged, and
-//! consumers advance past the loss. A transaction whose marker may be lost gets a new marker ([`outcome`]).
+//! An empty batch (a *filler*) takes the place of the lost offsets, as after compaction. So the log end offset is unchanged, and consumers
+//! advance past the loss.
+//!
+//! A transaction whose marker may be lost gets a new marker at one of the lost offsets. It is a commit only if other files prove that
+//! ([`outcome`]). If there are too few lost offsets for all new markers, the batches of the remaining transactions become fillers too.
 
 mod markers;
 mod outcome;
@@ -74,8 +77,8 @@ impl Salvage {
             fs: &**fs,
             dir: &dir,
             segments: &segments,
-            // A new batch needs a leader epoch, or a follower rejects it. The cache has none for deleted records, so start with its
-            // earliest.
+            // Fillers and new markers need a leader epoch, or a follower rejects them. The epoch cache does not cover offsets below the log
+            // start offset. Until an intact batch supplies an epoch, use the cache's earliest one for those.
             last_epoch: epochs
                 .earliest()
                 .map_or(LeaderEpoch(0), |first| first.epoch),
@@ -110,12 +113,14 @@ impl Salvage {
     }
 }
 
-/// Returns the offset after a corrupt range, limited to the offsets that the segment can hold. At the end of the log no later batch
-/// bounds the range, so the offset comes from the recovery point and, if it is consistent, the header of the corrupt batch.
+/// Returns the offset after a corrupt range, limited to the offsets that the segment can hold.
+///
+/// At the end of the log no later batch bounds the range, and `lost.offsets.end` is [`Offset::MAX`]. The result is then the recovery point,
+/// or the end that the corrupt batch's header states, if that header is plausible and its end is higher.
 pub(super) fn known_end(lost: &Corruption, segment: &Segment, recovery_point: Offset) -> Offset {
     let end = match lost.header {
         _ if lost.offsets.end < Offset::MAX => lost.offsets.end,
-        // A dense header starts at the first lost offset, and its record count confirms its last offset.
+        // `is_dense` checks that the header starts at the first lost offset, and that its record count confirms its last offset.
         Some(header) if check::is_dense(&header, &lost.offsets) => {
             header.last_offset.next().max(recovery_point)
         }
@@ -151,7 +156,7 @@ impl Planner<'_> {
     fn keep(&mut self, index: usize, scanned: &Scanned, marker: Option<&Batch<'_>>) {
         let header = &scanned.header;
         self.last_epoch = header.leader_epoch;
-        // There is a rewrite once the first corrupt range has been passed.
+        // `rewrites` is empty until the first corrupt range, so this counts only the records after that range.
         if !self.plan.rewrites.is_empty() {
             self.plan.rescued += records(header);
         }

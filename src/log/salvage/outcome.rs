@@ -65,15 +65,17 @@ fn by_indexes(segments: &[Arc<Segment>], txn: &OpenTxn, lost: &Range<Offset>) ->
             if is_own && entry.last_offset < lost.end {
                 return Ok(Outcome::AbortedAt(entry.last_offset));
             }
-            // It was aborted only after the range, or it still held back the last stable offset at a later abort.
+            // There are two proofs that the transaction outlived the range: its own abort comes after the range, or at another abort after
+            // the range, the last stable offset was still at its first offset.
             if is_own
                 || (entry.last_offset >= lost.end && entry.last_stable_offset == txn.first_offset)
             {
                 return Ok(Outcome::StillOpen);
             }
             if entry.last_stable_offset > txn.first_offset {
-                // The last stable offset had passed the transaction, so it had ended without an abort entry. That proves a commit
-                // only within one index file, because an earlier file may have been lost or truncated.
+                // The last stable offset had passed the transaction, so it had ended, and no abort entry was found for it. That proves a
+                // commit only if this entry is in the index of the corrupt segment itself. If it is in a later index, an earlier file may
+                // have been lost or truncated, together with the abort entry.
                 return Ok(if i == 0 {
                     Outcome::Committed
                 } else {

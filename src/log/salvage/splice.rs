@@ -1,7 +1,7 @@
 //! The planned content of a segment after *salvage*, the repair that drops corrupt batches: the old file with some byte ranges replaced.
 //!
 //! Only the replacements are in memory. All other bytes are read from the old file, so even a dry run holds no segment in memory.
-//! The offset index is deleted before the file changes, so that the next load recovers the segment and rebuilds its indexes.
+//! The offset index is deleted before the file changes, so that the segment is recovered, and its indexes rebuilt, when the log is loaded.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -50,8 +50,10 @@ impl Rewrite {
         self.edits.iter().map(|(start, (end, _))| *start..*end)
     }
 
-    /// Replaces the segment file atomically. In a dry run, `overlay` is the file system below `fs`, which keeps all changes in
-    /// memory. It then serves the new content from `self` instead of from a copy.
+    /// Replaces the segment file atomically, or truncates it if it only loses its end.
+    ///
+    /// `overlay` is present in a dry run. It is the file system below `fs`, and keeps all changes in memory. To avoid a copy of the whole
+    /// segment there, it is told to read the new file from `self`.
     pub(crate) fn install(self, fs: &dyn FileSystem, overlay: Option<&OverlayFs>) -> Result<()> {
         let segment = Arc::clone(&self.segment);
         let path = segment.path(SegmentFileKind::Log);
@@ -93,7 +95,7 @@ impl Rewrite {
     }
 }
 
-/// Durably deletes the offset index. A load recovers a segment without one, even below the recovery point.
+/// Durably deletes the offset index. Loading recovers a segment that has none, even below the recovery point.
 fn remove_index(fs: &dyn FileSystem, segment: &Segment) -> Result<()> {
     let path = segment.path(SegmentFileKind::OffsetIndex);
     remove_file_if_exists(fs, &path)?;
