@@ -5,12 +5,18 @@
 //! segment. The replay writes each part to its position, and ordinary recovery does the rest.
 //!
 //! Before the owner truncates, compacts, moves or deletes a log, it marks the entries as obsolete, so that they are not replayed. Other
-//! programs, such as a Kafka broker, do not. So a whole entry is skipped if one of its logs lacks its part, and another program has used
-//! that log since the crash. The signs of such use are:
-//! - A clean-shutdown marker.
-//! - A producer snapshot between two entries.
-//! - A changed identity: the log was re-created, or records were appended after a later load (`identity.rs`).
-//! - A different intact batch at the part's position.
+//! programs, such as a Kafka broker, do not know the journal. If one has used a log since the crash, writing a part could destroy newer
+//! records. So the replay looks for signs of such use, and skips whole entries.
+//!
+//! These signs make it skip all entries:
+//! - The directory has a clean-shutdown marker, which the crashed owner cannot have written.
+//! - A log has a producer snapshot between two of its parts in one segment. Recovery or a truncation leaves one there; the owner does not.
+//!
+//! An entry is also skipped if a log lacks its part, and one of these holds:
+//! - The log's *identity* has changed: it was re-created, or records were appended after a later startup (`src/log/identity.rs`).
+//! - A different intact batch is at the part's position.
+//! - The part no longer fits: its offsets belong to another segment, or writing it would leave a hole in the file.
+//! - The log also lacks a part of an earlier entry that was skipped.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -107,7 +113,7 @@ impl Redo {
                 .as_ref()
                 .is_some_and(|log| log.was_loaded_without(part));
         }
-        // For each log, its first missing part and the number of missing records.
+        // For the report: for each log that the replay adds to, its first missing part and the number of missing records.
         let mut completed = SortedMap::<&str, (&Part<'_>, i64)>::new();
         for parts in content.run(content.first) {
             let mut states = Vec::new();
@@ -152,7 +158,8 @@ impl Redo {
             );
             self.note(FindingKind::Recovered, dir, Some(part), text);
         }
-        // The number of valid entries after a missing one. A crash can tear only the last entry, so any such entry proves corruption.
+        // `after_gap` counts the valid entries that follow an unreadable one. A crash can tear only the last entry, so a count above 0
+        // proves that the journal is corrupt.
         match content.after_gap(content.first) {
             0 if content.has_invalid => {
                 let text = format!("the last entry of {FILE} is torn or corrupt, and is ignored");
@@ -219,7 +226,7 @@ impl Redo {
         self.files.values().any(|file| file.lacks_any)
     }
 
-    /// Returns the findings that mean that acknowledged writes may be lost.
+    /// Returns the findings about entries that are not replayed, which mean that acknowledged writes may be lost. Only these have a status.
     pub(crate) fn rejections(&self) -> impl Iterator<Item = &Finding> {
         self.findings.iter().filter(|found| found.status.is_some())
     }
@@ -256,8 +263,11 @@ impl LogState {
         }))
     }
 
-    /// Whether a producer snapshot shows that another program has recovered or truncated the log before `part`. Every recovery and
-    /// truncation, Kafka's too, leaves a snapshot at the log end offset. The owner leaves none between two parts in one segment.
+    /// Whether a producer snapshot shows that another program has recovered or truncated the log without `part` in it.
+    ///
+    /// Every recovery and truncation, Kafka's too, leaves a snapshot at the log end offset of that time. The owner leaves none between two
+    /// parts in one segment. So a snapshot is evidence if it is below the end of `part`, and above both the log's first offset in the
+    /// journal and the base offset of the segment.
     fn was_loaded_without(&self, part: &Part<'_>) -> bool {
         let snapshot = self.snapshots.range(..part.offsets.end).next_back();
         snapshot.is_some_and(|at| *at > self.first.max(part.segment))
@@ -280,13 +290,15 @@ impl LogState {
         if file.read_at(&mut on_disk, part.position)? == on_disk.len() && on_disk == part.bytes {
             return Ok(Presence::Present);
         }
-        // `part.identity` is the log's identity at the time of the write. It must still hold for all offsets below `end`.
+        // `part.identity` identifies the log and its records at the time of the write. Check that this is still the same log, and that no
+        // offset below `end` was reused since.
         let is_same_log = CommitIdentity::parse(part.identity)
             .is_some_and(|then| then.valid_below(&self.identity, end) == Some(end));
         // The part must continue the previous accepted part, or start within the file or at its end.
         let leaves_no_hole =
             self.accepted == (part.segment, part.position) || file.len()? >= part.position;
-        // A torn write leaves zeros, or on some file systems stale data, but never another intact batch.
+        // A torn write leaves zeros, or on some file systems stale data, but never another intact batch. So if the first differing byte is
+        // inside an intact batch, another program has written there.
         let has_data = on_disk.iter().any(|byte| *byte != 0);
         let is_overwritten = match first_difference(&on_disk, part.bytes) {
             Some(at) if has_data => {
@@ -361,8 +373,8 @@ pub(crate) fn complete_writes(
     if !exists(fs, &path)? {
         return Ok(Vec::new());
     }
-    // A killed process may not have synced its last entry. The entry must be durable before any of its parts is. `drop_cache` syncs the
-    // file.
+    // A killed process may not have synced its last entry. The entry must be durable before any of its parts is, or another crash could
+    // leave only some of the parts. `drop_cache` syncs the file before it drops the cached pages.
     fs.open(&path, OpenMode::ReadWrite)?.drop_cache()?;
     let redo = Redo::read(fs, dir)?.unwrap_or_default();
     let rejection = redo.rejections().next();
@@ -372,7 +384,7 @@ pub(crate) fn complete_writes(
         );
         return Err(Error::new(ErrorKind::CorruptState, text).in_file(&path));
     }
-    // Parts that are present are written too: after a failed sync, only the page cache may have them.
+    // Parts that seem present are written too: after a failed sync, only the page cache may have them.
     for (segment, SegmentWrites { patches, .. }) in &redo.files {
         let file = fs.open(segment, OpenMode::ReadWrite)?;
         let write = |patch: &Patch| file.write_at(&patch.bytes, patch.position);

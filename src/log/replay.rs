@@ -63,10 +63,12 @@ pub(super) fn open_txns(producers: &Producers) -> impl Iterator<Item = OpenTxn> 
 }
 
 /// A replay that tracks only transactions. Its memory is proportional to the number of open ones.
+///
+/// To achieve that, it regularly *prunes* its state: it drops every producer that has no open transaction.
 #[derive(Default)]
 pub(crate) struct TxnReplay {
     producers: Producers,
-    /// The number of producers that remained when the idle ones, those without an open transaction, were last dropped.
+    /// The number of producers that the last pruning has kept. It decides when the next pruning is due.
     survivors: usize,
 }
 
@@ -86,11 +88,14 @@ impl TxnReplay {
             marker,
             &mut LoadNotes::default(),
         );
-        // To bound the memory, forget completed transactions at once, as a high watermark of `MAX` does. Forget idle producers whenever
-        // the number of producers has doubled, but not for a mere 1024.
+        // Producer state remembers a completed transaction until the high watermark passes its marker. Only open transactions matter here,
+        // so report the highest possible watermark, which drops all completed ones.
         self.producers.transactions.on_high_watermark(Offset::MAX);
+        // Pruning visits every producer, so it waits until their number has doubled since the last time. The extra 1024 avoids frequent
+        // pruning while there are only a few.
         if self.producers() > 2 * self.survivors + 1024 {
-            // At this time in the far future, every producer without an open transaction has expired.
+            // Pretend that it is the far future, with an expiration time of 0 ms. Every producer then expires, unless it has an open
+            // transaction.
             self.producers.expire(TimestampMs(i64::MAX / 2), 0);
             self.survivors = self.producers();
         }
@@ -152,7 +157,8 @@ impl Replay {
         control: Option<&Batch<'_>>,
         notes: &mut LoadNotes,
     ) -> Option<CompletedTxn> {
-        // The header already shows that this control batch is no commit or abort marker.
+        // `is_marker` looks only at the header. It rules out a control batch that has no producer id, or is far too large for a commit or
+        // abort marker (over 1 MiB). Such a batch is reported without being read.
         if header.attributes.is_control() && !control::is_marker(header) {
             notes.note(
                 FindingKind::Ignored,
@@ -163,6 +169,7 @@ impl Replay {
             );
             return None;
         }
+        // Only a data batch comes without `control`. Its header is enough to replay it.
         let Some(batch) = control else {
             let producer = self.staged_producer(producers, header.producer_id);
             if let Some(Oddity::NotTransactional) = producer.replay_data(header) {
