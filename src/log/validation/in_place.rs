@@ -18,11 +18,11 @@ use crate::types::{Offset, TimestampMs};
 pub(super) enum OffsetRule {
     /// The base offset plus the offset delta must be 0, 1, 2 and so on.
     FromZero,
-    /// Any offsets are accepted. This applies to a coordinator's uncompressed batch, unless the topic compresses.
+    /// Any offsets are accepted. This applies to a coordinator's uncompressed batch if the topic has no codec of its own.
     Any,
 }
 
-/// A summary of the records so far. Invalid records are collected apart, in [`Findings`], so that the summary fits in registers.
+/// A summary of the records so far. Invalid records go into a separate [`Findings`], so that the summary fits in registers.
 struct Summary {
     /// The index of the next record.
     index: i64,

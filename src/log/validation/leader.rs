@@ -66,7 +66,7 @@ pub(in crate::log) fn validate_leader(
     let Some((_, first)) = analysis.batches.first() else {
         return Err(Error::invalid_record("an append has no batch"));
     };
-    // Only uncompressed messages of magic 0 or 1, each of which counts as a batch, may come several to an append.
+    // An append has exactly one batch. The exception is uncompressed messages of magic 0 or 1, where each message counts as a batch.
     let must_be_single = first.is_v2() || analysis.source_codec != Codec::None;
     if must_be_single && analysis.batches.len() > 1 {
         return Err(Error::invalid_record(format!(
@@ -90,7 +90,8 @@ pub(in crate::log) fn validate_leader(
         },
         Strategy::Rebuild(target) => {
             if analysis.source_codec == Codec::None && target.codec == Codec::None {
-                // This only converts old messages. Kafka then reports a malformed record in any batch before other errors.
+                // Without compression, a rebuild only converts magic 0 or 1 to magic 2. In that case Kafka reports a malformed
+                // record in any batch before all other errors, so the structure is checked first.
                 let all = analysis.batches.iter().map(|(range, _)| batch_at(range));
                 check_structure(all, &mut scratch.decoder)?;
             }
@@ -132,7 +133,8 @@ fn strategy(analysis: &Analysis, origin: Origin, config: &LogConfig) -> Strategy
         let level = config.compression_level();
         return Strategy::Rebuild(Target { codec, level });
     }
-    // Kafka checks the offsets of records only if compression is involved. klog also checks those of every client.
+    // Kafka checks the offsets of the records only if the batch is compressed or the topic has a codec. klog is stricter, and always
+    // checks them for a client.
     let allows_any_offsets =
         origin != Origin::Client && source == Codec::None && codec == Codec::None;
     Strategy::Keep(if allows_any_offsets {

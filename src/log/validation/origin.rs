@@ -12,8 +12,8 @@ pub enum Origin {
     Replication,
     /// A coordinator on the leader, which writes transaction markers and its own records. The log assigns the offsets.
     Coordinator,
-    /// The leader of a Raft log, which has already assigned the offsets. Each batch must have the leader epoch of the append, and
-    /// that epoch is fenced as it is for a client.
+    /// The leader of a Raft log, which has already assigned the offsets. Each batch must have the leader epoch of the append. If
+    /// that epoch is older than the log's latest, the append is treated like a client's append with such an epoch.
     RaftLeader,
 }
 

@@ -12,8 +12,8 @@ use crate::format::builder::BatchBuilder;
 use crate::format::skim::skim;
 use crate::types::{Offset, TimestampMs};
 
-/// The most record errors that are listed for one append. Without a limit, as in Kafka, the list for a small compressed batch could
-/// take a lot of memory.
+/// The most record errors that are listed for one append. Kafka has no such limit. Without one, the list for a small compressed
+/// batch could take a lot of memory.
 const LISTED_MAX: usize = 10_000;
 
 /// The rules that a topic applies to every record of one append.
@@ -74,7 +74,7 @@ impl Rules {
                 || timestamp.0.wrapping_sub(self.now) > self.after_max_ms;
             return is_out_of_range.then_some(Finding::Timestamp);
         }
-        // As in Kafka, the timestamp type is checked only if the range was not: on a LogAppendTime topic, or without a timestamp.
+        // The topic uses LogAppendTime, or the record has no timestamp. As in Kafka, the timestamp type is checked only in these cases.
         declares_append_time.then_some(Finding::AppendTime)
     }
 

@@ -46,7 +46,10 @@ impl Analysis {
 }
 
 /// Checks the header and the checksum of each batch in `bytes`. An error in any batch rejects the whole append. Bytes after the
-/// last whole batch are ignored, and input without a batch is not an error. `leader_epoch` is the epoch of the append.
+/// last whole batch are ignored, and input without a batch is not an error.
+///
+/// `leader_epoch` is the epoch of the append. A follower *skips* the first batch with a newer epoch, and all batches after it: they are
+/// left out of the result, without an error.
 pub(in crate::log) fn analyze(
     bytes: &[u8],
     origin: Origin,
@@ -66,14 +69,13 @@ pub(in crate::log) fn analyze(
         };
         let range = at..at + batch.len();
         at = range.end;
-        // A skipped batch must still have a valid size and magic, and so must the batches after it.
+        // A skipped batch must still have a valid size and magic, which `next_in_memory` has just checked.
         if is_skipping {
             continue;
         }
         let header = parse(batch)?;
         let epoch = header.leader_epoch;
         let is_later = leader_epoch.is_some_and(|leader_epoch| epoch > leader_epoch);
-        // A follower skips the first batch with a newer leader epoch than its own, and all batches after it.
         if origin == Origin::Replication && epoch != LeaderEpoch::NONE && is_later {
             is_skipping = true;
             continue;
@@ -121,7 +123,8 @@ fn check(
             header.base_offset
         )));
     }
-    // A batch of magic 2 may be shorter than its header. Its last offset may then come from padding, so it is not checked.
+    // A corrupt batch of magic 2 may be shorter than a header. Its last offset may then come from the zeros that `parse` has added, so
+    // that offset is not checked.
     let is_whole = !header.is_v2() || batch.len() >= HEADER_BYTES;
     if origin.brings_offsets() && is_whole && header.last_offset < header.base_offset {
         return Err(Error::corrupt(format!(
@@ -156,7 +159,7 @@ pub(in crate::log) fn ensure_leader_epoch(
     .at_offset(header.base_offset))
 }
 
-/// One checksum error, for Kafka's metrics of invalid records. Kafka also counts a batch that is too short as one.
+/// One checksum error, for Kafka's metrics of invalid records. Kafka counts a batch that is too short as a checksum error too.
 const WRONG_CHECKSUM: RecordFlaws = RecordFlaws {
     no_key: 0,
     magic: 0,

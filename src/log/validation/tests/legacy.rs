@@ -137,6 +137,7 @@ fn rule_3_4_2_the_checksum_of_an_inner_message_is_verified() {
     // The checksum error is returned at once, instead of the missing key of an earlier message.
     let mut no_key = Vec::new();
     write_message(&mut no_key, 1, 0, &old(0, T0, None, b"v"));
+    // Append the second and third message. The third has the wrong checksum.
     no_key.extend(&inner[38..]);
     let bytes = wrapper_of(1, Codec::Gzip, 0, 2, &no_key);
     assert_eq!(
@@ -183,7 +184,7 @@ fn rule_3_10_the_structure_of_a_wrapper_is_checked_before_its_messages() {
         ErrorKind::InvalidRecord,
         "the wrapper's offset is below the last inner offset"
     );
-    // No message is shorter than 14 bytes.
+    // The length field of a message must be at least 14.
     let mut short = messages(1, 1);
     short[LENGTH_FIELD].copy_from_slice(&13i32.to_be_bytes());
     assert_eq!(error_of(&short, 0), ErrorKind::CorruptMessage, "size 13");

@@ -98,8 +98,9 @@ fn check(bytes: &[u8], origin: Origin, config: &LogConfig) {
     if origin == Origin::Client {
         assert!((0..).zip(&records).all(|(i, record)| record.0 == i));
     }
-    // The records of a LogAppendTime batch are validated with the max timestamp in its header. A CreateTime topic clears that type,
-    // and the records then have their own timestamps, which may differ (tests/spec/state.md 3.4, check 4).
+    // The remaining checks do not hold if a batch of the type LogAppendTime is sent to a CreateTime topic. Its records are validated
+    // with the max timestamp in its header. The topic then clears the type, so the stored records have their own timestamps again, which
+    // may differ from that max timestamp (tests/spec/state.md 3.4, check 4).
     let declares_append_time = |header: &BatchHeader| header.attributes.is_log_append_time();
     if !is_append_time && found.batches.iter().any(|(_, h)| declares_append_time(h)) {
         return;

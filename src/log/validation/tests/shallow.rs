@@ -250,7 +250,7 @@ fn rule_2_5_the_analysis_has_the_byte_range_and_header_of_each_batch() {
         .map(|(range, _)| range.clone())
         .collect();
     assert_eq!(ranges, [0..83, 83..177]);
-    // With magic 1, the header does not have the first offset.
+    // Each uncompressed message of magic 1 counts as a batch. The offset in its header is its last offset.
     let old = super::legacy::messages(1, 2);
     let found = check(&old, Origin::Replication).unwrap();
     assert!(!found.batches[0].1.is_v2());
