@@ -1,14 +1,18 @@
 //! Reads and writes a log's writer history, the file `klog.writers`.
 //!
-//! A *writer* is a random id with the offset at which it started to append. A log gets a new writer after each load or truncation. The
-//! invariant is that an offset and its writer never identify two different records. So whatever stores an offset can store its writer
+//! A *writer* is a random id with the offset at which it started to append. A log gets a new writer each time it is loaded or truncated.
+//! A new log needs no entry in the file, because the random log id that it gets at its creation identifies its first writer.
+//!
+//! The invariant is that an offset and its writer never identify two different records. So whatever stores an offset can store its writer
 //! too, and detect later that a truncation, a crash or a restore has replaced the record. Offset commits, `klog push` and the index of
 //! record keys do that.
 //!
-//! A *store*, below, is klog's API for applications, and a *send* is an append through it.
+//! Below, a *store* is klog's API for applications, and a *send* is an append through it.
+//!
+//! # Why an entry is synced before the first append
 //!
 //! A writer's entry is durable before its first record is written, so no crash leaves a record with another writer's id. That costs
-//! two syncs after each load, of the file and of its directory. Each way to avoid them would break something:
+//! two syncs after each startup, of the file and of its directory. Each way to avoid them would break something:
 //!
 //! - Syncing the entry with the first flush: the kernel may write the record back first. After power loss it would be attributed to
 //!   the previous writer, and be mistaken for a removed record that had the same offset.
@@ -16,20 +20,20 @@
 //! - Keeping the entry in memory until the flush: killing the process would lose the entry, but not the records. A store would
 //!   report stored sends as lost, and readers in other processes would see the writer of an offset change.
 //! - Continuing the writer after a clean shutdown, or storing the next writer at that shutdown: a restored copy of the directory
-//!   would use the same id as the original.
-//! - One file for all logs: klog 0.5.0 and a copy of one partition would not see it.
+//!   would use the same id as the original, for different records.
+//! - One file for all logs: klog 0.5.0 would not read it, and a copy of a single partition directory would not include it.
 //!
-//! So these syncs cannot be avoided, only run earlier. If a store is set not to sync each send, it runs them for all partitions when it
-//! declares or opens a topic ([`add_writer_early`]). On a slow disk it runs them in parallel. If the file cannot be written then, only
-//! the first send reports the error, because the application may only want to consume. A failed sync of the directory starts a recovery,
-//! as it always does.
+//! # Running the syncs early
 //!
-//! A new log needs no entry, because the random log id that it gets at its creation identifies its first writer.
+//! So these syncs cannot be avoided, only run earlier. A store that does not sync each send runs them for all partitions when it declares
+//! or opens a topic ([`add_writer_early`]). On a slow disk it runs them in parallel. If the file cannot be written at that time, opening
+//! the topic still succeeds, because the application may only want to consume. The first send then reports the error. But a failed sync
+//! of the directory starts a recovery, as it always does.
 //!
-//! A store also runs other syncs before the first send:
-//! - It writes the first leader epoch of a log before the flush that creates the log. Each load of an empty log drops that epoch, so
-//!   declaring the topic stores it again, with two more syncs.
-//! - A retention pass that empties a log also syncs the directory entry of the new segment.
+//! A store also runs two other kinds of sync early, so that the first send need not wait for them:
+//! - The first leader epoch. For a new log, it is written before the flush that creates the log, and that flush syncs it. Loading an
+//!   empty log drops the epoch, so declaring the topic stores it again, with two more syncs.
+//! - The directory entry of a new segment. If retention empties a log, it syncs the entry of the segment that it has created.
 
 use std::ops::Range;
 use std::path::Path;
@@ -70,8 +74,8 @@ pub(crate) fn copy_writer_history(fs: &dyn FileSystem, from: &Path, to: &Path) -
     }
 }
 
-/// Whether the log keeps a history. The offsets topic does not, because a commit must not need a new file: on a full disk,
-/// retention may be waiting for that commit.
+/// Whether the log keeps a history. The offsets topic does not, because an offset commit must work on a full disk, where no file can be
+/// created. Retention may be waiting for that very commit before it frees space.
 pub(super) fn is_kept(local: &LocalLog) -> bool {
     *local.partition().topic != *OFFSETS_TOPIC
 }
@@ -118,8 +122,8 @@ pub(super) fn add_gap_after_hole(local: &LocalLog, hole: Offset, gap: Range<Offs
     add(local, &[hole, gap.start, gap.end])
 }
 
-/// Like [`add_writer`], but called before an append needs the writer. A failure to write the temporary file has changed nothing, so
-/// it does not take the log directory offline.
+/// Like [`add_writer`], but called before an append needs the writer. A failure to replace the file does not take the log directory
+/// offline, because the file is still whole and no record depends on the new entry. Only a failed sync of the directory does.
 #[cold]
 pub(super) fn add_writer_early(local: &LocalLog, end: Offset) -> Result<()> {
     if !is_kept(local) {
@@ -127,6 +131,7 @@ pub(super) fn add_writer_early(local: &LocalLog, end: Offset) -> Result<()> {
     }
     let dir = local.dir();
     let content = with_new_writer(local, &[end])?;
+    // This syncs the new file, but not the directory. The log's cached identity is read from the file, so it is cleared afterwards.
     let replaced = replace_file_unnamed(local.fs(), &dir.join(FILE), &content);
     local.forget_identity();
     replaced?;

@@ -1,16 +1,23 @@
 //! One attempt to append, under the append lock. Implements tests/spec/log.md 3 and tests/spec/state.md 1.
 //!
-//! Every check comes before the first change. Then the batches, their aborted transactions and a new leader epoch are written. Only if
-//! all that succeeds do the indexes, the end, the producers and the watermarks follow. Otherwise the segment is truncated to its previous
-//! size.
+//! An attempt has three phases:
+//!
+//! 1. It runs all checks, before it changes anything.
+//! 2. It writes the batches, the transaction index entries of the transactions that they abort, and any new leader epoch. If one of these
+//!    writes fails, the append is *rolled back*: the segment is truncated to its previous size.
+//! 3. It updates the indexes, the log end offset, the producers and the watermarks. This cannot fail.
+//!
+//! An attempt never flushes. If a flush must come first, as for a roll, it returns [`Attempt::Again`]. A *non-blocking* append
+//! (`Blocking::Refused`) fails with WOULD_BLOCK if it needs more I/O than the write of its batches.
 //!
 //! Terms:
 //!
 //! - The *writer history* (`klog.writers`) lets a consumer detect that an offset was reused for another record. It needs a new entry, a
-//!   new *writer*, before the first append after each load or truncation.
+//!   new *writer*, before the first append after the log was loaded or truncated. It also records *gaps*: offsets that the log skipped.
 //! - A *witness* is a callback of the caller that receives the assigned offsets before the write, and may still reject it.
 //! - The *rank* of an append says how much of the directory's reserved space it may use.
 //! - `may_flush` is true if the append is synced or `flush.messages` is set, so that a flush may follow it.
+//! - Open files share a *pool* of file descriptors. To open one file, the pool may close another, and may have to sync it first.
 
 use std::ops::Range;
 
@@ -117,8 +124,8 @@ impl WriterGuard<'_> {
         rank: Rank,
         blocking: Blocking,
     ) -> Result<Attempt> {
-        // Another thread can take the segment's pooled file descriptor after the check below. This guard makes the write then reopen the
-        // file without syncing another one.
+        // A non-blocking append checks below that the segment's file is open, but the pool may still close it before the write. The write
+        // then reopens it. While this guard exists, the pool does that without closing a file that would need a sync.
         let _borrowing = (blocking == Blocking::Refused).then(crate::io::BorrowingWrites::begin);
         if blocking == Blocking::Refused && !self.is_ready_for_plain_write()? {
             return Err(would_block(self.local));
@@ -201,8 +208,13 @@ impl WriterGuard<'_> {
 
     /// Whether an unsynced append can write without other I/O first. Its batches may still need a roll or a new leader epoch.
     ///
-    /// Such I/O would be: writing the checkpoints (reported by `check_online`) or the files that a full disk has left in memory,
-    /// refilling the disk reserve, syncing directory entries, adding to the writer history, or reopening the segment.
+    /// In the order of the conditions, such I/O would be:
+    /// - Writing checkpoints that a full disk has postponed. `check_online` returns true if there are any.
+    /// - Writing *spilled* files, which a full disk has left in memory.
+    /// - Refilling the space that the directory reserves for a full disk.
+    /// - Syncing directory entries.
+    /// - Adding an entry to the writer history.
+    /// - Reopening the segment's file.
     fn is_ready_for_plain_write(&self) -> Result<bool> {
         let state = &*self.state;
         Ok(!self.local.check_online()?
@@ -232,7 +244,8 @@ impl WriterGuard<'_> {
             witness.announce(&[offsets])?;
         }
         if let Err(error) = self.write(stamped, changes, config) {
-            // A log that now rejects appends may have kept the batch, so its offsets stay announced.
+            // Report to the witness that the offsets are free again. But if the log is now broken or offline, the batch may have remained
+            // in the file, so its offsets stay announced.
             let takes_appends = self.state.broken.is_none() && self.local.health().check().is_ok();
             if takes_appends && let Some(witness) = witness {
                 witness.retract();
@@ -269,7 +282,8 @@ impl WriterGuard<'_> {
             self.state.has_writer_entry = true;
         }
         if !may_flush {
-            // A later roll can defer its sync only if the roll marker file exists (`roll.rs`), so the file is requested early.
+            // A later roll can postpone the sync of the old segment only if the *roll marker* exists, a file that tells recovery which
+            // segments may be unsynced (`roll.rs`). Request it early, so that the roll need not wait for it.
             self.request_marker(config);
         }
         Ok(None)
@@ -280,18 +294,21 @@ impl WriterGuard<'_> {
         !self.state.has_writer_entry
     }
 
-    /// Adds the entry of the next append to the writer history now. Returns a step that the caller must run before it tries again.
+    /// Adds the new writer to the writer history in advance, so that the next append need not wait for those syncs. If the result is
+    /// not [`RollStep::Done`], the caller must run that step and try again.
     pub(crate) fn start_writer(&mut self) -> Result<RollStep> {
         self.check_writable()?;
         if self.state.sync.needs_flush_before_append(false) {
             return Ok(RollStep::FlushFirst);
         }
-        // After a gap the next append rolls, which must precede the new writer.
+        // If a truncation has left a gap that the history does not record, the next append rolls. That roll must come before the new
+        // writer, so nothing is done in advance.
         if !self.state.has_writer_entry && !self.state.has_unrecorded_gap {
             let monitor = self.local.shared().monitor();
             monitor.time_syncs(|| add_writer_early(self.local, self.state.end))?;
             self.state.has_writer_entry = true;
-            // Each load drops the epoch of a log without records. After a failure the append stores it.
+            // Loading a log without records drops its leader epoch, so that is stored in advance too. If this fails, the next append
+            // stores it.
             if self.epochs().is_empty() {
                 let end = self.state.end;
                 self.change_epochs(|epochs| epochs.assign(FIRST_EPOCH, end).is_change())?;
@@ -361,8 +378,10 @@ impl WriterGuard<'_> {
                 .unwrap_or_else(|| self.local.clock().now()),
             is_index_full: state.active.is_index_full(),
         });
-        // An append must help a pending roll to finish, or the flush of that roll would miss its records. After a truncation has left an
-        // offset gap that the writer history lacks, recovery could misread batches in the same segment.
+        // Two more cases need a roll:
+        // - Another append has begun a roll, which waits for the flush of this segment. That flush would miss records that are added now.
+        // - A truncation has left a gap that the writer history does not record. If this segment continued after the gap, recovery could
+        //   mistake a torn batch there for lost flushed records.
         Ok(reason.is_some() || state.sync.is_roll_pending() || state.has_unrecorded_gap)
     }
 
@@ -379,15 +398,15 @@ impl WriterGuard<'_> {
             changes.aborted(state.producers.producers())
         });
         let segment = state.active.segment();
-        // The length of the transaction index, for a rollback.
-        let had_aborted = if aborted.is_empty() {
+        // The number of entries that a rollback keeps. It is needed only if the append adds any.
+        let txn_index_len = if aborted.is_empty() {
             0
         } else {
             segment.aborted_txns()?.len()
         };
         let has_epochs = state.has_epochs_of(stamped.headers);
-        // If the append also writes the epoch file or the transaction index, opening those must not take the pooled descriptor that a
-        // rollback needs.
+        // A rollback needs the segment's file to be open. If the append also writes the epoch file or the transaction index, the pool
+        // could close the segment's file to open those. `keep_open` prevents that until `_open` is dropped.
         let opened = if has_epochs && aborted.is_empty() {
             segment.file().ready().map(|()| None)
         } else {
@@ -395,7 +414,8 @@ impl WriterGuard<'_> {
         };
         let _open = opened.map_err(|e| self.local.record_error(e))?;
         let written = state.store(stamped, config, self.local.clock());
-        // In a zero-filled part of the file, even a short write may leave a valid batch: its remaining bytes may be zeros.
+        // Whether the file may now hold the whole append. Even a failed, partial write can have that result if the file was filled with
+        // zeros in advance (`fill.rs`), because the bytes that it did not write may be zeros too.
         let maybe_whole = written.is_ok() || state.active.has_zeros_for(stamped.bytes.len() as u64);
         let mut stored = written;
         for txn in &aborted {
@@ -409,15 +429,16 @@ impl WriterGuard<'_> {
             let truncated = state.active.cut_back();
             // If that fails, a whole batch may remain: the only one, or the first ones of a partial write.
             let may_be_stored = truncated.is_err() && (maybe_whole || stamped.headers.len() > 1);
-            // Another process may have read the batches, so their offsets need a new writer.
+            // If the batches were whole, another process may have read them. The next append reuses their offsets, so it needs a new
+            // writer.
             state.has_writer_entry &= !maybe_whole;
             let mut rolled_back = truncated;
             if rolled_back.is_ok() {
-                // The need for a sync is recorded before the transaction index is rolled back, which may fail. Without a sync, power loss
-                // could restore the batches.
+                // The truncation needs a sync, or power loss could restore the batches. Record that first, because the rollback of the
+                // transaction index may fail.
                 state.sync.append_rolled_back();
                 if !aborted.is_empty() {
-                    rolled_back = state.active.segment().keep_aborted(had_aborted);
+                    rolled_back = state.active.segment().keep_aborted(txn_index_len);
                 }
             }
             let error = self.local.record_failure("append to", error);
@@ -426,7 +447,8 @@ impl WriterGuard<'_> {
             };
             let text = format!("{error}; the records may be stored, because {cause}");
             self.mark_broken(cause);
-            // Only `ErrorKind::KafkaStorage` reports to the caller that the outcome is unknown.
+            // The caller must learn that the outcome is unknown. Only `ErrorKind::KafkaStorage` has that meaning, so it replaces any
+            // other kind.
             if may_be_stored && error.kind() != ErrorKind::KafkaStorage {
                 return Err(self.local.error(ErrorKind::KafkaStorage, text));
             }
@@ -477,7 +499,7 @@ fn check_follower_batches(headers: &[BatchHeader], end: Offset) -> Result<()> {
     let Some(first) = headers.first() else {
         return Ok(());
     };
-    // The base offset of a compressed message of an old format is inside it.
+    // With magic 0 or 1, the header has only the last offset. The first offset is inside the compressed data.
     let offset = if first.is_v2() {
         first.base_offset
     } else {
@@ -534,7 +556,7 @@ pub(super) fn check_append_size(stamped: &Stamped<'_>, config: &LogConfig) -> Re
 pub(super) fn check_range(stamped: &Stamped<'_>, end: Offset) -> Result<()> {
     let first = stamped.first().map_or(end, |h| h.base_offset);
     let last = stamped.last_offset();
-    // The largest offset would leave no log end offset.
+    // `Offset::MAX` is not allowed as the last offset, because the log end offset after it would overflow.
     let is_range = first <= last && last < Offset::MAX;
     if is_range && last - first <= i64::from(MAX_RELATIVE_OFFSET) {
         return Ok(());

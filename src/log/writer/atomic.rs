@@ -14,8 +14,8 @@ use crate::io::Rank;
 use crate::log::lock_order::{Held, Level};
 use crate::types::{Offset, to_usize};
 
-/// The last records of the active segment that are neither synced nor in the journal. They must become durable no later than the
-/// journal entry, because a replay writes the new batches directly after them.
+/// The records at the end of the active segment that are neither synced nor in the journal, such as those of an unsynced append. They
+/// must become durable no later than the journal entry, because a replay writes the new batches directly after them.
 #[derive(Default)]
 pub(crate) enum Tail {
     /// There are no such records.
@@ -59,8 +59,9 @@ impl WriterGuard<'_> {
         self.check_writable()?;
         check_append_size(&stamped, config)?;
         check_range(&stamped, self.state.end)?;
-        // Only a store (klog's `Store` API) uses this rank, for a write that frees as much as it adds. It has already checked the write
-        // against the limit of the whole topic.
+        // The *rank* of a write says how much reserved space it may use. Only klog's `Store` API uses `Settle`, for a write that frees
+        // as much as it adds. The store has already checked such a write against the size limit of the whole topic, so the check of this
+        // log's own limit (`retention.bytes`) is skipped.
         if matches!(rank, Rank::Settle { .. }) {
             return Ok(());
         }
@@ -75,22 +76,26 @@ impl WriterGuard<'_> {
         config: &LogConfig,
     ) -> Result<Option<Attempt>> {
         if self.state.sync.has_stray_snapshot() {
-            // A producer snapshot may exist at an offset inside the active segment. A replay would mistake one between two journal
-            // entries for a sign that another program has changed the log. So the earlier entries are made obsolete.
+            // A failed roll or `summary.rs` may have left a *stray* producer snapshot: one at an offset inside the active segment. It
+            // would now lie between the earlier journal entries and the new one. A replay takes such a snapshot as a sign that another
+            // program has recovered or truncated the log, and may then skip the new entry (`log/redo.rs`). So `leave_journal` makes the
+            // earlier entries obsolete. `Offset::MAX` selects all segments of this log.
             self.local.leave_journal(Offset::MAX)?;
             self.state.sync.set_stray_snapshot(false);
         }
-        // `true`: the write is durable when it returns, so it is prepared like a synced append.
+        // An atomic write is durable when it returns, so it is prepared like a synced append: the last argument, `may_flush`, is true.
         self.prepare_write(&Stamped { bytes, headers }, config, true)
     }
 
     /// Returns the log's [`Tail`]. The journal entry includes it if it has at most `bytes_max` bytes.
     pub(crate) fn find_tail(&self, bytes_max: u64) -> Result<Tail> {
-        // After a failed append, only a sync ensures that its batch is gone from the segment.
+        // `journaled_below` returns `None` after a failed append was truncated away. Only a sync ensures that power loss does not restore
+        // its batch.
         let Some(journaled) = self.state.sync.journaled_below() else {
             return Ok(Tail::NeedsSync);
         };
-        // Deleting records raises the recovery point to the log start offset without a sync, so only a higher one proves a flush.
+        // The records below the recovery point are normally durable too. But deleting records raises the recovery point to the log start
+        // offset without a sync. So the recovery point proves a flush only if it is above the log start offset.
         let recovery_point = self.published.recovery_point();
         let durable = if recovery_point > self.published.start_offset() {
             journaled.max(recovery_point)
@@ -141,7 +146,8 @@ impl WriterGuard<'_> {
         prepare().map_err(|e| self.local.record_failure("append to", e))
     }
 
-    /// Releases the space that [`Self::prepare_files`] has reserved. If that fails, the zeros remain until the segment is closed.
+    /// Releases the space that [`Self::prepare_files`] has reserved, which is a range of zeros after the last batch. If that fails, the
+    /// zeros remain until the segment is closed.
     pub(crate) fn release_zeros(&mut self) {
         let _ = self.state.active.cut_back();
     }
@@ -154,6 +160,7 @@ impl WriterGuard<'_> {
     /// Indexes the batches of [`Self::store_journaled`], and makes them visible to readers.
     pub(crate) fn publish_journaled(&mut self, headers: &[BatchHeader], end: Offset) {
         self.state.active.commit(headers);
+        // The producer state now reflects all batches below `end`.
         self.state.producers.set_map_end(end);
         self.state.sync.journaled(end);
         self.publish_end(end);

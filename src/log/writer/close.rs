@@ -1,11 +1,11 @@
 //! The writer's steps in a clean shutdown. Only what has changed is synced, so closing an unused log costs no sync.
 //!
-//! A shutdown does not sync the following, because the next load does not need them. A *store* is a directory of klog's `Store` API.
+//! A shutdown does not sync the following, because the next startup does not need them. A *store* is a directory of klog's `Store` API.
 //!
 //! - An index file that has stayed empty.
 //! - The directory entry of a log's only producer snapshot, if the snapshot has no producers. In a store, a log of up to 4 KiB without
 //!   producers needs no snapshot at all.
-//! - A store's clean-shutdown marker. If it is lost in a power failure, the next owner recovers as after a crash, and finds all
+//! - A store's clean-shutdown marker. If it is lost in a power failure, the next startup recovers as after a crash, and finds all
 //!   records synced.
 
 use std::sync::{Arc, Weak};
@@ -17,11 +17,12 @@ use crate::log::published::Version;
 use crate::segment::{FileChanges, Segment, sync_if_exists};
 use crate::types::Offset;
 
-/// The state of a log just after its load, if all its files were then durable or empty. The shutdown compares it with the current
+/// The state of a log just after it was loaded, if all its files were then durable or empty. The shutdown compares it with the current
 /// state to find out what has changed.
 #[derive(Debug)]
 pub(super) struct AtLoad {
     active: Weak<Segment>,
+    /// Changes whenever records are removed.
     version: Version,
     end: Offset,
 }
@@ -37,17 +38,18 @@ impl AtLoad {
 }
 
 impl WriterGuard<'_> {
-    /// Returns the changes to the files of the active segment, if nothing else in the log can be unsynced. `None` means that all files
-    /// need a sync. The caller has already completed the segment's indexes with `finish_active`.
+    /// If the log has only been appended to since it was loaded, returns the changes to the files of the active segment. Nothing else
+    /// in the log can then be unsynced. Otherwise returns `None`, and all files need a sync. The caller has already completed the
+    /// segment's indexes with `finish_active`.
     pub(crate) fn only_changes(&self) -> Result<Option<FileChanges>> {
         let Some(at_load) = &self.state.at_load else {
             return Ok(None);
         };
-        // Since the load there was no roll, no removal of records, and no producer snapshot inside the active segment.
+        // Since the log was loaded, there was no roll, no removal of records, and no producer snapshot inside the active segment.
         let is_only_appended = at_load.active.as_ptr() == Arc::as_ptr(self.active())
             && at_load.version == self.published.version()
             && !self.state.sync.has_stray_snapshot()
-            // An append may have created the transaction index.
+            // An append that aborts a transaction may have created the transaction index, which counts as more than an append.
             && (at_load.end == self.end() || self.active().aborted_txns()?.is_empty());
         Ok(is_only_appended.then(|| self.state.active.changes()))
     }
@@ -63,7 +65,8 @@ impl WriterGuard<'_> {
         let needs_none =
             (state.producers).needs_no_snapshot(&self.local.config(), segments.as_slice());
         let is_snapshot_ready = if is_only_appended {
-            // Without producers, renaming the previous snapshot is enough, and that needs no sync.
+            // A small log of a store may need no snapshot (see the module comment). Otherwise, if there are no producers, `reuse_snapshot`
+            // can rename an empty earlier snapshot. That file is valid under either name, so it needs no sync.
             needs_none || state.producers.reuse_snapshot(base)?
         } else {
             false
@@ -74,12 +77,13 @@ impl WriterGuard<'_> {
                 Some(path) => sync_if_exists(self.local.fs(), &path)?,
                 None => state.producers.take_snapshot(Durability::Synced)?,
             }
-            // The only snapshot needs no durable directory entry if it is empty: a load that finds none arrives at the same state.
+            // The sync is skipped if the log's only snapshot has no producers. If power loss removes that file, startup finds no snapshot
+            // and arrives at the same state.
             if !is_only_appended || !state.producers.has_only_empty_snapshot() {
                 self.local.sync_dir()?;
             }
         }
-        // Remove the snapshots that the next load would remove, so that it finds nothing to do. This need not be durable.
+        // Remove the snapshots that the next startup would remove, so that it finds nothing to do. This need not be durable.
         let bases: Vec<_> = segments.iter().map(|s| s.base_offset()).collect();
         state.producers.tidy(&bases, range)
     }

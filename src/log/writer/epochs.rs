@@ -34,8 +34,8 @@ impl State {
         if !is_changed {
             Ok(())
         } else if self.sync.awaits_first_flush() {
-            // The log was never flushed, so no sync is needed: after power loss it is recovered from its start, which rebuilds the
-            // epochs.
+            // The log was never flushed, so `store_loosely` writes the file without a sync. After power loss the log is recovered from
+            // its start, which rebuilds the epochs.
             self.epochs.store_loosely(next)
         } else {
             self.epochs.store_as(next)
@@ -72,13 +72,12 @@ impl WriterGuard<'_> {
     }
 
     /// Removes the leader epochs below `start`. The caller must store the log start offset first, or a crash would leave records
-    /// without an epoch. A load also trims the epochs to that offset, so the directory needs no sync.
+    /// without an epoch. The directory needs no sync: if power loss restores the old file, loading trims the epochs again.
     pub(crate) fn trim_epochs(&mut self, start: Offset) -> Result<()> {
         let mut epochs = self.epochs().clone();
         if !epochs.truncate_from_start(start).is_change() {
             return Ok(());
         }
-        // `store_without_dir_sync` replaces the file without a sync of the directory.
         let Err(error) = self.state.epochs.store_without_dir_sync(epochs) else {
             return Ok(());
         };

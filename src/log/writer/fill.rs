@@ -3,8 +3,8 @@
 //! - A log that is synced often, because a sync that does not change the file's length is faster.
 //! - A log with memory-mapped appends (`klog.append.mmap`), because a write to a mapping must not find the disk full.
 //!
-//! The zeros are written in *steps*, whose size follows the rate of appends. A mapped append stores the batch's length last, so other
-//! processes see either the end of the log or a whole batch.
+//! The zeros are written in *steps*, whose size follows the rate of appends. A mapped append stores the batch's length field last. Until
+//! then that field is zero, so other processes see either the end of the log or a whole batch.
 
 use super::append::Stamped;
 use super::{State, WriterGuard};
@@ -15,7 +15,8 @@ use crate::types::TimestampMs;
 
 /// How many syncs a log must have had since its last step before it gets the next one.
 const SYNCS_PER_STEP: u32 = 8;
-/// The step size doubles if the log has used up the last step within this time. It halves again for each such period that has passed.
+/// The period by which the step size adapts. The next step is twice as large as the last if it comes within one period, as large if it
+/// comes in the second, half as large in the third, and so on.
 const STEP_MS: i64 = 10_000;
 const STEP_BYTES_MIN: u64 = 4 << 10;
 const STEP_BYTES_MAX: u64 = 256 << 10;
@@ -75,7 +76,8 @@ impl State {
         clock: &dyn Clock,
     ) -> Result<()> {
         let bytes = stamped.bytes.len() as u64;
-        // After a sync, the first store to a mapped page causes a page fault, which costs more than a write call.
+        // An append right after a sync does not use the mapping. Its first store to a mapped page would cause a page fault, which costs
+        // more than a write call.
         let follows_sync = std::mem::take(&mut self.syncs.is_recent);
         let is_small = bytes <= APPEND_BYTES_MAX;
         let maps = config.maps_appends && is_small && !follows_sync && stamped.headers.len() == 1;
@@ -93,8 +95,8 @@ impl State {
         self.active.store(stamped.bytes)
     }
 
-    /// Writes a step of zeros that covers an append of `bytes`. Does nothing if that append exceeds the segment size, or if the
-    /// directory has no space to spare.
+    /// Writes a step of zeros that covers an append of `bytes`. Does nothing if the segment would exceed its roll size with that
+    /// append, or if the directory has no space to spare.
     #[cold]
     fn fill(
         &mut self,

@@ -1,11 +1,17 @@
-//! Checks an append against two size limits: the log's *own limit* (`retention.bytes`, if that refuses appends), and the limit of its
-//! directory (`klog.dir.max.bytes`). `io/space/mod.rs` describes the whole mechanism. The terms are:
+//! Checks an append against two size limits. One is the limit of the log's directory (`klog.dir.max.bytes`). The other is the log's *own
+//! limit*: `retention.bytes`, for a log that refuses appends at that size instead of deleting unconsumed records.
 //!
-//! - *Headroom*: space that the directory keeps free for rolls, offset commits and *rewrites* (the compaction or split of a segment).
-//! - *Demand*: what a log needs beyond the ordinary headroom, such as space to rewrite an oversized segment. Each log registers it here.
+//! A full directory must still be able to free space, which itself takes space. So appends must leave a part of the limit unused.
+//! `io/space/mod.rs` describes the whole mechanism. The terms are:
+//!
+//! - *Rewrite*: the compaction of a segment, or its *split* into two so that the first part can be deleted. Both need space for a copy.
+//! - *Headroom*: space that the directory keeps free for rolls, offset commits and rewrites.
+//! - *Demand*: what a log needs beyond the ordinary headroom, such as space to rewrite an oversized segment. The code in this file
+//!   computes it, and registers it with the directory.
 //! - *Reserve*: further free space, for the writes that free at least what they add, such as tombstones.
 //! - *Rank*: how much of the reserve and the headroom a write may use. An *essential* write, such as a commit, may use all.
-//! - *Budget*: the sizes of these parts under one limit. The disk of a store (klog's `Store` API) has a budget even without a limit.
+//! - *Budget*: the sizes of these parts under one limit. A *store* (a directory of klog's `Store` API) treats the size of its disk as a
+//!   limit too, so it has a budget even without `klog.dir.max.bytes`.
 
 use super::WriterGuard;
 use crate::config::LogConfig;
@@ -35,8 +41,9 @@ pub(crate) struct Slack {
     pub(crate) snapshots: u64,
 }
 
-/// The space request for a number of `batches` with a total of `bytes`. A later rewrite may have to copy them all: a compaction, or a
-/// split, which is possible only between batches.
+/// Returns the space request for an append of `batches` batches with a total of `bytes`. The request also says how many of these bytes
+/// a later rewrite may have to copy. That is all of them if the log is compacted, or if there are several batches, because a segment can
+/// be split between any two. Otherwise it is none.
 #[inline]
 pub(crate) fn request_for(bytes: u64, batches: usize, config: &LogConfig, rank: Rank) -> Request {
     let rewrite = if config.cleanup_policy.compact || batches > 1 {
@@ -87,9 +94,12 @@ pub(crate) fn roll_bytes_in(space: &Space, config: &LogConfig) -> u64 {
     configured.min(space.roll_bytes(config.deletes_when_full()))
 }
 
-/// Whether the directory may count on compaction to merge the last two segments, and so needs no space for another roll. They must fit
-/// into half a segment, which leaves the other half for the writes that use the reserve. This is false for a log with a maximum age,
-/// because retention may delete the first of the two at any time.
+/// Whether compaction is sure to merge the last two segments of a log. If so, the directory need not keep space for another roll of
+/// that log. There are three conditions:
+///
+/// - The log has the rule `counts_on_merging`, as the tables of a store do.
+/// - The log has no maximum age (the cleanup policy `delete`). Otherwise retention may delete the first of the two segments at any time.
+/// - Both segments together fit into half a segment. That leaves the other half for the writes that use the reserve.
 pub(in crate::log) fn merges_when_compacted(
     segments: &SegmentList,
     config: &LogConfig,
@@ -123,8 +133,8 @@ impl WriterGuard<'_> {
             .space()
             .claim(&request)
             .map_err(|e| self.local.record_failure("append to", e))?;
-        // Nothing is claimed in a directory that does not track its space. Otherwise the append may enlarge a rewrite or the producer
-        // snapshot.
+        // The append may raise the log's demand, by making a later rewrite or the producer snapshot larger. `claimed` is 0 in a directory
+        // that does not track its space, where demand does not matter.
         if claimed > 0 && (request.rewrite > 0 || !self.producers().is_empty()) {
             self.raise_demand(request.rewrite);
         }
@@ -139,8 +149,10 @@ impl WriterGuard<'_> {
         }
     }
 
-    /// The budget under which the directory keeps headroom for this log, if it does. Without a size limit, headroom takes real disk
-    /// space, so only the logs with `reserves_rewrite_space` get any.
+    /// Returns the budget against which this log's demand is computed, or `None` if the log registers no demand.
+    ///
+    /// With `klog.dir.max.bytes`, every log uses the budget of that limit. Without it, only a store has a budget, that of its disk. There
+    /// headroom takes real disk space, so it is kept only for the logs whose space only a rewrite can free (`reserves_rewrite_space`).
     fn demand_budget(&self) -> Option<Budget> {
         let space = self.state.limits.space();
         space.budget().or_else(|| {
@@ -155,7 +167,7 @@ impl WriterGuard<'_> {
 
     /// Registers the log's demand. `rewrite` is the size of its largest segment that may be rewritten.
     fn set_demand(&mut self, budget: Budget, rewrite: u64) {
-        // The first block of the snapshot is part of each partition's fixed cost.
+        // The size is rounded down to whole blocks, because each partition's fixed cost already includes one block for the snapshot.
         let snapshots = snapshot::size_bytes(self.producers().len()) / budget.block * budget.block;
         // The ordinary headroom already covers a rewrite of up to one segment.
         let largest = rewrite.max(snapshots);
@@ -166,7 +178,8 @@ impl WriterGuard<'_> {
         };
         let dir_rules = self.state.limits.space().rules();
         let config = self.local.config();
-        // In a store, the reserve grows with each partition that only a rewrite can shrink, and by less if that rewrite merges segments.
+        // A store enlarges its reserve for each partition that only a rewrite can shrink, because that rewrite needs a roll first. It adds
+        // less if the rewrite will merge the last two segments. `partitions` and `merging` count this log as 0 or 1 in those two groups.
         let is_rewritten = dir_rules.treats_disk_as_limit && config.rules.reserves_rewrite_space;
         let merges =
             is_rewritten && merges_when_compacted(&self.published.segments(), &config, budget);
@@ -179,7 +192,8 @@ impl WriterGuard<'_> {
         });
     }
 
-    /// Derives the demand from the present segments, producers and cleanup policy.
+    /// Computes the log's demand afresh from its segments, producers and cleanup policy, and registers it. Unlike
+    /// [`Self::raise_demand`], this can also lower it.
     pub(crate) fn update_demand(&mut self) {
         let Some(budget) = self.demand_budget() else {
             return;
@@ -191,8 +205,8 @@ impl WriterGuard<'_> {
         let mut largest = budget.segment_bytes();
         for segment in self.published.segments().iter() {
             let bytes = segment.size_bytes();
-            // Only a segment that can be compacted or split is rewritten. One that the budget does not cover is older than the limit, and
-            // gets no headroom.
+            // Find the largest segment that may be rewritten: one that can be compacted or split. `covers` is false for a segment that is
+            // too large to keep headroom for. Such a segment was written before the limit was set.
             if bytes > largest
                 && budget.covers(bytes)
                 && (is_compacted || segment.has_several_batches())
@@ -203,6 +217,7 @@ impl WriterGuard<'_> {
         self.set_demand(budget, largest);
     }
 
+    /// Returns the bytes that the log could free without losing a record.
     pub(crate) fn slack(&self) -> Slack {
         let budget = self.state.limits.space().any_budget();
         let block = budget.map_or(1, |budget| budget.block);
@@ -216,7 +231,8 @@ impl WriterGuard<'_> {
         }
     }
 
-    /// Removes the producer snapshots before the one from which a recovery at `base` would start.
+    /// Removes old producer snapshots. The latest one at or below `base` is kept, with all later ones, because a recovery from `base`
+    /// would start with it.
     pub(crate) fn remove_snapshots_before(&mut self, base: Offset) -> Result<()> {
         self.check_writable()?;
         let producers = &mut self.state.producers;

@@ -22,7 +22,7 @@ impl WriterGuard<'_> {
             // As in an append, a batch in a format before v2 clears the leader epochs.
             let _ = epochs.clear();
         }
-        // Warnings about an invalid batch are discarded here. The next load reports them.
+        // Warnings about an invalid batch are discarded here. They are reported when the log is next loaded.
         if let Some(txn) = state
             .producers
             .apply(epochs, header, marker, &mut LoadNotes::default())
@@ -55,8 +55,8 @@ impl WriterGuard<'_> {
             .into_iter()
             .chain([Arc::clone(next.segment())])
             .collect();
-        // The segments are published before the log end, so that a reader that sees the new end also finds its segment. None is selected
-        // for removal, because `closed` replaces the segment with the same base offset.
+        // The segments are published before the log end, so that a reader that sees the new end also finds its segment. The closure
+        // selects no segment for removal, because `closed` replaces the segment with the same base offset anyway.
         self.published.replace_segments(|_| false, &new);
         self.state.active = next;
         self.publish_end(end);
@@ -73,8 +73,8 @@ impl WriterGuard<'_> {
         *self.state.epochs.cache_mut() = stored;
     }
 
-    /// Replaces the state of the log with that of a new load. `first_removed` is the first offset whose known record the new load
-    /// lacks, if there is one. `place` is the log's new directory if it has moved.
+    /// Replaces the state of the log with `loaded`, the result of loading it again. If records that this process knew are missing from
+    /// `loaded`, `first_removed` is the offset of the first one. `place` is the log's new directory if it has moved.
     pub(crate) fn reload(
         &mut self,
         loaded: Loaded,

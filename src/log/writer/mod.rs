@@ -6,8 +6,10 @@
 //!
 //! A change becomes visible to readers when it is *published*, that is, stored in [`Published`].
 //!
-//! The *writer history* (`klog.writers`) is a file that gets a new entry before the first append after each load or truncation. It lets a
-//! consumer detect that an offset was reused for another record, and it records offset gaps.
+//! The *writer history* (`klog.writers`) is a file that gets a new entry before the first append after the log was loaded or truncated. It
+//! lets a consumer detect that an offset was reused for another record, and it records offset gaps.
+//!
+//! A log is *frozen* while it is moved or deleted: other changes wait until it is *thawed*.
 //!
 //! Implements tests/spec/log.md 1.5-1.7 and tests/spec/state.md 5.1-5.3, 8.
 
@@ -88,7 +90,7 @@ struct State {
     roll_jitter_ms: i64,
     /// What is not synced yet, and the progress of a roll.
     sync: SyncState,
-    /// Lets a clean shutdown skip syncs. `None` unless all files were durable or empty after the load, and only appends have followed.
+    /// Lets a clean shutdown skip syncs. `None` unless all files were durable or empty after loading, and only appends have followed.
     at_load: Option<AtLoad>,
     /// The state of the checks against size limits.
     limits: Limits,
@@ -111,7 +113,7 @@ pub(super) struct WriterGuard<'a> {
     published: &'a Published,
     is_suspended: &'a AtomicBool,
     state: MutexGuard<'a, State>,
-    /// Checks the lock order, if present.
+    /// Registers this lock with the check of the lock order. `None` if the lock is exempt, or is counted with another guard.
     _order: Option<Held>,
 }
 
@@ -137,6 +139,7 @@ impl State {
             limits: Limits::new(local),
             syncs: fill::Syncs::default(),
             broken: None,
+            // Only a new log has a `new_name`. It needs no entry, because its random log id identifies its first writer.
             has_writer_entry: options.new_name.is_some(),
             has_unrecorded_gap: false,
             is_frozen: false,
@@ -193,6 +196,7 @@ impl Writer {
         };
         let mut guard = writer.lock_frozen();
         guard.publish();
+        // Register with the directory how much free space this log needs for its rewrites and producer snapshots (`limits.rs`).
         guard.update_demand();
         guard.state.at_load = is_durable.then(|| AtLoad::of(&guard));
         drop(guard);
@@ -327,7 +331,8 @@ impl WriterGuard<'_> {
     pub(super) fn publish(&mut self) {
         let start = self.published.start_offset();
         let mut first_unstable = self.producers().transactions.first_unstable_offset();
-        // The first batches of this transaction may have been deleted. Readers then stop at its first remaining batch.
+        // A transaction that began below `limit` may have lost its first batches (`unstable.rs`). Read-committed readers then stop at its
+        // first remaining batch instead.
         if first_unstable.is_some_and(|first| first < self.state.partly_deleted.limit(start)) {
             if let Err(error) = self.search_partly_deleted(start) {
                 self.local.emit(EventKind::TaskFailed, |event| Event {
@@ -347,7 +352,8 @@ impl WriterGuard<'_> {
         self.published.publish_end(self.state.log_end(), watermarks);
     }
 
-    /// Repeats [`Self::search_partly_deleted`], in case it failed during the load, where no event can report the failure.
+    /// Repeats [`Self::search_partly_deleted`] after the log was loaded. The search may have failed during loading, when no event can
+    /// report that. Only a disk failure or a lack of file descriptors is returned as an error.
     pub(super) fn check_stable_offset(&mut self) -> Result<()> {
         match self.search_partly_deleted(self.published.start_offset()) {
             Ok(()) => self.publish(),
@@ -390,7 +396,8 @@ impl WriterGuard<'_> {
         self.state.is_watermark_manual
     }
 
-    /// Lets the application set the high watermark from now on. It resumes at the value that a checkpoint would store now.
+    /// Lets the application set the high watermark from now on. It starts at the value that a checkpoint would store now. For a log that
+    /// is unused since it was loaded, that is the value from the checkpoint file, which may be below the log end offset.
     pub(super) fn make_watermark_manual(&mut self) {
         if !self.state.is_watermark_manual {
             self.state.is_watermark_manual = true;
@@ -444,6 +451,7 @@ impl WriterGuard<'_> {
     /// which the caller must sync with them.
     pub(super) fn begin_entry_sync(&mut self) -> Result<Option<(EntrySync, Snapshot)>> {
         if self.state.sync.awaits_first_flush() {
+            // Before the first flush, the leader epoch file may have been written without a sync. `settle` makes its content durable.
             self.state.epochs.settle()?;
         }
         let sync = self.state.sync.begin_entry_sync();
@@ -476,7 +484,8 @@ impl WriterGuard<'_> {
         // To readers a move counts as a truncation, so that a read which overlaps it starts again.
         let truncation = self.published.begin_truncation();
         truncation.move_to(copy.published);
-        // The log takes over the state of the copy. Whatever must stay as it is, such as the producers, is first put into that state.
+        // The two states are swapped at the end, so that the log gets the files of the copy. The fields that the log must keep, such as
+        // the producers, are therefore first moved into the state of the copy.
         let state = &mut *self.state;
         let next = &mut *copy.state;
         std::mem::swap(

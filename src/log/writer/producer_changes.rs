@@ -43,7 +43,8 @@ pub(super) fn check(
     origin: Origin,
     version: Option<TxnVersion>,
 ) -> Result<Outcome> {
-    // A follower accepts old epochs, because its leader has checked them. Only a client's sequence numbers must be consecutive.
+    // `fences` rejects old producer epochs. A follower accepts them, because its leader has checked them. Only a client's sequence
+    // numbers must be consecutive.
     let rules = Rules {
         fences: origin != Origin::Replication,
         follows_sequence: origin == Origin::Client,
@@ -87,7 +88,8 @@ pub(super) fn check(
         if let ControlBatch::EndTxn(marker, timestamp) = read {
             let version = match version {
                 Some(version) => version,
-                // Only a follower may omit the version. -1 is not a valid one, so this fails with INVALID_ARGUMENT.
+                // Only a follower may omit the version. For any other origin, parsing the invalid version -1 produces the error
+                // INVALID_ARGUMENT.
                 None if rules.fences => TxnVersion::from_number(-1)?,
                 None => TxnVersion::Classic,
             };
@@ -100,7 +102,8 @@ pub(super) fn check(
 }
 
 impl Changes {
-    /// Returns the staged state of the batch's producer. For its first batch in the append, that starts from its current state.
+    /// Returns the staged state of the batch's producer. At the producer's first batch in the append, it is created from the
+    /// producer's current state.
     fn stage(&mut self, producers: &Producers, header: &BatchHeader) -> &mut StagedProducer {
         let id = header.producer_id;
         let at = self.staged.iter().position(|s| s.producer_id() == id);

@@ -7,9 +7,9 @@
 //! - A **synchronous** roll takes three attempts, and other appends wait for it. The first returns `FlushFirst`, and the flush
 //!   finishes and syncs the old segment. The second creates the new segment and returns `FlushFirst` again, to sync its directory
 //!   entry. The third appends. `Log::roll` takes the first two steps, and leaves the directory entry to the next append.
-//! - A **deferred** roll creates the new segment at once, and queues the old one to be synced by a tick of the manager, a flush or the
-//!   close. It needs a durable roll marker (a file that tells recovery which segments may be unsynced) and space in that queue. If
-//!   either is missing, it returns `PrepareFirst`.
+//! - A **deferred** roll creates the new segment at once, and queues the old one. That is synced by a flush, by the close, or by a *tick*:
+//!   the manager's periodic background work. A deferred roll needs a durable *roll marker* (a file that tells recovery which segments may
+//!   be unsynced) and space in the queue. If either is missing, it returns `PrepareFirst`.
 //!
 //! An append defers its roll, except in these cases:
 //!
@@ -31,8 +31,8 @@ use crate::log::writer_history::add_gap;
 use crate::segment::path_of;
 use crate::types::{Offset, TimestampMs};
 
-/// The roll marker is requested when the active segment reaches this size, or half of its maximum if that is less. The disk is then
-/// not yet busy writing the segment's pages.
+/// The roll marker is requested when the active segment reaches this size, or half of its maximum if that is less. That is early enough
+/// for the disk not to be busy writing the segment's pages yet.
 const MARKER_AT_BYTES: u64 = 8 << 20;
 
 /// Why the log rolls.
@@ -79,7 +79,7 @@ pub struct RollInput {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub(crate) enum RollStep {
-    /// The log has rolled synchronously.
+    /// The log has rolled synchronously, or no roll was needed.
     Done,
     /// The log has rolled, and the old segment is not synced yet.
     Deferred,
@@ -134,7 +134,8 @@ impl WriterGuard<'_> {
         let may_defer = unsynced_max > 0
             && bytes > 0
             && self.state.sync.may_defer(!may_flush && syncs.is_worth_deferring(bytes))
-            // A recovery point at the new base offset would claim that the indexes of the old segment are durable.
+            // The recovery point must be below `base`, both in memory and in the checkpoint. At `base` it would claim that the old
+            // segment's indexes are durable, which they are not until the deferred sync.
             && self.published.stored_recovery_point().max(self.published.recovery_point()) < base
             && self.active_ends_at(base)?;
         if !may_defer {
@@ -168,8 +169,7 @@ impl WriterGuard<'_> {
         }
     }
 
-    /// Asks the manager's next *tick*, its periodic background work, to create the roll marker, once the active segment is likely to need
-    /// one.
+    /// Asks the manager's next tick to create the roll marker, once the active segment is likely to need one.
     #[inline]
     pub(super) fn request_marker(&mut self, config: &LogConfig) {
         let bytes = self.active().size_bytes();
@@ -194,7 +194,8 @@ impl WriterGuard<'_> {
             )
             .at_offset(base));
         }
-        // On a follower, `base` may be above the log end offset. A flush reaches only the log end offset, so the roll waits for that.
+        // On a follower, `base` may be above the log end offset. A flush cannot go beyond the log end offset, so the roll waits until the
+        // log is durable up to `end`, not up to `base`.
         let end = self.state.end;
         if !self.state.sync.begin_roll(end, base == active_base) {
             return Ok(RollStep::FlushFirst);
@@ -224,7 +225,7 @@ impl WriterGuard<'_> {
             }
         }
         // The producer snapshot is written before the segment. If the roll then fails, the snapshot is *stray*: its offset is inside the
-        // active segment.
+        // active segment. An atomic write and a clean shutdown must know that, so the flag stays set until the roll has succeeded.
         self.state.producers.set_map_end(base);
         self.state.sync.set_stray_snapshot(true);
         self.state.producers.take_roll_snapshot()?;
@@ -233,7 +234,8 @@ impl WriterGuard<'_> {
         }
         let created = create_segment(local.shared_fs(), &dir, base, &config, local.clock().now());
         if created.is_err() && is_new {
-            // The next load would mistake a leftover file for the last segment, whatever is appended to the old segment meanwhile.
+            // Appends continue in the old segment, so the new `.log` file must not remain. The next startup would mistake it for the
+            // last segment.
             let path = path_of(&dir, base, SegmentFileKind::Log);
             if let Err(error) = remove_file_if_exists(local.fs(), &path) {
                 self.mark_broken(error);

@@ -1,5 +1,8 @@
 //! Writes a *summary* of the active segment: its index files and a producer snapshot. Recovery, and readers in other processes, then
 //! need not scan the part of the segment that the summary covers.
+//!
+//! A summary is used only once the recovery point in the checkpoint file has reached its end. So the previous summary of the segment is
+//! kept when a new one is written, and only the older ones are removed.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -34,9 +37,9 @@ impl WriterGuard<'_> {
         };
         let snapshots = self.state.producers.snapshots_upto(Offset::MAX);
         let mut earlier: Vec<_> = snapshots.filter(is_summary).collect();
-        // The last summary of this segment is kept, because the checkpointed recovery point does not cover the new one yet.
+        // Take the latest summary of this segment out of the list, because it is kept. The snapshots left in `earlier` are removed below.
         let last = earlier.pop_if(|at| *at > segment.base_offset());
-        // The file position of an offset, as exact as the offset index has it.
+        // The approximate file position of an offset: that of the nearest offset index entry at or below it.
         let position = |offset| {
             segment.with_indexes(|indexes| {
                 let entry = indexes.floor_offset(offset)?;
@@ -49,14 +52,15 @@ impl WriterGuard<'_> {
         }
         self.check_writable()?;
         let state = &mut *self.state;
-        // The producer snapshot of a roll may still await its sync, and the new snapshot must not take its place.
+        // The log tracks only one unsynced producer snapshot. If a flush is due, that may still be the snapshot of a roll. The new
+        // snapshot would replace it there, and the roll's snapshot would never be synced.
         if state.sync.needs_flush_before_append(true) {
             return Ok(None);
         }
         // The files now change by more than appends, so a clean shutdown must sync them all.
         state.at_load = None;
         state.active.finish_indexes()?;
-        // Unlike the snapshot of a roll, this one is at an offset inside the segment.
+        // This snapshot is *stray*: unlike the snapshot of a roll, it is at an offset inside the segment.
         state.sync.set_stray_snapshot(true);
         state.producers.set_map_end(state.end);
         state.producers.take_snapshot(Durability::Later)?;

@@ -10,7 +10,8 @@
 //! power loss, such a segment may lack its tail although later segments survive. The *roll marker*, a file with the base offset of the
 //! first segment that may be unsynced, lets recovery detect this and end the log there. That relies on three rules:
 //! 1. A roll is deferred only while a durable roll marker exists, and only if the roll leaves no offset gap.
-//! 2. The marker advances past a segment once that is durable, and before the recovery point, compaction or retention pass it.
+//! 2. The marker advances past a segment only once that segment is durable. It must do so before the recovery point moves past the
+//!    segment, and before compaction or retention changes it.
 //! 3. A synchronous roll, a truncation and a close first sync all segments and remove the marker.
 //!
 //! Records are also durable once they are in the *journal*, the directory's write-ahead log for *atomic writes* (appends to several logs
@@ -38,8 +39,8 @@ pub(crate) struct SyncState {
     unsynced: VecDeque<RolledSegment>,
     /// Whether a failed append was rolled back by truncating the file, and that truncation is not synced yet.
     has_unsynced_rollback: bool,
-    /// The records below this offset are synced or in the journal. A rollback sets it to `None`, until an atomic write has synced the
-    /// segment.
+    /// The records below this offset are synced or in the journal. `Some(Offset::NONE)` means that this is not known of any record. A
+    /// rollback sets it to `None`, until an atomic write has synced the segment.
     journaled: Option<Offset>,
     /// Whether there may be a *stray* producer snapshot: one at an offset inside the active segment. A failed roll or `summary.rs` leaves
     /// one.
@@ -58,7 +59,7 @@ enum DirEntrySync {
     Inherited,
     /// The log is new. Its first flush syncs the partition directory and all entries in it. Until then, power loss may remove the log.
     NewLog(NewName),
-    /// The first flush of a new log is running. It may miss a file that is replaced from now on.
+    /// The first flush of a new log is running. A file that is replaced from now on may be too late for that flush.
     SyncingNewLog(NewName),
 }
 
@@ -130,8 +131,10 @@ impl SyncState {
         }
     }
 
-    /// Whether a flush must precede an append. `may_flush` says that a flush may also follow the append. Everything else is then synced
-    /// first, because a later failure of those syncs would fail an append whose records are already in the log.
+    /// Whether a flush must precede an append. That is always so after a synchronous roll, and for an inherited log.
+    ///
+    /// `may_flush` says that a flush may follow the append. That flush would also have to sync a new log's directory, or the segments of
+    /// deferred rolls. If one of those syncs failed, the append would fail although its records are already in the log. So they come first.
     pub(super) fn needs_flush_before_append(&self, may_flush: bool) -> bool {
         matches!(
             self.entries,
@@ -252,8 +255,8 @@ impl SyncState {
         self.entries = DirEntrySync::NewSegment;
     }
 
-    /// Whether a roll may be deferred. Without a durable marker, that needs `worth_a_marker`: the caller's judgement that deferring is
-    /// worth the creation of one.
+    /// Whether a roll may be deferred. If there is no durable marker yet, one must be created first. `worth_a_marker` says whether the
+    /// caller thinks that deferring is worth that cost.
     pub(super) fn may_defer(&self, worth_a_marker: bool) -> bool {
         !self.is_roll_pending()
             && !self.has_unsynced_rollback
@@ -308,8 +311,9 @@ impl SyncState {
         self.marker == Marker::Requested
     }
 
-    /// Starts the creation of the marker, and returns whether the caller should write the file. It must not while a synchronous roll
-    /// is pending, because that roll finishes without the flush lock and may leave an offset gap.
+    /// Starts the creation of the marker, and returns whether the caller should write the file. No marker is created while a
+    /// synchronous roll is pending. That roll finishes without the flush lock, and may leave an offset gap. With a marker, recovery would
+    /// mistake that gap for a lost tail.
     pub(crate) fn begin_marker(&mut self) -> bool {
         let creates = self.marker != Marker::Durable
             && !self.is_roll_pending()

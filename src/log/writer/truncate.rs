@@ -2,6 +2,12 @@
 //!
 //! `remove/truncate.rs` calls them in this order: `begin_truncation`, then `truncate_active` (or `restart` if no segment remains),
 //! `end_truncation` and `record_gap`.
+//!
+//! A truncation can leave a *gap*: offsets just below the new log end offset that have no records. For example, truncating to offset 8
+//! removes a batch with the offsets 5 to 9 as a whole. The log then ends at 8, and the offsets 5 to 7 are a gap.
+//!
+//! The *writer history* (`klog.writers`) records such gaps, so that recovery can tell them from lost records. It also gets a new entry
+//! after each truncation, by which consumers detect that offsets were reused.
 
 use super::WriterGuard;
 use super::roll::draw_jitter_ms;
@@ -59,16 +65,18 @@ impl WriterGuard<'_> {
 
     /// Truncates the files of the active segment, and the leader epochs. The transaction index keeps its first `aborted` entries.
     pub(crate) fn truncate_active(&mut self, aborted: usize) -> Result<()> {
-        // Recovery treats a batch that contradicts an index entry as corrupt, so no entry may describe a truncated batch. Like a new
-        // segment, this one gets its index files when it is closed. They are removed before the truncation: if the process is killed,
-        // their absence tells recovery that the end of the segment may be unsynced, even if it is at the checkpointed recovery point.
+        // The index files are removed, because no entry may describe a truncated batch: recovery treats a batch that contradicts an index
+        // entry as corrupt. Like a new segment, this one gets its index files again when it is closed.
+        //
+        // They are removed before the `.log` file is truncated, in case the process is killed before the sync below. The missing files then
+        // tell recovery that the end of the segment may be unsynced, even if that end is at the checkpointed recovery point.
         let base = self.active().base_offset();
         for kind in [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex] {
             remove_file_if_exists(self.local.fs(), &path_of(&self.local.dir(), base, kind))?;
         }
         self.state.active.cut_back()?;
-        // If a view (a zero-copy read) still maps truncated bytes, `cut_back` has replaced the segment with a copy, which readers must
-        // get.
+        // `cut_back` has truncated the `.log` file. If a zero-copy read still maps the removed bytes, it has replaced the segment with a
+        // shorter copy instead. So the segment is published again, for readers to find that copy.
         let kept = self.active();
         self.published.add_segment(kept);
         kept.keep_aborted(aborted)?;
@@ -107,15 +115,15 @@ impl WriterGuard<'_> {
         state.producers.restart_at(state.end)
     }
 
-    /// Records in the writer history that a truncation has left no records between `first_removed` and the log end offset. That file,
-    /// `klog.writers`, lets consumers detect reused offsets, and lets recovery distinguish an offset gap from lost records.
+    /// Records the gap from `first_removed` to the log end offset in the writer history.
     ///
-    /// A truncation must succeed on a full disk, so if the history cannot be written for lack of space or file descriptors, the next
-    /// append rolls instead.
+    /// A truncation must succeed on a full disk. So it is not an error if the history cannot be written for lack of space or file
+    /// descriptors. The gap then stays unrecorded, and the next append starts a new segment instead of continuing after the gap.
     pub(crate) fn record_gap(&mut self, first_removed: Offset) -> Result<()> {
         let end = self.state.end;
         let gap = first_removed.min(end)..end;
-        // The offset after the last remaining batch. If it is below `gap`, the offsets in between had no records either.
+        // The offset after the last remaining batch. If it is below `gap`, the offsets in between are a *hole*: they had no records even
+        // before the truncation, as after a compaction.
         let next = self.active().read_next_offset();
         self.state.has_unrecorded_gap = false;
         let recorded = match &next {
@@ -130,10 +138,10 @@ impl WriterGuard<'_> {
             Err(e) if e.is_no_space() || e.kind() == ErrorKind::NoFiles => {}
             Err(e) => return Err(e),
         }
-        // The next append must roll, unless the batches reach the log end offset or the history has the gap. `is_kept` is false for a log
-        // that has no history.
-        let is_covered = self.state.has_writer_entry && is_kept(self.local);
-        self.state.has_unrecorded_gap = !next.is_ok_and(|next| next >= end || is_covered);
+        // The history now has the gap if the write succeeded, and if this log keeps a history at all (`is_kept`). The next append must
+        // roll if the last batch ends before the log end offset and the history lacks that gap, or if the end of that batch is unknown.
+        let is_recorded = self.state.has_writer_entry && is_kept(self.local);
+        self.state.has_unrecorded_gap = !next.is_ok_and(|next| next >= end || is_recorded);
         Ok(())
     }
 
@@ -145,7 +153,7 @@ impl WriterGuard<'_> {
         let notes = &mut LoadNotes::default();
         producers
             .rebuild(segments.as_slice(), range, Shutdown::Unclean, notes)
-            // The rebuild is incomplete, so the next attempt must not start from its state.
+            // A failed rebuild leaves an incomplete state. Mark it as reflecting no batch, so that the next attempt does not start from it.
             .inspect_err(|_| producers.set_map_end(Offset::NONE))?;
         self.publish_high_watermark(self.state.high_watermark);
         // The rebuild has removed and created producer snapshots.

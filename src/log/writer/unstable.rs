@@ -1,8 +1,9 @@
 //! Finds the first unstable offset of a log in which a transaction has lost its first records. That happens if the log start offset
 //! has passed them, or if they were aborted and compacted away before a truncation removed the abort marker.
 //!
-//! Such a transaction holds back read-committed readers from its first remaining batch on. A load without a producer snapshot can know no
-//! more than that. So with this rule, every process that opens the log or a copy of it computes the same offset.
+//! Such a transaction holds back read-committed readers from its first remaining batch on, not from its original first offset. The reason
+//! is that a log which is loaded without a producer snapshot shows only the remaining batches. With this rule, every process that opens
+//! the log or a copy of it computes the same offset, whether it has a snapshot or not.
 
 use std::ops::Range;
 use std::sync::Arc;

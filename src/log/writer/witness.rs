@@ -13,6 +13,6 @@ pub(crate) trait Witness: std::fmt::Debug + Send + Sync {
     /// them from records that reuse their offsets after a crash or a truncation.
     fn announce(&self, batches: &[Range<Offset>]) -> Result<()>;
 
-    /// Reports that the announced write has failed. The same writer will assign its offsets to other records.
+    /// Reports that the announced write has failed. The log will assign its offsets to other records, possibly under the same writer.
     fn retract(&self);
 }
