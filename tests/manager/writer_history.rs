@@ -9,11 +9,11 @@ use klog::config::ConfigSet;
 use klog::format::writer_history::WrittenBy;
 use klog::io::SimFs;
 use klog::io::sim::{Fault, OpKind};
-use klog::log::AppendOptions;
+use klog::log::{AppendOptions, Origin};
 use klog::manager::{Manager, ManagerOptions, MissingDir};
 use klog::types::Offset;
 
-use crate::support::engine::{Home, NOW, append, builder, fill, five, rec, scan, t0};
+use crate::support::engine::{Home, NOW, append, builder, fill, five, rec, scan, t0, v2};
 use crate::support::random::Random;
 
 fn open(disk: &SimFs) -> Manager {
@@ -125,6 +125,28 @@ fn an_append_fails_if_its_writer_cannot_be_stored() {
     let refused = t0(&manager).append(&mut batch, &AppendOptions::default());
     assert_eq!(refused.unwrap_err().kind(), ErrorKind::NoSpace);
     fill(&t0(&manager), 1);
+    assert!(matches!(
+        records(&manager)[..],
+        [(_, WrittenBy::Creator), (_, WrittenBy::Writer(_))]
+    ));
+}
+
+/// A backup or a consumer in another process may have read the first batch before it was truncated away.
+#[test]
+fn a_failed_write_of_several_batches_starts_a_new_writer() {
+    let disk = SimFs::new();
+    let manager = open(&disk);
+    let log = t0(&manager);
+    fill(&log, 1);
+    let follower = AppendOptions {
+        origin: Origin::Replication,
+        ..AppendOptions::default()
+    };
+    let batches = [v2(1, &[("k", "a")]), v2(2, &[("k", "b")])].concat();
+    disk.inject(Fault::once(OpKind::Write, ".log", libc::ENOSPC));
+    let refused = log.append_batches(&batches, &follower);
+    assert_eq!(refused.unwrap_err().kind(), ErrorKind::NoSpace);
+    fill(&log, 1);
     assert!(matches!(
         records(&manager)[..],
         [(_, WrittenBy::Creator), (_, WrittenBy::Writer(_))]

@@ -414,9 +414,11 @@ impl WriterGuard<'_> {
         };
         let _open = opened.map_err(|e| self.local.record_error(e))?;
         let written = state.store(stamped, config, self.local.clock());
-        // Whether the file may now hold the whole append. Even a failed, partial write can have that result if the file was filled with
-        // zeros in advance (`fill.rs`), because the bytes that it did not write may be zeros too.
-        let maybe_whole = written.is_ok() || state.active.has_zeros_for(stamped.bytes.len() as u64);
+        // Whether the file may now hold a whole batch. A failed, partial write can leave the first of several. It can also leave the only
+        // one if the file was filled with zeros in advance (`fill.rs`), because the bytes that it did not write may be zeros too.
+        let may_have_batch = written.is_ok()
+            || stamped.headers.len() > 1
+            || state.active.has_zeros_for(stamped.bytes.len() as u64);
         let mut stored = written;
         for txn in &aborted {
             stored = stored.and_then(|()| state.active.segment().append_aborted(txn));
@@ -427,11 +429,9 @@ impl WriterGuard<'_> {
         if let Err(error) = stored {
             // Roll back: truncate the file to its size before the append.
             let truncated = state.active.cut_back();
-            // If that fails, a whole batch may remain: the only one, or the first ones of a partial write.
-            let may_be_stored = truncated.is_err() && (maybe_whole || stamped.headers.len() > 1);
-            // If the batches were whole, another process may have read them. The next append reuses their offsets, so it needs a new
-            // writer.
-            state.has_writer_entry &= !maybe_whole;
+            let may_be_stored = truncated.is_err() && may_have_batch;
+            // Another process may have read a whole batch. The next append reuses its offsets, so it needs a new writer.
+            state.has_writer_entry &= !may_have_batch;
             let mut rolled_back = truncated;
             if rolled_back.is_ok() {
                 // The truncation needs a sync, or power loss could restore the batches. Record that first, because the rollback of the
