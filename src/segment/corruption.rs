@@ -1,7 +1,13 @@
 //! Describes a range of a segment file that holds no valid batch.
 //!
 //! [`super::BatchReader`] finds such ranges. The methods here build the error for a reader, and help to distinguish real corruption
-//! from a torn write or from the zeros that are preallocated after the last batch.
+//! from two harmless causes:
+//! - A *torn write*: only some sectors of an append reached the disk before a crash.
+//! - *Preallocated space*: zeros after the last batch, which later appends overwrite.
+//!
+//! If the last batch of a preallocated file is corrupt, one range covers both that batch and the zeros after it.
+//! [`Corruption::without_zeros`] separates the two, for which it must find the end of the batch. The batch's size field may itself be
+//! the corrupt part. A single flipped bit in that field can be corrected, because the CRC then matches at the corrected size.
 
 use std::fmt;
 use std::ops::Range;
@@ -16,8 +22,8 @@ use crate::format::control::END_MARKER_BYTES;
 use crate::io::{File, written_end};
 use crate::types::{Offset, to_usize};
 
-/// A batch can itself end in zeros. When a corrected size field is tried, at most this many zeros count as part of the batch. This
-/// bounds the bytes that are checksummed in a preallocated file.
+/// A batch can itself end in zeros, so it may end after the last non-zero byte of the file. A corrected size is tried only if it ends
+/// the batch at most this many bytes after that byte. Otherwise each wrong guess could checksum most of a preallocated file.
 const BATCH_ZEROS_MAX: u64 = 4096;
 /// A disk writes this many bytes atomically.
 const SECTOR_BYTES: u64 = 512;
@@ -25,7 +31,7 @@ const SECTOR_BYTES: u64 = 512;
 /// The bytes between two valid batches, or between a valid batch and the end of the file.
 #[derive(Clone, Debug)]
 pub(crate) struct Corruption {
-    /// The defect at the start of the range.
+    /// The check that failed at the start of the range.
     pub(crate) defect: Defect,
     /// Positions in the file.
     pub(crate) bytes: Range<u64>,
@@ -35,9 +41,10 @@ pub(crate) struct Corruption {
     pub(crate) header: Option<BatchHeader>,
     /// Whether the range is known to be a single batch.
     pub(crate) is_one_batch: bool,
-    /// Whether the range may contain a batch with a matching CRC.
+    /// Whether the range may contain data that is worth saving: a batch whose CRC matches, but which was skipped. For example, only its
+    /// base offset or its size field is corrupt. The CRC covers neither.
     pub(crate) has_intact_bytes: bool,
-    /// Whether the range reaches the end of the file.
+    /// Whether the range reaches the end of the file. Stays true after [`Self::without_zeros`].
     pub(crate) is_tail: bool,
 }
 
@@ -61,24 +68,31 @@ impl Corruption {
             .resuming_at(resume.map(i64::from))
     }
 
-    /// Returns whether the range looks like preallocated space. It must reach the end of the file and hold only zeros. It must also be
-    /// large enough for a batch header, or end at a page boundary.
+    /// Returns whether the range looks like preallocated space: it reaches the end of the file and holds only zeros.
+    ///
+    /// A few stray zeros, too few for a batch header, do not count. The exception is a file that ends at a multiple of 4096 bytes. klog
+    /// normally writes zeros up to such a position, and appends may have overwritten all but the last few.
     pub(crate) fn is_zero_tail(&self, file: &dyn File) -> Result<bool> {
         let Range { start, end } = self.bytes;
-        let is_space = end - start >= HEADER_BYTES as u64 || end.is_multiple_of(4096);
-        Ok(self.is_tail && is_space && written_end(file)? <= start)
+        let has_plausible_size = end - start >= HEADER_BYTES as u64 || end.is_multiple_of(4096);
+        // `written_end` is the position after the last non-zero byte of the file.
+        Ok(self.is_tail && has_plausible_size && written_end(file)? <= start)
     }
 
     /// Returns whether a torn write, of which only some sectors reached the disk before a crash, can explain the range.
     ///
-    /// A sector that was not written contains only zeros, and a sector that was written only in part ends in zeros. If a batch has no
-    /// such sector and an intact batch follows it, the batch was stored completely and was corrupted later. For the end of the file, or
-    /// a range of several batches, a torn write cannot be ruled out.
+    /// A torn write leaves zeros in one of two ways:
+    /// - A sector never reached the disk. The batch's part of that sector is then all zeros.
+    /// - A sector was written back when the append had filled only its start. The disk wrote it atomically, but it ends in zeros.
+    ///
+    /// If a single batch shows neither sign and a valid batch follows it, it was stored completely and was corrupted later. For the end of
+    /// the file, or a range of several batches, a torn write cannot be ruled out.
     pub(crate) fn may_be_torn(&self, file: &dyn File) -> Result<bool> {
         if self.is_tail || !self.is_one_batch {
             return Ok(true);
         }
         let mut at = self.bytes.start;
+        // The bytes of the batch that are in the current sector.
         let mut part = Vec::new();
         while at < self.bytes.end {
             let sector_end = (at + 1).next_multiple_of(SECTOR_BYTES);
@@ -93,9 +107,14 @@ impl Corruption {
         Ok(false)
     }
 
-    /// Narrows a range at the end of the file to its first batch, if only zeros follow that batch and the batch covers all offsets of
-    /// the range below `end`. No record is then missing, so the zeros are preallocated space, not corruption.
+    /// Removes preallocated space from a range that consists of one corrupt batch and then zeros up to the end of the file. Returns any
+    /// other range unchanged.
+    ///
+    /// The zeros could also be batches that were lost. To rule that out, the caller passes `end`, the offset up to which the segment is
+    /// known to have had records. The zeros are removed only if the corrupt batch accounts for all offsets of the range below `end`. For
+    /// example, if the range starts at offset 10 and its batch has 5 offsets, they are removed if `end` is 15, but not if it is 16.
     pub(crate) fn without_zeros(mut self, file: &Arc<dyn File>, end: Offset) -> Result<Self> {
+        // `check::width` is the number of offsets that a batch covers, according to its header.
         if self.is_tail
             && !self.is_one_batch
             && let Some(batch) = self.batch_before_zeros(file)?
@@ -112,8 +131,10 @@ impl Corruption {
         Ok(self)
     }
 
-    /// Returns the first batch of the range, if only zeros follow it. If the CRC matches with one bit of the size field flipped, the
-    /// batch is returned with the corrected size.
+    /// Returns the first batch of the range, if only zeros follow it.
+    ///
+    /// The size field says where the batch ends, but may be corrupt. Each size that differs from it in one bit is therefore tried first.
+    /// If the CRC matches at one of them, that is the true size, and the batch is returned with it. Otherwise the stored size is used.
     fn batch_before_zeros(&self, file: &Arc<dyn File>) -> Result<Option<Scanned>> {
         let position = self.bytes.start;
         // The position after the last non-zero byte of the file.
@@ -124,25 +145,26 @@ impl Corruption {
         let mut head = [0; HEADER_BYTES];
         file.read_at(&mut head, position)?;
         // Parses a header, and returns its batch only if no non-zero byte follows that batch.
-        let framed = |head: [u8; HEADER_BYTES]| {
+        let parse_if_last = |head: [u8; HEADER_BYTES]| {
             let header = check::frame(&head, self.bytes.end - position).ok()?;
             Some(Scanned { position, header }).filter(|batch| batch.end() >= written)
         };
         let mut scan = BatchScan::headers(Arc::clone(file), self.bytes.clone());
-        // Try each of the 32 bits of the size field.
+        // Flip each of the 32 bits of the size field in turn. The CRC check comes last, because it reads the whole batch.
         for bit in 0..32 {
             let mut flipped = head;
             flipped[SIZE_AT + bit / 8] ^= 1 << (bit % 8);
-            if let Some(batch) = framed(flipped)
+            if let Some(batch) = parse_if_last(flipped)
                 && batch.end() - written <= BATCH_ZEROS_MAX
                 && scan.has_valid_crc(&batch)?
             {
                 return Ok(Some(batch));
             }
         }
-        // No flipped bit gives a valid CRC, so use the size as it is stored. A control batch must also have the size of a transaction
-        // marker, so that a marker with a corrupt size is not mistaken for a data batch.
-        Ok(framed(head).filter(|Scanned { header, .. }| {
+        // No corrected size gives a valid CRC, so use the stored size, which nothing confirms. Reject it for a control batch unless it is
+        // the size of a transaction marker. Callers conclude from any other size that the batch was not a marker, and would overlook
+        // that a marker was lost.
+        Ok(parse_if_last(head).filter(|Scanned { header, .. }| {
             !header.attributes.is_control() || END_MARKER_BYTES.contains(&header.size_bytes)
         }))
     }

@@ -18,8 +18,9 @@ use crate::types::Offset;
 /// Returns the recovery point if a batch of the last segment provably ended there, otherwise [`Offset::NONE`]. `offsets` is the range
 /// of the segment, which ends at [`Offset::MAX`] for the last one.
 ///
-/// A truncation can leave the recovery point inside an offset gap. Two things prove that it is the end of a batch: a clean shutdown,
-/// or a last time index entry for the offset just before it, because such an entry has the last offset of a batch.
+/// A truncation can leave the recovery point inside an offset gap, where no batch ends. Either of two things proves that one does:
+/// - The shutdown was clean.
+/// - The last time index entry is for the offset just before the recovery point. A time entry always has the last offset of a batch.
 pub(crate) fn proven_end(
     fs: &dyn FileSystem,
     dir: &Path,

@@ -165,7 +165,9 @@ impl GrowingIndexes {
     }
 }
 
-/// The offset index entries around a target offset.
+/// The offset index entries around a target offset. An entry has the last offset of a batch, and the position at which that batch starts.
+///
+/// For example, with entries for the offsets 9, 19 and 29 and the target 12, `floor` is 9, `ceiling` is 19 and `next` is 29.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OffsetSurroundings {
     /// The last entry at or below the target.
@@ -177,16 +179,21 @@ pub(super) struct OffsetSurroundings {
 }
 
 impl OffsetSurroundings {
-    /// Returns the file positions from the `floor` entry to the `ceiling` entry. Without a floor the range starts at 0, and without a
-    /// ceiling it ends at `end`, the size of the segment. It is empty if an entry matches the target exactly.
+    /// Returns the part of the `.log` file that leads up to the `ceiling` entry: the positions from the batch of `floor` to the start of
+    /// the batch of `ceiling`. The target's batch is in this range, or is the one right after it.
+    ///
+    /// Without a floor the range starts at 0. Without a ceiling it ends at `end`, the size of the segment. If an entry matches the target
+    /// exactly, it is both floor and ceiling, and the range is empty.
     #[inline]
     pub(super) fn below(&self, end: u64) -> Range<u64> {
         let start = self.floor.map_or(0, |e| u64::from(e.position));
         start..self.ceiling.map_or(end, |e| u64::from(e.position))
     }
 
-    /// Returns the file positions from the `ceiling` entry to the next entry, but not beyond the position `end`. Returns `None` if there
-    /// is no ceiling before `end`.
+    /// Returns the part of the `.log` file that follows [`Self::below`]. It starts with the batch of the `ceiling` entry, and ends at the
+    /// next entry or at `end`, the size of the segment, whichever comes first.
+    ///
+    /// Returns `None` if there is no ceiling, or if its batch starts at or after `end`.
     #[inline]
     pub(super) fn above(&self, end: u64) -> Option<Range<u64>> {
         let start = u64::from(self.ceiling?.position);
@@ -253,13 +260,16 @@ impl IndexView<'_> {
         Ok(found.before)
     }
 
-    /// Returns the entry with the smallest position at or above `position`, which Kafka uses to bound the offsets of a read. If the
-    /// first entry of the index matches `position` exactly, returns the second one, as Kafka does (tests/spec/records.md 6.6).
+    /// Returns the first offset index entry at or after the file position `position`. Its offset is an upper bound for the offsets of a
+    /// read that ends at `position`. This is Kafka's `fetchUpperBoundOffset`.
+    ///
+    /// One quirk of Kafka is reproduced (tests/spec/records.md 6.6): if the very first entry of the index is exactly at `position`, the
+    /// second entry is returned instead.
     pub fn bound_above(&self, position: u64) -> Result<Option<OffsetEntry>> {
         let Around { before, at, next } =
             self.search_offsets(|e| u64::from(e.position) < position)?;
-        let is_first = before.is_none() && at.is_some_and(|e| u64::from(e.position) == position);
-        Ok(if is_first { next } else { at })
+        let hits_first = before.is_none() && at.is_some_and(|e| u64::from(e.position) == position);
+        Ok(if hits_first { next } else { at })
     }
 
     /// The last entry of the time index.

@@ -17,7 +17,8 @@ use crate::types::to_usize;
 const READ_WHOLE_BYTES: u64 = 4096;
 /// The number of entries in a page.
 const PAGE_ENTRIES: usize = 256;
-/// A page is read together with the first two entries of the next, because a search returns two entries after the last match.
+/// A page is read together with the first two entries of the next page. A search returns the last entry that satisfies its predicate
+/// and the two entries after it ([`Around`]), and those two may be in the next page.
 const READ_ENTRIES: usize = PAGE_ENTRIES + 2;
 
 /// The entries of an index that no longer grows.
@@ -86,7 +87,7 @@ impl<const N: usize> IndexFile<N> {
 
 /// Returns the mapped bytes after checking that the file is still long enough. Another process may have truncated it, and touching a
 /// page beyond its end would kill this process with SIGBUS (tests/spec/hard-cases.md HC42 (b)). The check is skipped if the user has
-/// accepted that risk.
+/// accepted the risk of SIGBUS ([`File::trusts_mappings`]).
 fn still_mapped<'m>(mapping: &'m Mapping, file: &dyn File) -> Result<&'m [u8]> {
     if file.trusts_mappings() || file.len()? >= mapping.len() as u64 {
         return Ok(mapping);
@@ -176,6 +177,7 @@ impl<const N: usize> Paged<N> {
             return Ok(entries);
         }
         let what = "an index file was changed by someone else while it was in use";
+        // `as_cut_meanwhile` makes `is_changed_meanwhile` true for the error.
         Err(Error::new(ErrorKind::CorruptIndex, what)
             .at_position(position)
             .as_cut_meanwhile())

@@ -1,7 +1,9 @@
 //! Finds the batch that holds an offset, and the run of valid batches that a read returns from there.
 //!
 //! A batch is *dense* if it has magic 2, starts right after the previous batch, and has one record for each of its offsets. Its header
-//! can then be trusted without a CRC check. A *corrupt range* is a part of the file with no valid batch.
+//! can then be trusted without a CRC check. A batch is *intact* if its CRC matches. A *corrupt range* is a part of the file with no valid
+//! batch; variables call it `lost`. Of the offset index entries, the *floor* is the last one at or below the target offset, and the
+//! *ceiling* is the first one at or above it.
 //!
 //! A lookup tries three methods, the cheapest first:
 //! 1. Read the batch that the next index entry points to, if that batch is likely to hold the offset.
@@ -159,14 +161,14 @@ impl Segment {
         Ok(Some((batch, held_bytes)))
     }
 
-    /// Returns the position of the batch that [`Self::translate`] would find. For an offset in a corrupt range, returns the start of
-    /// that range.
+    /// Returns the position of the batch that [`Self::translate`] would find. For an offset in a corrupt range, normally returns the start
+    /// of that range.
     ///
     /// Unlike [`Self::translate`], this does not need the batch's base offset, for which a compressed batch of magic 0 or 1 must be read
     /// completely.
     pub fn position_of(self: &Arc<Self>, target: Offset, end: u64) -> Result<Option<u64>> {
-        // The offsets of a corrupt range include any offset gap after its batch. If the header shows that the batch ends just below
-        // `target`, the position after the range is the right one.
+        // `target` can be among the offsets of a corrupt range and still be after its batch, because those offsets include any gap that
+        // follows the batch. If the header shows that the batch is dense and ends below `target`, use the position after the range.
         let edge = |lost: &Corruption| match lost.header {
             Some(header) if check::is_dense(&header, &(lost.offsets.start..target)) => {
                 lost.bytes.end
@@ -189,8 +191,8 @@ impl Segment {
         Ok(self.search(bound, extent, edge)?.unwrap_or(extent.bytes))
     }
 
-    /// Returns the position of the first batch that ends at or after `target`. If a corrupt range comes first, `edge` chooses the
-    /// position.
+    /// Returns the position of the first batch that ends at or after `target`. If `target` may be in a corrupt range, `edge` chooses
+    /// between the start and the end of that range.
     fn search(
         &self,
         target: Offset,
@@ -282,9 +284,10 @@ impl Segment {
             let Some(entry) = self.with_indexes(|indexes| indexes.floor_offset(below))? else {
                 return Ok((0, self.base_offset));
             };
-            // Normally an entry has the last offset of its batch. An older broker wrote one entry for an append of several batches, so
-            // the two offsets may differ. Such an entry is accepted only after a later entry was rejected (`below < target`), and
-            // only if its batch ends before the offset of that later entry.
+            // Normally an entry has the last offset of the batch at its position, and that match confirms it. An older broker wrote one
+            // entry for an append of several batches, so its entries may never match. Rejecting them all would move the start back to
+            // position 0. Once one entry has been rejected (`below < target`), it is therefore enough that the batch of an earlier entry
+            // is intact and ends before the offset of the rejected one.
             if let Some(Scanned { position, header }) = scan.intact_at(u64::from(entry.position))?
                 && header.follows(self.base_offset)
                 && (header.last_offset == entry.offset
@@ -298,8 +301,8 @@ impl Segment {
 
     /// Returns a scan that starts at or before the first batch that reaches `target`, and the index entry at which it starts.
     ///
-    /// If the index points directly at that batch, `first_read_bytes` receives the distance to the next entry and returns how many bytes to
-    /// read at once.
+    /// If an index entry points directly at that batch, the caller chooses the size of the first read. `first_read_bytes` is called with
+    /// the number of bytes from that entry to the next, and returns how many to read.
     pub(super) fn scan_to(
         self: &Arc<Self>,
         target: Offset,
@@ -338,8 +341,12 @@ impl Segment {
 
     /// Returns whether the range `below`, between two index entries, probably holds only the batch of the first entry.
     ///
-    /// Among batches that are smaller than the index interval, two entries are at most two intervals apart. A longer distance implies a
-    /// larger batch, and the batch after a larger one always has an entry. Returns false at the start of a segment, which has no entry.
+    /// A batch gets an entry once more than `index.interval.bytes` follow the previous entry. If all batches are smaller than that
+    /// interval, two entries are therefore at most two intervals apart. A longer distance means that the range has a batch larger than
+    /// the interval. The batch after such a batch always has an entry, so the large batch is the last of the range. The guess is
+    /// that it is also the first.
+    ///
+    /// Returns false for the range at the start of a segment, which has no first entry.
     fn is_single_batch(&self, around: &OffsetSurroundings, below: &Range<u64>) -> bool {
         let interval = self.options.index_interval_bytes;
         let bytes = below.end.saturating_sub(below.start);
@@ -399,6 +406,7 @@ impl Segment {
             position: range.start,
             size_bytes: header.size_bytes,
         };
+        // If the header was read into `head`, nothing is in `ahead`.
         Ok(Some((batch, if wanted >= HEADER_BYTES { read } else { 0 })))
     }
 
@@ -431,6 +439,7 @@ impl Segment {
             is_blocked: false,
         };
         let mut scan = None;
+        // The run without its last batch.
         let mut before_last = run;
         while run.end < upto {
             let head = match held {

@@ -205,7 +205,8 @@ impl Segment {
     pub(super) fn agrees_with(&self, indexes: &ClosedIndexes, coverage: Coverage) -> Result<bool> {
         let indexes = IndexView::Closed(indexes);
         if let Some(last) = indexes.last_offset()? {
-            // Scan from the previous entry if it was read. That also shows whether the last entry skips an earlier batch with its offset.
+            // If the whole index was read, scan from the entry before the last. That also detects a last entry that points too far: an
+            // earlier batch already reaches its offset, and a lookup would miss that batch.
             let from = match coverage {
                 Coverage::Whole => indexes.search_offsets(|e| e.offset < last.offset)?.before,
                 Coverage::Ends => Some(last),
@@ -280,8 +281,8 @@ impl Segment {
             Err(e) => return Err(e),
         }
         let (offsets, times) = self.derive_indexes()?.encode();
-        // This runs inside a read, which must not sync. The guard keeps the writes below from syncing and closing another file to get a
-        // file descriptor.
+        // This runs inside a read, which must not sync. A write that is short of file descriptors may normally sync and close another file
+        // to get one. While the guard exists, this thread's writes get their descriptors as reads do, without a sync.
         let _borrowing = BorrowingWrites::begin();
         // A failed write is no reason to fail the read, because the entries in memory serve as well.
         let _ = overwrite(&*self.fs, &offset_path, &offsets)
@@ -368,8 +369,8 @@ impl Segment {
         let entry = self.with_indexes(|indexes| indexes.last_offset())?;
         let position = entry.map_or(0, |e| u64::from(e.position));
         let mut scan = BatchScan::new(Arc::clone(&self.file), position..self.size_bytes());
-        // The lowest offset that the first batch may have. The index entry has its last offset, and a header of magic 2 has the distance
-        // to its base offset. Otherwise only the segment's base offset is known.
+        // The lowest offset that the first scanned batch may have. The index entry has that batch's last offset, and a header of magic 2
+        // has the distance from there to the base offset. Otherwise only the segment's base offset is known.
         let first = match (entry, scan.frame_at(position)?) {
             (Some(entry), Ok(first)) if first.header.is_v2() => {
                 entry.offset + -i64::from(first.header.last_offset_delta())
@@ -410,7 +411,8 @@ impl Segment {
     }
 }
 
-/// Reads the part of an index file that is checked at load: all of a small file, or the first and last entries of a large one.
+/// Reads the part of an index file that is checked when the log is loaded: all of a small file, or the first and last entries of a
+/// large one.
 fn read_for_check(file: &dyn File, entry_bytes: usize) -> Result<Vec<u8>> {
     let len = file.len()?;
     let mut bytes;

@@ -24,10 +24,11 @@ pub(crate) struct Point {
 }
 
 impl Segment {
-    /// Reads the batch that holds `target` into `buffer`. `batch_bytes` is an estimate of its size.
+    /// Reads the batch that holds `target` into `buffer`. `batch_bytes` is an estimate of its size. `extent` is the part of the segment
+    /// that may be read: a number of bytes, and a limit for the offsets.
     ///
-    /// Returns `None` unless all batches from the index entry up to that one are dense and end within [`POINT_BYTES_MAX`] bytes.
-    /// The general read path then finds the batch or reports the corruption.
+    /// The read starts at an index entry near the target. Returns `None` unless all batches from there up to the target's batch are dense
+    /// and end within [`POINT_BYTES_MAX`] bytes. The general read path then finds the batch or reports the corruption.
     #[inline]
     pub(crate) fn read_point(
         &self,
@@ -37,8 +38,8 @@ impl Segment {
         buffer: &mut Vec<u8>,
     ) -> Result<Option<Point>> {
         let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
-        // Choose the index entry at which to start, and the file positions to read first. If the batch of the entry at or above the
-        // target probably contains the target, start there.
+        // Choose the index entry at which to start, and the file positions to read first. `floor` and `ceiling` are the entries below and
+        // above the target. `likely_range` returns a range if the batch of `ceiling` probably contains the target; start there if so.
         let (mut entry, range) = if let Some(above) = self.likely_range(&around, extent.bytes) {
             (around.ceiling, above)
         } else {

@@ -38,8 +38,8 @@ impl Segment {
         }
     }
 
-    /// Returns the prefix up to the last offset index entry below `end`. Returns `None` if there is no such entry, or if the index
-    /// files are incomplete or contradict the segment.
+    /// Returns the prefix up to the last offset index entry below the offset `end`. Returns `None` if there is no such entry, or if
+    /// the index files are incomplete or contradict the segment.
     pub(crate) fn indexed_prefix(&self, end: Offset) -> Result<Option<Prefix>> {
         let base = self.base_offset;
         let offsets = self.leading_entries(

@@ -45,8 +45,8 @@ pub(crate) struct BatchReader<'s> {
     indexed: Option<&'s Segment>,
     /// The next offset index entry, as found by the last search.
     next_entry: Option<OffsetEntry>,
-    /// The position of a batch whose offsets overlap those of its predecessor, if either of the two could be the displaced one. Both are
-    /// reported as corrupt.
+    /// The position of a later batch that must be reported as displaced. If the offsets of two consecutive batches overlap and either
+    /// could be the displaced one, both are reported. This field remembers the second while the first is reported.
     disputed: Option<u64>,
     /// The position of the first batch after the last corrupt range. That range explains an offset gap before the batch.
     resumed: Option<u64>,
@@ -218,9 +218,11 @@ impl<'s> BatchReader<'s> {
         })
     }
 
-    /// Returns whether the next batch starts exactly where this one ends, in bytes and in offsets. That confirms the length
-    /// and the last offset without a CRC. A batch of magic 0 or 1 is never confirmed. Nor is a transaction marker, or a batch that
-    /// differs from one in a single bit.
+    /// Returns whether the next batch starts exactly where this one ends, in bytes and in offsets. That confirms the length and the last
+    /// offset, so a consumer that reads only headers may skip the CRC check.
+    ///
+    /// Some batches are never confirmed, and so always get that check: those of magic 0 or 1, transaction markers, and batches whose
+    /// header would be that of a marker with one bit flipped.
     fn is_confirmed(&self, scanned: &Scanned) -> Result<bool> {
         let header = &scanned.header;
         let next = self
@@ -237,7 +239,10 @@ impl<'s> BatchReader<'s> {
         let header = &scanned.header;
         let from = self.allowed.start;
         // `check::slack` is the number of offsets that a range has to spare if the batch is placed in it. It is negative if the range is
-        // too small. First, the batch is displaced if its index entry has a lower last offset, and the batch could end there.
+        // too small.
+        //
+        // The batch is displaced if its index entry says that it ends below its own base offset, and it would fit between the previous
+        // batch and that end.
         if let Some(last) = self.indexed_offset(scanned.position)?
             && header.is_v2()
             && last < header.base_offset
@@ -260,8 +265,11 @@ impl<'s> BatchReader<'s> {
         if next.header.base_offset > header.last_offset || next.header == *header || slack < 0 {
             return Ok(false);
         }
-        // The two batches overlap, and there are enough free offsets for this one before the next. The next one is suspect too if there
-        // are enough for it after this one. That is no evidence if nothing bounds the offsets and this batch exactly fills its gap.
+        // The two batches overlap, and this one would fit into the gap before the next, so it is reported. But the next one could be the
+        // displaced one instead, if it would fit between this batch and `bound`. It is then reported too.
+        //
+        // There is one exception. If nothing bounds the offsets, any batch fits after this one, which proves little. If this batch also
+        // fills its gap exactly (`slack == 0`), it alone is blamed.
         let bound = probe
             .intact_at(next.end())?
             .map_or(self.allowed.end, |third| third.header.base_offset);
@@ -280,15 +288,17 @@ impl<'s> BatchReader<'s> {
             return header.last_offset >= self.allowed.end
                 && check::slack(header, &self.allowed) >= 0;
         }
-        // The base offset is corrupt if the batch would end at the recovery point without the gap, and one flipped bit explains the
-        // gap. If a corrupt range precedes the batch, that is the better explanation.
+        // Otherwise this is the end of the log, and only the recovery point is evidence. The batch is displaced if, without the gap, it
+        // would end exactly at the recovery point, and its base offset differs from the expected one in a single bit. But if a corrupt
+        // range precedes the batch, the records lost there are the better explanation for the gap.
         !follows_corruption
             && header.is_v2()
             && check::slack(header, &(self.allowed.start..self.recovery_point)) == 0
             && (header.base_offset.0 ^ self.allowed.start.0).count_ones() == 1
     }
 
-    /// Returns the offset of the index entry for `position`, if there is one.
+    /// Returns the offset of the index entry for `position`, if there is one. The index is searched again only once the reader has passed
+    /// the entry that was found last.
     fn indexed_offset(&mut self, position: u64) -> Result<Option<Offset>> {
         if let Some(segment) = self.indexed
             && self
@@ -338,7 +348,8 @@ impl<'s> BatchReader<'s> {
             if self.scan.rest_bytes() == 0 {
                 break None;
             }
-            // If the next header confirms the offsets of the corrupt batch, report that batch on its own.
+            // If the next header confirms the offsets of the corrupt batch, report that batch on its own, even if the next is corrupt too.
+            // A consumer that delivers records gets a separate report for each corrupt batch whose offsets are known.
             if let Some(first) = first
                 && self.consumer.delivers()
                 && first.end() == at

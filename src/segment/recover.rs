@@ -95,8 +95,11 @@ impl Segment {
 
     /// As [`Self::verify_within`], for the batches after `prefix`, the first part of the segment whose index entries are loaded.
     ///
-    /// The records below `synced_below` are known to be on disk. Unless the batches end exactly there, the file is synced and dropped
-    /// from the page cache, and the remaining batches are read from the disk.
+    /// Recovery must not accept batches that are only in the page cache. After a failed sync, the cache can hold batches that the disk
+    /// lacks. The file is therefore normally synced and dropped from the cache first, so that the batches are read from the disk.
+    ///
+    /// `synced_below` can save that work. The records below this offset are known to be on disk. If the batches end exactly there, no
+    /// sync is needed. As soon as the scan finds otherwise, it syncs, drops the cache, and reads the remaining batches from the disk.
     pub(crate) fn verify_after(
         &self,
         prefix: Prefix,
@@ -105,8 +108,8 @@ impl Segment {
         mut synced_below: Option<Offset>,
         mut on_batch: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
-        // If the synced records end within the prefix, any batch after it is unsynced. Go straight to the sync below, because that batch
-        // would have to be read again after the sync.
+        // If the synced records end within the prefix, any batch after the prefix is unsynced. If there is one (its header is not all
+        // zeros), sync at once. Otherwise the scan would read that batch twice, before and after the sync.
         if synced_below.is_some_and(|synced| synced <= prefix.offset) {
             let mut head = [0; HEADER_BYTES];
             self.file.read_at(&mut head, prefix.position)?;
@@ -114,7 +117,7 @@ impl Segment {
                 synced_below = None;
             }
         }
-        // `drop_cache` syncs the file and discards its cached pages. After a failed sync they may hold batches that the disk lacks.
+        // `drop_cache` syncs the file and discards its cached pages. From here on, `None` means that this has been done.
         if synced_below.is_none() {
             self.file.drop_cache()?;
         }
@@ -141,8 +144,8 @@ impl Segment {
                 reader = reader_of(valid_bytes..self.size_bytes(), next_offset);
                 continue;
             }
-            // If this process only reads, the process that writes the log may have changed the end of the last segment meanwhile.
-            // Retry, but only once for the same range.
+            // If this process only reads, the process that writes the log may have changed the end of the last segment meanwhile. The
+            // last segment is the one without a `limit`. Read the rest of it again, but only once for the same range of bytes.
             let has_stopped = !matches!(step, Ok(Step::Batch(_)));
             if has_stopped && limit == Offset::MAX && self.adopt_changed_tail(&step, valid_bytes)? {
                 let rest = valid_bytes..self.size_bytes();

@@ -28,6 +28,7 @@ impl Segment {
             len <= self.size_bytes(),
             "the prefix must be part of the segment"
         );
+        // "Behind" means after: this asks about the bytes from the position `len` on.
         if !self.file.is_pinned_behind(len)? {
             return Ok(None);
         }
@@ -40,7 +41,7 @@ impl Segment {
                 e.context("copying what a cut leaves of a segment that a view holds bytes of")
             });
         if let Err(error) = copied {
-            // If this removal fails too, the next load deletes the partial copy.
+            // If this removal fails too, the partial copy is deleted at the next startup.
             let _ = self.fs.remove_file(&path);
             return Err(error);
         }

@@ -5,8 +5,9 @@
 //!
 //! 1. The CRC of the corrupt batch matches at its *stated length*, the one in its size field, or at that length with one bit flipped.
 //! 2. A batch starts at the stated length.
-//! 3. A search finds a *run* of consecutive batches. Either one of them has an index entry, or the bytes around the run differ from
-//!    those around a record value.
+//! 3. A byte-by-byte search finds a *run* of consecutive batches, and the run is *top-level*: it belongs to the log, and is not the value
+//!    of a record in the corrupt batch. An index entry for one of its batches proves that. Otherwise the bytes before and after the run
+//!    decide, because a record value has its length before it and the rest of its record after it.
 
 use std::ops::Range;
 
@@ -21,7 +22,7 @@ use crate::types::Offset;
 const WINDOW_BYTES: usize = 64 * 1024;
 /// A run of batches of at least this length is never treated as a record value.
 const LONG_RUN_BYTES: u64 = 16 << 20;
-/// A lost write leaves at least one sector of zeros.
+/// The size of a disk sector. A write that never reached the disk leaves at least this many zeros.
 const SECTOR_BYTES: usize = 512;
 
 /// The state of the search. A reader keeps it for all defects of a file.
@@ -73,11 +74,12 @@ impl Resync {
                 return Ok((batch.end(), true));
             }
         }
-        // A torn write leaves a header of magic 2 with the expected base offset. A run that ends within the length stated by such a
-        // header may be a record value of the torn batch, so the search below does not accept it.
+        // The corrupt batch may be a torn write, whose header is correct but whose end is missing. Assume so if the header has magic 2 and
+        // the expected base offset. A run that ends within the stated length may then be one of the batch's record values, so the search
+        // below accepts only a run that ends after `claimed_end`.
         let plausible =
             BatchHeader::parse(&head).filter(|h| h.magic == 2 && h.base_offset == allowed.start);
-        let extent_end = plausible.map_or(start, |h| start + u64::from(h.size_bytes));
+        let claimed_end = plausible.map_or(start, |h| start + u64::from(h.size_bytes));
         // Evidence 2: a batch starts at the stated length.
         if let Some(stated) = stated
             && self.is_boundary(stated.end(), allowed)?
@@ -102,7 +104,7 @@ impl Resync {
             }
             // Accept the batches found only if they are not a record value. Otherwise continue the search after them.
             let (run_end, is_top_level) = self.follow_run(start, found, allowed.end, is_indexed)?;
-            if is_top_level && run_end > extent_end {
+            if is_top_level && run_end > claimed_end {
                 return Ok((found.position, false));
             }
             self.skipped_intact = true;
@@ -121,7 +123,8 @@ impl Resync {
         })
     }
 
-    /// Returns whether the CRC matches. Once the budget is used up, returns false and assumes that intact batches are skipped.
+    /// Returns whether the CRC matches. Once the budget is used up, returns false without a check. The batch may be intact all the
+    /// same, so `skipped_intact` is set.
     fn is_intact(&mut self, batch: &Scanned) -> Result<bool> {
         self.budget = self
             .budget
@@ -227,9 +230,11 @@ impl Resync {
             match self.probe.frame_at(last.end())? {
                 Ok(next) if is_plausible(&next.header, &(expected..limit)) => last = next,
                 next => {
-                    // The run ends here. A value is followed by the rest of its record, whereas top-level batches end only at further
-                    // corruption. Look for signs of that: the expected base offset, or zeros from a lost write. Up to 7 bytes of the
-                    // 8-byte base offset may precede the zeros. A single last byte proves nothing, because it may end a record.
+                    // The run ends here. A value is followed by the rest of its record, whereas a top-level run ends only at another
+                    // corrupt batch. Either of two signs shows such a batch:
+                    // - The next bytes are the base offset that the next batch should have.
+                    // - The next bytes are zeros from a lost write. The first 7 are ignored, because a part of the 8-byte base offset
+                    //   may have been written. A single byte at the end of the file proves nothing, because it may end a record.
                     let rest = self.probe.window_at(last.end(), SECTOR_BYTES)?;
                     let is_zeroed = rest.len() > 1 && rest.iter().skip(7).all(|byte| *byte == 0);
                     if is_zeroed || rest.starts_with(&expected.0.to_be_bytes()) {

@@ -1,8 +1,8 @@
 //! A buffered scan of the batches in a file.
 //!
 //! [`BatchScan::next_batch`] follows the size fields up to a given end position, and checks neither CRCs nor the order of offsets.
-//! [`BatchReader`] adds these checks. A scan uses one buffer. It checks the CRC of a larger batch piece by piece, so a corrupt size
-//! field causes no large allocation.
+//! [`BatchReader`] adds these checks. A scan uses one buffer. It checks the CRC of a batch that is larger than the buffer piece by
+//! piece, so a corrupt size field causes no large allocation.
 //!
 //! Implements tests/spec/records.md 2.14 and tests/spec/log.md 12.4-12.6.
 

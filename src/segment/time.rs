@@ -123,6 +123,7 @@ impl Segment {
             }
         });
         let from = from.max(start);
+        // If an index entry points directly at the batch for `from`, the closure chooses how much of it to read first.
         let (mut scan, entry) =
             self.scan_to(from, end, |bytes| likely_bytes(&around, target, bytes))?;
         // The fast path handles only *dense* batches: those of magic 2, without an offset gap before them or inside them.
@@ -131,8 +132,9 @@ impl Segment {
             if scanned.header.max_timestamp < target {
                 continue;
             }
-            // First search the part of the batch that is already buffered, which often saves a read. After an error, no match, or a
-            // match in the last record, read and search the whole batch.
+            // If only the start of the batch is buffered, search that part first, which often saves a read. After an error or no match,
+            // read and search the whole batch. Do so too for a match in the last record: if that record ends before the batch does, the
+            // batch is malformed, and the full search reports it.
             let header = &scanned.header;
             let buffered = scan.held_from(scanned.position);
             if can_skim(header)

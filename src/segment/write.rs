@@ -47,7 +47,7 @@ pub struct SegmentWriter {
     zero_fill: ZeroFill,
 }
 
-/// What a writer has done to the files of its segment, apart from appending batches.
+/// What a writer has done to the files of its segment, apart from appending batches. The log consults this when it is closed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct FileChanges {
     pub(crate) has_truncated: bool,
@@ -148,6 +148,7 @@ impl SegmentWriter {
     pub fn store(&mut self, bytes: &[u8]) -> Result<()> {
         let file = &*self.segment.file;
         let end = self.segment.size_bytes();
+        // In a preallocated file, first write the next step of zeros if one is due.
         self.zero_fill
             .prepare(file, &(end..end + bytes.len() as u64));
         file.write_at(bytes, end)
@@ -266,7 +267,8 @@ impl SegmentWriter {
     ///
     /// The indexes in memory do not change, so appends may continue. This must then be called again.
     pub fn finish(&mut self) -> Result<()> {
-        // Truncating also removes the memory mapping of `store_mapped`, so it is needed even if appends have overwritten all zeros.
+        // If zeros were written, truncate even if appends have overwritten them all. `store_mapped` may have mapped the file, and
+        // truncating removes that mapping.
         if self.zero_fill.filled() > 0 || self.segment.file.len()? != self.segment.size_bytes() {
             self.cut_back()?;
         }
@@ -281,7 +283,8 @@ impl SegmentWriter {
             let max = self.max_timestamp;
             let last_time = max.timestamp.is_some().then_some(max.to_entry());
             let (offsets, times) = growing.encode_finished(last_time);
-            // The entry for `last_time` does not count as stored, because a later entry may overwrite it.
+            // The entry for `last_time` is in the file but not in memory. If appends continue, another entry takes its place, so it
+            // does not count as stored.
             let stable_bytes = growing.encoded_bytes();
             for (at, content) in [offsets, times].iter().enumerate() {
                 self.write_index(at, content)?;

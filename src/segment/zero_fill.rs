@@ -2,6 +2,9 @@
 //!
 //! As in Kafka, `preallocate` only sets the file length, which leaves a hole. That hole is filled in large steps, which is cheaper than
 //! allocating a block for each append. Zeros are only written after the last batch.
+//!
+//! [`ZeroFill::prepare`] does that before an append. The writer can also ask for a range of zeros directly, with or without
+//! `preallocate` ([`ZeroFill::fill`], [`ZeroFill::try_fill`]).
 
 use std::ops::Range;
 
@@ -44,8 +47,8 @@ impl ZeroFill {
         Ok(())
     }
 
-    /// As [`Self::fill`], but a lack of space is not an error. The zeros of a partial write are then truncated. Does nothing if the
-    /// range has failed before, or exceeds the process's file size limit.
+    /// As [`Self::fill`], but a lack of space is not an error. The file is then truncated to remove any zeros that this call wrote.
+    /// Does nothing if the range has failed before, or exceeds the process's file size limit.
     pub(super) fn try_fill(
         &mut self,
         file: &dyn File,

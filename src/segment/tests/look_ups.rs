@@ -170,8 +170,8 @@ fn lookups_stay_correct_if_another_process_rewrites_an_unmapped_index() {
 
 /// A lookup estimates the position of a timestamp in a batch, and first reads only up to there.
 ///
-/// The timestamps here are spread evenly, clustered at the start of the
-/// batch's time range, or clustered at its end. The estimate is then right, too short or too long.
+/// The timestamps here are spread evenly, clustered at the start of the batch's time range, or clustered at its end. The estimate is
+/// then right, too short or too long.
 #[test]
 fn a_timestamp_lookup_is_always_correct_and_reads_half_a_batch_if_timestamps_are_even() {
     let times: [fn(i64) -> i64; 3] = [|i| 10 * i, |i| if i < 99 { i } else { 990 }, |i| 891 + i];
