@@ -226,27 +226,36 @@ fn what_lies_behind_a_torn_segment_never_comes_back_whatever_crashes_come() {
 
 #[test]
 fn a_split_of_a_segment_is_finished_or_undone_whatever_crashes_come() {
-    crash_a_split(2, false);
+    crash_a_split(&[0, FAR], false);
 }
 
 /// Power loss may keep any of the renames that are not synced yet.
 #[test]
 fn a_split_into_three_parts_keeps_the_middle_one() {
-    crash_a_split(3, false);
+    crash_a_split(&[0, FAR, 2 * FAR], false);
 }
 
 /// The last part has the torn batch too, and so looks like a torn `.swap` file.
 #[test]
 fn a_split_of_a_torn_segment_keeps_its_whole_batches() {
-    crash_a_split(2, true);
-    crash_a_split(3, true);
+    crash_a_split(&[0, FAR], true);
+    crash_a_split(&[3, FAR, 2 * FAR], true);
 }
 
-/// Crashes at every operation of a load that splits a segment into this many `parts`.
-fn crash_a_split(parts: i64, is_torn: bool) {
+/// After compaction, no part has the base offset of the old segment.
+#[test]
+fn a_split_of_a_compacted_segment_leaves_no_overlap() {
+    crash_a_split(&[3, FAR], false);
+    crash_a_split(&[FAR], false);
+}
+
+/// Too far from offset 0 for an index.
+const FAR: i64 = 3_000_000_000;
+
+/// Crashes at every operation of a load that splits segment 0, which has five records from each of the `parts` on.
+fn crash_a_split(parts: &[i64], is_torn: bool) {
     let config = crash::config(&[]);
-    let far = 3_000_000_000;
-    let mut offsets: Vec<i64> = (0..parts).flat_map(|n| n * far..n * far + 5).collect();
+    let mut offsets: Vec<i64> = parts.iter().flat_map(|&base| base..base + 5).collect();
     let disk = SimFs::new();
     let dir = format!("{}/a-0", crash::DIR);
     klog::io::create_dir_all(&disk, dir.as_ref()).unwrap();
@@ -281,6 +290,17 @@ fn crash_a_split(parts: i64, is_torn: bool) {
                 values_in(&third, &config),
                 expected,
                 "power cut {seed} at moment {i}, and another"
+            );
+        }
+        // The load that cleans up after a kill is interrupted too.
+        let killed = moment.after_kill();
+        killed.record_moments();
+        values_in(&killed, &config);
+        for (k, later) in killed.take_moments().iter().enumerate().take(30) {
+            assert_eq!(
+                values_in(&later.after_power_cut((i * 31 + k) as u64), &config),
+                expected,
+                "kill at moment {i}, and a power cut at moment {k} of the next load"
             );
         }
     }

@@ -7,7 +7,7 @@
 //! Three operations use swaps:
 //! - The cleaner replaces segments with compacted ones.
 //! - A *split* divides one segment whose offsets overflow its index into several *parts* (`split.rs`). It copies the bytes unchecked, so
-//!   a part can be complete and still hold a corrupt batch. Once the old segment is `.deleted`, such a swap is completed, not undone.
+//!   a part can be complete and still hold a corrupt batch. So the name of the old segment alone decides whether a split is completed.
 //! - A backup updates its copy of a log (`src/backup/install.rs`). It may add a *start marker*, which makes the swap delete the first
 //!   segments of the copy too ([`start_marker`]).
 //!
@@ -16,8 +16,7 @@
 //! - When a swap is undone, its `.cleaned` files or its corrupt `.swap` file are deleted last. Without them, the other `.swap` files
 //!   would look like a complete swap.
 //! - When a swap is completed, the old segments are deleted before the `.swap` files get their live names.
-//! - A split with a corrupt part is the exception. Its old segment is the only proof that the part is complete, so the `.deleted` file
-//!   is removed last.
+//! - A split is the exception. Only its old segment shows that the `.swap` files are its parts, so the `.deleted` file is removed last.
 //!
 //! Implements tests/spec/log.md 8.1-8.3 and W9, and tests/spec/hard-cases.md HC15 and HC16.
 
@@ -81,24 +80,13 @@ pub(super) fn settle(
         FileState::Cleaned => false,
     });
 
+    if let Some(old) = super::split::find_old_segment(fs, dir, &files)? {
+        settle_split(fs, dir, &files, old, notes)?;
+        files.retain(|f| f.state != FileState::Swap);
+        changed = true;
+    }
     match check_swaps(fs, dir, &files)? {
         Swaps::None => {}
-        // The invalid file is a complete part of a split, which has copied invalid bytes from the old segment. So the split is
-        // completed, and recovery handles those bytes.
-        Swaps::Broken(part, _) if super::split::is_part(fs, dir, &files, part)? => {
-            let text = format!("finished the split that wrote {}", part.name());
-            notes.note(FindingKind::Repaired, text);
-            // The old `.log` is already `.deleted`, but its indexes may still have their live names. They must not become the indexes
-            // of the part with the same base offset.
-            let stale_indexes =
-                in_state(&files, FileState::Live).filter(|f| has_replacement(&files, f));
-            remove_all(fs, dir, stale_indexes)?;
-            // The parts get their live names before the `.log.deleted` file is removed below. After another crash, `is_part` needs that
-            // file to recognize the remaining parts.
-            changed |= rename_swaps(fs, dir, &files)?;
-            fs.sync_dir(dir)?;
-            files.retain(|f| f.state != FileState::Swap);
-        }
         Swaps::Broken(broken, problem) => {
             notes.note(
                 FindingKind::Repaired,
@@ -137,6 +125,39 @@ pub(super) fn settle(
         fs.sync_dir(dir)?;
     }
     Ok(changed)
+}
+
+/// Undoes the split of the segment `old` if that is still live, and completes it otherwise. The parts are not validated, and no other
+/// segment is deleted: a part may have copied corrupt batches or offsets from `old`, which recovery then handles.
+fn settle_split(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    files: &[SegmentFile],
+    old: SegmentFile,
+    notes: &mut LoadNotes,
+) -> Result<()> {
+    // The renames of a killed process must be durable before the next ones.
+    fs.sync_dir(dir)?;
+    if old.state == FileState::Live {
+        notes.note(
+            FindingKind::Repaired,
+            format!("undid the split of {}", old.name()),
+        );
+        // The lowest part is deleted last, because the next startup finds `old` by it.
+        for part in files.iter().rev().filter(|f| f.state == FileState::Swap) {
+            remove_all(fs, dir, [part])?;
+        }
+        return Ok(());
+    }
+    notes.note(
+        FindingKind::Repaired,
+        format!("finished the split of {}", old.name()),
+    );
+    // The indexes of `old` may still have their live names. They must not become those of the part with the same base offset.
+    let stale_indexes = in_state(files, FileState::Live).filter(|f| has_replacement(files, f));
+    remove_all(fs, dir, stale_indexes)?;
+    rename_swaps(fs, dir, files)?;
+    fs.sync_dir(dir)
 }
 
 /// Whether the `live` file is the `.log` or an index of an old segment, and a new segment has the same base offset.
@@ -204,8 +225,7 @@ fn originals_of(files: &[SegmentFile]) -> Vec<SegmentFile> {
     // Without a later live segment the range is empty, and nothing is restored. By the kind of swap:
     // - The cleaner never replaces the active segment, so there is always a later one.
     // - A backup does not rename its old segments to `.deleted`, so it has nothing to restore.
-    // - A split of the last segment has no later one. But once its old segment is `.deleted`, `settle` completes it instead, unless the
-    //   size of the invalid part has changed since it was synced.
+    // - `settle_split` has already handled a split, unless the size of a part has changed since it was synced.
     let next_live = later.min().unwrap_or(first);
     // Producer snapshots stay deleted. They hold no records, and loading rebuilds the producer state from the remaining ones and the log.
     in_state(files, FileState::Deleted)

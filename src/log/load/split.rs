@@ -20,6 +20,8 @@ use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Part {
     base: Offset,
+    /// The highest offset in the part.
+    last: Offset,
     start: u64,
     end: u64,
 }
@@ -72,34 +74,49 @@ pub(super) fn split(
     Ok(parts.iter().map(|part| part.base).collect())
 }
 
-/// Whether the file `swap` is a part of a split whose old segment, one of `files`, has already been renamed to `.deleted`.
+/// If the `.log.swap` files among `files` are the parts of a split, returns the `.log` of its old segment, which is live or `.deleted`.
 ///
-/// Nothing records a split, so this computes the parts of each `.log.deleted` file again. It looks for one with the base offset and the
-/// size of `swap`, and does not compare the bytes.
-pub(super) fn is_part(
+/// Nothing records a split, so this computes the parts of each candidate again. It compares their base offsets and sizes with those of
+/// the `.swap` files, but not their bytes.
+pub(super) fn find_old_segment(
     fs: &dyn FileSystem,
     dir: &Path,
     files: &[SegmentFile],
-    swap: SegmentFile,
-) -> Result<bool> {
-    let swap_bytes = fs.stat(&dir.join(swap.name()))?.len;
-    let is_swap = |part: &Part| part.base == swap.offset && part.end - part.start == swap_bytes;
-    for old in files {
-        if old.state != FileState::Deleted || old.kind != SegmentFileKind::Log {
-            continue;
-        }
+) -> Result<Option<SegmentFile>> {
+    let logs = files.iter().filter(|f| f.kind == SegmentFileKind::Log);
+    let mut swaps = Vec::new();
+    for swap in logs.clone().filter(|f| f.state == FileState::Swap) {
+        swaps.push((swap.offset, fs.stat(&dir.join(swap.name()))?.len));
+    }
+    let Some(&(first, _)) = swaps.first() else {
+        return Ok(None);
+    };
+    let earlier = logs.filter(|f| f.offset <= first);
+    let last_live = earlier.clone().rfind(|f| f.state == FileState::Live);
+    let deleted = earlier.filter(|f| f.state == FileState::Deleted);
+    for old in deleted.chain(last_live) {
         let file = fs.open(&dir.join(old.name()), OpenMode::Read)?;
         let size_bytes = file.len()?;
         let parts = match parts_of(file, size_bytes) {
             Err(e) if !e.is_io() => continue,
             parts => parts?,
         };
-        // `split` refuses a segment whose only part has the segment's own base offset. A match with such a segment is another kind of swap.
-        if parts.iter().any(is_swap) && parts.iter().any(|part| part.base != old.offset) {
-            return Ok(true);
+        let overflows = parts.iter().any(|part| !fits(old.offset, part.last));
+        let is_part = |swap| {
+            parts
+                .iter()
+                .any(|part| (part.base, part.end - part.start) == swap)
+        };
+        if overflows && swaps.iter().copied().all(is_part) {
+            return Ok(Some(*old));
         }
     }
-    Ok(false)
+    Ok(None)
+}
+
+/// Whether the indexes of a segment at `base` can hold `offset`.
+fn fits(base: Offset, offset: Offset) -> bool {
+    offset.0.saturating_sub(base.0) <= i64::from(MAX_RELATIVE_OFFSET)
 }
 
 /// Divides a segment into parts. Each part takes batches as long as their offsets are at most `MAX_RELATIVE_OFFSET` above its base
@@ -116,11 +133,13 @@ fn parts_of(file: Arc<dyn File>, size_bytes: u64) -> Result<Vec<Part>> {
         };
         let last = scanned.header.last_offset;
         match parts.last_mut() {
-            Some(part) if last - part.base <= i64::from(MAX_RELATIVE_OFFSET) => {
+            Some(part) if fits(part.base, last) => {
+                part.last = part.last.max(last);
                 part.end = scanned.end();
             }
             _ => parts.push(Part {
                 base: scan.base_offset_of(&scanned)?,
+                last,
                 start: scanned.position,
                 end: scanned.end(),
             }),
