@@ -6,6 +6,8 @@
 //! A log directory keeps a *reserve* of space for the writes that free space, such as tombstones. The *rank* of a write says how much of
 //! that space it may use; an append starts with the lowest, `Plain`. The *listener* is the manager's set of hooks (`link.rs`).
 //!
+//! On a full disk without a size limit, a batch of tombstones may instead *borrow* the space of a small reserve file (`space.rs`).
+//!
 //! Before the first append after loading, `prepare_first_append` lowers any consumer group position that is beyond the log end offset.
 //! The group would otherwise skip the new records. That step may block.
 
@@ -34,8 +36,8 @@ pub(crate) struct AppendContext<'a> {
     pub(crate) precondition: Option<&'a mut dyn Precondition>,
     /// A callback that receives the assigned offsets before the write, and may reject it. Only a leader append calls it.
     pub(crate) witness: Option<&'a dyn Witness>,
-    /// Set if the caller has already dealt with space for this append. It has the rank to try if the first attempt finds no space, and
-    /// says whether unconsumed records were already deleted for the append.
+    /// What the caller has already decided about space, if anything: the rank to try if the first attempt finds no space, and whether
+    /// unconsumed records were deleted for this append.
     pub(crate) admitted: Option<Admitted>,
 }
 
@@ -63,7 +65,8 @@ pub(crate) trait Precondition: std::fmt::Debug + Send + Sync {
 struct Retry {
     /// How much of the reserve the next attempt may use.
     rank: Rank,
-    /// Whether unconsumed records were already deleted to free space for this append.
+    /// Whether the manager has already deleted unconsumed records to free space for this append. If so, it is too late to refuse the
+    /// append, because those records would have been lost for nothing.
     losses: Losses,
     /// Whether an attempt has taken part in a roll, which the manager must be notified of.
     has_rolled: bool,
@@ -163,8 +166,9 @@ impl Log {
         if !has_open_txn {
             return append();
         }
-        // This marker must not be rejected for lack of space. Consumers cannot read past the transaction until it ends, so the space of
-        // consumed records could never be freed. `essential` lets the append use the whole reserve.
+        // This marker ends an open transaction, and must not be rejected for lack of space. Consumers cannot read past an open
+        // transaction, and retention may be waiting for them, so a full log could stay full. `essential` lets the append use the whole
+        // reserve.
         self.essential(append)
     }
 
@@ -228,6 +232,7 @@ impl Log {
             };
             return self.write(incoming, TimestampMs::NONE, config, context);
         }
+        // A leader append. `Assigned` means that the batch gets its offsets and its leader epoch under the append lock.
         let now = self.now();
         let mut validated = validation::validate_leader(bytes, &analysis, origin, config, now)
             .inspect_err(|e| self.counters.refused(e, size_bytes))?;
@@ -251,7 +256,9 @@ impl Log {
     ) -> Result<AppendResult> {
         let options = context.options;
         let is_synced = options.durability == WriteDurability::Synced;
+        // `i64::MAX` means that `flush.messages` is not set, and likewise for `flush.ms` below.
         let may_flush = is_synced || config.flush_messages < i64::MAX;
+        // A non-blocking append can wait neither for a flush, nor for the group positions to be lowered before the first append.
         if context.blocking == Blocking::Refused && (may_flush || self.awaits_first_append()) {
             return Err(would_block(&self.local));
         }
@@ -260,6 +267,7 @@ impl Log {
             // Sync a changed `klog.properties` (the log's stored configuration) before the write, so that a failure leaves the log
             // unchanged. Otherwise the flush would store the file, and could fail when the records are already appended.
             while let Err(error) = self.flusher.sync_properties() {
+                // If the file did not fit, the manager frees space and the loop tries again. The request adds no bytes of records.
                 self.retry_if_space_is_freed(error, Need::of(self, Request::of(0)))?;
             }
         }
@@ -273,7 +281,7 @@ impl Log {
             if context.blocking == Blocking::Refused {
                 let result =
                     self.attempt_without_blocking(&mut incoming, version, config, options)?;
-                // `flush.messages` is not set here, so the number of unflushed records does not matter.
+                // A non-blocking append gets here only if `flush.messages` is not set, so the number of unflushed records is not needed.
                 break (result, 0);
             }
             let mut writer = self.writer.lock();
@@ -292,6 +300,7 @@ impl Log {
             drop(writer);
             let error = match attempt {
                 Ok(Attempt::Appended(result)) => break (result, unflushed),
+                // Nothing was appended, because a sync or a roll must come first. Run that step without the lock, and try again.
                 Ok(Attempt::Again { step, is_roll }) => {
                     retry.has_rolled |= is_roll;
                     match self.take_step(step) {
@@ -299,7 +308,8 @@ impl Log {
                         Err(error) => error,
                     }
                 }
-                // A failed write was truncated away, which must be durable before the caller sees the error.
+                // If the attempt has written bytes, it has truncated them away. That *rollback* must be durable before the caller sees the
+                // error, or power loss could restore the batch.
                 Err(error) => self.flusher.sync_rollback(error),
             };
             self.recover(error, &incoming, context.admitted, &mut retry)?;
@@ -307,9 +317,12 @@ impl Log {
 
         // A duplicate appends no bytes, and does not trigger `flush.messages`.
         let is_due = result.bytes_appended > 0 && unflushed >= config.flush_messages;
-        if (is_synced && !context.caller_syncs) || is_due {
+        let must_sync_here = is_synced && !context.caller_syncs;
+        if must_sync_here || is_due {
             self.sync_appended(result.last_offset.next())?;
         } else if config.flush_ms < i64::MAX {
+            // `flush_within` schedules the flush for `flush.ms`, and returns false if an earlier append has already done so. That flush
+            // has then not run yet, which the manager is notified of.
             let was_scheduled = !self.flusher.flush_within(config.flush_ms);
             if was_scheduled {
                 self.notify_listener(|listener| listener.flush_is_pending());
@@ -334,12 +347,13 @@ impl Log {
         admitted: Option<Admitted>,
         retry: &mut Retry,
     ) -> Result<()> {
-        // A segment swap or a truncation that has failed halfway rejects appends until it is completed.
+        // A segment swap or a truncation that has failed halfway rejects appends until it is completed. `retry_if_resumed` returns `Ok` if
+        // that was the cause and it has now completed the operation.
         let Err(error) = self.retry_if_resumed(error) else {
             return Ok(());
         };
-        // If a batch of tombstones finds the disk full, it borrows a part of the reserve, and the append starts again. Compaction can
-        // free nothing without tombstones.
+        // Tombstones must be accepted even on a full disk, because compaction needs them to free space. So such a batch borrows a part of
+        // the reserve, and the append starts again.
         if self.should_borrow(&error, incoming) {
             debug_assert!(retry.borrowing.is_none(), "an append borrows only once");
             let borrowing = self.dir_health().space().borrow(Borrower::Tombstones);
@@ -347,8 +361,8 @@ impl Log {
             return Ok(());
         }
         // For a lack of space, `find_space` raises the rank or frees space. It returns any other error, which ends the append.
-        let chosen = admitted.map(|write| write.rank);
-        retry.rank = self.find_space(error, incoming, retry.rank, chosen, &retry.losses)?;
+        let callers_rank = admitted.map(|write| write.rank);
+        retry.rank = self.find_space(error, incoming, retry.rank, callers_rank, &retry.losses)?;
         Ok(())
     }
 
@@ -376,18 +390,20 @@ impl Log {
         let error = match attempt {
             Ok(Attempt::Appended(result)) => return Ok(result),
             Ok(Attempt::Again { .. }) => refusal(),
-            // The write itself failed and was truncated away. That must be durable before the caller sees the error, even though the sync
-            // blocks.
+            // A failed write was truncated away. That must be durable before the caller sees the error, even though the sync blocks.
+            // WOULD_BLOCK is excluded, because such an attempt has written nothing.
             Err(error) if has_rollback && error.kind() != ErrorKind::WouldBlock => {
                 self.flusher.sync_rollback(error)
             }
             Err(error) => error,
         };
+        // A blocking append would free space, or complete the unfinished swap or truncation that BUSY reports. Both may block.
         let is_recoverable = error.lacks_space() || error.kind() == ErrorKind::Busy;
         Err(if is_recoverable { refusal() } else { error })
     }
 
-    /// Makes appended records durable below `upto`. They are in the log already, so no failure is retriable.
+    /// Makes appended records durable below `upto`. A retriable error is replaced with KAFKA_STORAGE_ERROR, because the records are in the
+    /// log already, and a caller that retried would append them twice.
     #[doc(hidden)]
     pub fn sync_appended(&self, upto: Offset) -> Result<()> {
         self.flush_appended(upto).map_err(|e| {
@@ -479,7 +495,10 @@ impl Log {
         }
     }
 
-    /// Runs the sync that an attempt has asked for. After `Done` and `Deferred` the log has already rolled, and needs none.
+    /// Runs the sync that an attempt has asked for. The caller does not hold the append lock.
+    ///
+    /// `FlushFirst` syncs segments and directory entries. `PrepareFirst` prepares a *deferred* roll, one that does not wait for the sync of
+    /// the old segment. `Done` and `Deferred` report a step that is already complete, so they need no sync.
     pub(super) fn take_step(&self, step: RollStep) -> Result<()> {
         match step {
             RollStep::FlushFirst => self.flusher.flush_before_append(),

@@ -5,8 +5,8 @@
 //! 1. The calling thread validates and encodes its records. If the write also commits offsets, the thread syncs the consumed records. It
 //!    then joins the directory's queue.
 //! 2. One thread, the leader, takes all waiting writes as a group. It holds the manager's swap lock (so that no log moves), the lock of
-//!    the committed offsets and the append locks of all their logs, and checks the writes' conditions. A write that is refused leaves the
-//!    group and is tried alone afterwards.
+//!    the committed offsets and the append locks of all their logs, and checks the writes' conditions. A *condition* is an expected log
+//!    end offset or a [`Precondition`]. A write that is refused leaves the group and is tried alone afterwards.
 //! 3. Each log rolls if necessary, keeps its file descriptor open and writes zeros where its batches go, so that step 5 cannot lack
 //!    space.
 //! 4. One journal entry is written and synced. From here on the writes are committed, and a failure takes the directory offline.
@@ -14,9 +14,10 @@
 //!
 //! Terms:
 //!
+//! - A write consists of *items*. Each has a batch for one log, conditions on that log, or both.
 //! - A log's *share* is the batches that all writes of the group add to that log.
-//! - A log's *tail* is its last records that are neither synced nor in the journal. A replay writes directly after them, so they must be
-//!   durable too. The entry *carries* (includes) a short tail; for a long one, step 3 syncs the segment instead.
+//! - A log's *tail* is its last records that are neither synced nor in the journal. A replay writes the share directly after them, so
+//!   losing them would leave a hole. The entry *carries* (includes) a short tail; for a long one, step 3 syncs the segment instead.
 //! - A *witness* is a callback of the caller that receives the assigned offsets before step 4, and may still reject the write.
 //! - The *rank* of a write says how much of the directory's reserved space it may use. `Plain` writes use none.
 //!
@@ -43,12 +44,12 @@ use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
 /// An upper bound for the bytes that a journal entry stores about one log, apart from its topic name and its batches.
 const PART_BYTES_MAX: usize = 256;
-/// The most bytes that the tails and the new batches of an entry may have together, if it is to carry the tails.
+/// An entry carries a tail only if its new batches and all its carried tails together stay within this size.
 const CARRIED_BYTES_MAX: u64 = 256 << 10;
-/// The tails and the new batches together are also limited to the journal's size divided by this number.
+/// A second limit for the same sum, for small journals: the journal's size divided by this number.
 const JOURNAL_PER_CARRIED_BYTE: u64 = 8;
 
-/// A batch for a log, or a condition on it.
+/// One item of a write: a batch for a log, conditions on that log, or both.
 #[derive(Debug)]
 pub(crate) struct WriteItem {
     pub(crate) log: Arc<Log>,
@@ -62,7 +63,7 @@ pub(crate) struct WriteItem {
     pub(crate) result: Option<AppendResult>,
     /// The encoded batch.
     bytes: Vec<u8>,
-    /// The header of the encoded batch, and its log append time.
+    /// The header of the encoded batch, and its log append time. `None` if the item has no records.
     batch: Option<(BatchHeader, TimestampMs)>,
     /// Whether this item has rolled its log, which [`Self::finish`] reports to the manager.
     has_rolled: bool,
@@ -157,8 +158,11 @@ impl Log {
 
     /// Runs the work that may sync and must precede an atomic write to this log. The caller holds no lock.
     pub(crate) fn prepare_atomic(&self) -> Result<()> {
+        // Complete a segment swap or a truncation that has failed halfway.
         self.resume()?;
+        // After loading, lower any consumer group position that is beyond the log end offset.
         self.prepare_first_append()?;
+        // Store a changed `klog.properties`, the log's configuration.
         self.flusher.sync_properties()
     }
 }
@@ -166,8 +170,11 @@ impl Log {
 /// What a group of writes adds to one log.
 struct Share<'l> {
     log: &'l Log,
+    /// The log's append lock.
     writer: WriterGuard<'l>,
+    /// The new batches, one after another, with their offsets assigned.
     bytes: Vec<u8>,
+    /// The header of each batch in `bytes`.
     headers: Vec<BatchHeader>,
     tail: Tail,
     /// The indexes of the last write and item that added a batch. A failure in this log is attributed to them.
@@ -182,6 +189,7 @@ impl Share<'_> {
             .map_or(self.writer.end(), |last| last.last_offset.saturating_next())
     }
 
+    /// The space that the share's batches need.
     fn request(&self) -> Request {
         request_for(
             self.bytes.len() as u64,
@@ -214,6 +222,8 @@ impl Share<'_> {
         } else {
             &[carried, &self.bytes].concat()
         };
+        // A carried tail is already at the end of the segment, so `position` is where the tail starts. `offsets` covers only the new
+        // batches.
         let part = Part {
             dir: &dir.file_name().unwrap_or_default().to_string_lossy(),
             identity,
@@ -252,8 +262,10 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
             .collect();
         find_tails(&mut written, rank)?;
         let Some(claim) = Claim::new(&mut written, rank)? else {
+            // No write has a batch, and all conditions hold.
             break;
         };
+        // Roll the logs that need it. `Again` names a step, such as a sync, that a log needs first and that must run without the locks.
         let mut steps = Vec::new();
         for share in &mut written {
             let step = share.writer.prepare_atomic(
@@ -269,8 +281,8 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
         if steps.is_empty() {
             let health = Arc::clone(&claim.health);
             announce(writes)?;
-            // If `commit` fails, report to the witnesses that the offsets were not used. The exception is a failure that took the
-            // directory offline. The write may then be in the journal, and no other write can reuse its offsets.
+            // If `commit` fails and the directory is still online (`check` succeeds), report to the witnesses that the offsets were not
+            // used. If it is offline, the announcement stands: the write may be in the journal, and no other write can reuse its offsets.
             commit(&mut written, claim).inspect_err(|_| {
                 if health.check().is_ok() {
                     retract(writes);
@@ -278,6 +290,7 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
             })?;
             break;
         }
+        // Release the claimed space and the append locks.
         drop((claim, shares));
         for (log, at, step) in steps {
             log.take_step(step).map_err(|e| Refusal::of(at, e))?;
@@ -305,7 +318,7 @@ fn witness_of<'w>(items: &'w [&mut WriteItem]) -> Option<&'w dyn Witness> {
     items.first()?.witness.as_deref()
 }
 
-/// Passes the assigned offsets to the witnesses of all writes, or of none.
+/// Passes the assigned offsets to the witness of each write. If one rejects its write, the earlier announcements are retracted.
 fn announce(writes: &[Vec<&mut WriteItem>]) -> Outcome<()> {
     for (write, items) in writes.iter().enumerate() {
         let Some(witness) = witness_of(items) else {
@@ -348,6 +361,7 @@ fn assign<'l>(logs: &'l [Arc<Log>], writes: &mut [Vec<&mut WriteItem>]) -> Outco
         last: (0, 0),
     };
     let mut shares: Vec<_> = logs.iter().zip(writers).map(new).collect();
+    // The index of a log's share. `logs` is sorted by `order`.
     let index = |log: &Log| logs.partition_point(|other| order(other) < order(log));
     // The conditions of a write see the batches of the earlier writes, but none of its own. So all are checked before its first batch
     // gets offsets.
@@ -356,6 +370,7 @@ fn assign<'l>(logs: &'l [Arc<Log>], writes: &mut [Vec<&mut WriteItem>]) -> Outco
             if item.expected_end.is_none() {
                 continue;
             }
+            // `check_expected_end` takes the expected offset from the options of an append.
             let options = AppendOptions {
                 expected_log_end: item.expected_end,
                 ..AppendOptions::default()
@@ -404,6 +419,7 @@ fn find_tails(shares: &mut [&mut Share<'_>], rank: Rank) -> Outcome<()> {
     let health = first.log.dir_health();
     let own_bytes: u64 = shares.iter().map(|share| share.bytes.len() as u64).sum();
     let journal_share = health.space().journal_bytes() / JOURNAL_PER_CARRIED_BYTE;
+    // How many more bytes of tails the entry may carry. `find_tail` chooses a sync of the segment for a tail that is longer.
     let mut left = CARRIED_BYTES_MAX
         .min(journal_share)
         .saturating_sub(own_bytes);
@@ -419,7 +435,9 @@ fn find_tails(shares: &mut [&mut Share<'_>], rank: Rank) -> Outcome<()> {
 
 /// The space of a whole write, which is set aside before any of its logs rolls.
 struct Claim {
+    /// The shared state of the log directory, which accounts for its space.
     health: Arc<DirHealth>,
+    /// What all shares and the journal entry need together.
     request: Request,
     /// The bytes that are still set aside.
     held: u64,
@@ -433,6 +451,7 @@ impl Claim {
             return Ok(None);
         };
         let health = first.log.dir_health();
+        // A lack of space in the directory is attributed to an item of the first share.
         let at = first.last;
         let mut request = Request {
             rank,
@@ -450,6 +469,8 @@ impl Claim {
             checked.map_err(|e| share.refusal(e))?;
             let own = share.request();
             request.bytes += own.bytes;
+            // `rolls` counts the segments that may be started. `rewrite` is the most bytes that a later compaction or segment split may
+            // have to copy. It describes one segment, so it is a maximum and not a sum.
             request.rolls += own.rolls;
             request.rewrite = request.rewrite.max(own.rewrite);
             descriptions += PART_BYTES_MAX + share.log.partition().topic.len();
@@ -458,6 +479,8 @@ impl Claim {
         let entry = health
             .journal()
             .request_for(request.bytes + descriptions as u64);
+        // For the journal, `bytes` is how much its file must grow, `transient` is the part of that growth which is freed after the write,
+        // and `reused` is the file's present size.
         request.bytes += entry.bytes;
         request.transient = entry.transient;
         request.reused = entry.reused;
@@ -524,6 +547,7 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
         at: None,
         request,
     };
+    // Step 3: write the zeros, and sync any tail that is not carried. Each result is a guard that keeps the segment's file open.
     let prepared: Outcome<Vec<_>> = (shares.iter_mut())
         .map(|share| {
             share
@@ -534,6 +558,7 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
         .collect();
     // The zeros now occupy the space of the batches. The rest of the claim is needed until the journal entry is written.
     claim.release(batch_bytes as u64);
+    // Step 4, unless step 3 has failed: write and sync the entry.
     let committed = prepared.and_then(|open| {
         let targets = shares
             .iter()
@@ -554,6 +579,7 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
     }
     // The file descriptors stay open until the batches are written.
     let _open = committed?;
+    // Step 5. The write is committed and cannot be undone, so after a failure `fail` takes the directory offline.
     for share in &mut *shares {
         share.writer.store_journaled(&share.bytes).map_err(|e| {
             let text =
@@ -561,13 +587,14 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
             health.fail(Error::new(ErrorKind::KafkaStorage, text))
         })?;
     }
+    // The logs are published one by one. `publishing` holds a lock meanwhile, so that a reader can wait until all are visible.
     health.publishing(|| {
         for share in shares {
             let end = share.end();
             share.writer.publish_journaled(&share.headers, end);
         }
     });
-    // An oversized entry may have grown the journal file.
+    // Shrink the journal file to its normal size, if an oversized entry has grown it.
     journal.trim();
     Ok(())
 }

@@ -1,5 +1,9 @@
 //! Copies batches from a log to its future log, during a move to another log directory. The manager repeats [`Log::copy_from`] until
 //! the copy has caught up. Implements tests/spec/manager.md 9.2.
+//!
+//! The *source* is the log that moves, and the *copy* is its future log. The source stays in use, so retention or a truncation may change
+//! where it begins. If the copy no longer fits the source, it *starts over*: the caller empties it, and it continues at the source's first
+//! batch.
 
 use std::sync::Arc;
 
@@ -21,8 +25,8 @@ pub enum CopyStep {
     Appended(u64),
     /// The copy has all records of the source.
     CaughtUp,
-    /// The source has deleted the next records, or was truncated fully. The caller must truncate the copy fully to `first`, with the
-    /// log start offset `start`.
+    /// The copy must start over, because the source has deleted the next records or now begins elsewhere. The caller must truncate the
+    /// copy fully to `first`, with the log start offset `start`.
     BeginAt {
         /// The base offset of the source's first batch, or its log end offset if it has none.
         first: Offset,
@@ -37,19 +41,22 @@ impl Log {
     pub fn copy_from(&self, source: &Log, buffer: &mut Vec<u8>) -> Result<CopyStep> {
         let own_first = self.first_readable();
         let own_end = self.end_offset();
-        let readable = source.first_readable();
+        let source_first = source.first_readable();
         let start = source.start_offset();
-        // The copy must start over if a truncation has changed where the source begins. There are two cases:
-        // - The source now begins before the copy, because the truncation has lowered its log start offset.
-        // - The source begins after the copy, and after its own log start offset. A full truncation has left that gap before its first
-        //   segment. Retention leaves no such gap.
-        let starts_elsewhere = own_first > readable || (own_first < readable && start < readable);
+        // A truncation has lowered the source's log start offset, so the copy lacks the source's first records.
+        let begins_earlier = source_first < own_first;
+        // The source begins after the copy, and there is a gap between its log start offset and its first segment. Only a full truncation
+        // leaves such a gap. Retention also makes the source begin later, but without a gap.
+        let begins_after_gap = source_first > own_first && source_first > start;
+        // In both cases the copy starts over. The read below is then needed only to find the source's first batch.
+        let starts_elsewhere = begins_earlier || begins_after_gap;
         let from = if starts_elsewhere {
-            readable
+            source_first
         } else {
-            own_end.max(readable)
+            own_end.max(source_first)
         };
         let mut config = self.config();
+        // One append must fit in a segment of the copy.
         let max_bytes = CHUNK_BYTES.min(config.roll_bytes() as usize);
         let found = match read_at(source, from, max_bytes, buffer) {
             Err(e) if e.kind() == ErrorKind::OffsetOutOfRange && from < source.start_offset() => {
@@ -59,28 +66,32 @@ impl Log {
             other => other?,
         };
         let batches = buffer.get(..found).unwrap_or_default();
-        // Before format v2, the base offset of a compressed message is stored inside it, so the first readable offset is used instead.
-        let first = BatchHeader::parse(batches).filter(BatchHeader::is_v2);
-        let first = first.map_or(readable, |first| first.base_offset.min(readable));
-        // The copy also starts over if it has no record that the source still has (`own_end <= readable`). That is unnecessary if it
-        // ends exactly at `first`, where the source's first batch begins. `first` is below `readable` if the source's log start offset
-        // is inside a batch, because the copy then begins with that whole batch.
-        if starts_elsewhere || (own_end <= readable && own_end != first) {
+        // `first` is where a copy that starts over must begin. Batches are copied whole, so it is below `source_first` if that offset is
+        // inside a batch. Before format v2, the header of a compressed message lacks the base offset, so `source_first` is used instead.
+        let header = BatchHeader::parse(batches).filter(BatchHeader::is_v2);
+        let first = header.map_or(source_first, |header| header.base_offset.min(source_first));
+        // The copy also starts over if it has no record that the source still has. The exception is a copy that ends exactly at `first`,
+        // because the source's first batch continues it.
+        let shares_no_record = own_end <= source_first;
+        if starts_elsewhere || (shares_no_record && own_end != first) {
             return Ok(CopyStep::BeginAt { first, start });
         }
         if batches.is_empty() {
             return Ok(CopyStep::CaughtUp);
         }
+        // The source has accepted these batches, so limits that were lowered since must not reject them. `make_mut` changes the limits for
+        // this append only.
         if found > config.segment_bytes as usize {
-            // The batch was stored before `segment.bytes` was lowered. It gets a segment of its own.
+            // This is a single batch that is larger than `segment.bytes`. It gets a segment of its own.
             Arc::make_mut(&mut config).segment_bytes = u32::try_from(found).unwrap_or(u32::MAX);
         }
         if config.refuses_above.is_some() {
-            // `retention.bytes` may have been lowered since the batches were stored, and must not reject the copy.
+            // This is `retention.bytes`, for a log that refuses appends at that size.
             Arc::make_mut(&mut config).refuses_above = None;
         }
         let options = AppendOptions {
             origin: Origin::Replication,
+            // Accept a batch even if its leader epoch is below the copy's latest.
             epoch_rule: LeaderEpochRule::TakeAny,
             ..AppendOptions::default()
         };
@@ -91,17 +102,20 @@ impl Log {
     /// If `source` ends with an empty segment after an offset gap, gives this copy the same segment, so that both logs load with the
     /// same log end offset.
     pub(crate) fn copy_last_gap(&self, source: &Log) -> Result<()> {
+        // The base offset of the source's active segment.
         let base = source.ends().0.segment_base;
         if base <= self.end_offset() {
             return Ok(());
         }
+        // A roll starts the new segment at the log end offset, so move that across the gap first.
         self.writer.lock().publish_end(base);
         self.roll_for_upkeep().map(drop)
     }
 
     /// Returns the log start offset, or the base offset of the first segment if a full truncation has left that higher.
     fn first_readable(&self) -> Offset {
-        // The segments are read first, because retention raises the log start offset before it deletes a segment.
+        // Read the segments before the log start offset. Retention raises that offset before it deletes a segment, so the opposite order
+        // could pair an old offset with a new first segment, which would look like a full truncation.
         let base = self.segments().first().map(|first| first.base_offset());
         self.start_offset().max(base.unwrap_or(Offset::ZERO))
     }
@@ -130,6 +144,7 @@ impl Log {
 /// Reads whole batches into `buffer`, which grows if the first batch does not fit. Returns the number of bytes read.
 fn read_at(log: &Log, from: Offset, max_bytes: usize, buffer: &mut Vec<u8>) -> Result<usize> {
     if from >= log.end_offset() {
+        // There is nothing to read, but a closed or deleted log must still fail.
         return log.check_open().map(|()| 0);
     }
     let options = ReadOptions {

@@ -57,8 +57,8 @@ impl Log {
                 copy_file(self.local.fs(), &from, fs, &path_of(dir, base, kind), cap)?;
             }
         }
-        // End the copy with an empty segment and a snapshot without producers. A later recovery starts from there, and finds no
-        // producers.
+        // End the copy with an empty segment and a snapshot without producers. The broker then restores the producer state from that
+        // snapshot, instead of rebuilding it from the batches. At offset 0 there are no batches, so no snapshot is needed.
         let end = self.end_offset();
         fs.open(&path_of(dir, end, SegmentFileKind::Log), OpenMode::Create)?
             .sync()?;

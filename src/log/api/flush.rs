@@ -37,6 +37,7 @@ impl Log {
         Self::start_flushes(logs.iter());
         let mut outcomes = Vec::with_capacity(logs.len());
         while let Some(log) = logs.get(outcomes.len()) {
+            // Use threads if at least two logs are left, and if the manager may start threads and its last sync was slow.
             if outcomes.len() + 1 < logs.len() && log.local.shared().overlaps_syncs() {
                 let rest: Vec<_> = (outcomes.len()..logs.len()).collect();
                 let run = |&at: &usize| flush(at, &logs[at]);
@@ -69,6 +70,7 @@ impl Log {
     /// takes the log directory offline, because the content of the disk is then unknown.
     pub fn flush_to(&self, upto: Offset) -> Result<()> {
         self.local.check_changeable()?;
+        // The second argument is the limit for the recovery point.
         self.flusher.flush(upto, upto)
     }
 
@@ -108,6 +110,7 @@ impl Log {
     /// processes can skip its synced part. A failure is not returned, because they then only have to scan more of the segment. A failure
     /// that may have lost data still takes the directory offline.
     pub(crate) fn summarize(&self) {
+        // `position` is the size of the active segment.
         if self.published.ends().0.position >= crate::log::writer::SUMMARY_BYTES_MIN
             && let Err(error) = self.flusher.summarize()
         {
@@ -183,10 +186,11 @@ impl Log {
             self.abandon();
             return Ok(());
         }
-        // Complete a segment swap or a truncation that has failed halfway. If that fails, the close fails too, and reports this first
-        // error.
+        // Complete a segment swap or a truncation that has failed halfway. If that fails, `flusher.close` below fails too, and the error
+        // from here is returned as the cause.
         let resumed = self.resume();
-        // The files of the key index, which finds records by key, are deleted if they may still have the keys of removed records.
+        // The key index finds records by key. If its files reflect another version of the log, they may still have the keys of removed
+        // records, so they are deleted.
         if self.key_files.is_outdated(self.version()) {
             self.key_files.discard();
         }
@@ -204,6 +208,7 @@ impl Log {
     #[doc(hidden)]
     pub fn abandon(&self) {
         self.local.mark_closed();
+        // Only a read-only log has a refresher, which watches its files for another process's changes.
         if let Some(refresher) = &self.refresher {
             refresher.stop_watching();
         }

@@ -196,6 +196,7 @@ impl Log {
     pub fn leave_high_watermark_to_caller(&self) -> Result<()> {
         self.local.check_changeable()?;
         let mut writer = self.writer.lock();
+        // The application has now chosen, which ends a provisional choice by `hold_watermark`.
         self.published.set_watermark_held(false);
         writer.make_watermark_manual();
         Ok(())
@@ -205,6 +206,7 @@ impl Log {
     /// opens the log, and chooses whether the high watermark is manual.
     pub(crate) fn hold_watermark(&self) {
         let mut writer = self.writer.lock();
+        // A high watermark that is already manual is not marked as held, so that `release_watermark` leaves it manual.
         self.published
             .set_watermark_held(!writer.is_watermark_manual());
         writer.make_watermark_manual();
@@ -302,6 +304,7 @@ impl Log {
                 "the leader epoch {epoch} at offset {start_offset}: neither may be negative"
             )));
         }
+        // Complete a segment swap or a truncation that has failed halfway, because the log rejects changes until then.
         self.resume()?;
         let mut writer = self.writer.lock();
         writer.check_writable()?;

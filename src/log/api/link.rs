@@ -31,7 +31,7 @@ pub(crate) trait Consumers: Debug + Send + Sync {
     /// A group's position, made durable first.
     fn durable_position(&self, log: &Log, group: &str) -> Result<Option<Offset>>;
 
-    /// The offset of the first dead job, which its group keeps in the log because it has no dead letter.
+    /// The offset of the log's first dead job, if it has one.
     fn first_dead_job(&self, log: &Log) -> Option<Offset>;
 }
 
@@ -39,6 +39,7 @@ pub(crate) trait Consumers: Debug + Send + Sync {
 pub(crate) trait OwnerDirs: Debug + Send + Sync {
     /// The log's entries in the checkpoint files of its directory.
     fn stored(&self, log: &Log) -> Result<Stored>;
+
     /// Whether the manager was opened as a consumer. A cursor at the log end then refreshes the log.
     fn is_consumer(&self) -> bool;
 
@@ -70,6 +71,7 @@ pub(crate) struct Link {
     /// Whether a position may be beyond the log end, because a crash or a repair shortened the log. The first append rewinds such
     /// positions.
     needs_rewind: AtomicBool,
+    /// Set only for a log of a read-only manager.
     owner: OnceLock<Arc<dyn OwnerDirs>>,
     /// The last write that found no space.
     refused: Mutex<Option<Box<Refused>>>,
@@ -106,8 +108,8 @@ impl Log {
     /// Replaces a corrupt writer history (`klog.writers`) with a valid file that records the loss. The history is a part of the log's
     /// identity, which offset commits refer to.
     ///
-    /// A consumer in another process reads that file again only once it has been replaced. Until then its commits would refer to the lost
-    /// history, and would be ignored.
+    /// The replacement matters to a consumer in another process, which reads the file again only once it has been replaced. Without it,
+    /// that consumer's commits would keep referring to the lost history, and would be ignored.
     pub(crate) fn replace_corrupt_history(&self) -> Result<()> {
         if self
             .identity()?
@@ -160,6 +162,7 @@ impl Log {
         {
             self.notify_listener(|listener| listener.before_first_append(self));
             while let Err(error) = consumers.rewind_to_end(self) {
+                // Storing the lowered positions may fail for lack of space. The manager then frees some, and the loop tries again.
                 self.retry_if_space_is_freed(error, Need::of(self, Request::of(0)))?;
             }
             self.link.needs_rewind.store(false, Ordering::SeqCst);
@@ -177,13 +180,14 @@ impl Log {
             let position = consumers.position(self, group);
             position.is_ok_and(|position| position >= Some(offset))
         };
-        // `first_unconsumed` checks the durable positions. It comes last, because it costs a sync.
+        // `has_passed` is a cheap first check of positions that may not be durable yet. `first_unconsumed` repeats it with the durable
+        // positions, and comes last because it costs a sync.
         !config.retention_groups.is_empty()
             && config.retention_groups.iter().all(has_passed)
             && self.first_unconsumed() >= offset
     }
 
-    /// The position and name of the slowest group in `klog.retention.groups`. A missing or unreadable position counts
+    /// The durable position and the name of the slowest group in `klog.retention.groups`. A missing or unreadable position counts
     /// as the log start offset.
     fn slowest_group(&self) -> Option<(Offset, String)> {
         self.slowest_group_by(Consumers::durable_position)
@@ -194,7 +198,8 @@ impl Log {
         self.slowest_group_by(Consumers::position)
     }
 
-    /// Whether committing `offset` advances a group in `klog.retention.groups`.
+    /// Whether committing `offset` releases held records: `group` is in `klog.retention.groups`, and `offset` is beyond both its position
+    /// and the log start offset.
     pub(crate) fn advances_hold(&self, group: &str, offset: Offset) -> bool {
         let position = || self.link.consumers.get()?.position(self, group).ok()?;
         self.config()
@@ -204,6 +209,7 @@ impl Log {
             && offset > position().unwrap_or(Offset::ZERO).max(self.start_offset())
     }
 
+    /// As [`Self::slowest_group`], with `position` as the way to read a group's position.
     fn slowest_group_by(
         &self,
         position: impl Fn(&(dyn Consumers + 'static), &Log, &str) -> Result<Option<Offset>>,
@@ -232,7 +238,7 @@ impl Log {
         };
         let start = self.start_offset();
         let end = self.end_offset();
-        // The end of the first segment that has readable records.
+        // `from_floor` returns the segments from the one that holds `start` on. That one ends where the second begins.
         let first_end = self
             .segments()
             .from_floor(start)
@@ -276,7 +282,7 @@ impl Log {
         let (position, group) = self
             .slowest_group()
             .filter(|(position, _)| *position < start)?;
-        // With `expires_unconsumed`, only the maximum age deletes unconsumed records, and a size limit never does.
+        // With `expires_unconsumed`, a size limit never deletes unconsumed records. The cause must then be the maximum age, not `key`.
         let key = if self.config().rules.expires_unconsumed {
             "the maximum age"
         } else {
@@ -298,8 +304,8 @@ impl Log {
         {
             let position = |group: &String| consumers.position(self, group).ok().flatten();
             if let Some(slowest) = self.config().retention_groups.iter().map(position).min() {
-                // A group without a readable position has consumed nothing. The difference is negative if all groups are beyond the
-                // deleted offsets.
+                // `slowest` is `None` if any group has no readable position, because `None` sorts first. That group has consumed nothing.
+                // If all groups are beyond the deleted offsets, the difference below is negative and counts as 0.
                 let first = slowest.unwrap_or(Offset::ZERO).max(deleted.start);
                 self.counters
                     .deleted_unread(u64::try_from(deleted.end - first).unwrap_or(0));

@@ -1,5 +1,8 @@
 //! The methods that read a log. `read/mod.rs` does the reading, without a lock. This file repeats a read that a truncation or a
 //! deletion has overlapped, so that every result describes one state of the log.
+//!
+//! A *read-only* log shows a directory that another process writes. It learns of that process's changes only when it is *refreshed*, so a
+//! read that fails on such a log is repeated after a refresh.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -129,6 +132,7 @@ impl Log {
         loop {
             let resolved = self.resolve_start(start);
             match self.consistently(|| read(resolved)) {
+                // `EARLIEST` now stands for another offset, so read again. Any other `start` always resolves to itself.
                 Err(e)
                     if e.kind() == ErrorKind::OffsetOutOfRange
                         && resolved != self.resolve_start(start) => {}
@@ -141,7 +145,7 @@ impl Log {
     /// missing file or corrupt data. A read-only log (one with a `refresher`) may also not know the latest appends yet.
     #[cold]
     fn may_be_stale(&self, error: &Error) -> bool {
-        // The offset is out of range, but not below the log start offset, so it is beyond the known end.
+        // An offset that is out of range, but not below the log start offset, is beyond the known end.
         let is_beyond_end = self.refresher.is_some()
             && error.kind() == ErrorKind::OffsetOutOfRange
             && error.offset() >= Some(self.start_offset().0);
@@ -156,12 +160,15 @@ impl Log {
             let truncations = self.published.truncations();
             let list = self.published.borrow_segments();
             let result = read();
-            let lacks_data = result.as_ref().is_err_and(|e| self.may_be_stale(e));
-            let is_outdated = lacks_data && !Arc::ptr_eq(&list, &self.segments());
-            // The result is final if no truncation overlapped the read, and neither a newer segment list nor a refresh could change it.
+            let may_be_stale = result.as_ref().is_err_and(|e| self.may_be_stale(e));
+            let has_newer_list = may_be_stale && !Arc::ptr_eq(&list, &self.segments());
+            // The result is final if all three hold:
+            // - No truncation overlapped the read.
+            // - The read did not fail on a segment list that has been replaced since.
+            // - No refresh could cure the failure. `refresh_for_read` refreshes a read-only log, and returns whether to read again.
             if self.published.is_unchanged_since(truncations)
-                && !is_outdated
-                && !(lacks_data && self.refresh_for_read(&mut refreshes)?)
+                && !has_newer_list
+                && !(may_be_stale && self.refresh_for_read(&mut refreshes)?)
             {
                 return result;
             }

@@ -25,8 +25,9 @@ impl Log {
         let Some(refresher) = &self.refresher else {
             return Ok(Refreshed::UpToDate);
         };
-        // The caller has read `stored` earlier, and the checkpoint files may have changed since. They are in the log directory, so its
-        // current version must not be recorded as applied. It is replaced with 0, which means unknown.
+        // The refresh records the versions in `before` as applied, so that later refreshes can skip work. That would be wrong for `parent`,
+        // the version of the log directory: the checkpoint files there may have changed since the caller read `stored`. So `parent` is set
+        // to 0, which means unknown.
         let before = refresher
             .versions(AsOf::Now)
             .map(|now| Versions { parent: 0, ..now });
@@ -66,11 +67,13 @@ impl Log {
         Ok(())
     }
 
-    /// Waits for a running refresh, and repeats the last one if it has failed. This keeps the caller from seeing a half-applied refresh. In
-    /// that state the log may already show a compacted segment, but not yet the newer records for whose keys compaction has removed the
-    /// older ones. Those keys would seem to be missing.
+    /// Waits for a running refresh, and repeats the last one if it has failed, so that the caller does not see a half-applied refresh.
+    ///
+    /// For example, compaction removes a key's old record because a newer one exists. A half-applied refresh may show the compacted segment
+    /// but not yet the newer record, and the key would seem to be missing.
     pub(crate) fn complete_refresh(&self) -> Result<()> {
         match &self.refresher {
+            // `has_failed` does the waiting.
             Some(refresher) if refresher.has_failed() => self.catch_up_with_owner(),
             _ => Ok(()),
         }
@@ -132,7 +135,7 @@ impl Log {
     /// Starts to watch the files of a read-only log if possible, and returns their versions.
     pub(crate) fn watch_files(&self, as_of: AsOf) -> Option<Versions> {
         let refresher = self.refresher.as_ref()?;
-        // Otherwise the watch starts only after several checks, so that a short inspection creates none.
+        // A watch normally starts only after several checks, so that a short inspection creates none. This call skips that delay.
         refresher.expect_refreshes();
         refresher.versions(as_of)
     }
@@ -164,7 +167,8 @@ impl Log {
     }
 
     /// Refreshes a read-only log after a read has failed on outdated state. `refreshes` counts the refreshes for that read. Returns
-    /// whether to read again: always after the first refresh, and then as long as each refresh changes the segments.
+    /// whether to read again: always after the first refresh, and then as long as each refresh changes the segment list or truncates the
+    /// log, up to `ATTEMPTS_MAX` refreshes.
     pub(super) fn refresh_for_read(&self, refreshes: &mut usize) -> Result<bool> {
         if self.refresher.is_none() || *refreshes >= ATTEMPTS_MAX {
             return Ok(false);

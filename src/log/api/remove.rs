@@ -24,6 +24,7 @@ impl Log {
 
     /// As [`Self::expired`], with the limits of `config`.
     pub(crate) fn expired_under(&self, config: &LogConfig) -> Result<Expired> {
+        // The closures return the offsets from which records are kept: for consumer groups, and for the failed jobs of a work queue.
         self.remover.expired(
             config,
             || self.consumed_segments_end(),
@@ -42,8 +43,10 @@ impl Log {
         self.local.check_changeable()?;
         let expired = self.expired_under(config)?;
         if expired.segments > 0 {
-            // The warning names the size limit, because by default retention by age keeps unconsumed records (`link.rs`).
+            // Warn if a group in `klog.retention.groups` loses records that it has not consumed. The warning gives the size limit as the
+            // cause, because by default retention by age keeps such records (`link.rs`).
             self.warn_of_unconsumed(expired.log_start, "retention.bytes");
+            // `count_unread` adds those records to a metric, and returns its argument.
             self.count_unread(self.remover.begin_retention(&expired))?;
         }
         Ok(expired.segments > 0)
@@ -172,7 +175,8 @@ impl Log {
         self.remover.replace_segments(new, old, shape)?;
         if self.local.health().space().any_budget().is_some() {
             // The directory has a size limit, or is on the disk of a store (klog's `Store` API). The space reserved for compaction then
-            // fits only one group of segments, so the old files are removed at once. A failed removal stays queued.
+            // fits only one group of segments, so the old files are removed at once: at the time `i64::MAX` all are due. A failed removal
+            // stays queued.
             let _ = self.remove_due(TimestampMs(i64::MAX));
             // The free space that the directory keeps for this log depends on its largest segment, which the swap may have changed.
             self.writer.lock().update_demand();
@@ -183,6 +187,7 @@ impl Log {
     /// Adds the new segments to the log's *manifest*, the file by which loading notices a lost segment. Does nothing unless the log has a
     /// manifest or belongs to a store (klog's `Store` API).
     pub(crate) fn list_new_segments(&self) {
+        // `false`: a closed log does not write the file. Only `close` itself passes `true`.
         self.remover.list_new_segments(false);
     }
 
@@ -211,7 +216,8 @@ impl Log {
     /// Runs the deletion `delete`. Derived files, such as indexes, that do not fit on the disk meanwhile are *spilled*: kept in
     /// memory.
     pub(crate) fn spilling<T>(&self, delete: impl FnOnce() -> T) -> T {
-        // A crash loses spilled files, so the checkpointed recovery point must not rise while they exist.
+        // A crash loses spilled files, so the checkpointed recovery point must not rise while they exist. `limit_checkpoint` records the
+        // current one as the limit.
         self.published.limit_checkpoint();
         spill::allow(delete)
     }

@@ -34,8 +34,9 @@ use crate::types::Offset;
 /// A change for which the manager is asked to free space.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Need<'a> {
+    /// The log that is changed, if the change is charged to one.
     pub(crate) log: Option<&'a Log>,
-    /// The space that the change needs. The default request is that of a new log.
+    /// The space that the change needs. The default value, together with no `log`, stands for the space of a new log.
     pub(crate) request: Request,
     /// A topic whose records must not be deleted, because its configuration is about to change.
     pub(crate) spared: Option<&'a str>,
@@ -43,7 +44,8 @@ pub(crate) struct Need<'a> {
     pub(crate) is_impatient: bool,
     /// Where the manager records that it has deleted unread records for this change.
     pub(crate) losses: Option<&'a Losses>,
-    /// The encoded batches of a write that has only tombstones, with their logs.
+    /// The encoded batches of a write that has only tombstones, with their logs. In a directory that is already beyond its limit, the
+    /// manager checks whether they really delete a value.
     pub(crate) tombstones: &'a [(&'a Log, &'a [u8])],
 }
 
@@ -92,7 +94,7 @@ pub(crate) struct Refused {
     pub(crate) request: Request,
     /// The bytes that count against the log's own limit.
     pub(crate) own_bytes: u64,
-    /// For an atomic write, the log at which it failed.
+    /// For a write to several logs, the log at which it failed. Otherwise this is empty.
     pub(crate) log: Weak<Log>,
 }
 
@@ -110,12 +112,14 @@ impl Log {
         losses: &Losses,
     ) -> Result<Rank> {
         let (bytes, batches) = incoming.batches();
-        // A higher rank is tried before anything is deleted: the caller's choice, or else `Relief` for a batch of tombstones.
+        // If a plain attempt has failed where there is a relief reserve, try a higher rank before anything is deleted.
         if rank == Rank::Plain && self.has_relief_for(&error) {
             match chosen {
+                // The caller has left the choice open, and the append is one batch of tombstones.
                 None if batches == 1 && self.only_deletes(bytes) => {
                     return Ok(Rank::Relief { loan: 0 });
                 }
+                // No higher rank applies, so space is freed below.
                 None | Some(Rank::Plain) => {}
                 Some(higher) => return Ok(higher),
             }
@@ -136,9 +140,11 @@ impl Log {
     #[cold]
     pub(super) fn should_borrow(&self, error: &Error, incoming: &Incoming<'_>) -> bool {
         let (bytes, batches) = incoming.batches();
-        // Only a directory without a relief reserve borrows. A thread that is already borrowing gains nothing from another attempt.
-        let is_disk_full = error.is_no_space() && error.is_io() && !self.has_relief_for(error);
-        is_disk_full && !is_borrowing() && batches == 1 && self.only_deletes(bytes)
+        // The operating system has reported a full disk (`is_io`), not one of klog's own checks.
+        let is_disk_full = error.is_no_space() && error.is_io();
+        // Where there is a relief reserve, tombstones use that instead. A thread that is already borrowing gains nothing by trying again.
+        let may_borrow = is_disk_full && !self.has_relief_for(error) && !is_borrowing();
+        may_borrow && batches == 1 && self.only_deletes(bytes)
     }
 
     /// Whether `error` comes from a size limit or from the disk of a store. Only those have a relief reserve.
@@ -156,6 +162,7 @@ impl Log {
         }
         let request = need.request;
         self.ask_for_space(error, need).inspect_err(|_| {
+            // Remember the write, so that `free_space(0)` can free space for it later.
             self.note_refusal(Refused {
                 request,
                 own_bytes: request.bytes,
@@ -201,7 +208,7 @@ impl Log {
         self.local.shared().spaces().waiters()
     }
 
-    /// Runs the compaction or the split of segments that have `bytes` in all.
+    /// Runs `rewrite`, the compaction or split of segments with a total size of `bytes`, under the directory's space accounting.
     pub(crate) fn rewriting<T>(&self, bytes: u64, rewrite: impl FnOnce() -> T) -> T {
         self.local.health().space().rewriting(bytes, rewrite)
     }
@@ -211,6 +218,7 @@ impl Log {
         self.local.health().space().obsolete_bytes_max()
     }
 
+    /// Fails if an append of `bytes` would exceed the log's own limit.
     pub(crate) fn check_own_limit(&self, bytes: u64) -> Result<()> {
         self.writer.lock().check_own_limit(bytes, &self.config())
     }
@@ -230,6 +238,7 @@ impl Log {
 
     /// An upper bound for the headroom that one batch of `bytes` adds in the directory.
     pub(crate) fn headroom_added_by(&self, bytes: u64) -> u64 {
+        // `rewrite` is how many of the bytes a later rewrite may have to copy. The result is the headroom with them, less that without.
         let rewrite = request_for(bytes, 1, &self.config(), Rank::Plain).rewrite;
         let added = |budget: Budget| budget.rewrite_headroom(rewrite) - budget.rewrite_headroom(0);
         self.budget().map_or(0, added)
@@ -256,8 +265,10 @@ impl Log {
         let all = self.segments();
         let start = self.start_offset();
         let config = self.config();
+        // The segments from the one that holds the log start offset on.
         let segments = all.from_floor(start);
-        // The bytes of the first segment that are below the log start offset, and are not copied.
+        // The bytes of the first segment that are below the log start offset, and are not copied. If no batch is found at or after that
+        // offset, the whole segment counts.
         let deleted = segments.first().map_or(0, |first| {
             let position = first.position_of(start, first.size_bytes());
             position.ok().flatten().unwrap_or(first.size_bytes())
@@ -268,7 +279,7 @@ impl Log {
             .sum::<u64>()
             .saturating_sub(deleted);
         // The headroom for rewrites must fit the copy's largest segment. The copy divides an oversized segment between its batches, so only
-        // a segment with a single batch keeps its size. The first segment is skipped if records at its start are deleted.
+        // a segment with a single batch keeps its size. The first segment is not copied whole if `deleted > 0`, so it is skipped.
         let unsplittable = segments
             .iter()
             .skip(usize::from(deleted > 0))
@@ -295,6 +306,7 @@ impl Log {
             bytes,
             // The estimate for all bytes together and the sum of the estimates per segment are both upper bounds, so the lower is used.
             rolls: segments_for(bytes).min(one_by_one.sum()),
+            // This supplies the rank, and the size that a rewrite may have to copy.
             ..request_for(largest, 1, &config, Rank::Plain)
         }
     }
@@ -304,7 +316,7 @@ impl Log {
         let Some(budget) = self.budget() else {
             return Ok(());
         };
-        // An empty active segment is not rolled.
+        // `position` is the size of the active segment. An empty one is not rolled, and needs no space.
         if self.ends().0.position == 0 {
             return Ok(());
         }
@@ -316,6 +328,8 @@ impl Log {
             ..Request::default()
         };
         let space = Arc::clone(self.local.health().space());
+        // Until the request fits, ask the manager to free space, as if a write had failed at the limit (`space.full()` is that error). The
+        // rank that it returns may include a loan.
         while space
             .usage()
             .is_some_and(|usage| usage.shortfall(&request) > 0)
@@ -348,16 +362,17 @@ impl Log {
                 log: Weak::new(),
             }
         };
-        // The request may be that of an earlier write. Its rank is capped at `Relief`, and its loan is dropped, because a loan is valid for
-        // one attempt only.
+        // The request may be that of an earlier write. Its rank is capped at `Relief`, so an essential write is treated like tombstones.
+        // Its loan is dropped, because a loan is valid for one attempt only.
         request.rank = request.rank.min(Rank::Relief { loan: 0 }).with_loan(0);
-        // An atomic write may have failed at the limit of another log.
+        // A write to several logs may have failed at the limit of another log. If that log is still open, the space is freed there.
         let other = log.upgrade().filter(|log| log.check_open().is_ok());
         let log = other.as_deref().unwrap_or(self);
         while let Err(error) = log.check_space(&request, own_bytes) {
             let mut need = Need::of(log, request);
             need.is_impatient = true;
             match self.ask_for_space(error, need) {
+                // Not enough could be freed. That is the result false, unless this log was closed meanwhile.
                 Err(e) if e.lacks_space() => return self.check_open().map(|()| false),
                 freed => request.rank = freed?,
             }
@@ -385,6 +400,7 @@ impl Log {
         health.check()?;
         self.check_own_limit(own_bytes)?;
         health.space().check(request)?;
+        // The disk itself is tested only if an operation has recently failed for lack of space.
         if health.is_full() {
             health.space().probe_disk(request.bytes)?;
         }
