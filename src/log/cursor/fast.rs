@@ -15,10 +15,10 @@ impl Cursor {
     /// A point read: fills the buffer with only the batch at the cursor's position, if the caller is unlikely to want more. Returns
     /// false if the general path must read instead.
     pub(super) fn read_one_batch(&mut self, max_records: usize) -> Result<bool> {
-        // With the default read size (0), the first call after a seek must ask for one record. Otherwise the options must ask for the
-        // smallest possible reads, of 1 byte.
         let wants_one_batch = match self.options.read_bytes {
+            // With the default read size, a call for one record directly after a seek suggests a lookup, not a scan.
             0 => max_records == 1 && self.last_read_bytes == 0,
+            // A read size of 1 byte asks for one batch at a time, because a batch is always read whole.
             bytes => bytes == 1,
         };
         // A point read fetches up to `POINT_BYTES_MAX` bytes, so it cannot respect a lower limit on the batch size. 0 means no limit.
@@ -31,6 +31,7 @@ impl Cursor {
         let (end, watermarks) = log.published.ends();
         let upper = self.options.isolation.limit(end, watermarks);
         let segments = log.published.borrow_segments();
+        // `segment` holds `next`, the offset to read. If that offset is not readable, the general path reports the error or the end.
         let [segment, later @ ..] = segments.from_floor(self.next) else {
             return Ok(false);
         };
@@ -40,23 +41,27 @@ impl Cursor {
         // The part of the segment that may be read: below the log end, and below the isolation's limit.
         let mut extent = end.extent_of(segment, later.first());
         extent.limit = extent.limit.min(upper);
+        // `point_bytes`, the size of the previous batch, is the estimate for this one.
         let found = segment.read_point(self.next, extent, self.point_bytes, &mut self.buffer);
+        // A truncation that overlapped the read may have replaced the bytes.
         if !log.published.is_unchanged_since(truncations) {
             return Ok(false);
         }
-        // The general path handles a batch that may be aborted, corruption, and a segment that was deleted meanwhile.
         let point = match found {
+            // Use the batch, unless it is transactional and the cursor is read-committed. Such a batch may have been aborted.
             Ok(Some(point))
                 if !point.is_transactional || self.options.isolation != Isolation::TxnCommitted =>
             {
                 point
             }
             Err(e) if !e.is_not_found() && !e.is_corrupt_data() => return Err(e),
+            // The general path handles the rest: a batch that may be aborted, no batch, a deleted segment and corruption.
             _ => return Ok(false),
         };
         // Count the bytes in the log's read metrics.
         log.counters.count_read(point.bytes.len());
         self.point_bytes = point.bytes.len();
+        // The batch is at `point.bytes` in the buffer. `origin` records where the buffer was read from, for error messages.
         self.origin = (segment.base_offset(), point.position);
         self.batch_at = point.bytes.start;
         self.filled = point.bytes.end;
@@ -77,8 +82,9 @@ impl Cursor {
         let first = self.batch_at;
         let buffer = &self.buffer[..self.filled];
         let decoded = &mut self.decoded;
+        // Records below this offset must be skipped.
         let mut next = self.next.max(self.wanted_from);
-        // Stop at a batch that has records to skip, or more records than the call still needs.
+        // Continue while the next batch has no records to skip, has no more records than the call still needs, and is complete.
         while let Some(rest) = buffer.get(self.batch_at..)
             && let Some(header) = BatchHeader::parse(rest)
             && header.base_offset >= next
@@ -89,6 +95,7 @@ impl Cursor {
             let before = decoded.len();
             let push = |parts| decoded.push(DecodedRecord { parts, batch_index });
             if !decoder::decode_plain(&header, bytes, push) {
+                // The batch is not plain, fails a check or has an unusual record. Undo it, and leave it to the general path.
                 decoded.truncate(before);
                 break;
             }

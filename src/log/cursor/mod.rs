@@ -66,8 +66,8 @@ pub struct Cursor {
     options: CursorOptions,
     /// Records below this offset are skipped. At first it is the requested offset, which may be inside a batch.
     ///
-    /// It is raised to the cursor's position at the start of a batch, because a corrupt batch may hold a record with a lower offset.
-    /// Returning that record would move the position back, and the cursor would read the same batch forever.
+    /// Before each batch is decoded, it is raised to `next`. A corrupt batch may hold a record with an offset below `next`. Returning that
+    /// record would move the position back, and the cursor would read the same batch forever.
     wanted_from: Offset,
     /// The offset at which the next read starts. Only a seek or a truncation moves it back to an earlier batch.
     next: Offset,
@@ -78,14 +78,14 @@ pub struct Cursor {
     last_read_bytes: usize,
     /// The size of the last batch that a point read (a read of one batch) has fetched, as an estimate for the next one.
     point_bytes: usize,
-    /// The position in `buffer` of the next batch to decode.
+    /// The position in `buffer` of the next batch to decode. Setting it to `filled` discards the rest of the buffer.
     batch_at: usize,
     decoder: RecordDecoder,
     /// Recognizes the batches of aborted transactions, for [`Isolation::TxnCommitted`].
     aborted: Aborted,
     /// The batch whose records are only partly decoded.
     current: Option<Current>,
-    /// The offset at which the isolation makes the cursor stop, if that is inside the batch in `buffer`.
+    /// The inner bound: the offset at which the isolation makes the cursor stop, if that is inside the batch in `buffer`.
     inner_bound: Option<Offset>,
     /// The records that were decoded for the last call.
     decoded: Vec<DecodedRecord>,
@@ -99,7 +99,7 @@ pub struct Cursor {
     pending: Option<(Error, Offset)>,
     /// The base offset of the segment, and the position in it, that `buffer` was read from.
     origin: (Offset, u64),
-    /// Whether the corruption at which a read-only log ends has been reported.
+    /// Whether the corruption that acts as the log end has been reported (see [`Self::ends_early`]).
     has_reported_end: bool,
     /// The truncation counter of the log for which the position and the read-ahead are valid.
     truncations: u64,
@@ -170,14 +170,14 @@ impl<'c> RecordSlice<'c> {
     pub fn iter(&self) -> impl ExactSizeIterator<Item = Record<'c>> + use<'c> {
         let slice = *self;
         // The records of a batch are adjacent, so the batch is looked up only when it changes.
-        let mut at = None;
+        let mut last_batch = None;
         self.decoded.iter().map(move |decoded| {
-            let (source, facts) = match at {
+            let (source, facts) = match last_batch {
                 Some((index, source, facts)) if index == decoded.batch_index => (source, facts),
                 _ => {
                     let info = slice.batch_info(decoded);
                     let source = slice.source(info);
-                    at = Some((decoded.batch_index, source, &info.facts));
+                    last_batch = Some((decoded.batch_index, source, &info.facts));
                     (source, &info.facts)
                 }
             };
@@ -275,6 +275,7 @@ impl Log {
     }
 }
 
+/// Limits how much `decoder` may decompress, by the log's configuration and by [`CursorOptions::batch_bytes_max`].
 fn set_limits(decoder: &mut RecordDecoder, log: &Log, options: CursorOptions) {
     let max_body_bytes = log.local.config().max_decompressed_message_bytes;
     decoder.set_max_body_bytes(to_usize(u64::from(max_body_bytes)));
@@ -289,6 +290,7 @@ impl Cursor {
     pub fn position(&self) -> Offset {
         // The position passes a corrupt range only once the caller has seen its error.
         let next = self.pending.as_ref().map_or(self.next, |(_, at)| *at);
+        // If the caller has given records back, the first of them comes next.
         self.decoded
             .get(self.returned)
             .map_or(next, |record| record.parts.offset)
@@ -422,18 +424,22 @@ impl Cursor {
         }
         self.decoded.clear();
         self.batch_infos.clear();
+        // The last call's records are no longer valid, so their decompressed bytes can be freed.
         self.decoder.discard_consumed();
+        // Return the error that the last call has deferred. A call for 0 records reads nothing, and leaves it pending.
         if max > 0
             && let Some((error, _)) = self.pending.take()
         {
             return Err(error);
         }
         while self.decoded.len() < max && self.decoder.inflated().len() < INFLATED_BYTES_MAX {
-            // The decoded records point into the buffer, so once there are any, it is not refilled before the next call.
+            // At the end of the buffer, stop if there are decoded records: they point into the buffer, so it must not be refilled.
+            // Otherwise refill it, and stop if the log has no more batches.
             let at_end_of_buffer = self.current.is_none() && self.batch_at >= self.filled;
             if at_end_of_buffer && (!self.decoded.is_empty() || !self.fill(max)?) {
                 break;
             }
+            // Between batches, try the fast path for whole uncompressed batches first.
             if self.current.is_none() && self.decode_plain_batches(max) {
                 continue;
             }
@@ -442,6 +448,7 @@ impl Cursor {
                     return Err(error);
                 }
                 // Return the valid records now and the error in the next call. Until then the position is after the last record.
+                // The offset of a record in a corrupt batch may be wrong, so the position is kept between `wanted_from` and `next`.
                 let at = self
                     .decoded
                     .last()
@@ -466,6 +473,7 @@ impl Cursor {
     fn stop_at(&mut self, bound: Offset) {
         self.decoded.retain(|decoded| decoded.parts.offset < bound);
         self.next = self.next.min(bound);
+        // When the batch is read again, skip the records that were already returned.
         self.wanted_from = self.next;
         self.current = None;
         self.batch_at = self.filled;
@@ -497,6 +505,7 @@ impl Cursor {
                     // The position of this error is the size that the buffer needs.
                     let needed = e.position().map_or(0, to_usize);
                     if needed <= self.buffer.len() {
+                        // Growing would not help, and the loop would never end.
                         return Err(e);
                     }
                     if needed > INFLATED_BYTES_MAX {
@@ -515,16 +524,18 @@ impl Cursor {
                     }
                     self.grow_buffer(needed)?;
                 }
-                // No readable offset follows this corruption. Report it once, and then treat it as the end of the log.
+                // The corruption has no offset to resume at, and ends the readable part of the log. Report it once, and then treat it as
+                // the end of the log.
                 Err(e)
                     if e.is_corrupt_data() && e.resume_offset().is_none() && self.ends_early() =>
                 {
                     let was_reported = std::mem::replace(&mut self.has_reported_end, true);
                     return if was_reported { Ok(false) } else { Err(e) };
                 }
-                // The read is empty although there are readable offsets, so the high watermark is inside the next batch. A read of whole
-                // batches omits that batch, but a cursor can return its records below the high watermark. So read that one batch without
-                // the isolation. `next_records` drops the records from the bound on.
+                // The read is empty, but has stopped below the isolation's limit (`readable_upto`). So that limit is inside the next batch,
+                // which a read of whole batches omits. A cursor can still return the batch's records below the limit. So read again without
+                // the isolation, and only that batch (`max_bytes = 1`). `next_records` drops the records from the limit on. Setting
+                // `inner_bound` also keeps this arm from matching twice.
                 Ok((read, _))
                     if read.bytes == 0
                         && self.inner_bound.is_none()
@@ -562,9 +573,10 @@ impl Cursor {
     ///   the last stable offset.
     #[cold]
     fn ends_early(&self) -> bool {
-        self.log.published.check_not_blocked().is_err()
-            || self.options.isolation == Isolation::TxnCommitted
-                && self.log.reader.check_no_lost_marker().is_err()
+        let is_read_only_and_corrupt = self.log.published.check_not_blocked().is_err();
+        let is_read_committed = self.options.isolation == Isolation::TxnCommitted;
+        is_read_only_and_corrupt
+            || (is_read_committed && self.log.reader.check_no_lost_marker().is_err())
     }
 
     /// Moves past the corrupt range that `error` reports, if it reports one.
@@ -627,6 +639,7 @@ impl Cursor {
         self.next = self.next.max(current.next_offset);
         let bytes = self.buffer.get(current.start..current.end);
         let batch = Batch::new(bytes.unwrap_or_default())?;
+        // The records of a compressed batch point into the decoder's buffer, so it has no `batch_start`.
         let batch_start = (!self.decoder.is_inflating()).then_some(current.start);
         let batch_index = u32::try_from(self.batch_infos.len()).unwrap_or(u32::MAX);
         self.batch_infos.push(BatchInfo {
@@ -645,7 +658,8 @@ impl Cursor {
                 &mut self.decoded,
             );
             if self.decoded.len() >= max || self.decoder.inflated().len() >= INFLATED_BYTES_MAX {
-                // The call is full. The next call continues in this batch, after the last decoded record.
+                // The call is full. The next call continues in this batch, after the last decoded record. A corrupt record may have any
+                // offset, so the position is kept between `wanted_from` and the end of the batch.
                 self.current = Some(current);
                 self.next = self.decoded.last().map_or(current.next_offset, |last| {
                     last.parts
@@ -661,7 +675,8 @@ impl Cursor {
                 .next_parts(&batch)
                 .map_err(|e| self.add_location(e, current.start))?
             else {
-                // Forget a batch that has yielded no record. Millions of those may precede the next wanted record.
+                // The batch has ended. If it has yielded no record, drop its entry in `batch_infos`. Millions of such batches may precede
+                // the next wanted record, and their entries would fill the memory.
                 if self
                     .decoded
                     .last()
@@ -697,7 +712,8 @@ impl Cursor {
         self.wanted_from = self.wanted_from.max(self.next);
         // Check the CRC before acting on the header: one flipped bit can make data look like a transaction marker.
         if header.magic > 2 || batch.compute_crc() != header.crc {
-            // Check the file too. If the batch is valid there now, the next call reads it again.
+            // Check the batch in the file too, because that error says where to resume. If the batch is valid there now, the cursor
+            // resumes at its current position, so the next call reads the batch again.
             let in_file = self.log.check_batch_at(self.next).err();
             let error = in_file.unwrap_or_else(|| {
                 self.add_location(
@@ -737,6 +753,7 @@ fn decode_fast(
     batch_index: u32,
     decoded: &mut Vec<DecodedRecord>,
 ) {
+    // The fast path handles the common (`usual`) encoding of a record. Both calls stop at any other record, and before the batch's last.
     decoder.skip_usual(batch, wanted_from);
     decoder.give_usual(batch, max, |parts| {
         if parts.offset >= wanted_from {

@@ -25,6 +25,7 @@ impl SharedTruncations {
         self.0.load(Ordering::SeqCst)
     }
 
+    /// Whether the cursor has dropped its reference to the counter, which leaves only this one.
     pub(crate) fn is_cursor_closed(&self) -> bool {
         Arc::strong_count(&self.0) == 1
     }
@@ -36,6 +37,7 @@ impl Cursor {
     #[cold]
     pub(super) fn handle_truncation(&mut self) -> Result<()> {
         if self.log.local.is_deleted() {
+            // This fails with the error for a deleted log.
             self.log.local.check_open()?;
         }
         let position = self.position();
@@ -44,9 +46,10 @@ impl Cursor {
         // Repeat until no truncation overlaps these reads, so that the values are consistent.
         let (truncations, removed, resume) = loop {
             let truncations = published.truncations();
+            // The lowest offset below `position` that was removed since the cursor last saw the counter, if any.
             let removed = published.first_removed_below(position, self.truncations);
             let first_base = published.segments().first().map(|s| s.base_offset());
-            // Resume at the first removed offset, unless the log now starts later.
+            // Resume at the first removed offset, unless the first segment or the log start offset is now later. `resume` is never `None`.
             let resume = removed.max(first_base).max(Some(published.start_offset()));
             if published.is_unchanged_since(truncations) {
                 break (truncations, removed, resume);
@@ -54,7 +57,9 @@ impl Cursor {
             std::hint::spin_loop();
         };
         let Some((removed, resume)) = removed.zip(resume) else {
-            // No record below the position was removed, so only the buffer is dropped.
+            // No record below the position was removed, so only the buffer is dropped. `seek` does that, but also changes two fields.
+            // It takes the newest counter, which may include a truncation that was not checked above. And it clears `has_reported_end`,
+            // so corruption at the end of the log would be reported twice. Both are set again.
             self.seek(position);
             self.set_truncations(truncations);
             self.has_reported_end = has_reported_end;
@@ -80,9 +85,11 @@ impl Cursor {
             "no record points into a buffer that is refilled"
         );
         let mut failures = 0;
+        // Whether reaching the end of a read-only log may still cause a refresh. That happens at most once per call.
         let mut may_refresh = self.refreshes;
         loop {
             let from = self.next;
+            // Try the fast path for a single batch, then the general read. `filled` is `Ok(false)` at the end of the log.
             let mut filled = match self.read_one_batch(max_records) {
                 Ok(false) => self.read_batches(),
                 other => other,
@@ -93,23 +100,27 @@ impl Cursor {
                 && matches!(filled, Ok(true))
                 && let Err(error) = self.log.refresh_if_overwritten()
             {
+                // This marks the whole buffer as consumed.
                 self.batch_at = self.filled;
                 filled = Err(error);
             }
             if self.log.published.truncations() == self.truncations {
-                if !matches!(filled, Ok(false)) || !may_refresh {
+                // No truncation has happened, so the result is valid. It is final, unless a refresh may find more records at the end.
+                let is_at_end = matches!(filled, Ok(false));
+                if !(is_at_end && may_refresh) {
                     return filled;
                 }
-                // At the end of a read-only log that was opened for a consumer, refresh it once and read again.
+                // `refresh_at_end` refreshes only a log that was opened for a consumer, and returns whether there may be more to read.
                 may_refresh = false;
                 if !self.log.refresh_at_end()? {
                     return filled;
                 }
+                // Read again, unless the refresh itself has changed the counter.
                 if self.log.published.truncations() == self.truncations {
                     continue;
                 }
             }
-            // The counter has changed, so the read is discarded.
+            // The counter has changed, so the read is discarded. The read may have advanced `next`, which is undone.
             self.next = from;
             self.handle_truncation()?;
             // On a read-only log, a failed read causes a refresh. That may reload the log and change the counter every time, so the retries
