@@ -6,7 +6,11 @@
 //! - [`ActiveScan`]: how much of the active segment is checked.
 //! - [`StrictRecovery`]: whether the policy is overridden, so that only a torn tail is truncated. This is the default for a *store*, klog's
 //!   API for applications, because its logs have no replicas.
-//! - [`Custody`]: who is loading, and therefore who keeps the bytes that are removed from a corrupt log.
+//! - [`Custody`]: who is loading, and therefore who keeps the bytes that are removed from a corrupt log. Normal loading saves them in the
+//!   *quarantine*, a subdirectory of the partition directory.
+//!
+//! A command of the `klog` tool may work on selected logs only, although it loads the others too. Those other logs are *spared*: the
+//! command must not repair them as a side effect.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -29,18 +33,19 @@ pub(crate) struct CorruptionRules {
     pub(crate) active_scan: ActiveScan,
     pub(crate) strict: StrictRecovery,
     pub(crate) custody: Custody,
-    /// Whether a command that works only on some logs ([`Custody::Only`]) has not selected this log. If such a log is corrupt, it is left
-    /// unchanged and loading it fails with CANCELLED, whatever the policy is.
+    /// Whether this log is spared. If it is corrupt, it is then left unchanged and loading it fails with CANCELLED, whatever the policy is.
+    /// Only [`Self::of_log`] sets this.
     pub(crate) is_spared: bool,
 }
 
 /// How much of the active segment is checked when a log is loaded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum ActiveScan {
-    /// Recovery may skip the synced part of a large segment, and so leaves corruption there to its readers.
+    /// Recovery after a crash may skip the synced part of a large segment, which the crash cannot have torn. Corruption in that part is
+    /// found only when a reader reaches it.
     Unsynced,
-    /// The synced part may be skipped as with `Unsynced`, but even in a read-only log. This is for a caller that verifies every batch
-    /// itself, such as a backup.
+    /// As `Unsynced`, but that variant applies only to normal loading, and this one also to a read-only open. It is for a caller that
+    /// verifies every batch itself, such as a backup.
     LeftToCaller,
     /// Recovery after a crash scans the whole segment.
     #[default]
@@ -56,19 +61,24 @@ impl CorruptionRules {
         custody: Custody,
         strict: StrictRecovery,
     ) -> Self {
-        // The caller passes a `strict` other than `Never` only if `klog.on.corruption` has its default: unset, or `fail` in a store.
-        let has_default_policy = !matches!(strict, StrictRecovery::Never);
-        // A store that is set to salvage scans the whole active segment, to find corruption that earlier startups have skipped.
-        let salvages_active =
-            broker.rules.salvages_active_segments && broker.on_corruption == OnCorruption::Salvage;
-        // Skipping the synced part is for an application (`Purpose::Program`) with default settings. The command-line tool, an explicit
-        // policy and `klog.verify.on.open` all get the full scan after a crash.
-        let active_scan = if salvages_active && matches!(custody, Custody::Quarantine) {
+        // A store that is set to salvage scans the whole active segment at every normal startup. That finds the corruption which earlier
+        // startups have skipped. Only a store sets `salvages_active_segments`.
+        let salvages_active = broker.rules.salvages_active_segments
+            && broker.on_corruption == OnCorruption::Salvage
+            && matches!(custody, Custody::Quarantine);
+        // The default of `klog.on.corruption` is `fail` in a store, and unset elsewhere. Any other value is a *chosen* policy, which turns
+        // strict recovery off. So `strict` is `Never` exactly if a policy was chosen.
+        let has_chosen_policy = matches!(strict, StrictRecovery::Never);
+        // Only an application (`Purpose::Program`) with default settings skips the synced part after a crash. A chosen policy,
+        // `klog.verify.on.open` and the command-line tool each require the full scan.
+        let needs_full_scan =
+            has_chosen_policy || broker.verify_on_open || purpose != Purpose::Program;
+        let active_scan = if salvages_active {
             ActiveScan::Always
-        } else if has_default_policy && !broker.verify_on_open && purpose == Purpose::Program {
-            ActiveScan::Unsynced
-        } else {
+        } else if needs_full_scan {
             ActiveScan::AfterCrash
+        } else {
+            ActiveScan::Unsynced
         };
         Self {
             policy: broker.on_corruption,
@@ -84,13 +94,14 @@ impl CorruptionRules {
     pub(super) fn is_strict(&self, fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
         match (self.strict, &self.custody, dir.parent()) {
             (StrictRecovery::Always, ..) => Ok(true),
-            // Only a normal load and a dry run ask `applies` about the log directory. A read-only log removes nothing, so it needs no such
-            // protection.
+            // `root` is the log directory. It is checked for normal loading, and for a dry run, which must predict normal loading.
             (
                 StrictRecovery::Where(applies),
                 Custody::Quarantine | Custody::DryRun(_),
                 Some(root),
             ) => applies(fs, root),
+            // This covers `Never`, and `Where` with any other custody. A read-only open removes nothing, so it needs no protection, and
+            // `klog repair` has already chosen truncation.
             _ => Ok(false),
         }
     }
@@ -132,11 +143,11 @@ pub(crate) enum StrictRecovery {
 /// Who is loading the log. That determines who preserves the bytes that loading removes from a corrupt log.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Custody {
-    /// Normal loading, which saves the bytes in the *quarantine*, a subdirectory of the partition directory.
+    /// Normal loading, which saves the bytes in the quarantine.
     #[default]
     Quarantine,
-    /// A command that works only on the listed logs. They and `__consumer_offsets` are loaded as with `Quarantine`. Any other log is loaded
-    /// only if it is not corrupt.
+    /// A command that works only on the listed logs. They and `__consumer_offsets` are loaded as with `Quarantine`. Any other log is
+    /// spared: it is loaded only if it is not corrupt.
     Only(Arc<SortedSet<TopicPartition>>),
     /// `klog repair`, which has already saved the bytes and has chosen truncation.
     Repair,
