@@ -25,8 +25,10 @@ pub(crate) enum Urgency {
     /// As `IfChanged`, for a shutdown. The directory is not synced here, because the caller does that once for all files. If that sync
     /// fails, the caller must write no further checkpoint.
     AtClose,
-    /// Now if possible. Without disk space or file descriptors, the write is postponed until the next change of a log in the directory.
-    /// The call then succeeds if space was lacking, and returns the error if descriptors were.
+    /// Now if possible, and at the latest before the next append or creation of a log in the directory.
+    ///
+    /// - If the disk is full, the write is postponed and the call succeeds.
+    /// - If no file descriptor is available, the write is postponed too, but the call returns the error.
     BeforeAppend,
 }
 
@@ -53,7 +55,7 @@ struct State {
 enum Durable {
     Content(Vec<u8>),
     Missing,
-    /// Its last write has failed.
+    /// Its last write has failed, so it may hold the old or the new content.
     Unknown,
 }
 
@@ -86,7 +88,7 @@ impl DirHealth {
         })
     }
 
-    /// Replaces the checkpoint file `name` durably.
+    /// Replaces the checkpoint file `name`. `urgency` says whether the write may be skipped or postponed, and who syncs the directory.
     pub(crate) fn write_checkpoint(
         &self,
         fs: &dyn FileSystem,
@@ -107,7 +109,7 @@ impl DirHealth {
             match state.durable(fs, self.path(), name) {
                 Ok(Durable::Content(stored)) if is_equal(stored) => return Ok(()),
                 Err(e) if urgency == Urgency::AtClose => return Err(e),
-                // Except at the close, an unreadable file is replaced too.
+                // The file differs, is missing, or has unknown content, so it is replaced. So is an unreadable one, except at shutdown.
                 _ => {}
             }
         }
@@ -134,12 +136,12 @@ impl DirHealth {
         flag.store(are_lost, Ordering::SeqCst);
     }
 
-    /// Whether a checkpoint file is waiting for free space.
+    /// Whether a checkpoint file has been postponed and is still unwritten.
     pub(crate) fn has_postponed(&self) -> bool {
         self.checkpoints.has_postponed.load(Ordering::SeqCst)
     }
 
-    /// Writes the checkpoint files that are waiting for free space.
+    /// Writes the checkpoint files that were postponed.
     pub(crate) fn write_postponed(&self, fs: &dyn FileSystem) -> Result<()> {
         let mut state = self.checkpoints.state.lock();
         for (name, content) in state.postponed.clone() {
@@ -148,7 +150,8 @@ impl DirHealth {
         Ok(())
     }
 
-    /// Replaces the file, and records its content. An I/O error takes the directory offline.
+    /// Replaces the file, and records its content. An error takes the directory offline if it may have lost data, which `judge` decides.
+    /// A full disk or a lack of file descriptors does not.
     fn replace(
         &self,
         fs: &dyn FileSystem,
@@ -158,13 +161,12 @@ impl DirHealth {
         urgency: Urgency,
     ) -> Result<()> {
         state.stored.insert(name, Durable::Unknown);
-        // `replace_file_unnamed` omits the directory sync, which the close does once for all files.
+        // `replace_file_unnamed` omits the directory sync, which a shutdown does once for all files.
         let replace = if urgency == Urgency::AtClose {
             replace_file_unnamed
         } else {
             replace_file
         };
-        // `judge` takes the directory offline if the error may have lost data.
         replace(fs, &self.path().join(name), content).map_err(|e| self.judge(e))?;
         state
             .stored

@@ -65,6 +65,7 @@ pub(super) struct JournalFile {
     older: Vec<Target>,
     /// How many of `older`, from its start, are synced.
     older_synced: usize,
+    /// The lock on `journal::LOCK_FILE`, held for as long as the journal is open.
     _lock: Box<dyn FileLock>,
 }
 
@@ -134,6 +135,7 @@ impl Journal<'_> {
             open.position.is_multiple_of(ALIGNMENT as u64),
             "a replay finds only aligned entries"
         );
+        // If true, a header that makes the older half obsolete is written, and the sync of this entry will make it durable.
         let is_older_obsolete = open.retire_older_step(bytes).map_err(judge)?;
         // A restart would not replay the entry if the file was removed, or if another process has taken over the directory.
         health
@@ -143,8 +145,9 @@ impl Journal<'_> {
         journal::seal(entry, open.salt, open.next);
         let written = open.file.write_at(entry, open.position);
         if let Err(error) = written.and_then(|()| open.file.sync()) {
-            // The entry may have reached the disk. Zeroing its salt hides it from a replay. Unless that succeeds durably, the outcome of
-            // the write is unknown.
+            // The entry may have reached the disk. Zeroing its salt hides it from a replay. The write has certainly failed only if the
+            // error was not a disk failure (after which no sync can be trusted), and the zeros are written and synced. Otherwise its
+            // outcome is unknown, and the directory goes offline.
             let erased = open.file.write_at(&[0; ALIGNMENT], open.position);
             if !error.is_disk_failure() && erased.and_then(|()| open.file.sync()).is_ok() {
                 return Err(judge(error));
@@ -312,14 +315,17 @@ impl JournalFile {
         if needed <= self.len {
             return Ok(());
         }
+        // The file grows in advance for later entries, but beyond its capacity only as far as an oversized entry needs.
         let wanted = (needed + needed.min(GROWTH_BYTES_MAX))
             .min(self.capacity())
             .max(needed);
         let space = health.space();
-        // Growing by more than is needed is optional: it is skipped if space is short, and only a disk failure is an error.
+        // Growing to `wanted` is optional, so `if_spare` runs it only if the directory has that much space to spare.
         match space.if_spare(wanted - self.len, || self.grow(wanted)) {
+            // The growth has failed harmlessly, for example on a full disk. Use the fallback below.
             Some(Err(e)) if !e.is_disk_failure() => {}
             Some(grown) => return grown,
+            // The growth was not tried. Use the fallback below.
             None => {}
         }
         // There is no space to spare, so the file is reused from its start. It stays shorter, and needs checkpoints more often.
@@ -367,6 +373,7 @@ impl JournalFile {
     /// Syncs up to `count` more of the older targets.
     fn sync_older(&mut self, count: usize) -> Result<()> {
         for target in self.older.iter().skip(self.older_synced).take(count) {
+            // At the start of each group of targets, start the write-back of the whole group. Its syncs then have less to wait for.
             if self.older_synced.is_multiple_of(OVERLAPPED_SYNCS) {
                 let unsynced = self.older.iter().skip(self.older_synced);
                 for next in unsynced.take(OVERLAPPED_SYNCS) {
@@ -383,7 +390,7 @@ impl JournalFile {
 
     /// Syncs the older targets, and durably makes the entries before the sequence number `first` obsolete.
     fn retire_older(&mut self, first: u64) -> Result<()> {
-        // The older half is already obsolete, and no entry of the current half is to become so.
+        // There is nothing to do if the older half is already obsolete, and `first` keeps every entry of the current half.
         if self.older.is_empty() && first == self.half_first {
             return Ok(());
         }

@@ -56,9 +56,11 @@ impl Wake for Bell {
 #[derive(Debug)]
 pub(crate) struct Shared {
     monitor: Arc<Monitor>,
+    /// How loading treats a corrupt log.
     corruption: CorruptionRules,
     /// The indexes and other derived files that are in memory because the disk is full.
     spilled: Arc<SpilledFiles>,
+    /// The syncs that logs have asked the manager to run later.
     syncs: SyncRequests,
     removals: Removals,
     /// The size limit and the free space of each directory.
@@ -105,7 +107,7 @@ impl Shared {
         &self.spaces
     }
 
-    /// Whether the manager was opened for a command that works on some of its logs.
+    /// Whether the manager was opened for a command that works only on selected logs. Any other log is loaded only if it is not corrupt.
     pub(crate) fn is_for_some_logs(&self) -> bool {
         matches!(self.corruption.custody, Custody::Only(_))
     }
@@ -126,16 +128,17 @@ pub struct DirHealth {
     /// The file lock by which this process owns the directory.
     lock: OnceLock<Weak<dyn FileLock>>,
     shared: Arc<Shared>,
-    /// Woken when the directory goes offline.
+    /// For each log, the list of its waiting threads. They are woken when the directory goes offline.
     waits: Mutex<Vec<Weak<dyn Wake>>>,
     names: NewNames,
     /// When an operation last failed for lack of space, in monotonic time.
     full_at: Mutex<Option<TimestampMs>>,
     checkpoints: CheckpointFiles,
+    /// The directory's size limit and free space.
     space: Arc<Space>,
     /// The redo journal, which makes an *atomic write* (one append to several logs) durable. `None` until the first such write.
     journal: Mutex<Option<journal::JournalFile>>,
-    /// Held while an atomic write publishes its records, log by log. That needs no I/O.
+    /// Held while an atomic write makes its records visible to readers, log by log. That needs no I/O, so a wait for it is short.
     visibility: Mutex<()>,
 }
 
@@ -242,7 +245,7 @@ impl DirHealth {
         }
         // A failed sync is never retried: the retry would succeed although the entries may be lost.
         self.check()?;
-        // Read before the sync, which may miss later entries.
+        // The counter is read before the sync, because the sync may miss entries that are created while it runs.
         let made = self.names.made.load(Ordering::SeqCst);
         fs.sync_dir(&self.path).map_err(|e| self.judge(e))?;
         *durable = made;
@@ -344,7 +347,7 @@ impl DirHealth {
     /// because the directory may be offline already.
     pub(super) fn wake_when_offline(&self, list: Weak<dyn Wake>) {
         let mut waits = self.waits.lock();
-        // Drops the lists of deleted logs, at amortised constant cost.
+        // Drops the lists of deleted logs. That is done only when the vector would otherwise grow, so that most calls skip the scan.
         if waits.len() == waits.capacity() {
             waits.retain(|list| list.strong_count() > 0);
         }

@@ -178,7 +178,8 @@ impl SpillFs {
                 continue;
             };
             let content = file.0.lock();
-            // The leader epoch file still has its previous content on the disk, so it is replaced atomically.
+            // The only spilled file without a kind is the leader epoch file. It still has its previous content on the disk, so it is
+            // replaced atomically. The others are written in place, and removed after a failure (rule 2).
             if kind_of(&path).is_none() {
                 replace_file(&*self.disk, &path, &content)?;
             } else {
@@ -236,7 +237,9 @@ impl FileSystem for SpillFs {
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         let file = match self.spilled.get(path) {
             Some(file) => file,
+            // A file is spilled only when it is written, and only inside `allow`.
             None if mode == OpenMode::Read || !is_allowed() => return self.disk.open(path, mode),
+            // This file cannot be rebuilt, so it must be on the disk.
             None if !is_derived(path) => {
                 let is_new_segment =
                     || kind_of(path) == Some(SegmentFileKind::Log) && self.disk.stat(path).is_err();
@@ -249,6 +252,7 @@ impl FileSystem for SpillFs {
                     opened => opened,
                 };
             }
+            // A derived file is spilled now if it cannot be created, or later if a write finds the disk full.
             None => match self.disk.open(path, mode) {
                 Ok(file) => {
                     return Ok(Arc::new(SpillingFile {
@@ -295,6 +299,7 @@ impl FileSystem for SpillFs {
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
         match self.spilled.take(from) {
+            // A spilled file stays in memory under its new name, as when the temporary leader epoch file replaces the real one.
             Some(file) if is_derived(to) && from.parent() == to.parent() => {
                 self.spilled
                     .change(|files| files.insert(to.to_path_buf(), file));
@@ -303,6 +308,7 @@ impl FileSystem for SpillFs {
             Some(_) => {}
             None => {
                 self.disk.rename(from, to)?;
+                // A spilled file of that name would hide the renamed one.
                 self.spilled.take(to);
             }
         }
