@@ -59,8 +59,9 @@ impl FlushGroup {
     fn lead_or_wait(&self) -> Option<Leader<'_>> {
         let mut state = self.state.lock();
         state.size += 1;
-        // When this thread becomes the leader, unless another one is by then.
+        // The time at which this thread becomes the leader, unless another thread is the leader by then.
         let leads_at = if state.size >= state.last_size.min(GATHERED_MAX) {
+            // The group is complete.
             Deadline::AT_ONCE
         } else if state.size == 1 {
             // Only the first thread waits with a timeout. It becomes the leader if the group does not fill up in time.

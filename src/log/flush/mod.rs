@@ -62,6 +62,7 @@ pub(super) struct Flusher {
 pub(super) struct FlushGuard<'a> {
     flusher: &'a Flusher,
     _lock: MutexGuard<'a, ()>,
+    /// Records this lock for the check of the lock order. `None` for [`Flusher::lock_to_freeze`].
     _order: Option<Held>,
 }
 
@@ -135,7 +136,7 @@ impl Flusher {
         }
         let end = flush.sync_active(sync_records)?;
         // A deferred roll may have closed the segment at `end` during the sync. Its indexes must be durable before the recovery point
-        // reaches `end`.
+        // reaches `end`. `sync_rolled` returns the append lock, which keeps out another roll until the recovery point is raised.
         let _writer = flush.sync_rolled(end)?;
         self.raise_recovery_point(end.min(limit));
         Ok(())
@@ -222,6 +223,7 @@ impl Flusher {
     /// of this file has failed.
     pub(super) fn sync_rollback(&self, error: Error) -> Error {
         let mut writer = self.writer.lock();
+        // The append has left no unsynced rollback, or another thread has taken over its sync.
         if !writer.sync_state().take_rollback() {
             return error;
         }
@@ -264,6 +266,7 @@ impl Flusher {
         let mut writer = self.writer.lock();
         let is_unsynced = writer.sync_state().is_new_log() || writer.sync_state().is_inherited();
         self.has_durable_dir.store(!is_unsynced, Ordering::SeqCst);
+        // A deleted log has no directory left to sync.
         is_unsynced && !self.local.is_deleted()
     }
 
@@ -300,21 +303,24 @@ impl Flusher {
     }
 
     /// Replaces the content that the first flush of a new log will store in `klog.properties`. Until that flush the file has a provisional
-    /// name (`is_new`).
+    /// name, which `PropertiesFile::is_new` indicates.
     ///
     /// Returns false if the flush has already stored the file. Also returns false if `content` is shorter than the old content: the
     /// provisional file is overwritten in place, so the end of the old content would remain.
     pub(super) fn amend_new_properties(&self, content: &[u8]) -> bool {
-        // The properties are unlocked while `has_unsynced_entries` takes the append lock, so they are checked again afterwards.
+        // The mutex of the properties is not held while `has_unsynced_entries` takes the append lock. A flush may store the file
+        // meanwhile, so the `match` checks `file.is_new` again.
         let is_provisional = self
             .unsynced_properties
             .lock()
             .as_ref()
             .is_some_and(|file| file.is_new);
-        let is_new = is_provisional && self.has_unsynced_entries();
+        let awaits_first_flush = is_provisional && self.has_unsynced_entries();
         let mut unsynced = self.unsynced_properties.lock();
         match unsynced.as_mut() {
-            Some(file) if is_new && file.is_new && file.content.len() <= content.len() => {
+            Some(file)
+                if awaits_first_flush && file.is_new && file.content.len() <= content.len() =>
+            {
                 content.clone_into(&mut file.content);
                 true
             }
@@ -341,7 +347,7 @@ impl Flusher {
         Ok(())
     }
 
-    /// Shuts the log down cleanly. If that fails, the log is closed nevertheless, and its next load runs recovery.
+    /// Shuts the log down cleanly. If that fails, the log is closed nevertheless, and the next startup recovers it.
     pub(super) fn close(&self) -> Result<()> {
         let prepared = {
             let mut writer = self.writer.lock();
@@ -385,11 +391,13 @@ impl FlushGuard<'_> {
         self.local.health().check()?;
         self.sync_entries()?;
         self.sync_properties()?;
+        // Syncs the rolled segments, and removes the roll marker (the file that tells recovery which of them may be unsynced).
         self.stop_deferring()?;
         let Some(changes) = changes else {
             self.raise_recovery_point(self.sync_active(Segment::sync_all)?);
             return Ok(());
         };
+        // The `.log` file needs a sync if it was shortened, or if it has unflushed records.
         if changes.has_truncated || self.published.recovery_point() < self.published.end_offset() {
             self.raise_recovery_point(self.sync_active(sync_records)?);
         }
@@ -404,6 +412,7 @@ impl FlushGuard<'_> {
     fn sync_active(&self, sync: fn(&Segment) -> Result<()>) -> Result<Offset> {
         let (end, active) = {
             let mut writer = self.writer.lock();
+            // The writer uses the frequency of syncs to decide whether to preallocate zeros for the next appends.
             writer.count_sync();
             (writer.end(), Arc::clone(writer.active()))
         };
@@ -411,8 +420,9 @@ impl FlushGuard<'_> {
         synced.map_err(|e| self.record_failure(e))?;
         let health = self.local.health();
         match health.check_still_owns(&active.path(SegmentFileKind::Log)) {
-            // The synced file is no longer at its path, or the directory has another owner. That is a failure unless klog has renamed
-            // the file itself, in a deletion or in a truncation that has failed halfway.
+            // The synced file is no longer at its path, or the directory has another owner. A restart would not find the records, so
+            // the directory goes offline. The guard excludes the two cases in which klog has renamed the file itself: the log is
+            // deleted, or it is not writable because a truncation has failed halfway.
             Err(e) if !self.local.is_deleted() && self.writer.lock().check_writable().is_ok() => {
                 Err(health.fail(e))
             }
@@ -437,12 +447,13 @@ impl FlushGuard<'_> {
             self.sync_properties()?;
         }
         let mut writer = self.writer.lock();
+        // `None` means that no sync is due. Otherwise `sync` says why one is, and `snapshot` is the unsynced producer snapshot, if any.
         let begun = writer.begin_entry_sync();
         let Some((sync, snapshot)) = begun.map_err(|e| self.record_failure(e))? else {
             return Ok(());
         };
-        // A killed owner may have truncated the active segment without a sync. Power loss must not restore those bytes next to newly
-        // appended ones.
+        // An inherited log also syncs its active segment. The killed owner may have truncated it without a sync, and power loss must
+        // not restore those bytes next to newly appended ones.
         let inherited = sync
             .is_inherited()
             .then(|| Arc::clone(writer.active().file()));

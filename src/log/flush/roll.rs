@@ -29,8 +29,10 @@ impl Flusher {
         }
     }
 
-    /// Performs [`RollStep::FlushFirst`], the syncs that the writer needs before it can continue. A synchronous roll needs this twice.
-    /// Before the roll, it finishes and syncs the old segment. After the roll, it syncs the new directory entries.
+    /// Runs the syncs that the writer needs before it can continue, which it requests by returning [`RollStep::FlushFirst`].
+    ///
+    /// A synchronous roll needs two calls. The call before the roll finishes and syncs the old segment. The call after the roll syncs
+    /// the new directory entries.
     ///
     /// Concurrent appends all wait here, and only the first one finds work to do.
     pub(crate) fn flush_before_append(&self) -> Result<()> {
@@ -52,7 +54,7 @@ impl Flusher {
             .and_then(|()| flush.sync_active(Segment::sync_all))
             .and_then(|end| flush.sync_txn_index_entry().map(|()| end))
             .inspect(|&end| self.raise_recovery_point(end));
-        // After a failure this passes `None`, which cancels the pending roll.
+        // `roll_flushed` gets the offset up to which the log is now durable. After a failure it gets `None`, and cancels the roll.
         self.writer
             .lock()
             .sync_state()
@@ -60,8 +62,8 @@ impl Flusher {
         synced.map(drop)
     }
 
-    /// Performs [`RollStep::PrepareFirst`]: creates the roll marker if necessary, and syncs the oldest rolled segment if
-    /// `klog.roll.max.unsynced.segments` is reached.
+    /// Prepares a deferred roll, which the writer requests by returning [`RollStep::PrepareFirst`]. Creates the roll marker if necessary,
+    /// and syncs the oldest rolled segment if `klog.roll.max.unsynced.segments` is reached.
     pub(crate) fn prepare_deferred_roll(&self) -> Result<()> {
         let flush = self.lock();
         flush.create_marker()?;
