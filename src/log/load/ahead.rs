@@ -150,7 +150,7 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
 
     /// Starts a helper thread for each of the `next` segments, in order, as long as spare threads are available.
     pub(super) fn start_scans(&mut self, next: &[Arc<Segment>]) {
-        // A thread keeps its stack until it is joined.
+        // Join the finished threads, because a thread keeps its stack until it is joined.
         thread::join_all(self.threads.extract_if(.., |thread| thread.is_finished()));
         for (segment, limit) in with_limits(next, Offset::MAX) {
             if self.scans.contains_key(&segment.base_offset()) {
@@ -192,9 +192,11 @@ fn scan_segment(
     progress: Option<&dyn RecoveryProgress>,
 ) {
     let cancelled = || Error::new(ErrorKind::Cancelled, "the recovery went another way");
+    // The leader epoch of the last batch that was sent.
     let mut epoch: Option<LeaderEpoch> = None;
     // The latest batch, if it was not sent.
     let mut last = None;
+    // `Offset::NONE`: the scan is given no recovery point at which a batch is known to end.
     let verified = segment.verify_within(limit, Offset::NONE, |header, control| {
         if is_cancelled.load(Ordering::SeqCst) {
             return Err(cancelled());
@@ -206,7 +208,7 @@ fn scan_segment(
             // Batches of magic 0 and 1 have no producer and no leader epoch.
             return Ok(());
         }
-        // A batch without a producer or a new leader epoch matters only if it is the last one.
+        // A batch that continues the leader epoch and has no producer changes no state. It is held back, and sent only if it is the last.
         if epoch == Some(header.leader_epoch) && !header.has_producer_id() {
             last = Some(*header);
             return Ok(());

@@ -3,8 +3,8 @@
 //! Invalid bytes count as corruption if they had been flushed, or if intact data follows them. Otherwise they are the torn write of a
 //! crash. The policy is applied before anything is truncated.
 //!
-//! `Custody` says who is loading the log. Normal loading (`Custody::Quarantine`) first saves flushed bytes in the *quarantine*, a
-//! subdirectory of the partition. `klog repair` has saved them itself, and a dry run or a read-only open changes no file.
+//! `Custody` says who is loading the log. Normal loading (`Custody::Quarantine`) saves the bytes in the *quarantine*, a subdirectory of
+//! the partition, before it truncates them. `klog repair` has saved them itself, and a dry run or a read-only open changes no file.
 //!
 //! To *salvage* a segment is to rewrite it without its corrupt batches, instead of truncating the log there. *Strict* recovery replaces
 //! the policy for logs that have no replica to restore records from: it truncates only what may be a torn write, and fails otherwise.
@@ -48,12 +48,15 @@ impl Loader<'_> {
             .iter()
             .rev()
             .take_while(|s| s.base_offset() > segment.base_offset());
-        // Intact data follows if the invalid range ends before the file does, or if a later segment has records. But a later segment counts
-        // only if this one was synced before the roll. The segments from `unsynced_from` on may not have been.
+        // Intact data follows if the invalid range ends before the file does (`!is_tail`), or if a later segment has records. But a later
+        // segment counts only if this one was synced before the roll. The segments from `unsynced_from` on may not have been, so power
+        // loss can tear one of them and keep its successor.
         let was_synced = segment.base_offset() < self.unsynced_from;
         let has_intact = !lost.is_tail || was_synced && later.any(|s| s.size_bytes() > 0);
-        // Offsets below the recovery point were flushed, unless they never had records. The writer history (`klog.writers`) lists such
-        // offset gaps. After a clean shutdown, the intact data that follows was flushed too, whatever the recovery point is.
+        // The truncation would remove flushed data in two cases:
+        // - It removes a record between the log start offset and the recovery point. Offsets that never had records do not count. The
+        //   writer history (the file `klog.writers`) lists such offset gaps.
+        // - Intact data follows, and the shutdown was clean. That data was flushed, whatever the recovery point is.
         let history = read_writer_history(&**self.fs, self.dir)?;
         let is_flushed = history.has_flushed_from(
             lost.offsets.start,
@@ -65,6 +68,7 @@ impl Loader<'_> {
         let is_strict = self.rules.is_strict(&**self.fs, self.dir)?;
         // An empty arm allows the truncation.
         match (self.rules.policy, &self.rules.custody) {
+            // `klog repair` truncates on purpose, whatever the policy is.
             (_, Custody::Repair) => {}
             // This log is *spared*: the running command works on other logs, and must not change this one.
             _ if is_corruption && self.rules.is_spared => {
@@ -74,6 +78,7 @@ impl Loader<'_> {
                 );
                 return Err(Error::new(ErrorKind::Cancelled, text).in_file(&path));
             }
+            // Strict recovery allows only unflushed bytes that look like a torn write. The next arm rejects everything else.
             _ if is_strict && !is_flushed && lost.may_be_torn(&**segment.file())? => {}
             _ if is_strict => {
                 let advice = "the topic is unchanged; to keep its intact records, run `klog repair --salvage` or open the store with \
@@ -84,21 +89,24 @@ impl Loader<'_> {
                 let advice = "the log is unchanged because klog.on.corruption=fail; run `klog repair` to see the choices";
                 return Err(lost.error(&path).context(advice));
             }
-            // This error ends only the current attempt. The load salvages the log and starts again.
+            // This error ends only the current attempt. Loading then salvages the log and starts again.
             (OnCorruption::Salvage, Custody::Quarantine | Custody::DryRun(_)) if is_corruption => {
                 *self.restart = Some(Restart::Salvage { is_flushed });
                 return Err(lost.error(&path));
             }
+            // This is a torn write, or the policy is to truncate, or it is to salvage and the log is read-only.
             _ => {}
         }
         // A read-only log ends before the corruption, and reports it to its readers.
         self.is_blocked |= is_corruption && matches!(self.rules.custody, Custody::ReadOnly);
         let removed = lost.bytes.start..segment.size_bytes();
         let bytes = removed.end - removed.start;
+        // A crash leaves the preallocated zeros at the end of a segment. They are unused space, not lost data. A clean shutdown trims
+        // them, so after one, zeros are reported like other invalid bytes.
         let is_unused = !is_corruption
             && self.options.shutdown != Shutdown::Clean
             && match lost.is_zero_tail(&**segment.file()) {
-                // This load only reads, and the process that owns the log has just trimmed the zeros.
+                // This process only reads the log, and the process that owns the log has just trimmed the zeros.
                 Err(e) if e.is_changed_meanwhile() => true,
                 is_zero => is_zero?,
             };
@@ -107,7 +115,8 @@ impl Loader<'_> {
         } else {
             format!("truncated {bytes} bytes: {lost}")
         };
-        // An unflushed tail without any intact batch is not worth saving.
+        // The bytes are worth saving if they were flushed, if intact batches follow them in the file, or if they include a batch with a
+        // valid CRC.
         if matches!(self.rules.custody, Custody::Quarantine)
             && (is_flushed || !lost.is_tail || lost.has_intact_bytes)
         {
@@ -117,7 +126,7 @@ impl Loader<'_> {
                     "{text}; the bytes are saved in {}",
                     quarantine.dir.display()
                 ),
-                // Only unflushed bytes may be dropped without a copy, and only on a full disk.
+                // Flushed bytes are never dropped without a copy. Unflushed ones are, but only if the disk is full (the next arm).
                 Err(e) if is_flushed || e.kind() != ErrorKind::NoSpace => {
                     let path = path.display();
                     return Err(e.context(format_args!(
@@ -135,8 +144,9 @@ impl Loader<'_> {
         })
     }
 
-    /// Deletes a segment that follows a truncation. A normal load saves it in the quarantine first, unless the disk is full.
+    /// Deletes a segment that follows a truncation. Normal loading saves it in the quarantine first, unless that fails for lack of space.
     pub(super) fn retire_after_truncation(&mut self, segment: &Arc<Segment>) -> Result<()> {
+        // If an earlier segment was rolled without a sync, the report blames lost records instead of corruption.
         let cause = if segment.base_offset() > self.unsynced_from {
             "lost records"
         } else {
@@ -189,6 +199,7 @@ pub(super) fn salvage(
 ) -> Result<()> {
     let mut plan = Salvage::plan(fs, dir, options.recovery_point, options.shutdown)?;
     let quarantine = Quarantine::of(&**fs, dir);
+    // A dry run makes its changes in an in-memory overlay of the file system.
     let overlay = match custody {
         Custody::DryRun(overlay) => Some(&**overlay),
         _ => None,

@@ -1,6 +1,6 @@
 //! Checks that the base offsets in the names of segments agree with their batches, before loading repairs or recovers any segment.
 //!
-//! A segment that was renamed, or copied from another log, makes the load fail. The checks only read.
+//! A segment that was renamed, or copied from another log, makes loading fail. The checks only read.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -28,8 +28,8 @@ pub(crate) fn open_all(fs: &Arc<dyn FileSystem>, dir: &Arc<Path>) -> Result<Vec<
         .collect()
 }
 
-/// Fails if a segment was renamed to a higher base offset, or if it hides offsets of an earlier segment: it starts within that segment's
-/// offsets, but ends before them.
+/// Fails if a segment was renamed to a higher base offset, or if it hides offsets of an earlier segment. For example, if segment 0 holds
+/// the offsets 0 to 99 and segment 50 only 50 to 59, then 60 to 99 are hidden: a read looks for them in segment 50.
 ///
 /// Returns the base offsets of the empty segments that start inside the offset range of an earlier segment. A failed roll leaves
 /// such segments, and the caller can delete them.
@@ -43,13 +43,15 @@ pub(crate) fn check_layout(segments: &[Arc<Segment>]) -> Result<Vec<Offset>> {
     // compare the offset before it is initialized, which valgrind reports in users' programs.
     let mut furthest: Option<&Arc<Segment>> = None;
     let mut max_end = Offset(i64::MIN);
+    // `limit` is the next base offset, or `MAX` for the last segment.
     for (segment, limit) in with_limits(segments, Offset::MAX) {
         let base = segment.base_offset();
         match furthest {
             // The usual case: an earlier segment ends exactly at this base offset, which confirms the name.
             Some(_) if max_end == base => {}
             Some(_) if max_end > base && segment.size_bytes() == 0 => shadowed.push(base),
-            // Reads of the overlapping offsets go to this segment, so those that it lacks would be unreachable.
+            // This segment overlaps `earlier`. Reads from `base` up to `limit` go to this segment, so it must reach the end of `earlier`,
+            // or `limit` if that is lower. Otherwise the offsets that it lacks would be unreachable.
             Some(earlier) if max_end > base && valid_end(segment, limit)? < max_end.min(limit) => {
                 return Err(layout_error(
                     segment,
@@ -61,9 +63,10 @@ pub(crate) fn check_layout(segments: &[Arc<Segment>]) -> Result<Vec<Offset>> {
                     ),
                 ));
             }
+            // Nothing confirms the name: this is the first segment, or it follows a gap, or its overlap hides nothing.
             _ => check_name(segment, limit)?,
         }
-        // `limit` is the next base offset. The last segment has none, and its end is not needed.
+        // The end is needed only to check later segments, so it is skipped for the last one.
         if limit < Offset::MAX {
             let mut end = segment.estimate_next_offset()?;
             // The estimate comes from unchecked headers, so an apparent overlap is confirmed by a scan.
@@ -98,11 +101,13 @@ fn check_name(segment: &Segment, limit: Offset) -> Result<()> {
         return Ok(());
     };
     let offset = first.header.base_offset;
+    // The name is suspect only if the batch starts at a valid offset below `base`, and is intact.
     if !(Offset::ZERO..base).contains(&offset) || !scan.has_valid_crc(&first)? {
         return Ok(());
     }
     // The CRC does not cover a batch's base offset, so that field may be corrupt while the name is right. This is assumed if the batch
-    // fits between `base` and the next batch. `slack` is the number of offsets that it would leave unused there.
+    // fits between `base` and `next`: the base offset of the next batch, or else of the next segment, or `MAX` if there is neither.
+    // `slack` is the number of offsets that the batch would leave unused there, and is negative if it does not fit.
     let next = scan.offset_field_at(first.end())?.unwrap_or(limit);
     if next < Offset::MAX && check::slack(&first.header, &(base..next)) >= 0 {
         return Ok(());

@@ -7,7 +7,8 @@
 //! Three operations use swaps:
 //! - The cleaner replaces segments with compacted ones.
 //! - A *split* divides one segment whose offsets overflow its index into several *parts* (`split.rs`). It copies the bytes unchecked, so
-//!   a part can be complete and still hold a corrupt batch. So the name of the old segment alone decides whether a split is completed.
+//!   a part can be complete and still hold a corrupt batch. Validating the parts would therefore prove nothing. Instead, a split is undone
+//!   if its old segment is still live, and completed if that is already `.deleted`.
 //! - A backup updates its copy of a log (`src/backup/install.rs`). It may add a *start marker*, which makes the swap delete the first
 //!   segments of the copy too ([`start_marker`]).
 //!
@@ -16,7 +17,8 @@
 //! - When a swap is undone, its `.cleaned` files or its corrupt `.swap` file are deleted last. Without them, the other `.swap` files
 //!   would look like a complete swap.
 //! - When a swap is completed, the old segments are deleted before the `.swap` files get their live names.
-//! - A split is the exception. Only its old segment shows that the `.swap` files are its parts, so the `.deleted` file is removed last.
+//! - When a split is completed, the order is the reverse: the old segment's `.deleted` file is removed last. The next startup needs that
+//!   file to recognize the remaining `.swap` files as parts.
 //!
 //! Implements tests/spec/log.md 8.1-8.3 and W9, and tests/spec/hard-cases.md HC15 and HC16.
 
@@ -80,6 +82,7 @@ pub(super) fn settle(
         FileState::Cleaned => false,
     });
 
+    // If the `.swap` files are the parts of a split, `old` is the `.log` that was split. No `.swap` file then remains for the code below.
     if let Some(old) = super::split::find_old_segment(fs, dir, &files)? {
         settle_split(fs, dir, &files, old, notes)?;
         files.retain(|f| f.state != FileState::Swap);
@@ -111,7 +114,8 @@ pub(super) fn settle(
                     range.start, range.end
                 ),
             );
-            // An empty new segment covers no offset, so `range` may miss the old segment that it replaces.
+            // The old files are those within `range`, and those at the base offset of a new segment. The second test is for an empty
+            // new segment: it covers no offset, so `range` may miss the old segment that it replaces.
             let old = in_state(&files, FileState::Live)
                 .filter(|f| range.contains(&f.offset) || has_replacement(&files, f));
             changed |= remove_all(fs, dir, old)?;
@@ -127,8 +131,10 @@ pub(super) fn settle(
     Ok(changed)
 }
 
-/// Undoes the split of the segment `old` if that is still live, and completes it otherwise. The parts are not validated, and no other
-/// segment is deleted: a part may have copied corrupt batches or offsets from `old`, which recovery then handles.
+/// Undoes the split of the segment `old` if that is still live, and completes it otherwise.
+///
+/// A part may have copied corrupt batches or offsets from `old`, which recovery handles later. So, unlike in other swaps, the parts are
+/// not validated, and the segments within their offsets are not deleted: a corrupt offset could extend that range over later segments.
 fn settle_split(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -136,14 +142,14 @@ fn settle_split(
     old: SegmentFile,
     notes: &mut LoadNotes,
 ) -> Result<()> {
-    // The renames of a killed process must be durable before the next ones.
+    // A killed process may have renamed `old` without a sync. The decision below relies on that name, so it must be durable first.
     fs.sync_dir(dir)?;
     if old.state == FileState::Live {
         notes.note(
             FindingKind::Repaired,
             format!("undid the split of {}", old.name()),
         );
-        // The lowest part is deleted last, because the next startup finds `old` by it.
+        // The lowest part is deleted last. After a crash, the next startup looks for `old` at or just before the lowest remaining part.
         for part in files.iter().rev().filter(|f| f.state == FileState::Swap) {
             remove_all(fs, dir, [part])?;
         }
@@ -225,9 +231,10 @@ fn originals_of(files: &[SegmentFile]) -> Vec<SegmentFile> {
     // Without a later live segment the range is empty, and nothing is restored. By the kind of swap:
     // - The cleaner never replaces the active segment, so there is always a later one.
     // - A backup does not rename its old segments to `.deleted`, so it has nothing to restore.
-    // - `settle_split` has already handled a split, unless the size of a part has changed since it was synced.
+    // - A split gets here only if it was not recognized, for example because the size of a part has changed since it was synced.
     let next_live = later.min().unwrap_or(first);
     // Producer snapshots stay deleted. They hold no records, and loading rebuilds the producer state from the remaining ones and the log.
+    // A file also stays deleted if a live file has its name, which restoring it would overwrite.
     in_state(files, FileState::Deleted)
         .filter(|f| f.kind != SegmentFileKind::Snapshot)
         .filter(|f| first <= f.offset && f.offset < next_live)

@@ -4,8 +4,10 @@
 //! Suppose that the log start offset was 100, and a snapshot was rebuilt by replaying the log from there. That snapshot lacks a transaction
 //! whose records are all below 100, and which is still open. Once they are readable again, a `read_committed` fetch would return them.
 //!
-//! Such an *incomplete* snapshot is deleted. That loses nothing, because the rebuild had already dropped the producers of deleted
-//! segments from it. Every other snapshot stays, because it may be the only record of such a producer.
+//! Such an *incomplete* snapshot is deleted, and loading replays the log instead. That loses nothing: the snapshot itself derives from a
+//! replay, which had already dropped the producers whose segments were deleted.
+//!
+//! Every other snapshot stays. It may be the only remaining record of a producer whose segments have been deleted.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -75,6 +77,7 @@ pub(crate) fn incomplete_snapshots(
                 Step::End => break,
             };
             let header = &scanned.header;
+            // A snapshot describes the records before its offset, so it is checked before this batch changes `open`.
             if !check_until(header.base_offset, &open)? {
                 break 'segments;
             }
@@ -87,6 +90,7 @@ pub(crate) fn incomplete_snapshots(
             } else if header.attributes.is_control() {
                 open.remove(&header.producer_id);
             } else if header.record_count > 0 {
+                // Only a batch with records opens a transaction. An empty one has none that a fetch could return.
                 open.entry(header.producer_id).or_insert(header.base_offset);
             }
         }
@@ -119,14 +123,16 @@ fn snapshot_offsets(fs: &dyn FileSystem, dir: &Path) -> Result<SortedSet<Offset>
 }
 
 /// Whether the snapshot at `path` omits one of the `open` transactions, or has it start too late. Returns false for a corrupt
-/// snapshot, which the load reports later.
+/// snapshot, which loading reports later.
 fn lacks_any(fs: &dyn FileSystem, path: &Path, open: &OpenTransactions) -> Result<bool> {
     if open.is_empty() {
         return Ok(false);
     }
+    // The snapshot is missing (`None`), or too large to be valid (`Some(Err)`).
     let Some(Ok((file, len))) = open_bounded(fs, path, snapshot::BYTES_MAX)? else {
         return Ok(false);
     };
+    // The number of `open` transactions that the snapshot has, with the same first offset or an earlier one.
     let mut matched = 0;
     let read = snapshot::read_entries(len, &mut |to, at| file.read_at(to, at), &mut |stored| {
         let entry = stored.entry();

@@ -3,9 +3,9 @@
 //!
 //! Any error leaves the log unopened, and an I/O error never truncates data. The steps are:
 //!
-//! 1. Complete or undo an interrupted swap of segments, and remove `.cleaned` and `.deleted` files (`leftovers.rs`). If the checkpoint of
-//!    the log start offsets is malformed, also remove the producer snapshots that lack an open transaction (`lost_start.rs`).
-//! 2. Open the segments and rebuild missing or invalid indexes.
+//! 1. Complete or undo an interrupted swap of segments, and remove `.cleaned` and `.deleted` files (`leftovers.rs`).
+//! 2. Open the segments and rebuild missing or invalid indexes. If the checkpoint of the log start offsets is malformed, also remove the
+//!    producer snapshots that omit a transaction which was open at their offset (`lost_start.rs`).
 //! 3. After a crash, recover every segment from the recovery point. After a clean shutdown, check the last segment from its last
 //!    index entry. By default the log ends at the first invalid batch.
 //! 4. Trim the leader epochs. Load the newest producer snapshot and replay the batches after it.
@@ -14,9 +14,10 @@
 //! Recovered segments are synced and checkpointed, so an interrupted recovery resumes. The syncs are needed because a killed process may
 //! leave bytes that are readable but only in the page cache.
 //!
-//! Recovery skips the syncs if the records are known to be durable already. That takes two facts:
+//! Recovery skips the syncs if the log has no producer state and its records are known to be durable already. That takes two facts:
 //! - The log ends at its checkpointed recovery point. A recovery point is normally checkpointed after a sync.
-//! - The last segment has an offset index. A truncation lowers the checkpoint without that guarantee, but it removes that index first.
+//! - The last segment has an offset index. This rules out the exception: a truncation lowers the checkpoint without syncing the records
+//!   below it, but it removes that index first.
 //!
 //! The files of such a log are *inherited*: they are used as the previous process left them. The log's directory is synced before the
 //! first change, and a clean shutdown syncs only the files that have changed since loading (`src/log/writer/close.rs`).
@@ -115,7 +116,7 @@ pub struct LoadOptions {
 /// What power loss may still do to the files of a loaded log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LoadedFiles {
-    /// Power loss changes nothing, unless the log has just been created.
+    /// Power loss changes nothing. The exception is a log that has just been created, which becomes durable at its first flush.
     Durable,
     /// The records are durable, so recovery has synced nothing. The directory entries, the length of the last segment and its
     /// indexes may be as a killed owner has left them.
@@ -158,7 +159,7 @@ pub(super) struct Source<'a> {
     pub(super) has_lost_log_starts: bool,
 }
 
-/// Loads a log. If recovery finds a segment with offsets too far from its base offset, it splits that segment, and the load starts
+/// Loads a log. If recovery finds a segment with offsets too far from its base offset, it splits that segment, and loading starts
 /// again (tests/spec/log.md 8.6).
 pub(super) fn load(source: Source<'_>) -> Result<Loaded> {
     let loaded = match &source.rules.custody {
@@ -179,6 +180,7 @@ fn load_beside_owner(source: Source<'_>, overlay: &OverlayFs) -> Result<Loaded> 
     loop {
         loads += 1;
         match load_with_restarts(source) {
+            // `revert_dir` discards the changes, and returns false if the directory no longer exists.
             Err(e) if e.is_changed_meanwhile() && overlay.revert_dir(source.dir)? => {
                 if loads == LOADS_MAX {
                     let text = format!(
@@ -209,6 +211,7 @@ fn load_with_restarts(source: Source<'_>) -> Result<Loaded> {
         attempt.rules = &rules;
         match load_once(attempt, &mut restart) {
             Ok(mut loaded) => {
+                // The findings of the splits and salvages precede those of the last attempt.
                 notes.notes.append(&mut loaded.notes.notes);
                 loaded.notes.notes = notes.notes;
                 loaded.notes.bytes_truncated += notes.bytes_truncated;
@@ -256,7 +259,7 @@ enum Restart {
     Salvage { is_flushed: bool },
 }
 
-/// Runs the steps of a load once. If it fails and sets `restart`, the caller can repair the files and try again.
+/// Runs the steps of loading once. If it fails and sets `restart`, the caller can repair the files and try again.
 fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded> {
     let Source {
         fs, dir, options, ..
@@ -267,9 +270,12 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
     entries::check_links(&**fs, dir, &entries)?;
     note_foreign_entries(&entries, &mut notes);
     if options.shutdown == Shutdown::Unclean {
+        // A killed owner may have been changing `klog.properties`, the log's stored configuration. This makes that change durable.
         super::properties::PropertiesFile::finish_change(&**fs, dir, &entries)?;
     }
     let files = segment_files(&entries);
+    // A *loss* is a segment that is missing although klog has not deleted it. The *evidence* is the manifest (the file that lists the
+    // segments), or else leftover indexes. It is `None` if no manifest is maintained. Losses are recorded before any file is removed.
     let evidence = evidence_of_losses(source, &entries);
     let has_manifest = evidence.is_some();
     let mut loss = None;
@@ -288,6 +294,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
     };
 
     let (mut epochs, epoch_state) = EpochFile::open(fs, dir)?;
+    // `new_name` is `None` unless the log has just been created.
     if options.new_name.is_none() && may_never_have_been_flushed(options) {
         // The leader epoch file may be unsynced (*loose*), so it is written again even if its epochs do not change.
         epochs.mark_loose();
@@ -312,12 +319,13 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         last_indexed: None,
         unsynced_from: Offset::MAX,
         rules: source.rules,
+        // A malformed checkpoint gives the log start offset 0. Any other value has not come from it.
         has_lost_start: source.has_lost_log_starts && options.log_start == Offset::ZERO,
         restart,
     };
     changed |= loader.open_segments(files)?;
     // A store writes the first leader epoch of a new log in advance. Loading drops an epoch without records, which would rewrite the file.
-    // While the log is unused, the epoch is dropped only from the cache, which saves that write.
+    // If the log has never had a record, `forget_first` drops the epoch only from the cache, which saves that write.
     let is_unused = |only: &Segment| only.base_offset() == Offset::ZERO && only.size_bytes() == 0;
     if options.config.rules.keeps_unused_epoch_file
         && matches!(&loader.segments[..], [only] if is_unused(only))
@@ -328,7 +336,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
     let has_marker = entries.iter().any(|entry| entry.name == roll_marker::FILE);
     if has_marker && options.shutdown == Shutdown::Unclean {
         loader.unsynced_from = marker_file::unsynced_from(&**fs, dir)?.unwrap_or(Offset::MAX);
-        // A killed process leaves segment names that are not durable, and the recovery point is about to pass them.
+        // The directory entries of these segments may be unsynced too. They must be durable before the recovery point passes them.
         fs.sync_dir(dir)?;
     }
     let (writer, segments) = loader.recover_log(&mut changed)?;
@@ -363,11 +371,12 @@ struct Loader<'a> {
     has_lost_start: bool,
     /// The offsets of the producer snapshots, once the directory has been listed for them.
     snapshots: Option<SortedSet<Offset>>,
-    /// The producer snapshots that are beyond a recovered segment's start, and that recovery has yet to remove.
+    /// The producer snapshots that recovery has yet to remove. They are beyond the start of its scan, so they may describe records that
+    /// it truncates.
     outdated: SortedSet<Offset>,
     /// See [`Loaded::retired`].
     retired: Vec<Offset>,
-    /// Whether a segment was found that reaches the checkpointed log start offset.
+    /// Whether the log has kept any segment from the disk. False if it had none, or if all ended below the log start offset.
     had_segments: bool,
     /// See [`Loaded::has_manifest`].
     has_manifest: bool,
@@ -379,13 +388,13 @@ struct Loader<'a> {
     files: LoadedFiles,
     /// The offset of the producer snapshot at which recovery started, if it skipped the start of the last segment (`synced.rs`).
     resumed_at: Option<Offset>,
-    /// The last segment that had an offset index file before the load.
+    /// The base offset of the last segment that had an offset index file before loading. The module comment says what that proves.
     last_indexed: Option<Offset>,
     /// The base offset of the first segment that may have been rolled without a sync, or `MAX`. From there on, an offset gap before the
     /// next segment means that power loss has removed records.
     unsynced_from: Offset,
     rules: &'a CorruptionRules,
-    /// Set together with an error that a repair and a new load can resolve.
+    /// Set together with an error that a repair and another attempt can resolve.
     restart: &'a mut Option<Restart>,
 }
 
@@ -457,11 +466,15 @@ impl Loader<'_> {
     }
 
     /// Checks the indexes of a segment that is known to be flushed, and repairs them. `limit` is the next base offset, or `MAX` for the
-    /// last segment. Wrong indexes are rebuilt from the batches. In the other cases, such as a missing offset index, the segment is
-    /// recovered as in Kafka, which may truncate it.
+    /// last segment. There are two repairs:
+    ///
+    /// - A rebuild derives the indexes from the batches, and never truncates. It is the usual repair for wrong indexes.
+    /// - Recovery, as in Kafka, may truncate the segment. It is used in the other cases, such as a missing offset index.
     fn repair_indexes(&mut self, segment: Arc<Segment>, limit: Offset) -> Result<Arc<Segment>> {
         let why = match segment.check_index_files() {
             Ok(IndexFiles::Sane) => return Ok(segment),
+            // A rebuild is enough for a segment before the last, and for a last segment without corruption. `Consumer::Lookup` checks
+            // the batches as a rebuild does, mostly by their headers.
             Ok(IndexFiles::Wrong)
                 if limit < Offset::MAX
                     || !self.is_corrupt(&segment, limit, Consumer::Lookup)? =>
@@ -474,7 +487,8 @@ impl Loader<'_> {
             Err(e) if e.kind() == ErrorKind::CorruptIndex => e.to_string(),
             Err(e) => return Err(e),
         };
-        // A read-only log does not truncate a segment before the last: that would leave an offset gap, which readers take for compaction.
+        // A read-only log must not truncate a segment before the last: that would leave an offset gap, which readers take for compaction.
+        // So if recovery (which checks every CRC) would find corruption there, the indexes are only rebuilt.
         if matches!(self.rules.custody, Custody::ReadOnly)
             && limit < Offset::MAX
             && self.is_corrupt(&segment, limit, Consumer::Recovery)?
@@ -495,6 +509,7 @@ impl Loader<'_> {
         }
     }
 
+    /// Whether a scan of the segment finds corruption. `consumer` selects how strictly the batches are checked.
     fn is_corrupt(&self, segment: &Segment, limit: Offset, consumer: Consumer) -> Result<bool> {
         let mut reader = segment
             .reader(limit, consumer)
@@ -528,11 +543,14 @@ impl Loader<'_> {
     }
 
     /// Recovers the unflushed segments after a crash, or an invalid end of the log after a clean shutdown (tests/spec/log.md 8.7, 8.11).
+    /// Returns the writer of the active segment, and all segments. Sets `changed` if a segment was removed or created.
     fn recover_log(&mut self, changed: &mut bool) -> Result<(SegmentWriter, SegmentList)> {
         let mut writer = match self.options.shutdown {
             Shutdown::Unclean => self.recover_unflushed(changed)?,
             Shutdown::Clean => self.recover_bad_tail()?,
         };
+        // If the log ends below its log start offset, all its records count as deleted, and it restarts empty at that offset. A read-only
+        // log that has stopped at corruption (`is_blocked`) is exempt, because its real end may be higher.
         if let Some(last) = self.segments.last()
             && !self.is_blocked
             && last.read_next_offset()? < self.options.log_start
@@ -556,6 +574,7 @@ impl Loader<'_> {
         }
         self.had_segments = !self.segments.is_empty();
         let mut writer = match (writer, self.segments.last()) {
+            // Recovery has opened the last segment for writing already.
             (Some(writer), _) => writer,
             (None, Some(last)) => Arc::clone(last).into_writer()?,
             (None, None) => {
@@ -563,9 +582,11 @@ impl Loader<'_> {
                 self.create_segment(self.options.log_start)?
             }
         };
+        // With this rule, the bytes since the last index entry count towards `index.interval.bytes`. Kafka restarts that count at 0.
         if self.options.config.rules.resumes_index_interval {
             writer.resume_index_interval()?;
         }
+        // The list must end with the writer's segment, whether that replaces an entry or is new.
         self.segments
             .retain(|s| s.base_offset() != writer.segment().base_offset());
         self.segments.push(Arc::clone(writer.segment()));
@@ -587,10 +608,12 @@ impl Loader<'_> {
         Ok(writer)
     }
 
-    /// Deletes a segment: its files are renamed to `.deleted` now, and removed later.
+    /// Deletes a segment: its files and its producer snapshot are renamed to `.deleted` now, and removed later.
     fn retire(&mut self, segment: &Arc<Segment>) -> Result<()> {
         let base = segment.base_offset();
         if self.has_manifest {
+            // The segment leaves the manifest first, or it would look lost. `false`: the manifest is not known to be synced, so it is
+            // written even if it does not list the segment.
             manifest_file::unlist(&**self.fs, self.dir, &|listed| listed == base, false)?;
         }
         rename_files(
@@ -614,6 +637,8 @@ impl Loader<'_> {
         ProducerLog::open(self.fs, self.dir, expiration_ms, known)
     }
 
+    /// Determines the log's offsets, and loads its leader epochs and producer state. `changed` says whether loading has changed the
+    /// directory, which then needs a sync.
     fn finish(
         mut self,
         segments: SegmentList,
@@ -623,14 +648,16 @@ impl Loader<'_> {
         changed: bool,
     ) -> Result<Loaded> {
         let end = writer.segment().read_next_offset()?;
+        // `klog.verify.on.open`.
         if self.rules.verifies {
             self.verify_all(end)?;
         }
         let first_base = segments.first().map_or(end, |s| s.base_offset());
         // The checkpoint may be outside the offsets that the segments have now.
         let log_start = self.options.log_start.min(end).max(first_base);
-        // The whole log is durable after a clean shutdown, and after recovery. But after recovery, only a store advances the recovery
-        // point. Other logs leave that to the next flush, as in Kafka.
+        // The whole log is durable after a clean shutdown, and after recovery. But after recovery, only the owner of a store advances the
+        // recovery point (`trusts_recovered`). Other logs leave that to the next flush, as in Kafka. They keep the checkpointed value,
+        // within the log's offsets, and so does a log whose only segment has just been created.
         let recovery_point = match self.options.shutdown {
             Shutdown::Clean if self.had_segments => end,
             Shutdown::Unclean if self.had_segments && self.trusts_recovered() => end,
@@ -654,8 +681,9 @@ impl Loader<'_> {
 
         let mut producers =
             ProducerLog::open(self.fs, self.dir, self.options.producer_expiration_ms, None)?;
-        // The snapshots at base offsets stay. So does the one from which the last segment was recovered, because until the next
-        // checkpoint another recovery needs it too.
+        // `remove_known_strays` removes the producer snapshots that are not `needed`, except the newest if it is beyond all of those.
+        // The snapshots at base offsets are needed. So is the one inside the last segment from which recovery has started
+        // (`resumed_at`): after a crash before the next checkpoint, recovery starts there again.
         let bases = segments.iter().map(|s| s.base_offset());
         let mut needed: Vec<Offset> = bases.collect();
         let is_in_last = |at: &Offset| needed.last() < Some(at) && *at < end;
@@ -668,7 +696,7 @@ impl Loader<'_> {
             now: self.now,
         };
         // After a clean shutdown, the rebuild follows Kafka and writes a snapshot even for a log without records. The next startup only
-        // removes it again. To avoid that snapshot, the state is rebuilt as after a crash.
+        // removes it again. An empty log with the rule `omits_needless_snapshots` avoids that snapshot by rebuilding as after a crash.
         let omits_snapshot = self.options.config.rules.omits_needless_snapshots && log_start == end;
         let shutdown = if omits_snapshot {
             Shutdown::Unclean
@@ -679,6 +707,7 @@ impl Loader<'_> {
         if !producers.needs_no_snapshot(&self.options.config, segments.as_slice()) {
             producers.take_snapshot(Durability::Synced)?;
         }
+        // A crash may have killed the producer of an open transaction, so the owner reports these transactions.
         if self.options.shutdown == Shutdown::Unclean
             && matches!(self.rules.custody, Custody::Quarantine)
         {
@@ -692,14 +721,15 @@ impl Loader<'_> {
             }
         }
         if self.options.new_name.is_none() {
-            // Closes the file descriptors, because few of thousands of logs are used soon. The pool of descriptors searches from its
-            // newest file, so the reverse order is the fastest.
+            // `rest` closes a file's descriptor until its next use. Startup may load thousands of existing logs, and few are used soon.
+            // The pool of descriptors searches from its newest file, so the reverse order is the fastest.
             for segment in segments.iter().rev() {
                 segment.file().rest();
             }
         }
-        // Sync the directory if loading has changed it. Two kinds of log sync it later instead: one with inherited files before its first
-        // change, and a new one at its first flush.
+        // Sync the directory if loading has created, renamed or removed files (`changed`), or has recovered a segment. A recovery that
+        // leaves the files inherited does not count, because such a log syncs its directory before its first change. A log that has just
+        // been created never syncs it here, but at its first flush.
         let is_changed =
             changed || (self.notes.segments_recovered > 0 && self.files == LoadedFiles::Durable);
         if is_changed && self.options.new_name.is_none() {
