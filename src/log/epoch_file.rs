@@ -1,7 +1,8 @@
 //! A log's leader epoch cache, together with its `leader-epoch-checkpoint` file.
 //!
 //! The file is always replaced as a whole, by a rename. The `store` methods differ in how much they sync, and change the cache only
-//! after the file has been replaced. A file is *loose* if its content may not be synced yet.
+//! after the file has been replaced. A file is *loose* if its content may not be synced yet. Of the functions that replace it,
+//! `replace_file` syncs the content and the directory, `replace_file_unnamed` only the content, and `replace_file_loosely` nothing.
 //!
 //! Implements tests/spec/state.md 7, tests/spec/records.md 10 and tests/spec/hard-cases.md HC17.
 

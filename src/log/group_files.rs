@@ -51,7 +51,8 @@ fn read_open(file: &dyn File, path: &Path) -> Result<Content> {
     }
 }
 
-/// Reads a group file. Returns `None` if it does not exist. The `stat` finds that out even if the process has no file descriptor left.
+/// Reads a group file. Returns `None` if it does not exist. The `stat` precedes the `open` because it detects a missing file even if the
+/// process has no file descriptor left.
 pub(crate) fn read(fs: &dyn FileSystem, path: &Path) -> Result<Option<Content>> {
     match fs.stat(path).and_then(|_| fs.open(path, OpenMode::Read)) {
         Err(e) if e.is_not_found() => Ok(None),

@@ -20,8 +20,8 @@ use crate::types::TimestampMs;
 
 /// How long no file is written after a lack of space or a failure. Without this pause, the index would be rebuilt again and again.
 const PAUSE_MS: i64 = 600_000;
-/// The files must leave a fifth of the log directory's size limit free. A work queue (in klog's `Store` API) keeps some space free so that
-/// its consumers can still write. A fifth is more than that, so the index never takes their space.
+/// The files must leave a fifth of the log directory's size limit free. The reason is the work queues of klog's `Store` API: a queue
+/// keeps some space free so that its consumers can still write. That is less than a fifth, so the index never takes their space.
 const MARGIN_DIVISOR: u64 = 5;
 
 /// The key index files of one log.
@@ -84,8 +84,8 @@ impl KeyFiles {
 
     /// Returns the ids of the existing files, in order. A directory that cannot be listed is treated as empty.
     pub(crate) fn list(&self) -> Vec<RunId> {
-        // `check_owned` fails for a read-only log. Such a log cannot rely on `is_present`, because the process that writes the log may have
-        // created the subdirectory meanwhile.
+        // Without a subdirectory there is nothing to list. But only the process that writes the log (`check_owned`) can rely on
+        // `is_present`. For a read-only log, that process may have created the subdirectory meanwhile.
         if !self.is_present() && self.local.check_owned().is_ok() {
             return Vec::new();
         }
