@@ -27,8 +27,8 @@ impl<'a> Quarantine<'a> {
         }
     }
 
-    /// Copies a range of a segment file durably, and leaves the segment unchanged. If an earlier load has already saved these bytes, or
-    /// the first of them, that copy is reused and completed.
+    /// Copies a range of a segment file durably, and leaves the segment unchanged. If an earlier startup has already saved these bytes,
+    /// or a prefix of them, that copy is reused and completed.
     pub(super) fn save_range(&self, segment: &Segment, range: Range<u64>) -> Result<()> {
         let source = &**segment.file();
         for path in self.paths(segment, range.start) {
@@ -44,7 +44,7 @@ impl<'a> Quarantine<'a> {
                 // On failure, the copy is truncated to its previous length.
                 append_range(source, range.start + len..range.end, &*saved)
                     .inspect_err(|_| drop(saved.set_len(len)))?;
-                // The earlier load may have crashed before its directory syncs. The first sync here makes the quarantine durable in the
+                // The earlier startup may have crashed before its directory syncs. The first sync here makes the quarantine durable in the
                 // partition directory, and the second makes the copy durable in the quarantine.
                 sync_name(self.fs, &self.dir)?;
                 return self.fs.sync_dir(&self.dir);
@@ -66,7 +66,7 @@ impl<'a> Quarantine<'a> {
         })
     }
 
-    /// Saves a whole segment file that the caller is about to delete. `earlier_bytes` is how much this load has already removed from the
+    /// Saves a whole segment file that the caller is about to delete. `earlier_bytes` is how much loading has already removed from the
     /// log.
     ///
     /// A copy is preferred, because on some file systems a rename between directories is not atomic across a power loss. The file is

@@ -5,7 +5,10 @@
 //! Progress is reported only for records that are durable.
 //!
 //! *Helper threads* may scan later segments in advance (`ahead.rs`). The scan of the active segment may skip its *synced part*, which
-//! ends at a producer snapshot below the recovery point (`synced.rs`).
+//! ends at a producer snapshot at or below the recovery point (`synced.rs`).
+//!
+//! Recovery normally syncs each segment that it scans. It skips the syncs if the log ends exactly where an earlier sync is known to have
+//! reached. The log's files are then *inherited*: used as the previous process has left them.
 
 use std::sync::Arc;
 
@@ -29,7 +32,7 @@ struct ScanStart {
     known_below: Offset,
     /// The log start offset to use for rebuilding the producer state.
     log_start: Offset,
-    /// The start of the segment that the scan skips, with its index entries. It may be empty.
+    /// The leading bytes of the segment, which the scan skips, with their index entries. There may be none.
     prefix: Prefix,
     /// The entries of the transaction index below `known_below`.
     aborted: Vec<AbortedTxn>,
@@ -37,9 +40,10 @@ struct ScanStart {
 
 impl Loader<'_> {
     /// Recovers one segment, starting from the producer state after the earlier segments (tests/spec/log.md 8.5). `limit` is the
-    /// base offset of the next segment, `why` is the reason for the load report, and `ahead` is a helper thread's scan, if any.
+    /// base offset of the next segment, or `Offset::MAX` for the last one. `why` is the reason for the load report, and `ahead` is a helper
+    /// thread's scan, if any.
     ///
-    /// Returns the writer and the number of bytes to truncate. The segment's files are unchanged until [`finish_recovered`].
+    /// Returns the writer and the number of bytes to truncate. They stay in the segment file until [`finish_recovered`].
     pub(super) fn recover_segment(
         &mut self,
         segment: Arc<Segment>,
@@ -52,13 +56,19 @@ impl Loader<'_> {
             base <= limit,
             "the next segment does not start before this one"
         );
+        // The recovery point if a batch is known to end there, otherwise `Offset::NONE`. It lets the scan detect a corrupt base offset.
         let proven_end = self.proven_end(&segment, limit)?;
         let mut producers = self.producers()?;
+        // The synced part is not skipped if a helper thread has scanned the whole segment anyway. Nor is it skipped after a clean shutdown,
+        // because a segment is then recovered only if a check has found a problem in it.
         let synced = match (&ahead, self.options.shutdown) {
             (None, Shutdown::Unclean) => self.synced_part(&segment, limit, &producers)?,
             _ => None,
         };
+        // The end of loading keeps the snapshot at `resumed_at`, so that another recovery can skip the same part.
         self.resumed_at = synced.as_ref().map(|synced| synced.end);
+        // The offset below which the records are known to be on disk, if any. If the batches end exactly there, the scan does not sync the
+        // file, and sets `verified.is_synced`.
         let synced_below = self.synced_below(&segment, limit);
         let ScanStart {
             known_below,
@@ -66,7 +76,7 @@ impl Loader<'_> {
             prefix,
             mut aborted,
         } = self.scan_start(&segment, synced, &producers);
-        // The snapshots above the start of the scan are *outdated*: they may describe records that recovery truncates. The rebuild must not
+        // The snapshots above `known_below` are *outdated*: they may describe records that recovery truncates. The rebuild below must not
         // use them. Their files are deleted only after the scan, once the corruption policy has allowed any truncation.
         self.outdated.extend(producers.set_aside_above(known_below));
         let range = RebuildRange {
@@ -76,6 +86,7 @@ impl Loader<'_> {
         };
         producers.rebuild(&self.segments, range, Shutdown::Unclean, &mut self.notes)?;
         let progress = self.options.progress.as_deref();
+        // The sink replays each scanned batch into the producer state and the leader epochs, and returns the transaction that it aborts.
         let mut sink = Sink {
             producers: &mut producers,
             epochs: self.epochs.cache_mut(),
@@ -94,6 +105,7 @@ impl Loader<'_> {
             Some(ahead) => ahead.verify(&segment, on_batch),
             None => segment.verify_after(prefix, limit, proven_end, synced_below, on_batch),
         };
+        // If an offset is too far from `base` for the indexes, ask the caller to split the segment (`split.rs`) and load the log again.
         let verified = verified.inspect_err(|e| {
             if e.kind() == ErrorKind::SegmentOverflow {
                 *self.restart = Some(Restart::Split(base));
@@ -103,25 +115,25 @@ impl Loader<'_> {
         let truncation = lost
             .map(|lost| self.allow_truncation(&segment, lost))
             .transpose()?;
-        // Delete the outdated snapshots. If recovery continues with later segments, their snapshots stay for now: a salvage (which
-        // rewrites corrupt segments) may need them, and a failed load must not lose them.
+        // Delete the outdated snapshots. If the log continues after this segment, delete only those up to `limit`. The later segments keep
+        // theirs for now: loading may still fail, or may need them to *salvage* a segment (rewrite it without its corrupt batches).
         let last_base = self.segments.last().map(|last| last.base_offset());
         let continues = truncation.is_none() && last_base > Some(base);
+        let delete_upto = if continues { limit } else { Offset::MAX };
         while let Some(&offset) = self.outdated.first()
-            && (!continues || offset <= limit)
+            && offset <= delete_upto
         {
             producers.remove(offset)?;
             self.outdated.pop_first();
         }
+        // The files are inherited if the records are on disk already (`is_synced`), and recovery has nothing else to make durable:
+        // - No producer state, which would need a synced snapshot or transaction index.
+        let has_no_state = producers.producers().is_empty() && aborted.is_empty();
+        // - No truncation, except of unused space (zeros after the last batch).
         let keeps_all_data = truncation.as_ref().is_none_or(|t| t.is_unused);
-        // If the log ends exactly where a sync is known to have reached, and has no producer state, recovery needs no syncs. The files
-        // are then *inherited*: used as the previous process has left them.
-        if verified.is_synced
-            && producers.producers().is_empty()
-            && aborted.is_empty()
-            && keeps_all_data
-            && self.notes.segments_recovered == 0
-        {
+        // - No earlier recovered segment, whose new files would need a directory sync.
+        let is_first_recovered = self.notes.segments_recovered == 0;
+        if verified.is_synced && has_no_state && keeps_all_data && is_first_recovered {
             debug_assert!(
                 limit == Offset::MAX,
                 "only the last segment is recovered without syncs"
@@ -132,6 +144,8 @@ impl Loader<'_> {
         match self.files {
             LoadedFiles::Inherited => producers.take_snapshot(Durability::Later)?,
             LoadedFiles::Durable => {
+                // All files must be durable after loading. The rebuild may have read an empty snapshot without syncing it, and
+                // `sync_inherited` syncs that one.
                 producers.sync_inherited()?;
                 producers.take_snapshot(Durability::Synced)?;
             }
@@ -155,8 +169,8 @@ impl Loader<'_> {
         if let Some(synced) = synced {
             return ScanStart {
                 known_below: synced.end,
-                // The rebuild deletes snapshots at or below the log start offset that it is given. The snapshot at `synced.end` is needed
-                // even if the real log start offset has passed it, so the rebuild is given a lower one.
+                // `ProducerLog::rebuild` deletes the snapshots at or below `log_start`. The scan needs the one at `synced.end`, even if the
+                // real log start offset has passed it. So `log_start` is kept below that snapshot.
                 log_start: log_start.min(synced.end + -1),
                 prefix: synced.prefix,
                 aborted: synced.aborted,
@@ -164,8 +178,9 @@ impl Loader<'_> {
         }
         let base = segment.base_offset();
         let is_first = self.segments.first().map(|first| first.base_offset()) == Some(base);
-        // No records precede the first segment, so no snapshot needs to be written at its base offset. The rebuild writes none if it is
-        // given `base` as the log start offset.
+        // `ProducerLog::rebuild` writes a snapshot at `base` if that is above `log_start`. For the first segment that snapshot would be
+        // empty, so `log_start` is raised to `base` to avoid it. But if a snapshot exists at or below `base`, `log_start` is not raised:
+        // the rebuild would delete that snapshot, which may hold the producers of deleted segments.
         let needs_no_snapshot = is_first && producers.snapshot_until(base).is_none();
         ScanStart {
             known_below: base,
@@ -187,6 +202,7 @@ impl Loader<'_> {
         truncated_bytes: u64,
     ) {
         self.notes.segments_recovered += 1;
+        // Unused space (zeros after the last batch) held no data, so it does not count as truncated.
         let is_unused = truncation.as_ref().is_some_and(|t| t.is_unused);
         if !is_unused {
             self.notes.bytes_truncated += truncated_bytes;
@@ -245,7 +261,7 @@ impl Loader<'_> {
             let limit = next.map_or(Offset::MAX, |next| next.base_offset());
             let (mut writer, truncated) =
                 self.recover_segment(segment, limit, "not known to be flushed", scan)?;
-            // This is the last segment, it has lost no data, and it needs no sync.
+            // Only the last segment can be inherited. It has lost no data, so it is finished without the sync of `finish_recovered`.
             if self.files == LoadedFiles::Inherited {
                 writer.finish()?;
                 return Ok(Some(writer));
@@ -254,6 +270,7 @@ impl Loader<'_> {
                 // Records are lost here, so the later segments are removed, or the log would have a gap. They are removed before the
                 // invalid bytes are truncated. In the other order, a crash between the two steps would leave a gap that looks valid.
                 for later in queue.by_ref() {
+                    // Renames the segment's files to `.deleted`.
                     self.retire_after_truncation(&later)?;
                     if let Some(progress) = &self.options.progress {
                         progress.segment_done();
@@ -278,6 +295,8 @@ impl Loader<'_> {
     /// valid, but ends before `limit`, the base offset of the next one. If so, adds a finding.
     fn has_lost_tail(&mut self, segment: &Arc<Segment>, limit: Offset) -> Result<bool> {
         let base = segment.base_offset();
+        // A segment below `unsynced_from` was synced before its roll, so a gap after it is not a loss. The last segment has no next one
+        // to compare with.
         if base < self.unsynced_from || limit == Offset::MAX {
             return Ok(false);
         }
@@ -312,6 +331,7 @@ impl Loader<'_> {
         let Some(last) = self.segments.last().cloned() else {
             return Ok(None);
         };
+        // The quick check scans from the last index entry on. With `ActiveScan::Always`, the whole segment is scanned if that passes.
         let tail = last.check_tail_against(self.options.recovery_point)?;
         let why = if tail.is_err() {
             "shutdown was clean, but the end of the log is invalid"

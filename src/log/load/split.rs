@@ -1,8 +1,12 @@
 //! Splits a segment whose offsets are too far from its base offset for the 32-bit entries of an index. Old versions of Kafka could
 //! write such segments. Implements tests/spec/log.md 8.6, 11.1 and 11.4.
 //!
-//! The new segments are called *parts*. They replace the old segment as in compaction, through the names `.cleaned` and `.swap`. After a
-//! crash, loading undoes or completes that replacement ([`super::leftovers`]).
+//! The new segments are called *parts*. They replace the old segment as in compaction:
+//! 1. The parts are written as `.cleaned` files, and then renamed to `.swap`.
+//! 2. The old segment is renamed to `.deleted`.
+//! 3. The parts get their final, *live* names.
+//!
+//! After a crash, loading undoes the split if step 2 has not happened, and completes it otherwise ([`super::leftovers`]).
 //!
 //! The bytes are copied unchecked, so a part may hold a corrupt batch of the old segment. The parts have no indexes yet. After the split,
 //! loading starts again and recovers them.
@@ -35,6 +39,7 @@ pub(super) fn split(
 ) -> Result<Vec<Offset>> {
     let segment = Segment::open(fs, dir, base, options, TimestampMs(0))?;
     let parts = parts_of(Arc::clone(segment.file()), segment.size_bytes())?;
+    // Without a part at a new base offset, the split would only reproduce the old segment.
     if parts.iter().all(|part| part.base == base) {
         return Err(Error::new(
             ErrorKind::SegmentOverflow,
@@ -64,8 +69,8 @@ pub(super) fn split(
     }
     rename_files(&**fs, dir, base, FileState::Live, FileState::Deleted)?;
     fs.sync_dir(dir)?;
-    // Lowest base offset first, with a sync after each. If power loss left a renamed part between two `.swap` files, loading would delete
-    // it as an old segment.
+    // Lowest base offset first, with a sync after each, so that power loss cannot leave a live part between two `.swap` files. The
+    // ordinary completion of a swap would take such a part for a replaced segment, and delete it.
     for part in &parts {
         let swap = path(part.base, FileState::Swap);
         fs.rename(&swap, &path(part.base, FileState::Live))?;
@@ -77,7 +82,7 @@ pub(super) fn split(
 /// If the `.log.swap` files among `files` are the parts of a split, returns the `.log` of its old segment, which is live or `.deleted`.
 ///
 /// Nothing records a split, so this computes the parts of each candidate again. It compares their base offsets and sizes with those of
-/// the `.swap` files, but not their bytes.
+/// the `.swap` files, but not their bytes. `files` must be sorted by offset.
 pub(super) fn find_old_segment(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -88,25 +93,30 @@ pub(super) fn find_old_segment(
     for swap in logs.clone().filter(|f| f.state == FileState::Swap) {
         swaps.push((swap.offset, fs.stat(&dir.join(swap.name()))?.len));
     }
-    let Some(&(first, _)) = swaps.first() else {
+    let Some(&(lowest_swap, _)) = swaps.first() else {
         return Ok(None);
     };
-    let earlier = logs.filter(|f| f.offset <= first);
+    // The old segment starts at or before its parts. While it is live, it is the last live segment that does. Once it is `.deleted`, it
+    // can be any of the `.deleted` ones, because the names do not show which deletion they belong to.
+    let earlier = logs.filter(|f| f.offset <= lowest_swap);
     let last_live = earlier.clone().rfind(|f| f.state == FileState::Live);
     let deleted = earlier.filter(|f| f.state == FileState::Deleted);
     for old in deleted.chain(last_live) {
         let file = fs.open(&dir.join(old.name()), OpenMode::Read)?;
         let size_bytes = file.len()?;
         let parts = match parts_of(file, size_bytes) {
+            // A split of this file would have failed with the same error, so it is not the old segment.
             Err(e) if !e.is_io() => continue,
             parts => parts?,
         };
+        // Only a segment that overflows is ever split. Without this check, a compaction that has removed nothing would match too.
         let overflows = parts.iter().any(|part| !fits(old.offset, part.last));
         let is_part = |swap| {
             parts
                 .iter()
                 .any(|part| (part.base, part.end - part.start) == swap)
         };
+        // Every `.swap` file must be a part. But a part need not have a `.swap` file: it may be live already, or deleted by an undo.
         if overflows && swaps.iter().copied().all(is_part) {
             return Ok(Some(*old));
         }

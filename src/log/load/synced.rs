@@ -2,9 +2,10 @@
 //! the newest producer snapshot at or below the recovery point. The snapshot supplies its producer state, and the index files its index
 //! entries. After a clean shutdown, loading skips the flushed records anyway.
 //!
-//! The *owner* of a log is the process that writes it; it loads with `Custody::Quarantine`. The synced part is skipped in two cases:
-//! - Another process opens the log read-only while the owner is running.
-//! - The log is recovered after a crash, it has no producers, and `ActiveScan` allows it.
+//! The *owner* of a log is the process that writes it. `Custody` says who is loading the log, and `Custody::Quarantine` means the owner.
+//! The synced part is skipped in two cases:
+//! - Another process opens the log read-only, or for a dry run, while the owner is running.
+//! - The log is recovered after a crash, the snapshot has no producers, and the setting `ActiveScan` allows it.
 //!
 //! The owner keeps the snapshot and the index files recent: once another 4 MiB of the active segment are durable, the next checkpoint of
 //! the recovery points writes them and flushes the log (`src/log/writer/summary.rs`). A store (klog's API for applications) requests such
@@ -19,12 +20,12 @@ use crate::log::{Custody, Shutdown};
 use crate::segment::{Prefix, Segment};
 use crate::types::Offset;
 
-/// A read-only load scans a segment in full if it is smaller than this.
+/// While the owner is running, another process scans a segment in full if it is smaller than this.
 const SEGMENT_BYTES_MIN: u64 = 1 << 20;
-/// Recovery scans a segment in full if it is smaller than this.
+/// Recovery after a crash scans a segment in full if it is smaller than this.
 const RECOVERED_BYTES_MIN: u64 = 4 << 20;
 
-/// What the owner has stored about the synced part of a segment, so that the load need not scan it.
+/// What the owner has stored about the synced part of a segment, so that loading need not scan it.
 pub(super) struct Synced {
     /// The offset of the producer snapshot at which the synced part ends.
     pub(super) end: Offset,
@@ -44,27 +45,31 @@ impl Loader<'_> {
         producers: &ProducerLog,
     ) -> Result<Option<Synced>> {
         let snapshot = producers.snapshot_until(self.options.recovery_point);
+        // The snapshot must be inside this segment. One at the base offset would skip nothing.
         let Some(end) = snapshot.filter(|end| *end > segment.base_offset() && *end < limit) else {
             return Ok(None);
         };
-        // Whether the synced part may be skipped even if no owner is running. With `LeftToCaller`, the caller verifies every batch itself.
-        let may_skip = match self.rules.active_scan {
+        let may_skip_after_crash = match self.rules.active_scan {
+            // This setting applies only to the owner's recovery.
             ActiveScan::Unsynced => matches!(self.rules.custody, Custody::Quarantine),
+            // The caller, such as a backup, verifies every batch itself.
             ActiveScan::LeftToCaller => true,
+            // These settings ask for a full scan.
             ActiveScan::AfterCrash | ActiveScan::Always => false,
         };
         // The offset below which the index files can be trusted.
         let indexed = match self.rules.custody {
-            // A locked `.lock` file shows that the owner is running.
+            // The owner is running, because the `.lock` file of the log directory is locked. It writes the index files together with the
+            // snapshot, so they are trusted up to `end`.
             Custody::ReadOnly | Custody::DryRun(_)
                 if segment.size_bytes() >= SEGMENT_BYTES_MIN
                     && self.fs.is_locked(&self.dir.with_file_name(".lock"))? =>
             {
                 Ok(end)
             }
-            // Power loss may have shortened the indexes. In the transaction index that would go unnoticed, so the log must have no
-            // producers. The other indexes are trusted up to the last entry of the time index.
-            _ if may_skip
+            // After a crash, power loss may have shortened the index files. A shortened transaction index cannot be detected, so the
+            // snapshot must have no producers. The other indexes are trusted up to the last time index entry.
+            _ if may_skip_after_crash
                 && segment.size_bytes() >= RECOVERED_BYTES_MIN
                 && producers.is_snapshot_empty(end)? =>
             {
@@ -72,6 +77,8 @@ impl Loader<'_> {
             }
             _ => return Ok(None),
         };
+        // The scan starts at the last offset index entry below `indexed`. There is no prefix if that entry is missing, or if the indexes
+        // contradict the segment.
         let prefix = indexed.and_then(|indexed| segment.indexed_prefix(indexed));
         let synced = prefix.and_then(|prefix| {
             let mut aborted = segment.aborted_txns()?.to_vec();
@@ -95,23 +102,26 @@ impl Loader<'_> {
         let point = self.options.recovery_point;
         let base = segment.base_offset();
         let is_last = limit == Offset::MAX;
-        // No earlier segment needs recovery, and no roll has left one unsynced.
+        // The recovery point is in this segment, so no earlier one needs recovery. And no segment was rolled without a sync: otherwise
+        // `unsynced_from` would be its base offset.
         let is_only_unflushed = point >= base && self.unsynced_from == Offset::MAX;
         let is_owner = matches!(self.rules.custody, Custody::Quarantine);
-        // Deleting records raises the recovery point to the log start offset without a sync, so only a higher one proves a flush. At `base`
-        // no proof is needed, because the segment has no records below it.
+        // The recovery point can be checkpointed without a flush in two ways, and both must be ruled out.
+        //
+        // First, deleting records raises it to the log start offset. So it must be above that offset. It may also be at `base`, because
+        // the segment then has no records below it that could be unsynced.
         let is_flushed = point > self.options.log_start || point == base;
-        // A truncation lowers the checkpoint too, but removes the offset index before it shortens the segment. So the checkpoint is
-        // a proof only if the index exists.
+        // Second, a truncation lowers it. A truncation removes the offset index before it shortens the segment, so this segment must have
+        // had its index at startup. `last_indexed` is the last segment that had one.
         let is_proof = is_flushed && self.last_indexed == Some(base);
-        // A log with a `new_name` has just been created.
+        // A log with a `new_name` has just been created, so an unclean shutdown of its log directory has not affected it.
         let is_after_crash =
             self.options.shutdown == Shutdown::Unclean && self.options.new_name.is_none();
         (is_last && is_after_crash && is_owner && is_only_unflushed && is_proof).then_some(point)
     }
 
-    /// Whether the load advances the recovery point past the records that recovery has synced. Only a store's own load does. In Kafka
-    /// that is left to the next flush.
+    /// Whether loading advances the recovery point past the records that recovery has synced. It does only for a store (which has
+    /// `StrictRecovery::Always`), and only in the owner. Other logs leave that to the next flush, as in Kafka.
     pub(super) fn trusts_recovered(&self) -> bool {
         matches!(self.rules.strict, StrictRecovery::Always)
             && matches!(self.rules.custody, Custody::Quarantine)
