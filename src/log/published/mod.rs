@@ -53,6 +53,7 @@ pub(crate) struct Published {
     history: Mutex<History>,
     /// Counts the rewrites (such as compactions) of closed segments, and is odd during one. Changes only while `rewrites` is locked.
     rewrite_count: AtomicU64,
+    /// Which records the rewrites may have removed.
     rewrites: Mutex<Rewrites>,
     /// The log start offset.
     start: AtomicI64,
@@ -66,16 +67,16 @@ pub(crate) struct Published {
     recovery_point: AtomicI64,
     /// The journal of atomic writes has made the log durable below this offset.
     journaled_below: AtomicI64,
-    /// Recovery has made the log durable below this offset, so the checkpointed recovery point may be that high
-    /// (docs/reference/compatibility.md D90).
+    /// Recovery has synced the log below this offset. As in Kafka, `recovery_point` may stay lower until the next flush, but the
+    /// checkpoint gets the higher of the two (docs/reference/compatibility.md D90).
     recovered_below: AtomicI64,
-    /// The highest recovery point that may be checkpointed while derived files, such as indexes, are *spilled*: kept only in memory
-    /// because the disk is full (`dir/spill.rs`).
+    /// The highest recovery point that may be checkpointed while files such as indexes are *spilled*: kept only in memory because the disk
+    /// is full (`dir/spill.rs`). A crash loses those files, and recovery rebuilds them only from the checkpointed recovery point on.
     checkpoint_limit: AtomicI64,
     /// The checkpointed high watermark. It is kept from loading until the application chooses whether the high watermark is manual.
     loaded_watermark: Mutex<Option<LoadedWatermark>>,
-    /// Whether the high watermark is *held*: manual because it was manual in an earlier run, until the application chooses. Changes only
-    /// under the append lock.
+    /// Whether the high watermark is *held*: it was manual in an earlier run, and is treated as manual until the application chooses.
+    /// Changes only under the append lock.
     is_watermark_held: AtomicBool,
     /// The corruption that makes a read-only log end early, if there is any.
     blocked: Mutex<Option<Error>>,
@@ -86,7 +87,7 @@ pub(crate) struct Published {
 #[derive(Clone, Copy, Debug)]
 struct LoadedWatermark {
     checkpointed: Offset,
-    /// The log end offset at the load, or after a later truncation. `checkpointed` applies only while the log still ends there.
+    /// The log end offset after loading, or after a later truncation. `checkpointed` applies only while the log still ends there.
     log_end: Offset,
 }
 
@@ -189,17 +190,20 @@ impl Published {
         self.start.store(start.0, SeqCst);
     }
 
-    /// Returns the log start offset that the checkpoint must keep for a log that may start in remote (tiered) storage. Returns `None`
-    /// for other logs, and if the local log start offset `start` has changed since the load.
+    /// Returns the log start offset that the checkpoint must keep for a log that may start in remote (tiered) storage. Writing the local
+    /// log start offset `start` instead would hide the remote records from Kafka. Returns `None` if `start` is the value to write.
     pub(crate) fn remote_start(&self, start: Offset) -> Option<Offset> {
         let stored = self.stored_start_at_load;
         let local = self.local_start_at_load;
         let config = self.local.config();
         // The configuration may not say whether the log is tiered (`may_be_tiered`). A checkpointed start that is positive, but below the
         // first local record, is then taken as a sign that the records in between are remote.
-        let is_kept = config.tiered
+        let is_tiered = config.tiered
             || (config.deletion.may_be_tiered && stored > Offset::ZERO && stored < local);
-        (is_kept && start == local && stored <= local).then_some(stored)
+        // If the log start offset has changed since loading, the new value supersedes the stored one.
+        let is_unchanged = start == local;
+        // A stored start above the local one cannot refer to remote records, which precede the local ones.
+        (is_tiered && is_unchanged && stored <= local).then_some(stored)
     }
 
     pub(super) fn recovery_point(&self) -> Offset {
@@ -223,7 +227,7 @@ impl Published {
 
     /// Whether there has been an atomic write, and the journal has made the log durable below `offset`.
     pub(crate) fn is_journaled_below(&self, offset: Offset) -> bool {
-        // The value is 0 until the first atomic write.
+        // The value is 0 until the first atomic write. `max(1)` makes the result false until then, even for offset 0.
         self.journaled_below.load(SeqCst) >= offset.0.max(1)
     }
 
@@ -258,12 +262,13 @@ impl Published {
             .store(self.stored_recovery_point().0, SeqCst);
     }
 
-    /// Remembers the checkpointed high watermark after a load, in case the application opens the log with a manual high watermark.
+    /// Remembers the checkpointed high watermark after loading, in case the application opens the log with a manual high watermark.
     pub(crate) fn keep_loaded_watermark(&self, checkpointed: Option<Offset>) {
         let (end, watermarks) = self.ends();
         let checkpointed = checkpointed
             .unwrap_or(Offset::ZERO)
             .max(self.start_offset());
+        // Otherwise the current high watermark is already the value to resume from.
         if checkpointed < watermarks.high_watermark {
             *self.loaded_watermark.lock() = Some(LoadedWatermark {
                 checkpointed,
@@ -285,10 +290,11 @@ impl Published {
     }
 
     /// Returns the high watermark to write to the checkpoint file. Until the application opens the log or appends to it, that is the
-    /// value which the load found in the checkpoint.
+    /// value which loading found in the checkpoint.
     pub(crate) fn stored_high_watermark(&self) -> Offset {
-        // The published ends are read under this lock, so that they match `loaded`. A truncation publishes its log end under the same lock.
-        // A manual high watermark is published before `loaded` is cleared.
+        // The ends are read under this lock, so that they match `loaded`. Otherwise one of two changes could come in between:
+        // - A truncation, which updates `loaded` and publishes its log end under this lock.
+        // - The switch to a manual high watermark, which is published before `loaded` is cleared.
         let loaded = self.loaded_watermark.lock();
         let (end, watermarks) = self.ends();
         match *loaded {
@@ -352,11 +358,11 @@ impl Truncation<'_> {
             target,
             old_end: self.0.end_offset(),
         };
+        // The entry has the value that the counter will have when this truncation ends.
         self.0.history.lock().add(self.0.truncations() + 1, removed);
     }
 
-    /// Publishes the truncated log. The truncation may delete transaction markers, so no offset is stable until the writer has rebuilt
-    /// the producer state.
+    /// Publishes the truncated log, whose log start offset is `start`.
     pub(super) fn shorten(
         &self,
         segments: SegmentList,
@@ -364,7 +370,7 @@ impl Truncation<'_> {
         end: LogEnd,
         high_watermark: Offset,
     ) {
-        // The loaded high watermark stays valid, capped at the new end, only if nothing was appended since the load.
+        // The loaded high watermark stays valid, capped at the new end, only if nothing was appended since loading.
         let mut loaded = self.0.loaded_watermark.lock();
         let untouched = loaded.filter(|loaded| loaded.log_end == self.0.end_offset());
         *loaded = untouched.map(|loaded| LoadedWatermark {
@@ -376,6 +382,8 @@ impl Truncation<'_> {
         self.0.recovered_below.fetch_min(end.offset.0, SeqCst);
         self.0.start.store(start.0, SeqCst);
         self.0.segments.store(Arc::new(segments));
+        // The truncation may have deleted transaction markers, which reopens their transactions. So no offset is stable until the writer
+        // has rebuilt the producer state.
         let watermarks = Watermarks {
             high_watermark,
             first_unstable: Some(start),

@@ -39,7 +39,7 @@ struct Entries {
     /// The directory that wakes this list when it goes offline.
     health: Weak<DirHealth>,
     /// Waiters that are woken only when the log is closed, deleted or offline.
-    at_end: Vec<Weak<dyn Wake>>,
+    on_close: Vec<Weak<dyn Wake>>,
 }
 
 #[derive(Debug)]
@@ -146,18 +146,21 @@ impl WaitList {
 }
 
 impl Wake for WaitList {
-    /// Removes and wakes all enlisted waiters. Those in `at_end` are woken too, but stay registered.
+    /// Removes and wakes all enlisted waiters. Those in `on_close` are woken too, but stay registered.
     fn wake(&self) {
-        let (waiting, at_end) = {
+        let (waiting, on_close) = {
             let mut entries = self.entries();
             self.count.store(0, Ordering::SeqCst);
             entries.by_offset = <[_; WaitKind::ALL.len()]>::default();
-            (std::mem::take(&mut entries.waiting), entries.at_end.clone())
+            (
+                std::mem::take(&mut entries.waiting),
+                entries.on_close.clone(),
+            )
         };
         for entry in waiting.into_values() {
             entry.wake.wake();
         }
-        for wake in at_end.iter().filter_map(Weak::upgrade) {
+        for wake in on_close.iter().filter_map(Weak::upgrade) {
             wake.wake();
         }
     }
@@ -185,7 +188,7 @@ impl Published {
         let mut entries = self.waits.entries();
         self.waits.register_with(&mut entries, &health);
         if entries.waiting.is_empty() {
-            // `notify` does not update this counter while the list is empty.
+            // `notify` does nothing while the list is empty, so `truncations_seen` may be stale.
             entries.truncations_seen = self.truncations();
         }
         let id = entries.add(Entry {
@@ -207,8 +210,8 @@ impl Published {
         let health = self.local.health();
         let mut entries = self.waits.entries();
         self.waits.register_with(&mut entries, &health);
-        entries.at_end.retain(|known| known.strong_count() > 0);
-        entries.at_end.push(wake);
+        entries.on_close.retain(|known| known.strong_count() > 0);
+        entries.on_close.push(wake);
     }
 
     /// Registers the waiters with the directory that the log has moved to.

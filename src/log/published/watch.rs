@@ -17,7 +17,8 @@ pub enum WaitKind {
     HighWatermark,
     /// The last stable offset.
     LastStable,
-    /// The recovery point, or the end of a later atomic write, which is durable without a flush. The records below it survive power loss.
+    /// The offset below which the records survive power loss. This is normally the recovery point. It can be higher after an *atomic
+    /// write* (one append to several logs), because a journal makes those records durable without a flush.
     Durable,
 }
 
@@ -91,6 +92,8 @@ impl Watch {
         }
         let offset = self.condition.offset;
         let history = log.history.lock();
+        // `lower` applies each truncation since the wait began to `offset`, and returns the result if it is lower. A truncation's `target`
+        // is the log end offset after it.
         history.lower(offset, self.truncations, |removed| removed.target)
     }
 
@@ -103,6 +106,7 @@ impl Watch {
             return true;
         }
         let truncations = log.truncations();
+        // A truncation may have moved the awaited offset, so the cached position is used only if there has been none.
         let from = match self.from {
             Some(known) if known.truncations == truncations => Ok(known),
             _ => Place::of(log, self.condition.offset, end),
@@ -200,6 +204,7 @@ impl Published {
                 break;
             }
             let extent = end.extent_of(segment, from_floor.get(i + 1));
+            // Count the segment's bytes below `upto`, without those before `from`.
             let below = if upto >= end.offset {
                 extent.bytes
             } else {
