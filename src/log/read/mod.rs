@@ -73,9 +73,11 @@ impl Reader {
         if options.isolation == Isolation::TxnCommitted {
             let read_upto = found.position + found.bytes as u64;
             let Place { segments, end, .. } = &place;
+            // As in Kafka, the aborted transactions are listed up to an upper bound of the offsets read, not up to the exact end.
             found.aborted_upto = committed::upper_bound(segments, &place.segment, read_upto, *end)?;
             if let Some(aborted) = aborted {
                 *aborted = committed::overlapping(segments, start, found.aborted_upto)?;
+                // Add the aborts that the transaction indexes lack. That may scan segments, so it is done only for transactional batches.
                 if has_txns {
                     aborted.extend(self.unindexed_aborts(segments, start..found.next_offset)?);
                 }
@@ -143,6 +145,7 @@ impl Reader {
                 .error(ErrorKind::OffsetOutOfRange, text)
                 .at_offset(start));
         }
+        // The first offset that this read may not return.
         let upper = options.isolation.limit(end, watermarks);
         let empty = ReadResult {
             bytes: 0,
@@ -159,18 +162,21 @@ impl Reader {
             is_first_larger: false,
         };
         if start >= upper {
-            // There is nothing to read. Fail if corruption is the reason, which can happen in two ways. A read-only log may end early, at
-            // a corrupt batch. Or a transaction marker may be corrupt, so that the last stable offset does not advance.
+            // There is nothing to read. Fail if corruption is the reason. First, a read-only log may end early, at a corrupt batch.
             self.published.check_not_blocked()?;
+            // Second, a committed read may have stopped below the high watermark, at a transaction that only seems open because its marker
+            // is corrupt.
             if upper < watermarks.high_watermark {
                 self.check_no_lost_marker()?;
             }
             let empty = with_position(start, empty, end, &segments, options.cut)?;
             return Ok((empty, None));
         }
+        // The search reads into the start of the caller's buffer, so that the read need not fetch those bytes again.
         let ahead = buffer.len().min(AHEAD_BYTES_MAX);
         let ahead = buffer.get_mut(..ahead).unwrap_or_default();
         let from_floor = segments.from_floor(start);
+        // Where the next read starts if this one finds no batch.
         let mut next_offset = upper;
         for (i, segment) in from_floor.iter().enumerate() {
             // A segment from `upper` on has nothing to read. Only `AtMaxBytes` searches it, for the position that Kafka reports.
@@ -179,6 +185,7 @@ impl Reader {
                 break;
             }
             let extent = end.extent_of(segment, from_floor.get(i + 1));
+            // `complete` is the size of the segment's fully written batches, and `readable` that of its batches below `upper`.
             let complete = extent.bytes;
             let readable = if is_above {
                 0
@@ -187,7 +194,8 @@ impl Reader {
             } else {
                 segment.bytes_below(upper, extent)?
             };
-            // `AtMaxBytes` does as Kafka: it finds the batch in the whole segment, and only then limits the read to the readable bytes.
+            // The first batch must start within the `searched` bytes. Like Kafka, `AtMaxBytes` accepts a batch that is not readable, and
+            // then returns its position with no bytes.
             let searched = match options.cut {
                 ReadCut::AtMaxBytes => complete,
                 ReadCut::BehindBatch => readable,
@@ -196,7 +204,8 @@ impl Reader {
                 continue;
             };
             if first.position >= searched {
-                // If the high watermark is inside this batch, the next offset must not skip the batch's first records.
+                // The batch is not readable yet. If `upper` is inside it, continuing at `upper` would skip its first records. So the next
+                // read starts at the batch, but not before `start`.
                 next_offset = next_offset.min(first.base_offset.max(start));
                 continue;
             }

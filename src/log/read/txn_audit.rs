@@ -1,7 +1,11 @@
 //! Checks transaction indexes against the log before a committed read or the cleaner relies on them.
 //!
 //! A `.txnindex` has no checksum and exists only if a transaction was aborted, so a truncated or missing file looks healthy.
-//! So each segment is scanned once, at first use. Entries that the index files lack are kept in memory, and no file is changed.
+//! Each segment is therefore scanned once, at first use. Entries that the index files lack are kept in memory, and no file is changed.
+//!
+//! Only index entries that were read from files are in doubt, not those that this process has added itself. The files are read when the
+//! log is loaded. They may be read again after a truncation, or after an *erasure*: a replacement of closed segments that may have removed
+//! any record. A read-only log counts every reopening of closed segments as an erasure.
 //!
 //! The scan may also meet corrupt bytes while a transaction is open. They may have held its marker, so it may seem to stay open forever.
 //! Such ranges are remembered, so that a committed read which stops at that transaction can report the corruption.
@@ -27,8 +31,7 @@ use crate::types::Offset;
 pub(super) struct TxnAudit {
     /// The log's truncation counter for which these results are valid.
     truncations: u64,
-    /// The version number of the log's last *erasure*: a replacement of closed segments that may have removed any record. A read-only log
-    /// counts every reopening of closed segments as an erasure. After a new erasure, all segments must be checked again.
+    /// The number that identifies the log's last erasure. When it changes, all segments must be checked again.
     last_erasure: u64,
     /// The log end offset when `truncations` or `last_erasure` last changed. The indexes below it may have been read from their files
     /// again.
@@ -68,6 +71,8 @@ impl Reader {
         // `loaded_below` is the log end offset when the indexes were last read from their files. This process has indexed all later
         // transactions itself, so only the segments below that offset are checked.
         let loaded_below = self.loaded_below.max(audit.reloaded_below);
+        // There is no segment to check. But an earlier check may have found a transaction that extends into `offsets`, so the result is
+        // certainly empty only if none was found.
         if offsets.start >= loaded_below && audit.unindexed.is_empty() {
             return Ok(Vec::new());
         }
@@ -92,12 +97,14 @@ impl Reader {
     pub(crate) fn check_no_lost_marker(&self) -> Result<()> {
         let watermarks = self.published.ends().1;
         let stable = watermarks.last_stable_offset();
+        // No open transaction holds committed reads back.
         if stable >= watermarks.high_watermark {
             return Ok(());
         }
         // Called only to check the segment that holds `stable`, which fills `lost_markers`.
         self.unindexed_aborts(&self.published.segments(), stable..stable.saturating_next())?;
         let audit = self.audit.lock();
+        // The transaction starts at `stable`, so its marker can be in any corrupt range from there on.
         let lost = audit
             .as_ref()
             .and_then(|audit| audit.lost_markers.range(stable..).next());
@@ -116,19 +123,21 @@ impl Reader {
         audit: &mut TxnAudit,
     ) -> Result<()> {
         let unindexed = &mut audit.unindexed;
+        // Tracks the open transactions. `txns.batch` returns a transaction if the batch is the marker that aborts it.
         let mut txns = TxnReplay::default();
         let start = self.published.start_offset();
         for (i, (segment, limit)) in with_limits(segments, end.offset).enumerate() {
-            // Later segments are read only to find the markers of transactions that are still open.
-            if i > 0 && txns.first_open().is_none() {
+            // The first segment is read in full. Later ones are read only while a transaction is open, to find its marker.
+            let is_first = i == 0;
+            if !is_first && txns.first_open().is_none() {
                 break;
             }
-            let known = unindexed.len();
+            let missing_before = unindexed.len();
             let indexed = segment.aborted_txns()?;
             let offsets = segment.base_offset()..limit;
             let len = end.bytes_of(segment);
             let mut reader = BatchReader::of_file(segment.file(), len, offsets, Consumer::Lookup);
-            while i == 0 || txns.first_open().is_some() {
+            while is_first || txns.first_open().is_some() {
                 let scanned = match reader.step()? {
                     Step::Batch(scanned) => scanned,
                     // Without an open transaction, no marker that matters can have been lost.
@@ -156,14 +165,15 @@ impl Reader {
                     Step::End => break,
                 };
                 let marker = reader.marker_of(&scanned)?;
-                // Only batches of the first segment, from the log start offset on, open a transaction. Any marker can end one.
-                if (marker.is_some() || (i == 0 && scanned.header.last_offset >= start))
+                // Any marker can end a transaction. But only the batches of the first segment, from the log start offset on, may open one.
+                let may_open_txn = is_first && scanned.header.last_offset >= start;
+                if (marker.is_some() || may_open_txn)
                     && let Some(txn) = txns.batch(&scanned.header, marker.as_ref())
                 {
                     add_if_missing(txn, &indexed, unindexed);
                 }
             }
-            if unindexed.len() > known {
+            if unindexed.len() > missing_before {
                 self.local.emit(EventKind::Repaired, |event| Event {
                     text: format!(
                         "{} lacks aborted transactions, which are now taken from the log; `klog repair` rebuilds the file",
@@ -202,8 +212,8 @@ fn add_if_missing(txn: AbortedTxn, indexed: &[AbortedTxn], unindexed: &mut Vec<A
     match find(unindexed) {
         // The checks of two segments can find the same transaction. Keep its earliest offset.
         Ok(at) => unindexed[at].first_offset = unindexed[at].first_offset.min(txn.first_offset),
-        // The true last stable offset is unknown, because earlier transactions were not followed. A value that is too low is safe:
-        // it only makes a search of the index continue further.
+        // An entry also has the last stable offset at its marker. That is unknown, because the transactions of earlier segments were not
+        // followed. 0 is safe: the value only lets a search for aborted transactions stop early, and 0 never does.
         Err(at) => unindexed.insert(
             at,
             AbortedTxn {
