@@ -3,6 +3,9 @@
 //! The manifest is a klog file in the partition directory that lists the segments which must exist. klog *unlists* a segment before it
 //! deletes it, so a listed segment that is missing or empty has been *lost*. The manifest also records these losses, and whether `klog
 //! repair` has accepted them.
+//!
+//! A segment that is newer than the manifest is not listed. Its loss can still show: its offset index is left without a `.log`
+//! ([`Evidence::LeftoverIndexes`]).
 
 use std::path::Path;
 
@@ -43,9 +46,9 @@ pub(crate) fn store(fs: &dyn FileSystem, dir: &Path, manifest: &Manifest) -> Res
 /// Durably removes the segments for which `is_deleted` returns true from the manifest. Call this before deleting them. It needs no
 /// free space: if the manifest cannot be written, the file is removed.
 ///
-/// If none of the segments is listed, the write can be skipped, but only if the file is durable. `is_synced` says that it is, because the
-/// last call for this log succeeded. A call that failed or was killed may have unlisted the segments only in the page cache, and power loss
-/// would list them again.
+/// `is_synced` says that the last call for this log succeeded, so the file is durable. Only then is the write skipped if none of the
+/// segments is listed. A call that failed or was killed may have unlisted them only in the page cache, and power loss would list them
+/// again.
 pub(super) fn unlist(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -92,21 +95,23 @@ fn reconciled(
         let last_listed = manifest.segments.last().copied();
         for of_segment in files.chunk_by(|a, b| a.offset == b.offset) {
             let base = of_segment[0].offset;
-            // An index without its `.log` shows a lost segment, but only before the last segment: power loss can leave the index of a
-            // new last segment without its `.log`. The lost segment is added to the list, so that `reconcile` below finds it missing.
-            if last_listed < Some(base)
-                && Some(base) < last
-                && manifest.lost.iter().all(|lost| lost.offsets.start != base)
-                && of_segment.contains(&SegmentFile::live(base, SegmentFileKind::OffsetIndex))
-                && of_segment
-                    .iter()
-                    .all(|file| file.kind != SegmentFileKind::Log)
-            {
+            // The manifest decides about the segments up to its last one. A leftover index counts only beyond that.
+            let is_after_listed = last_listed < Some(base);
+            // Power loss can leave the index of a new last segment without its `.log`, so a later segment must exist.
+            let is_before_last = Some(base) < last;
+            let is_new_loss = manifest.lost.iter().all(|lost| lost.offsets.start != base);
+            let index = SegmentFile::live(base, SegmentFileKind::OffsetIndex);
+            // Even a `.log.deleted` file explains the index: the segment's deletion was interrupted.
+            let has_log = of_segment.iter().any(|f| f.kind == SegmentFileKind::Log);
+            let is_orphan_index = of_segment.contains(&index) && !has_log;
+            if is_after_listed && is_before_last && is_new_loss && is_orphan_index {
+                // List the segment, so that `reconcile` below finds it missing.
                 manifest.segments.insert(base);
             }
         }
     }
-    // An empty segment counts as lost, except for the last one, which recovery may have emptied.
+    // Check the file of each listed segment. An empty one counts as lost. One that `files` lacks may exist all the same, if it was renamed
+    // during the listing. The last segment is not checked, because recovery may have emptied it.
     for base in manifest.segments.iter().filter(|base| Some(**base) != last) {
         if has_bytes(fs, dir, *base)? {
             present.insert(*base);
@@ -114,6 +119,7 @@ fn reconciled(
             present.remove(base);
         }
     }
+    // Records a loss for each listed segment that is not present, and unlists it.
     manifest.reconcile(&present);
     Ok(manifest)
 }
@@ -131,8 +137,8 @@ fn has_bytes(fs: &dyn FileSystem, dir: &Path, base: Offset) -> Result<bool> {
     Ok(false)
 }
 
-/// Stores the losses of a log that is being loaded and has these `files`, before the load removes the leftover indexes that show them.
-/// Returns all losses.
+/// Finds and stores the losses of a log that is being loaded and has these `files`. Returns all losses, old and new. Call this before
+/// loading removes leftover indexes, which may be the only evidence of a loss.
 pub(super) fn record_losses(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -142,7 +148,8 @@ pub(super) fn record_losses(
     let stored = read(fs, dir)?;
     let manifest = reconciled(fs, dir, stored.clone(), files, evidence)?;
     if manifest != stored {
-        // A full disk must not fail the load, because only an open log can free space. The next load finds the same segments missing.
+        // Loading must not fail on a full disk, because only an open log can free space. The next startup finds the listed segments
+        // missing again.
         store(fs, dir, &manifest).or_else(|e| if e.lacks_space() { Ok(()) } else { Err(e) })?;
     }
     Ok(manifest.lost)

@@ -163,12 +163,12 @@ impl Log {
         let fs = Arc::new(SpillFs::new(place.fs, &place.health, &dir));
         place.fs = fs.clone();
         let load = || load::load(place.source(&dir, options));
-        // An existing log must open even on a full disk, so its load may spill files to memory. A new log may not.
+        // An existing log must open even on a full disk, so loading it may spill files to memory. A new log may not.
         let mut loaded = match options.new_name {
             Some(_) => load(),
             None => spill::allow(load).inspect_err(|_| fs.discard(&dir)),
         }?;
-        // The segments that the load has renamed to `.deleted`.
+        // The segments that loading has renamed to `.deleted`.
         let retired = std::mem::take(&mut loaded.retired);
         let (log, notes) = Self::assemble(place, Some(fs), options, loaded);
         // Computing the last stable offset may read the log. `assemble` cannot report a failure of that read, so it is repeated here.
@@ -190,7 +190,7 @@ impl Log {
         let (mut log, notes) = Self::assemble(place, None, options, loaded);
         let refresher = Refresher::new(&log.local, &log.published, &log.writer, options, seen);
         log.refresher = Some(Box::new(refresher));
-        // The owner may have changed the log during the load.
+        // The owner may have changed the log while it was being loaded.
         match log.refresh(None)? {
             Refreshed::UpToDate => Ok((log, notes)),
             Refreshed::Gone => Err(read_only::gone(&log.dir())),

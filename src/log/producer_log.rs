@@ -2,6 +2,10 @@
 //!
 //! A snapshot is named after the offset up to which it holds the state. It is written under its final name and synced
 //! before anything relies on it. A corrupt snapshot is removed, and the state is rebuilt from an older one or from the batches.
+//!
+//! An *empty* snapshot is one without producers. Losing it loses nothing, so its sync may be postponed or skipped. In particular, loading
+//! after a crash syncs the snapshot that it reads only if it is not empty. An empty one is *inherited*: used as the previous process has
+//! left it, possibly unsynced.
 
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -44,16 +48,17 @@ pub(super) struct ProducerLog {
     producers: Producers,
     /// The offset after the last batch that `producers` reflects. Kafka calls it the map end offset.
     map_end: Offset,
-    /// No new snapshot is needed until `map_end` is beyond this offset.
+    /// Normally the offset of the newest snapshot. No new snapshot is needed until `map_end` is beyond it.
     last_snapshot: Offset,
+    /// The offsets of the snapshot files.
     snapshots: SortedSet<Offset>,
+    /// `producer.id.expiration.ms`.
     expiration_ms: i64,
     /// A snapshot that was written and not synced.
     unsynced: Option<Arc<dyn File>>,
     /// The offset of that snapshot.
     unsynced_offset: Offset,
-    /// The offset of the *inherited* snapshot, which may be unsynced. After a crash, loading syncs the snapshot that it reads, unless that
-    /// snapshot has no producers. It is then inherited, and is synced later if it is needed.
+    /// The offset of the inherited snapshot, until it is synced or left to a flush.
     inherited: Option<Offset>,
 }
 
@@ -170,8 +175,8 @@ impl ProducerLog {
         self.unsynced_offset = self.map_end;
     }
 
-    /// Takes the snapshot of a roll, which the next flush syncs. If the inherited snapshot is already at this offset, the flush syncs
-    /// that one.
+    /// Takes the snapshot of a roll, which the next flush syncs. If the inherited snapshot is already at `map_end`, no new file is
+    /// written, so the flush must sync the inherited one instead.
     pub(super) fn take_roll_snapshot(&mut self) -> Result<()> {
         if let Some(path) = self.current_snapshot()
             && self.inherited == Some(self.map_end)
@@ -202,10 +207,12 @@ impl ProducerLog {
     /// Takes a snapshot cheaply, by renaming the last one to the present offset. Returns whether there is now a snapshot of the present
     /// state.
     ///
-    /// Neither the last snapshot nor the present state may have producers. The file is then valid under either name, so nothing needs a
-    /// sync. The last snapshot must also be above `base`, the base offset of the active segment, because snapshots at base offsets stay.
+    /// The last snapshot must be above `base`, the base offset of the active segment, because the snapshots at base offsets must stay.
+    /// And neither the present state nor that snapshot may have producers. The file is then valid under either name, so nothing needs a
+    /// sync.
     pub(super) fn reuse_snapshot(&mut self, base: Offset) -> Result<bool> {
         let last = self.last_snapshot;
+        // The state has not advanced since the last snapshot.
         if self.map_end <= last {
             return Ok(true);
         }
@@ -219,8 +226,8 @@ impl ProducerLog {
         Ok(true)
     }
 
-    /// Whether the log may omit its snapshot. It must have neither producers nor snapshots, and be so short that a replay costs no more
-    /// than reading a snapshot.
+    /// Whether the log may omit its snapshot. Its configuration must allow that, and it must have neither producers nor snapshots. It must
+    /// also be a single segment from offset 0, so short that a replay costs no more than reading a snapshot.
     pub(super) fn needs_no_snapshot(&self, config: &LogConfig, segments: &[Arc<Segment>]) -> bool {
         let is_short = |only: &Segment| {
             only.base_offset() == Offset::ZERO && only.size_bytes() <= REPLAYED_BYTES_MAX
@@ -302,7 +309,7 @@ impl ProducerLog {
     }
 
     /// Lists the directory again, and removes the snapshots that are not at the base offset of a segment. The newest of these *strays*
-    /// stays if it is beyond every base offset (tests/spec/state.md 6.4).
+    /// stays if it is beyond every base offset, as the snapshot of a clean shutdown is (tests/spec/state.md 6.4).
     pub(super) fn remove_strays(&mut self, segment_bases: &[Offset]) -> Result<()> {
         self.snapshots = self.list_snapshots()?;
         self.remove_known_strays(segment_bases)
@@ -330,8 +337,9 @@ impl ProducerLog {
 
     /// Removes the snapshots that the next startup would remove. Call it once there is a snapshot at the log end.
     ///
-    /// In a log without records, every snapshot is out of range. They are kept all the same: if Kafka found none at startup, it would
-    /// assume that they were lost, and write new ones.
+    /// These are the strays, and those at or below the log start offset or beyond `range.end`. In a log without records, the second rule
+    /// would remove every snapshot, so it is not applied. If Kafka found no snapshot at startup, it would assume that they were lost, and
+    /// write new ones.
     pub(super) fn tidy(&mut self, segment_bases: &[Offset], range: RebuildRange) -> Result<()> {
         self.remove_strays(segment_bases)?;
         if range.end > range.log_start {
@@ -362,19 +370,20 @@ impl ProducerLog {
         notes: &mut LoadNotes,
     ) -> Result<()> {
         let base_from_last = |n| segments.iter().nth_back(n).map(|s| s.base_offset());
+        // The base offsets of the last two segments, at which snapshots are still to be written.
         let mut snapshot_at = [base_from_last(1), base_from_last(0)];
         // After a clean shutdown without snapshots, Kafka assumes that there are no producers, and writes empty snapshots. klog writes
         // the same files, but with the producers that it finds in the batches (docs/reference/compatibility.md D49).
         let lacks_snapshots = self.snapshots.is_empty() && shutdown == Shutdown::Clean;
-        // The state in memory may already reach `range.end` or beyond, as before a truncation. If it has no producers, the state at
-        // `range.end` is assumed to have none either, and no batch is replayed.
+        // After a truncation, the state in memory is still at or beyond `range.end`. If it has no producers, Kafka assumes that the state
+        // at `range.end` has none either, and replays no batch (tests/spec/state.md 6.7). With `lacks_snapshots`, the replay always runs.
         let was_empty = !lacks_snapshots && self.producers.is_empty() && self.map_end >= range.end;
         self.drop_out_of_range(range)?;
         if lacks_snapshots {
             self.producers.clear();
             self.last_snapshot = Offset::ZERO;
-            // As in Kafka, these snapshots are at the base offsets even if the log start offset is higher. They are written here, because
-            // the replay starts at the log start offset.
+            // Kafka writes the snapshots of `snapshot_at` even if they are at or below the log start offset. The replay starts at that
+            // offset and would miss them, so they are written here, empty.
             for pending in &mut snapshot_at {
                 if let Some(base) = pending.take_if(|base| *base <= range.log_start) {
                     self.map_end = base;
@@ -383,6 +392,7 @@ impl ProducerLog {
             }
             self.map_end = range.log_start;
         } else if self.map_end != range.end {
+            // The state in memory is for another offset. Start again from a snapshot.
             self.producers.clear();
             self.load_newest(range, shutdown, notes)?;
         } else {
@@ -398,6 +408,7 @@ impl ProducerLog {
 
     /// Removes the snapshots at or below the log start offset, and those beyond `range.end`.
     fn drop_out_of_range(&mut self, range: RebuildRange) -> Result<()> {
+        // The `max` keeps `below` and `above` from overlapping.
         let last_kept = range.end.max(range.log_start);
         let below = self.snapshots.range(..=range.log_start);
         let above = self
@@ -417,15 +428,17 @@ impl ProducerLog {
     ) -> Result<()> {
         while let Some(&newest) = self.snapshots.last() {
             if shutdown == Shutdown::Unclean {
-                // A roll leaves the sync of its snapshot to the next flush, which may not have come or may have failed. So `drop_cache`
-                // syncs the file, and makes the read below see what the disk holds. Losing an empty snapshot loses nothing, so its sync
-                // is left for later.
+                // A roll leaves the sync of its snapshot to the next flush. That flush may have failed or never run, so the snapshot may
+                // be only in the page cache.
                 match self.fs.open(&self.path(newest), OpenMode::Read) {
+                    // `load_snapshot` reports the missing file.
                     Err(e) if e.is_not_found() => {}
                     Err(e) => return Err(e),
+                    // The snapshot is empty, so its sync can wait.
                     Ok(file) if file.len()? == snapshot::HEADER_BYTES as u64 => {
                         self.inherited = Some(newest);
                     }
+                    // Sync the file and discard its cached pages, so that the read below sees what the disk holds.
                     Ok(file) => file.drop_cache()?,
                 }
             }
@@ -463,8 +476,8 @@ impl ProducerLog {
         });
         drop(loading);
         if !matches!(read, Ok(Ok(()))) {
-            // If this load is read-only, the process that writes the log may have truncated the file after its checksum was verified, so
-            // some entries may be loaded.
+            // The checksum is verified before any entry is loaded, but the read can still fail halfway: if the log is read-only, the
+            // process that writes it may truncate the file meanwhile. Discard the entries loaded so far.
             self.producers.clear();
         }
         read
@@ -478,6 +491,7 @@ impl ProducerLog {
         snapshot_at: &[Option<Offset>; 2],
         notes: &mut LoadNotes,
     ) -> Result<()> {
+        // Find the base offset of the segment that holds `range.end`: the last one that starts at or before it.
         let above = segments.partition_point(|s| s.base_offset() <= range.end);
         let base_of_end = above.checked_sub(1).map(|i| segments[i].base_offset());
         for segment in segments::range(segments, self.map_end, range.end) {
@@ -487,6 +501,7 @@ impl ProducerLog {
             if snapshot_at.contains(&Some(base)) {
                 self.take_snapshot(Durability::Synced)?;
             }
+            // `replay` collects the segment's changes to the producers. They take effect at `merge_into`.
             let mut replay = Replay::default();
             let holds_end = base_of_end == Some(base);
             self.replay_segment(segment, start, holds_end, range.end, &mut replay, notes)?;
@@ -514,7 +529,8 @@ impl ProducerLog {
                     return Ok(());
                 }
                 Step::Batch(scanned) if scanned.header.has_producer_id() => {
-                    // A corrupt producer id or attribute would open a transaction that no marker ends.
+                    // The scan reads only headers and checks no CRC. A batch that opens a transaction is the exception: with a corrupt
+                    // producer id or attribute, it would open a transaction that no marker ever ends.
                     if replay.opens_txn(&self.producers, &scanned.header)
                         && !reader.has_valid_crc(&scanned)?
                     {
@@ -540,6 +556,8 @@ impl ProducerLog {
                     let base = segment.base_offset();
                     let text = format!("the producer state omits a part of segment {base}: {lost}");
                     notes.note(FindingKind::Ignored, text);
+                    // The corrupt range may have held transaction markers, which matter only below `end`. They are applied directly to
+                    // `self.producers`, so the changes collected so far must be merged first.
                     if lost.offsets.start < end {
                         std::mem::take(replay).merge_into(&mut self.producers);
                         self.replay_lost_markers(segment, &lost, notes)?;
@@ -576,7 +594,8 @@ impl ProducerLog {
         Ok(())
     }
 
-    /// Replays one stored batch into the producers and `epochs`. Returns the index entry of a transaction that it aborts.
+    /// Replays one stored batch into the producers and `epochs`. `marker` is the whole batch, if it may be a transaction marker. Returns
+    /// the index entry of a transaction that it aborts.
     pub(super) fn apply(
         &mut self,
         epochs: &mut EpochCache,

@@ -5,7 +5,7 @@
 //! before it syncs any record.
 //!
 //! Later changes replace the file atomically. Until such a change is durable, an empty file under the provisional name serves as a
-//! *change marker*. If the process is killed, the marker makes the next load sync the directory, so that power loss cannot undo a
+//! *change marker*. If the process is killed, the marker makes the next startup sync the directory, so that power loss cannot undo a
 //! configuration that is already in use.
 
 use std::path::Path;
@@ -104,7 +104,7 @@ impl PropertiesFile {
             if is_first {
                 fs.remove_file(&marker)?;
             }
-            // This is the change marker, or with `is_first` a provisional file that is now outdated.
+            // Without `is_first`, `provisional` is the change marker. With it, any file of that name is an outdated provisional file.
             return remove_file_if_exists(fs, &provisional).map(drop);
         }
         // A new log. The content is written again, because a write-back error of a closed file may never be reported. It is overwritten
