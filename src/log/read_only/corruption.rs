@@ -24,6 +24,7 @@ impl Refresher {
     /// Returns the offset below which the owner is known to have flushed records, given that the tail of the log is invalid from
     /// the offset `from` on. A result above `from` means that the tail is corrupt.
     pub(super) fn flushed_below(&self, seen: &Seen, from: Offset) -> Result<Offset> {
+        // `seen.stored` has the log's entries in the owner's checkpoint files, as they were last read.
         let point = seen.stored.recovery_point;
         if point <= from {
             return Ok(point);
@@ -48,13 +49,15 @@ impl Refresher {
         mut lost: Corruption,
         written: Offset,
     ) -> Result<bool> {
+        // `is_tail` means that the invalid bytes reach the end of the file.
         if lost.is_tail && lost.offsets.start >= written {
             // Nothing is known to be written here, so this may be a write in progress. An earlier refresh may have blocked the log because
             // it used a recovery point from before a truncation, so clear that error.
             self.published.set_blocked(None);
             return Ok(false);
         }
-        // The owner may have been writing the batch during the first read. It has written later batches, so a second read is conclusive.
+        // The first read may have overlapped the owner's write of this batch. The owner is known to have written past it, so that write is
+        // complete by now, and a second read is conclusive.
         let again = BatchScan::headers(
             Arc::clone(segment.file()),
             lost.bytes.start..segment.file().len()?,
@@ -68,6 +71,7 @@ impl Refresher {
         // If no later batch shows where the lost offsets end, derive that from `written` and the header of the corrupt batch.
         lost.offsets.end = known_end(&lost, segment, written);
         if self.local.shared().corruption().policy != OnCorruption::Salvage {
+            // The error names no offset at which a reader could resume, because the log ends here.
             let error = lost
                 .error(&segment.path(SegmentFileKind::Log))
                 .resuming_at(None);
@@ -86,6 +90,7 @@ impl Refresher {
             LostMarkers::Restored(marker) => vec![marker],
             // Abort the open transactions in memory, so that a producer's next COMMIT does not commit their records.
             LostMarkers::Unknown => open_txns(writer.producers())
+                // `false` builds an ABORT marker.
                 .map(|txn| end_marker(&txn, false, lost.offsets.start))
                 .collect::<Result<_>>()?,
         };

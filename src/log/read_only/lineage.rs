@@ -87,6 +87,7 @@ impl Ids {
 
     /// Whether both sets of ids belong to the same log. Returns `None` if they have no kind of id in common.
     pub(super) fn matches(&self, other: &Self) -> Option<bool> {
+        // A topic id of all zeros means that there is none.
         let topics = self.topic.filter(|id| *id != Uuid::ZERO).zip(other.topic);
         let pairs = [self.log.zip(other.log), topics].into_iter().flatten();
         pairs.map(|(a, b)| a == b).reduce(|a, b| a && b)
@@ -117,6 +118,7 @@ impl Writers {
         let found = Self::read(fs, dir)?.history;
         // It is the same log if its history has the last writer that is known here.
         if !self.is_empty() {
+            // The writer of the highest possible offset is the last one.
             let last_writer = self.history.writer_of(Offset::MAX);
             return Ok(found.start_of(last_writer).is_some());
         }
@@ -158,7 +160,8 @@ impl Refresher {
         }
     }
 
-    /// Updates the writer history. Returns false, without a change, if known offsets were reused.
+    /// Updates the known writer history in `seen`, the state of the last refresh. Returns false, without a change, if known offsets were
+    /// reused.
     pub(super) fn refresh_writers(&self, seen: &mut Seen) -> Result<bool> {
         let fs = self.local.fs();
         let dir = self.local.dir();
@@ -182,8 +185,9 @@ impl Refresher {
         &self,
         places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
     ) -> Result<bool> {
-        // Reusing offsets replaces a file, so none were reused if the directory's entries are unchanged since the last refresh.
-        // `settled()` has the versions of the watched files (`watch.rs`) at that refresh.
+        // Before the owner reuses offsets, it replaces the writer history or the leader epoch checkpoint, which changes the entries of the
+        // directory. So no offset was reused if inotify has reported no such change since the last refresh. `settled()` returns the inotify
+        // state at that refresh (`watch.rs`).
         if self.has_entries_of(self.settled()) {
             return Ok(false);
         }
@@ -193,6 +197,7 @@ impl Refresher {
             FileVersion::of(fs, &dir.join(writer_history::FILE))?,
             FileVersion::of(fs, &dir.join(epoch_checkpoint::FILE))?,
         ];
+        // The base offset of the active segment.
         let base = self.published.ends().0.segment_base;
         // The identity of the file that has the active segment's name now.
         let active = FileVersion::of(fs, &path_of(&dir, base, SegmentFileKind::Log))?.0;
@@ -211,6 +216,7 @@ impl Refresher {
                 return Ok(true);
             }
         }
+        // A Kafka broker writes no history. It reveals reuse by a new leader epoch that starts below the known log end offset.
         let lines = self.read_file(epoch_checkpoint::FILE, epoch_checkpoint::parse)?;
         let stored = EpochCache::from_lines(&lines.unwrap_or_default());
         if first_of_newer_epoch(self.writer.lock().epochs(), &stored).is_some_and(|at| at < end) {
@@ -221,10 +227,14 @@ impl Refresher {
         // belongs to another file.
         if seen.listing.log(base).is_some_and(|known| known != active) {
             if self.stat_dir(&seen)?.is_none() {
-                // The directory is gone. A log that has moved must be refreshed. A deleted one stays readable, unless it was truncated.
+                // The directory is gone. If `find` locates the log elsewhere, it has moved, and counts as overwritten so that it is
+                // refreshed. Otherwise it was deleted, and its open files stay readable unless they were truncated. The flag keeps later
+                // searches from taking a restored copy for this log.
                 seen.was_read_deleted = self.find(&seen, places)?.is_none();
                 return Ok(!seen.was_read_deleted || self.was_truncated_before_deletion(&seen)?);
             }
+            // The directory is still there. A segment file that is merely missing was deleted, and stays readable. Another file under a
+            // known segment's name may come from a restore.
             if seen.listing.has_replaced(fs, &dir)? {
                 return Ok(true);
             }
@@ -237,6 +247,7 @@ impl Refresher {
     /// then it cannot be read either.
     fn was_truncated_before_deletion(&self, seen: &Seen) -> Result<bool> {
         match self.was_truncated(seen.last.as_ref()) {
+            // The file was closed, and cannot be opened again by its name.
             Err(e) if e.is_changed_meanwhile() => Ok(false),
             outcome => outcome,
         }
@@ -254,6 +265,7 @@ impl Refresher {
         let end = self.published.end_offset();
         let known = self.writer.lock().epochs().clone();
         let epochs = loaded.epochs.cache();
+        // Whether a different batch now has the offsets of the last known batch.
         let is_replaced = match &seen.last {
             Some(last) => is_replaced_in(&loaded.segments, &last.header)?,
             None => false,
@@ -265,23 +277,25 @@ impl Refresher {
         } else {
             first_of_newer_epoch(&known, epochs)
         };
-        let reused = seen.writers.first_reused(writers, end);
-        let reused = reused.into_iter().chain(by_epoch).filter(|at| *at < end);
+        let by_writer = seen.writers.first_reused(writers, end);
+        let reused = by_writer.into_iter().chain(by_epoch).filter(|at| *at < end);
         let first = match reused.min() {
             Some(reused) => self.start_of_gap(seen, loaded, reused)?,
             // Nothing shows where the change begins, so assume that all records were replaced.
             None if is_replaced => start,
             None => end,
         };
+        // The records from the new log end offset on are gone in any case.
         let first = first.min(loaded.end);
-        // The records below `first` seem unchanged. But the new history may have lost the writer of the last of them, which the old history
-        // had. Then the only proof is a last known batch that is unchanged. There is no such proof if records were removed (`first < end`),
-        // or if no last batch is known. In that case, assume that all records were replaced.
+        // The records below `first` seem unchanged. The usual proof is that the last of them, at `first - 1`, has the same writer in both
+        // histories. That proof is lost if the old history knew the writer and the new one does not.
         let is_unknown =
             |writers: &Writers| writers.history.writer_of(first + -1) == WrittenBy::Unknown;
-        let is_in_doubt = is_unknown(writers)
-            && !is_unknown(&seen.writers)
-            && (first < end || seen.last.is_none());
+        let has_lost_writer = is_unknown(writers) && !is_unknown(&seen.writers);
+        // The last known batch can serve as proof instead, but not if it is among the removed records, or if none is known.
+        let lacks_last_batch = first < end || seen.last.is_none();
+        // Without either proof, assume that all records were replaced.
+        let is_in_doubt = has_lost_writer && lacks_last_batch;
         let first = if is_in_doubt { first.min(start) } else { first };
         Ok((first < end).then_some(first))
     }
@@ -305,12 +319,16 @@ impl Refresher {
         // Also check the stored cleanup policy, because the manager applies a new one only after this refresh.
         let may_be_compacted =
             self.local.config().cleanup_policy.compact || self.stores_compaction()?;
+        // In a compacted log, a gap may come from compaction, so it proves nothing. A gap below the log start offset holds no readable
+        // records.
         if may_be_compacted || reused <= loaded.log_start {
             return Ok(reused);
         }
         let before = last_batch_below(&loaded.segments, reused)?;
+        // The gap starts after the last remaining batch.
         let gap = before.map_or(Offset::ZERO, |(_, batch)| batch.header.last_offset.next());
-        // A gap below the first offset of the writer that used to have `reused` comes from an earlier truncation.
+        // The old writer of `reused` wrote nothing below its first offset. Any part of the gap below that offset comes from an earlier
+        // truncation, and is excluded.
         let lowest = seen.writers.history.start_of_writer(reused);
         Ok(gap.max(lowest).max(loaded.log_start).min(reused))
     }
@@ -340,12 +358,15 @@ fn first_of_other_epoch(known: &EpochCache, now: &EpochCache) -> Option<Offset> 
 ///
 /// A `known` batch in a message format before v2 never counts as replaced.
 fn replaces(found: &BatchHeader, known: &BatchHeader) -> bool {
-    let is_cleaned = found.record_count == 0
-        || (found.base_offset, found.last_offset, found.leader_epoch)
-            == (known.base_offset, known.last_offset, known.leader_epoch)
-            && (found.record_count < known.record_count
-                || found.attributes.has_delete_horizon() && !known.attributes.has_delete_horizon());
-    known.is_v2() && found.last_offset >= known.base_offset && found != known && !is_cleaned
+    let overlaps = found.last_offset >= known.base_offset;
+    let is_empty = found.record_count == 0;
+    let has_same_offsets_and_epoch = (found.base_offset, found.last_offset, found.leader_epoch)
+        == (known.base_offset, known.last_offset, known.leader_epoch);
+    let has_fewer_records = found.record_count < known.record_count;
+    let has_new_horizon =
+        found.attributes.has_delete_horizon() && !known.attributes.has_delete_horizon();
+    let is_compacted = has_same_offsets_and_epoch && (has_fewer_records || has_new_horizon);
+    known.is_v2() && overlaps && found != known && !is_empty && !is_compacted
 }
 
 /// Whether a different batch now has the offsets of the `known` batch. A batch that has become corrupt is not a replacement.
@@ -362,6 +383,7 @@ fn last_batch_below(
     offset: Offset,
 ) -> Result<Option<(BatchScan, Scanned)>> {
     for segment in segments.iter().rev().filter(|s| s.base_offset() < offset) {
+        // Start the scan at the last index entry below `offset`.
         let entry = segment.with_indexes(|indexes| indexes.floor_offset(offset + -1))?;
         let bytes = entry.map_or(0, |entry| u64::from(entry.position))..segment.size_bytes();
         let mut scan = BatchScan::headers(Arc::clone(segment.file()), bytes);

@@ -50,6 +50,7 @@ impl Listing {
         let files = list_segment_files(fs, dir)?;
         // Forget the cached identities of the files that inotify has reported, or all of them if any file may have changed.
         match watch.and_then(DirWatch::take_names) {
+            // The names that were created, removed or renamed since the last listing.
             Some(names) => {
                 for file in names.iter().filter_map(|name| SegmentFile::parse(name)) {
                     known.remove(&file.offset);
@@ -74,6 +75,7 @@ impl Listing {
             }
             taken.files.insert(file);
         }
+        // Without a watch, nothing would report that a cached identity is stale, so none is cached.
         if watch.is_some() {
             known.clone_from(&taken.logs);
         }
@@ -94,6 +96,7 @@ impl Listing {
         for _ in 0..LISTINGS_MAX {
             let now = Self::take(fs, dir, watch, known)?;
             if let (Some(before), Some(now)) = (&before, &now) {
+                // The last segment is the active one.
                 let active = before.logs.keys().next_back().copied();
                 if before.agrees_below(now, active.unwrap_or(Offset::MAX)) {
                     return Ok(Some(now.clone()));
@@ -119,7 +122,8 @@ impl Listing {
             let live = SegmentFile::live(base, SegmentFileKind::Log);
             let swap = live.in_state(FileState::Swap);
             // During a swap the file has either its `.log` or its `.swap` name. If it is renamed between two checks, both can miss it, so
-            // the names are checked alternately several times. A name that `now` already has is no news, and is skipped.
+            // the names are checked alternately several times. Only a file that `now` has missed shows that this listing is out of date, so
+            // a name that it has is skipped.
             for file in [live, swap, live, swap, live] {
                 let is_known = now.files.contains(&file);
                 if !is_known && exists(fs, &dir.join(file.name()))? {
@@ -154,6 +158,7 @@ impl Listing {
         self.logs.get(&base).copied()
     }
 
+    /// Returns the base offsets below `active`, in ascending order.
     pub(super) fn bases_below(&self, active: Offset) -> impl Iterator<Item = Offset> {
         self.logs.range(..active).map(|(&base, _)| base)
     }

@@ -89,7 +89,9 @@ pub enum Refreshed {
 /// Refreshes a read-only log.
 #[derive(Debug)]
 pub(super) struct Refresher {
+    /// The log's directory, file system and configuration.
     local: Arc<LocalLog>,
+    /// The segments and offsets that readers see.
     published: Arc<Published>,
     /// The state behind the append lock. Here it writes nothing, and only mirrors what the owner has written.
     writer: Arc<Writer>,
@@ -109,13 +111,17 @@ pub(super) struct Refresher {
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Seen {
+    /// The identity of the partition directory.
     dir: FileIdentity,
+    /// The random id in `klog.properties`, which distinguishes this log from a re-created one with the same name.
     log_id: Option<Uuid>,
     /// The version of `klog.properties`.
     properties: FileVersion,
     /// The writer history.
     writers: Writers,
+    /// When the directory was listed. `Listed::NEVER` makes the next attempt list it again.
     listed: Listed,
+    /// The segment files.
     listing: Listing,
     /// The identities of the `.log` files for which the watch has reported no change since their last `stat`.
     identities: SortedMap<Offset, FileIdentity>,
@@ -134,6 +140,7 @@ pub(super) struct Seen {
     was_read_deleted: bool,
     /// The last known batch of the active segment. If the file has a different header there now, the log was truncated.
     last: Option<Scanned>,
+    /// The checkpointed offsets.
     stored: Stored,
 }
 
@@ -188,6 +195,7 @@ impl Listed {
         } else {
             FINE_TICK_MS
         };
+        // A file system without modification times reports 0, which proves nothing.
         self.modified == modified && modified.0 > 0 && apart.max(age) >= tick
     }
 }
@@ -198,7 +206,8 @@ enum Attempt {
     Done,
     /// The listing is out of date, so another attempt is needed.
     Again,
-    /// The log must be loaded again. It is known to be valid below this offset.
+    /// The log must be loaded again. The records below this offset are known to be valid, and need no recovery. With `Offset::ZERO`, none
+    /// are known to be.
     Reload(Offset),
     /// The log no longer exists, or its directory holds a different log.
     Gone,
@@ -256,11 +265,14 @@ impl Refresher {
         }
     }
 
-    /// Applies the owner's changes since the last refresh. `stored` has the owner's checkpoints, if the caller has read them again.
-    /// If the log's directory has disappeared, the log is searched for in `places`.
+    /// Applies the owner's changes since the last refresh. `stored` has the owner's checkpoints, if the caller has read them again. If the
+    /// log's directory has disappeared, the log is searched for in `places`.
     ///
-    /// `before` has the versions that the watch reported before this refresh. `before.parent` stands for the checkpoint files. The caller
-    /// sets it to 0 (unknown) unless it has read `stored` after the versions, because `stored` could otherwise be older than that version.
+    /// `before` has the versions that the watch reported before this refresh, or is `None` without a watch. A complete refresh records
+    /// them, so that the next one can see what has changed since.
+    ///
+    /// `before.parent` is the version of the directory with the checkpoint files. Recording it claims that the checkpoints of that version
+    /// were applied. That is true only if the caller has read `stored` after the versions. Otherwise the caller sets it to 0 (unknown).
     pub(super) fn refresh(
         &self,
         stored: Option<&Stored>,
@@ -275,8 +287,8 @@ impl Refresher {
         // The versions at the start of the last refresh, if that was complete.
         let settled = self.settled();
         let end = self.published.end_offset();
-        // `before.parent` will be recorded as the version whose checkpoints were applied. If this call has no such version, keep the one
-        // from the last refresh, provided that the checkpointed values are the same. Otherwise record 0 (unknown).
+        // This call cannot vouch for `before.parent` if that is unknown, or if no checkpoints were read. The version from the last refresh
+        // is then still right, provided that the checkpointed values have not changed. Otherwise record 0 (unknown).
         if let Some(before) = &mut before
             && (before.parent == 0 || stored.is_none())
         {
@@ -291,12 +303,14 @@ impl Refresher {
         // If no file was created, deleted or renamed since the last refresh, try the fast path first.
         let is_complete = match before.zip(settled) {
             Some((now, then)) if now.has_entries_of(&then) => match self.refresh_tail(seen, now) {
+                // The fast path was not enough, or a file changed while it ran.
                 Ok(false) => self.refresh_all(seen, places),
                 Err(e) if e.is_changed_meanwhile() => self.refresh_all(seen, places),
                 outcome => outcome,
             },
             versions => {
-                // If the watch has reported such a change, list the directory whatever its modification time says.
+                // There are no versions to compare, they have expired (`watch.rs`), or the entries have changed. In the last case, list the
+                // directory whatever its modification time says.
                 if versions.is_some_and(|(now, then)| now.entries != then.entries) {
                     seen.listed = Listed::NEVER;
                 }
@@ -316,6 +330,7 @@ impl Refresher {
     /// Returns false if a full refresh is needed.
     fn refresh_tail(&self, seen: &mut Seen, before: Versions) -> Result<bool> {
         let end = self.published.end_offset();
+        // Either is a sign of a truncation, which only a full refresh handles.
         if seen.has_start_fallen || self.was_truncated(seen.last.as_ref())? {
             return Ok(false);
         }
@@ -357,6 +372,7 @@ impl Refresher {
                     return Ok(false);
                 }
                 Ok(Attempt::Reload(valid_below)) => self.reload(seen, valid_below, None),
+                // `Attempt::Again`, or an error.
                 other => other.map(drop),
             };
             match step {
@@ -421,8 +437,11 @@ impl Refresher {
             // The active segment may exist only in memory: if loading finds the log start offset beyond the last batch, it rolls on the
             // overlay, while the owner keeps its old segment.
             let active = self.published.ends().0.segment_base;
-            // Such a segment has no file in which the owner's changes would show, so only a reload can apply them. Reload whenever the
-            // listing has changed. Also reload once per refresh if it has not, unless the cleaner is in the middle of swapping segments.
+            // Such a segment is not in the listing, and has no file in which the owner's changes would show. Only a reload can apply them.
+            // So reload in two cases:
+            // - The listing has changed.
+            // - It has not, this is the first attempt, and the cleaner is not in the middle of a swap. Later attempts do not reload, or the
+            //   refresh would never finish.
             if seen.listing.log(active).is_none()
                 && (listing != seen.listing || is_first && !listing.is_replacing())
             {
@@ -435,8 +454,9 @@ impl Refresher {
             seen.listing = listing;
             is_relisted = true;
         }
-        // Check for a truncation before updating the writer history: a reload compares the new history with the one from before the
-        // truncation.
+        // There are three signs of a truncation: deleted records are readable again, the active segment has lost known batches, or the
+        // writer history shows reused offsets. `refresh_writers` comes last because it also updates the known history, and a reload needs
+        // the one from before the truncation to find the removed records.
         if self.starts_earlier(seen)
             || self.was_truncated(seen.last.as_ref())?
             || !self.refresh_writers(seen)?
@@ -449,6 +469,7 @@ impl Refresher {
         if self.published.end_offset() > end && !self.refresh_writers(seen)? {
             return Ok(Attempt::Reload(Offset::ZERO));
         }
+        // The owner replaces the leader epoch checkpoint as a whole, which changes the directory. So it is read only after a new listing.
         if is_relisted
             && let Some(lines) = self.read_file(epoch_checkpoint::FILE, epoch_checkpoint::parse)?
         {
@@ -458,6 +479,7 @@ impl Refresher {
                 .mirror_epochs(epochs, seen.stored.log_start);
         }
         if is_relisted {
+            // Close the files that the overlay still holds open for segments that are no longer in use.
             self.release_unused(seen);
         }
         self.apply_checkpoints(seen);
@@ -465,10 +487,12 @@ impl Refresher {
         seen.has_start_fallen = false;
         Ok(match progress {
             Progress::AtEnd => Attempt::Done,
+            // More segments may follow the listed ones, so list the directory again.
             Progress::Rolled => {
                 seen.listed = Listed::NEVER;
                 Attempt::Again
             }
+            // The new data does not continue the known log.
             Progress::Diverged => Attempt::Reload(Offset::ZERO),
         })
     }
@@ -477,14 +501,14 @@ impl Refresher {
     fn apply_listing(&self, seen: &Seen, now: &Listing) -> Result<Option<Attempt>> {
         let active = self.published.ends().0.segment_base;
         let first = |listing: &Listing| listing.bases_below(Offset::MAX).next();
-        if first(now).is_some() && first(now) < first(&seen.listing) && !seen.listing.is_replacing()
-        {
-            // A restore has brought deleted segments back.
+        let has_earlier_segment = first(now).is_some() && first(now) < first(&seen.listing);
+        // An earlier first segment means that a restore has brought deleted segments back. The exception is an old listing that was taken
+        // during a swap, when the first segment may have had no `.log` file.
+        if has_earlier_segment && !seen.listing.is_replacing() {
             return Ok(Some(Attempt::Reload(Offset::ZERO)));
         }
         let difference = seen.listing.difference(now, active);
-        // `Unknown` has two causes, and both need a reload. If the active segment was replaced, the whole log is in doubt. If the cleaner
-        // is swapping segments, the records below the active segment need no recovery.
+        // `Unknown` has two causes, and both need a reload. The first is a replaced active segment, which puts the whole log in doubt.
         let is_unknown = difference == Difference::Unknown;
         if is_unknown && seen.listing.log(active) != now.log(active) {
             return Ok(Some(Attempt::Reload(Offset::ZERO)));
@@ -496,6 +520,7 @@ impl Refresher {
         {
             return Ok(Some(Attempt::Again));
         }
+        // The second cause is a swap by the cleaner. It changes only closed segments, and those need no recovery.
         if is_unknown {
             return Ok(Some(Attempt::Reload(active)));
         }
@@ -503,12 +528,14 @@ impl Refresher {
         // the overlay only. So compare the two as well, unless the `.swap` files are still there.
         let is_same = difference == Difference::Unchanged
             && (now.is_replacing() || now.has_bases(&self.published.segments(), active));
+        // If a new closed segment lacks valid indexes, reload the log, which rebuilds them in memory.
         if !is_same && !self.refresh_closed(seen, now, active)? {
             return Ok(Some(Attempt::Reload(active)));
         }
         Ok(None)
     }
 
+    /// Returns the ids that the log is known to have.
     fn ids(&self, seen: &Seen) -> Ids {
         Ids {
             log: seen.log_id,
@@ -530,6 +557,7 @@ impl Refresher {
         if known.matches(&found) == Some(false) {
             return Ok(false);
         }
+        // The owner may store an id only after creating the log, so adopt any id that was unknown.
         seen.log_id = known.log.or(found.log);
         if let (None, Some(id)) = (known.topic, found.topic) {
             self.local.mirror_topic_id(id);
@@ -555,17 +583,19 @@ impl Refresher {
             return Ok(offset);
         }
         let fs = self.local.fs();
+        // The checkpoint files are in the parent of the partition directory.
         let path = dir.with_file_name(name);
         let Some(Ok(entries)) = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, checkpoint::parse)?
         else {
             return Ok(offset);
         };
         let now = entries.get(self.local.partition()).copied();
+        // A missing entry means 0.
         Ok(now.unwrap_or_default().clamp(Offset::ZERO, offset))
     }
 
-    /// Whether records below the known log start offset have become readable again. The state of their transactions can be rebuilt only by
-    /// loading the log again.
+    /// Whether records below the known log start offset have become readable again: the checkpointed offset has fallen below it, and a
+    /// segment still holds such records. The state of their transactions can be rebuilt only by loading the log again.
     fn starts_earlier(&self, seen: &Seen) -> bool {
         let start = self.published.start_offset();
         seen.has_start_fallen
@@ -641,7 +671,8 @@ impl Refresher {
             .first()
             .map_or(end, |s| s.base_offset());
         let start = stored.log_start.min(end).max(first);
-        // Only the first refresh after loading may lower the log start offset. `mirror_start` sets it, while `raise_start` only raises it.
+        // `mirror_start` can also lower the log start offset, which only the first refresh after loading may do. `raise_start` never lowers
+        // it.
         if seen.is_new {
             self.published.mirror_start(start);
         }
@@ -653,6 +684,7 @@ impl Refresher {
             Some(offset) if writer.is_watermark_manual() => {
                 writer.set_high_watermark(offset);
             }
+            // The high watermark follows the log end offset, or has no checkpoint. Publish the present state to readers.
             _ => writer.publish(),
         }
     }

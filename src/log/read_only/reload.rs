@@ -36,19 +36,23 @@ pub(super) struct Load {
 /// Loads a log without changing its files. Starts again if the owner deletes a file or reuses offsets meanwhile.
 pub(super) fn load(source: Source<'_>) -> Result<Load> {
     let rules = &CorruptionRules {
+        // Corrupt bytes stay on disk, and the log reports them to its readers.
         custody: Custody::ReadOnly,
         ..source.rules.clone()
     };
-    let mut loads = 0;
+    let mut attempts = 0;
     loop {
-        loads += 1;
+        attempts += 1;
         match load_once(Source { rules, ..source }) {
+            // Only an error that a concurrent change of the files has caused is worth a retry.
             Err(e) if !e.is_changed_meanwhile() => return Err(e),
             Err(_) if !exists(&**source.fs, source.dir)? => return Err(gone(source.dir)),
-            Err(_) if loads < ATTEMPTS_MAX => {}
-            // Loading has succeeded, but the writer history has changed meanwhile, so the result may mix old and new records.
+            // A file has changed, but the log still exists. Try again.
+            Err(_) if attempts < ATTEMPTS_MAX => {}
+            // Loading has succeeded, but the writer history has changed meanwhile, so the result may mix old and new records. Try again.
             Ok(Load { writers, .. })
-                if loads < ATTEMPTS_MAX && !writers.is_current(&**source.fs, source.dir)? => {}
+                if attempts < ATTEMPTS_MAX && !writers.is_current(&**source.fs, source.dir)? => {}
+            // Loading has succeeded, or this was the last attempt.
             outcome => return outcome,
         }
     }
@@ -80,7 +84,9 @@ fn load_once(source: Source<'_>) -> Result<Load> {
 
 impl Refresher {
     /// Reloads the log from the first of `places` that holds it, after its owner has moved or restored it. `places` returns the candidate
-    /// directories, each with the log's entries in the checkpoint files there.
+    /// directories, each with the log's entries in the checkpoint files there (`Stored`).
+    ///
+    /// `seen` is the state of the log's files as of the last refresh. This method and `reload` update it.
     pub(super) fn relocate(
         &self,
         seen: &mut Seen,
@@ -90,8 +96,10 @@ impl Refresher {
             return Ok(Attempt::Gone);
         };
         seen.stored = stored;
+        // These may be other files than the ones that earlier refreshes have validated, so no offset is passed as known to be valid.
         self.reload(seen, Offset::ZERO, Some(&place))?;
         seen.dir = identity;
+        // The refresh continues in the new directory, to apply what the owner has changed during loading.
         Ok(Attempt::Again)
     }
 
@@ -101,7 +109,8 @@ impl Refresher {
         seen: &Seen,
         places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
     ) -> Result<Option<(LogPlace, Stored, FileIdentity)>> {
-        // A cursor has read this log after its deletion. Nothing shows whether a restored copy has the same records.
+        // A cursor has read this log from its open files after its deletion. No writer history covers those reads, so nothing shows whether
+        // a restored copy has the same records. No candidate may therefore match.
         if seen.was_read_deleted {
             return Ok(None);
         }
@@ -113,14 +122,16 @@ impl Refresher {
                     stat => stat?.identity,
                 };
                 let found = Ids::read(self.local.fs(), &place.dir)?;
-                // The log id or the topic id decides. `None` means that there is no id to compare.
+                // Compare the log id (a random id in `klog.properties`) and the topic id. `None` means that the two sides have no kind of
+                // id in common.
                 let is_same = match self.ids(seen).matches(&found) {
                     Some(is_same) => is_same,
-                    // An empty log has no records that could be confused with those of another log. So any candidate matches, unless this
-                    // log has a log id, which the candidate lacks.
+                    // A log that never had a record cannot be confused with another one, so any candidate matches. The exception is a log
+                    // with a log id: the candidate has none, so it is a different log.
                     None if self.published.end_offset() == Offset::ZERO => seen.log_id.is_none(),
-                    // This log has an id that the candidate lacks, and no writer history to compare instead.
+                    // This log has a log id that the candidate lacks, and no writer history that could prove a match instead.
                     None if seen.log_id.is_some() && seen.writers.is_empty() => false,
+                    // Otherwise the writer histories decide.
                     None => seen.writers.continues_in(
                         self.local.fs(),
                         &place.dir,
@@ -135,14 +146,17 @@ impl Refresher {
         Ok(None)
     }
 
-    /// Loads the log again, from `place` if it has moved. The records below `valid_below` need no recovery. Reads in progress start
-    /// again, and handles stay valid.
+    /// Loads the log again, from `place` if it has moved. Reads in progress start again, and handles stay valid.
+    ///
+    /// The caller knows the records below `valid_below` to be valid, so recovery skips them even if they are above the checkpointed
+    /// recovery point. With `Offset::ZERO`, only the checkpoint is used.
     pub(super) fn reload(
         &self,
         seen: &mut Seen,
         valid_below: Offset,
         place: Option<&LogPlace>,
     ) -> Result<()> {
+        // Forget when the directory was listed, so that the next attempt to refresh lists it again.
         seen.listed = Listed::NEVER;
         let dir = place.map_or_else(|| self.local.dir(), |place| place.dir.as_path().into());
         let is_watermark_manual = self.writer.lock().is_watermark_manual();
@@ -168,28 +182,35 @@ impl Refresher {
             dir: &dir,
             options: &options,
             rules: &CorruptionRules::default(),
+            // Whether the log start offset checkpoint is malformed, in the log directory that holds the log now.
             has_lost_log_starts: match place {
                 Some(place) => place.health.has_lost_log_starts(),
                 None => self.local.health().has_lost_log_starts(),
             },
         })?;
-        // A truncation may have lowered the checkpointed log start offset since it was read. Cursors must not resume at the old, higher
-        // offset, so in that case load the log once more.
+        // Read the checkpointed log start offset again, because a truncation may have lowered it since it was read. Cursors must not resume
+        // at the old, higher offset, so in that case load the log once more.
         seen.stored.log_start = self.recheck_offset(&dir, LOG_START_FILE, options.log_start)?;
         if seen.stored.log_start < options.log_start {
+            // If the retry fails, this flag tells the next refresh that the lower log start offset is not applied yet.
             seen.has_start_fallen = true;
+            // The truncation may have replaced records below `valid_below`, so they are no longer known to be valid.
             return self.reload(seen, Offset::ZERO, place);
         }
         let ids = Ids::read(self.local.fs(), &dir)?;
         if self.ids(seen).matches(&ids) == Some(false) {
-            // The directory holds a different log now, which the next attempt detects.
+            // The directory holds a different log now. This "not found" error makes the refresh try again, and that attempt detects the
+            // different log.
             return Err(gone(&dir));
         }
+        // The first offset whose known record is missing or different now, if any. Cursors are told about it. This compares with the old
+        // state in `seen`, so it must come before the updates below.
         let first_removed = self.first_removed(seen, &new.loaded, &new.writers)?;
         seen.last = new.last;
         seen.listing = new.listing;
         seen.overlay = new.overlay;
         seen.writers = new.writers;
+        // The log is freshly loaded, with the present log start offset.
         seen.is_new = true;
         seen.has_start_fallen = false;
         if new.loaded.end == Offset::ZERO {
@@ -201,6 +222,7 @@ impl Refresher {
             .lock()
             .reload(new.loaded, &options, first_removed, place);
         if let Some(id) = topic_id {
+            // Adopt the owner's topic id, in memory only.
             self.local.mirror_topic_id(id);
         }
         Ok(())

@@ -73,9 +73,9 @@ impl Refresher {
                 return Ok(Progress::Diverged);
             }
             match seen.listing.base_above(active.base_offset()) {
-                // Do not move to the next segment while this one ends in invalid bytes. Nor if there is an offset gap before the next one
-                // and this one may be unsynced, because the gap may then be lost batches.
+                // Do not move to the next segment while this one ends in invalid bytes.
                 Some(_) if tail == Tail::Unfinished => break,
+                // Do not cross an offset gap if this segment may be unsynced, because the gap may be batches that a crash has lost.
                 Some(base)
                     if base > self.published.end_offset()
                         && self.may_lack_tail(active.base_offset())? =>
@@ -84,6 +84,7 @@ impl Refresher {
                 }
                 Some(base) if base >= self.published.end_offset() => {
                     self.roll_to(base)?;
+                    // The new active segment has no known batch yet.
                     seen.last = None;
                     has_rolled = true;
                 }
@@ -118,12 +119,15 @@ impl Refresher {
         }
         let base = segment.base_offset();
         let next_base = seen.listing.base_above(base);
-        // The owner is known to have written all offsets below this one.
+        // The owner is known to have written all offsets below this one: it has rolled there, or has checkpointed it as flushed.
         let written = next_base.unwrap_or(seen.stored.recovery_point);
         let expected = self.published.end_offset();
-        // If the file ended in zeros at the last refresh, find the end of its batches from their length fields, so that not every refresh
-        // scans all the zeros. This shortcut is not taken right after loading, while the log ends at corruption, or if the owner is known
-        // to have written more than was replayed.
+        // If the file ended in zeros at the last refresh (`has_tail`), find the end of its batches from their length fields, so that not
+        // every refresh scans all the zeros. This shortcut takes the first zero length for the end of the log, and would miss corruption
+        // there. So it is not used:
+        // - In the first refresh after loading (`is_new`).
+        // - While the log is *blocked*, which means that it ends at corruption.
+        // - If the owner is known to have written more than was replayed (`written > expected`).
         let is_steady = !seen.is_new && self.published.check_not_blocked().is_ok();
         let unwritten = if is_steady && written <= expected && seen.has_tail {
             first_unwritten(segment, position..len)?
@@ -136,20 +140,22 @@ impl Refresher {
         let bytes = position..unwritten.unwrap_or(len);
         let scan = BatchScan::new(Arc::clone(segment.file()), bytes);
         let offsets = expected..next_base.unwrap_or(Offset::MAX);
-        // No CRC covers the base offset of a batch, and no later batch confirms that of the last one. So the reader checks it against the
-        // recovery point, if the files prove that a batch ended there. `proven_end` gets the real files, because loading has rebuilt the
-        // indexes in memory.
-        let end = if written > expected {
+        // No CRC covers the base offset of a batch, and no later batch confirms that of the last one. So the reader checks the last batch
+        // against an offset at which a batch is known to end. `proven_end` returns `written` if a clean shutdown or the time index proves
+        // that, and otherwise `Offset::NONE`, which disables the check. It gets the real files instead of the overlay, because the indexes
+        // there are the ones that loading has rebuilt.
+        let batch_end = if written > expected {
             let range = base..offsets.end;
             proven_end(self.local.fs(), &self.local.dir(), &range, written)?
         } else {
             Offset::NONE
         };
         let mut reader =
-            BatchReader::new(scan, offsets, Consumer::Recovery).with_recovery_point(end);
+            BatchReader::new(scan, offsets, Consumer::Recovery).with_recovery_point(batch_end);
         let mut pending: Vec<PendingBatch> = Vec::new();
         loop {
             let step = reader.step()?;
+            // Whether this is a valid batch whose offsets can be stored relative to `base` (see `Tail::Overflow`).
             let is_in_range = matches!(&step, Step::Batch(batch) if batch.header.last_offset.relative_to(base).is_some());
             // Publish the pending batches when the group is full, and before anything other than a valid batch is handled.
             if (!is_in_range || pending.len() == BATCHES_MAX)
@@ -168,20 +174,24 @@ impl Refresher {
                 }
                 Step::Batch(_) => return Ok(Tail::Overflow),
                 Step::Corrupt(lost) => {
-                    // Invalid bytes are corruption only below `written`. At the end of the last segment they may be a write in progress,
-                    // and at the end of a segment that was not synced at its roll, a torn write. In both cases only the offsets that were
-                    // flushed must be intact.
+                    // `is_tail` means that the invalid bytes reach the end of the file. In a segment that was not synced at its roll, they
+                    // may then be a torn write.
                     let is_unsynced =
                         lost.is_tail && next_base.is_some() && self.may_lack_tail(base)?;
-                    let written = if is_unsynced || lost.is_tail && next_base.is_none() {
+                    // At the end of the last segment, they may be a write in progress.
+                    let is_log_tail = lost.is_tail && next_base.is_none();
+                    // Invalid bytes count as corruption only below `written`. In these two cases only flushed offsets must be intact.
+                    let written = if is_unsynced || is_log_tail {
                         self.flushed_below(seen, lost.offsets.start)?
                     } else {
                         written
                     };
+                    // This returns true if it has skipped the bytes (`klog.on.corruption=salvage`). Otherwise the log ends before them.
                     if !self.pass_corruption(segment, *lost, written)? {
                         return Ok(Tail::Unfinished);
                     }
                 }
+                // The scan has stopped at the zeros, before the end of the file.
                 Step::End if unwritten.is_some() => return Ok(Tail::Unfinished),
                 Step::End => return Ok(Tail::Nothing),
             }
@@ -193,6 +203,7 @@ impl Refresher {
             (1..=BATCHES_MAX).contains(&pending.len()),
             "the append lock is taken for a bounded, non-empty group of batches"
         );
+        // `replay` updates the producer state, and `mirror_append` makes the batches visible to readers. Neither writes a file.
         let mut writer = self.writer.lock();
         for PendingBatch { scanned, control } in pending {
             let control = control.as_deref().map(Batch::new).transpose()?;
@@ -210,6 +221,7 @@ impl Refresher {
         let options = segment_options(&self.local.config());
         let now = self.local.clock().now();
         let fs = overlay(self.local.shared_fs());
+        // Open the new segment as if it were empty. The replay adds its batches.
         let next = Segment::follow(&fs, &self.local.dir(), base, options, now)?;
         let before = Arc::clone(self.writer.lock().active());
         let aborts = |segment: &Segment| {

@@ -7,7 +7,8 @@
 //! updates the versions. This module compares them with the versions at the last refresh, so that a refresh can skip steps as in the table.
 //!
 //! Without a watch, every refresh is a full one. The versions also *expire* every 5 seconds, which forces a full refresh, because some
-//! changes cause no event, such as the renaming of a higher directory.
+//! changes cause no event, such as the renaming of a higher directory. `Versions::has_entries_of` is true if two sets of versions have the
+//! same `entries`, and no expiry lies between them.
 //!
 //! | What has changed | What a refresh does |
 //! |---|---|
@@ -32,7 +33,7 @@ use crate::segment::path_of;
 const POLL: Duration = Duration::from_millis(20);
 /// The longest such interval, for an idle log that ends in zeros, where a mapped append without an event is possible.
 const IDLE_POLL: Duration = Duration::from_secs(1);
-/// A log is watched only after this many checks, so that a short inspection creates no watches.
+/// A log is watched only after its versions were requested this many times, so that a short inspection creates no watches.
 const CHECKS_MIN: u32 = 4;
 /// After an append without an event, a log is polled at the fast interval [`POLL`] until this many appends have caused an event.
 const REPORTED_MIN: u32 = 16;
@@ -96,11 +97,13 @@ impl Refresher {
             .as_ref()
             .and_then(|watch| watch.versions(as_of));
         watching.checks = watching.checks.saturating_add(1);
+        // Create no watch if the present one works, if there were too few requests, or if the next attempt is not due.
         if found.is_some() || watching.checks < CHECKS_MIN || !watching.next_attempt.has_passed() {
             return found;
         }
         watching.watch = DirWatch::open(&self.local.dir(), watching.dir).map(Arc::new);
         if watching.watch.is_none() {
+            // Try again later. Until then no event reports a change, so the next poll is due at once.
             watching.next_attempt = Deadline::within(PERIOD);
             watching.next_poll = Deadline::AT_ONCE;
         }
@@ -111,7 +114,7 @@ impl Refresher {
         self.watching.lock().watch.clone()
     }
 
-    /// Makes the next check start the watch.
+    /// Makes the next call of `versions` create the watch, without waiting for `CHECKS_MIN` calls.
     pub(crate) fn expect_refreshes(&self) {
         self.watching.lock().checks = CHECKS_MIN;
     }
@@ -149,7 +152,11 @@ impl Refresher {
         watching.settled.is_some() && watching.quiet().is_none()
     }
 
-    /// Whether a refresh with these checkpoints would change nothing, as of the last check.
+    /// Whether a refresh with the checkpoints `stored` would change nothing, as of the last check. All of these must hold:
+    /// - The log does not end in zeros, where an append may cause no event.
+    /// - No change was reported since the last refresh.
+    /// - That refresh has applied the same checkpoints.
+    /// - The active segment is watched, so an append would have been reported.
     pub(crate) fn is_current(&self, stored: &Stored) -> bool {
         let watching = self.watching.lock();
         !watching.has_tail
@@ -161,7 +168,8 @@ impl Refresher {
     /// Returns when a waiting reader must next refresh the log, as of the last check.
     pub(crate) fn next_poll(&self) -> Deadline {
         let watching = self.watching.lock();
-        // A change that was reported since the last complete refresh makes the next refresh due at once.
+        // A change that was reported since the last refresh, even one of the log directory, makes the next refresh due at once. After an
+        // incomplete refresh there are no versions to compare, so the scheduled poll applies.
         let is_quiet = || {
             watching
                 .quiet()
@@ -178,6 +186,7 @@ impl Refresher {
     /// incomplete. `has_grown` says whether the log end offset has increased.
     pub(super) fn settle(&self, seen: &Seen, before: Option<Versions>, has_grown: bool) {
         let watching = &mut *self.watching.lock();
+        // The versions at the start of the previous refresh. `seen` has the state of the log's files after this one.
         let earlier = watching.settled.take().map(|(versions, _)| versions);
         // The watch is useless once the log is in another directory. Create a new one, unless watching was stopped for good.
         if watching.dir != seen.dir && watching.next_attempt < Deadline::NEVER {
@@ -189,13 +198,15 @@ impl Refresher {
         let (Some(watch), Some(before), Some(file)) =
             (&watching.watch, before, seen.listing.log(active))
         else {
-            // Without a watch, a complete refresh or a file for the active segment, events prove nothing.
+            // There is no watch, the refresh was incomplete, or the active segment exists only in memory. In each case the absence of
+            // events does not prove that the log is up to date, so poll.
             watching.next_poll = Deadline::within(POLL);
             return;
         };
         let is_other_file = watching.watched_file != Some(file);
         watching.watched_file = Some(file);
-        // Watch the active segment again if it is another file, is not watched, or may have been replaced under its name.
+        // Watch the active segment again if it is another file, or is not watched. Do so too if the directory's entries may have changed
+        // since the previous refresh, because another file may then have the segment's name.
         if is_other_file
             || before.file.is_none()
             || earlier.is_none_or(|earlier| earlier.entries != before.entries)
