@@ -15,6 +15,7 @@ impl Remover {
     pub(crate) fn borrow_space(&self) -> Result<bool> {
         let writer = self.writer.lock();
         writer.check_writable()?;
+        // The file system layer that holds spilled files. `fs.disk()` is the real one below it.
         let Some(fs) = self.local.spill_fs() else {
             return Ok(false);
         };
@@ -49,7 +50,8 @@ impl Remover {
         if next.base_offset() > limit.min(writer.high_watermark()) {
             return Ok(None);
         }
-        // First remove the segment from the manifest, the file that lists the segments, or the next startup would report it as lost.
+        // First remove the segment from the manifest, the file that lists the segments, or the next startup would report it as lost. The
+        // guard `_unlisted` keeps it from being listed again meanwhile.
         let _unlisted = self.unlist(&|base| base < next.base_offset())?;
         let mut remove = || {
             // Readers that still use the segment must be able to continue without its file names.
@@ -69,16 +71,17 @@ impl Remover {
             }
             writer.remove_snapshot(oldest.base_offset())?;
             if next.size_bytes() == 0 {
-                // This snapshot is now at the log start offset, where loading never uses one. Removing it matters if the log has rolled
-                // just to delete its last records: the new segment takes inodes too, so this one may be the only net gain.
+                // The log is empty now, and the snapshot of `next` is at the log start offset, where loading never uses one. The log may
+                // have rolled just to delete its last records. The new segment has then used as many inodes as the old one frees, so
+                // removing this snapshot may be the only net gain.
                 writer.remove_snapshot(next.base_offset())?;
             }
             Ok(())
         };
         remove().map_err(|e| self.local.record_error(e))?;
         writer.trim_epochs(next.base_offset())?;
-        // Startup trims the leader epochs to the checkpointed log start offset, and no checkpoint has the new one. So the trimmed epoch
-        // file must be durable.
+        // If power loss restores an untrimmed epoch file, startup normally trims it again, to the checkpointed log start offset. But no
+        // checkpoint has the new offset here. So the trimmed file must be durable.
         self.local
             .sync_dir()
             .map_err(|e| self.local.record_error(e))?;

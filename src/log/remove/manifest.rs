@@ -72,6 +72,8 @@ impl Remover {
         self.manifest.get()?.loss_at_load.as_deref()
     }
 
+    /// Whether the log maintains a manifest: it was loaded with one, its own configuration asks for one, or its log directory asks for one
+    /// in every log.
     fn keeps_manifest(&self) -> bool {
         self.manifest.get().is_some_and(|state| state.was_loaded)
             || self.local.config().rules.keeps_manifest
@@ -95,9 +97,11 @@ impl Remover {
         let unlisted = Unlisted(self.manifest());
         if self.keeps_manifest() {
             let _file = self.freeze_manifest();
+            // Fail if the log is closed or read-only, or if its log directory has failed.
             self.local.check_changeable()?;
             self.local.health().check()?;
-            // The flag stays false if the update fails.
+            // If the file is known to be durable and lists none of the segments, `manifest_file::unlist` skips the write. The flag is
+            // cleared during the update, so that it stays false after a failure.
             let is_synced = self.manifest().is_synced.swap(false, SeqCst);
             manifest_file::unlist(self.local.fs(), &self.local.dir(), is_deleted, is_synced)
                 .map_err(|e| self.local.record_error(e))?;
@@ -115,10 +119,14 @@ impl Remover {
         let Some(mut listed_to) = self.manifest().listed_to.try_lock() else {
             return;
         };
+        // A closed or read-only log must not change the file, except in the last call, which follows the close.
         let is_usable = is_closing || self.local.check_changeable().is_ok();
+        // A running deletion has unlisted segments that must not be added again. So has a swap or truncation that failed halfway, during
+        // which the writer is *suspended*.
         if !is_usable || self.manifest().deletions.load(SeqCst) > 0 || self.writer.is_suspended() {
             return;
         }
+        // List the segments that have a flushed record, from the one that holds the log start offset on.
         let flushed_end = self.published.recovery_point();
         let list = self.published.segments();
         let kept = list.from_floor(self.published.start_offset());
@@ -126,6 +134,7 @@ impl Remover {
         let last = flushed.last().map(|segment| segment.base_offset());
         let now_ms = self.local.clock().monotonic().0;
         let is_due = is_closing || now_ms >= self.manifest().next_check_ms.load(SeqCst);
+        // Update the file if there is a new segment, or if its periodic check is due and there is anything to list.
         if last > *listed_to || (is_due && last.is_some()) {
             self.manifest()
                 .next_check_ms
@@ -149,6 +158,7 @@ impl Remover {
         let dir = self.local.dir();
         let health = self.local.health();
         let mut manifest = manifest_file::read(fs, &dir)?;
+        // If there is nothing to add, only keep the modification time recent (see `AGE_MS_MAX`).
         if bases.iter().all(|base| manifest.segments.contains(base)) {
             let path = dir.join(FILE);
             let now = self.local.clock().now();
@@ -160,7 +170,8 @@ impl Remover {
             }
             return Ok(true);
         }
-        // A missing or invalid file reads as an empty manifest. Creating the file takes one block.
+        // A missing or invalid file reads as an empty manifest. Creating the file takes one block. That matters only if the log directory
+        // has a *budget*, a bound on its space that comes from a size limit or from the disk.
         if manifest == Manifest::default()
             && let Some(budget) = health.space().any_budget()
         {
@@ -174,7 +185,8 @@ impl Remover {
             }
         }
         manifest.segments.extend(bases.iter().copied());
-        // A crash may have left an earlier list in the temporary file. If that file were reused, power loss could bring its content back.
+        // The new list is written to a temporary file, which is then renamed. A crash may have left an earlier list in that file. If it
+        // were overwritten in place, power loss could bring that list back, with segments that were deleted since.
         remove_file_if_exists(fs, &dir.join(format!("{FILE}.tmp")))?;
         // `lost` records the segments that were found missing. If there are any, the file is synced, so that power loss cannot erase that
         // record. `replace_file_loosely` syncs nothing, and `replace_file_unnamed` syncs the file but not its directory.

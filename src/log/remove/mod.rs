@@ -76,6 +76,7 @@ impl Remover {
     /// that had rolled before the call are durable. Otherwise power loss could take the newer, unsynced segments after the older, flushed
     /// ones have been deleted.
     fn lock_for_deletion(&self, upto: Offset) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
+        // This also completes a swap or truncation that has failed halfway.
         let flush = self.lock_and_resume()?;
         self.local.check_open()?;
         // Sync the directory of a log that is new, or that the previous process may have left unsynced. Otherwise power loss could remove
@@ -84,7 +85,8 @@ impl Remover {
         // A roll may have left its old segment unsynced. `sync_rolled` syncs such segments up to the given offset, and returns with the
         // append lock held.
         let mut writer = flush.sync_rolled(self.published.end_offset())?;
-        // More segments may have rolled during those syncs. Of these, only the ones that end at or below `upto` must be durable too.
+        // More segments may have rolled during those syncs, and are then in `unsynced()`. Of these, only the ones that end at or below
+        // `upto` must be durable too.
         if upto <= writer.end() && !writer.sync_state().unsynced().is_empty() {
             drop(writer);
             writer = flush.sync_rolled(upto)?;
@@ -165,6 +167,7 @@ impl Remover {
         let mut requeued = Vec::new();
         let mut outcome = Ok(());
         while let Some((base, due)) = next_due() {
+            // Readers may still open these files by name, so they must stay for now.
             if self.is_listed_as_deleted(base) {
                 requeued.push((base, due));
             } else if let Err(error) = self.remove_files(base) {

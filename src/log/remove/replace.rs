@@ -81,6 +81,7 @@ impl Remover {
         old: &[Arc<Segment>],
         shape: Shape,
     ) -> Result<()> {
+        // Both guards are held until the swap ends. If the preparation fails, the new files are discarded.
         let (_flush, _unlisted, swap) = self.prepare_swap(new, old, shape).inspect_err(|_| {
             for segment in new {
                 if self.local.check_open().is_ok() {
@@ -90,7 +91,7 @@ impl Remover {
             }
         })?;
         if let Err(error) = self.rename_to_swap(new) {
-            // A failed undo is kept to be repeated, so the first error is the one to report.
+            // If the undo fails too, it is repeated before the log's next change. Its error is dropped, because the first one is the cause.
             let _ = self.undo_swap(swap);
             return Err(self.local.record_error(error));
         }
@@ -114,7 +115,8 @@ impl Remover {
         non_empty.retain(|segment| segment.size_bytes() > 0);
         let is_deleted = |base| has(old, base) && !has(&non_empty, base);
         let _early = self.unlist(&is_deleted)?;
-        // The flush lock excludes truncation, retention and moves. Appends only touch later segments, so they continue.
+        // The flush lock excludes truncation, retention and moves. Appends only touch later segments, so the append lock is released after
+        // the check. `Offset::ZERO` means that segments which roll during this call need no sync: the swap does not replace them.
         let (flush, writer) = self.lock_for_deletion(Offset::ZERO)?;
         self.check_replaceable(&writer, old, shape)?;
         let active = writer.active().base_offset();
@@ -210,7 +212,8 @@ impl Remover {
         remove_all(FileState::Cleaned)
     }
 
-    /// Performs steps 2 and 3, or the part of them that an earlier attempt has left.
+    /// Performs steps 2 and 3, or the part of them that an earlier attempt has left. After a failure the log is *suspended*: it rejects
+    /// other changes until this has been repeated.
     pub(super) fn finish_swap(&self, swap: Swap) -> Result<()> {
         self.rename_all(&swap).map_err(|error| {
             self.suspend(Unfinished::Swap(swap));

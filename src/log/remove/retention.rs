@@ -77,6 +77,7 @@ impl RetentionInput {
 pub fn expired_segments(segments: &[SegmentAge], input: &RetentionInput) -> usize {
     let is_last = |i: usize| i + 1 == segments.len();
     let mut count = expired_prefix(segments, 0, input, |i, segment| {
+        // The log start offset alone never expires the active segment.
         !is_last(i) && segment.upper <= input.log_start
     });
     if let Some(bytes_max) = input.bytes_max {
@@ -134,6 +135,7 @@ fn read_ages(
     age_max_ms: i64,
 ) -> Result<()> {
     let has_expired = |time: TimestampMs| now.0.wrapping_sub(time.0) > age_max_ms;
+    // A segment with a later timestamp than this is future-dated.
     let latest_ms = now
         .0
         .saturating_add(config.timestamp_after_max_ms.max(CLOCK_ERROR_MS_MIN));
@@ -147,10 +149,12 @@ fn read_ages(
             ahead.push(index);
             unmatched_bytes += segment.size_bytes();
         } else if !has_expired(time) || (!ahead.is_empty() && !has_expired(segment.modified()?)) {
+            // This segment has not expired. Or it follows a future-dated one, and its file is too recent to count as evidence.
             break;
         } else {
             unmatched_bytes = unmatched_bytes.saturating_sub(segment.size_bytes());
             if unmatched_bytes == 0 {
+                // There is enough evidence, so the future-dated segments get this expired timestamp.
                 for earlier in ahead.drain(..) {
                     ages[earlier].largest_timestamp = time;
                 }
@@ -219,8 +223,8 @@ impl Remover {
             watermarks.high_watermark,
             self.local.clock().now(),
         );
-        // With `klog.on.full=refuse`, a full log rejects appends instead of deleting unconsumed records. So for this pass, raise the size
-        // limit until the unconsumed segments fit. Without groups, no record counts as consumed.
+        // With `klog.on.full=refuse`, a log that has reached its size limit rejects appends instead of deleting unconsumed records. So for
+        // this pass, raise the limit until the unconsumed segments fit. Without groups, no record counts as consumed.
         if config.on_full == Some(OnFull::Refuse)
             && let Some(limit) = &mut input.bytes_max
             && ages.iter().map(|age| age.size_bytes).sum::<u64>() >= *limit
@@ -252,6 +256,7 @@ impl Remover {
                 count = count.max(candidates.partition_point(|age| age.upper <= unconsumed));
             }
         }
+        // Nothing expires if the log uses tiered storage, or if its stored settings cannot be read.
         if config.forbids_deletion().is_some() {
             count = 0;
         } else if let Some(age_max_ms) = input.age_max_ms {
@@ -318,8 +323,10 @@ impl Remover {
         self.raise_start(before, None, |writer| writer.trim_epochs(before))
     }
 
-    /// If `start` is above the log start offset, runs `prepare`, and raises the offset if that succeeds. Does nothing if the
-    /// truncation counter differs from `truncations`.
+    /// If `start` is above the log start offset, runs `prepare`, and raises the offset if that succeeds.
+    ///
+    /// `truncations` is the log's truncation counter at the time when `start` was computed. If it has changed, `start` may refer to other
+    /// records, so the call does nothing.
     fn raise_start(
         &self,
         start: Offset,
@@ -358,6 +365,7 @@ impl Remover {
         let start = self.published.start_offset();
         let list = self.published.segments();
         let first_kept = list.floor(start).map(|segment| segment.base_offset());
+        // `unlist` returns a guard that keeps the segments from being listed again.
         let _early = self.unlist(&|base| Some(base) < first_kept)?;
         let (_flush, mut writer) = self.lock_for_deletion(start)?;
         // The log may have changed meanwhile.

@@ -16,7 +16,9 @@ use crate::types::Offset;
 /// The remaining work of a truncation that is already visible to readers.
 #[derive(Debug)]
 pub(super) struct Truncation {
+    /// The first step that has not succeeded yet.
     next: Step,
+    /// The first offset whose record the truncation removes. Batches are removed whole, so it may be below the target offset.
     first_removed: Offset,
 }
 
@@ -25,6 +27,7 @@ pub(super) struct Truncation {
 enum Step {
     /// Delete segments, and then truncate the active segment or create a new one.
     Files {
+        /// The segments to delete, in offset order.
         deleted: Vec<Arc<Segment>>,
         /// How many aborted transactions the active segment keeps. `None` if no segment remains.
         aborted: Option<usize>,
@@ -65,9 +68,13 @@ impl Remover {
         self.truncate(target, |_| target)
     }
 
-    /// Truncates to a `target` that is below the log start offset: removes the batches from `target` on. The log is then empty, but ends at
-    /// its log start offset instead of at `target`. So the already deleted records in between do not become readable again.
+    /// Truncates to a `target` that is below the log start offset. Returns whether any record was deleted.
+    ///
+    /// The batches from `target` on are removed. But the log keeps its log start offset and ends there, so that records which were already
+    /// deleted do not become readable again. For example, with the log start offset 50 and the `target` 30, the empty log starts and ends
+    /// at 50. `truncate_to` would lower both offsets to 30.
     pub(crate) fn truncate_deleted(&self, target: Offset) -> Result<bool> {
+        // `min` keeps the log end offset from rising if the log start offset is above it (see `truncate_fully`).
         self.truncate(target, |end| end.min(self.published.start_offset()))
     }
 
@@ -86,6 +93,7 @@ impl Remover {
             end <= writer.end(),
             "a truncation must not raise the log end offset"
         );
+        // `kept` is the segment that holds `target`. It becomes the active segment.
         let Some(kept) = segments.floor(target) else {
             // `target` is below the first segment, so no segment remains.
             return self.restart(&mut writer, end, end).map(|()| true);
@@ -94,14 +102,14 @@ impl Remover {
         let plan = kept.plan_cut(target)?;
         let aborted = plan.aborted();
         let first_removed = plan.first_removed();
-        // The manifest, the file that lists the segments, may name only segments that exist and are not empty. `kept` may become empty,
-        // so it is removed from that list too.
+        // The manifest, the file that lists the segments, may name only segments that exist and are not empty. So remove the segments after
+        // `kept` from it, and also `kept`, which may become empty. The guard `_unlisted` keeps them from being listed again meanwhile.
         let _unlisted = self.unlist(&|base| base >= kept.base_offset())?;
         let list = segments.without_above(kept.base_offset());
         let above = &segments.as_slice()[list.len()..];
         let start = self.published.start_offset().min(end);
         let high_watermark = writer.high_watermark().min(end);
-        // The closure applies the plan in memory, and reopens `kept` as the active segment.
+        // Show the shorter log to readers. The closure applies the plan in memory, and reopens `kept` as the active segment.
         writer.begin_truncation(list, start, high_watermark, end, first_removed, || {
             kept.take_cut(plan, self.local.clock().now()).map(Some)
         })?;
@@ -116,6 +124,10 @@ impl Remover {
     }
 
     /// Deletes all records. The log continues at `target`, and its log start offset becomes `start`.
+    ///
+    /// Usually the two are equal. As in Kafka's `truncateFullyAndStartAt`, the caller may also pass a `start` above `target`, for example
+    /// to copy a log whose log start offset is inside its first batch. The log start offset then exceeds the log end offset until that
+    /// batch is appended.
     pub(crate) fn truncate_fully(&self, target: Offset, start: Offset) -> Result<()> {
         if target.0 < 0 || start.0 < 0 {
             return Err(Error::invalid_argument(format!(
@@ -128,6 +140,7 @@ impl Remover {
 
     /// Takes the flush lock and the append lock, and prepares the files for a truncation.
     fn lock_for_truncation(&self) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
+        // This also completes an earlier swap or truncation that has failed halfway.
         let flush = self.lock_and_resume()?;
         // Sync the directory of a log that is new, or that the previous process may have left unsynced.
         flush.sync_new_or_inherited()?;
@@ -142,16 +155,19 @@ impl Remover {
         Ok((flush, writer))
     }
 
-    /// Replaces all segments with an empty one at `target`. Readers see no segment until the new one exists.
+    /// Replaces all segments with an empty one at `target`, and sets the log start offset to `start`. Readers see no segment until the new
+    /// one exists.
     fn restart(&self, writer: &mut WriterGuard<'_>, target: Offset, start: Offset) -> Result<()> {
+        // Remove every segment from the manifest.
         let _unlisted = self.unlist(&|_| true)?;
         let all = self.published.segments();
+        // All readable records are removed, so the first removed offset is the old log start offset.
         let first_removed = self.published.start_offset();
         let none = SegmentList::new([]);
-        // The high watermark is never below the log start offset, even if that exceeds the log end offset.
+        // The high watermark is never below the log start offset, even if that exceeds the log end offset (see `truncate_fully`).
         let high_watermark = target.max(start);
-        // `Offset::ZERO` is the first removed offset, so all records count as removed. The closure returns no active segment, because none
-        // remains.
+        // Show the empty log to readers. `Offset::ZERO` reports all records as removed: the call raises it to the old log start offset, so
+        // it means the same as `first_removed`. The closure returns no active segment, because none remains.
         writer.begin_truncation(none, start, high_watermark, target, Offset::ZERO, || {
             Ok(None)
         })?;
@@ -179,11 +195,13 @@ impl Remover {
         })
     }
 
+    /// Runs the steps from `rest.next` on, and advances it after each one, so that a retry starts at the step that has failed.
     fn take_steps(&self, writer: &mut WriterGuard<'_>, rest: &mut Truncation) -> Result<()> {
         if let Step::Files { deleted, aborted } = &rest.next {
             self.retire_from_last(writer, deleted)?;
             match aborted {
                 Some(count) => writer.truncate_active(*count)?,
+                // No segment remains, so create an empty one.
                 None => writer.restart()?,
             }
             rest.next = Step::Producers;
@@ -192,6 +210,7 @@ impl Remover {
             writer.end_truncation()?;
             rest.next = Step::WriterHistory;
         }
+        // `Step::WriterHistory`: record that the offsets from `first_removed` up to the new log end offset have no records.
         writer.record_gap(rest.first_removed)
     }
 
