@@ -104,8 +104,10 @@ impl Redo {
     fn plan(&mut self, fs: &dyn FileSystem, dir: &Path, content: &Content<'_>) -> Result<()> {
         // An owner removes its journal before it writes the clean-shutdown marker, so a marker comes from another program.
         let mut had_other_owner = exists(fs, &dir.join(marker::FILE))?;
+        // The state of each log, by the name of its directory. `None` means that the log was deleted.
         let mut logs = SortedMap::<&str, Option<LogState>>::new();
-        // `run` yields the consecutive entries from the first one that is not obsolete.
+        // First pass: read the state of each log, and look for signs of another owner. `content.first` is the first entry that is not
+        // obsolete, and `run` yields the consecutive entries from there on.
         for part in content.run(content.first).flatten() {
             let read = || LogState::read(fs, &dir.join(part.dir), part.offsets.start);
             let found = logs.entry(part.dir).or_try_insert_with(read)?;
@@ -115,6 +117,7 @@ impl Redo {
         }
         // For the report: for each log that the replay adds to, its first missing part and the number of missing records.
         let mut completed = SortedMap::<&str, (&Part<'_>, i64)>::new();
+        // Second pass: accept or skip each entry as a whole. A part of a deleted log is ignored, and does not prevent the other parts.
         for parts in content.run(content.first) {
             let mut states = Vec::new();
             for part in parts {
@@ -141,7 +144,8 @@ impl Redo {
                     }
                 } else if matches!(state, Presence::Missing | Presence::Conflict) && !log.is_blocked
                 {
-                    // Only the first skipped entry that a log lacks is reported.
+                    // The entry is skipped, and this log lacks its part. Later parts would follow a hole, so block the log. Only this first
+                    // skipped entry is reported.
                     log.is_blocked = true;
                     let text = format!(
                         "the atomic writes from offset {} on are not completed, because another program has opened or changed their logs since the crash",
@@ -278,6 +282,7 @@ impl LogState {
         let end = part.offsets.end;
         // The part belongs in the last segment that starts below its end offset.
         match self.segments.range(..end).next_back() {
+            // All remaining segments start after the part, so its segment was deleted.
             None => return Ok(Presence::Deleted),
             Some(base) if *base != part.segment => return Ok(Presence::Conflict),
             Some(_) => {}
@@ -298,7 +303,7 @@ impl LogState {
         let leaves_no_hole =
             self.accepted == (part.segment, part.position) || file.len()? >= part.position;
         // A torn write leaves zeros, or on some file systems stale data, but never another intact batch. So if the first differing byte is
-        // inside an intact batch, another program has written there.
+        // inside an intact batch, another program has written there. A range that holds only zeros is not searched for one.
         let has_data = on_disk.iter().any(|byte| *byte != 0);
         let is_overwritten = match first_difference(&on_disk, part.bytes) {
             Some(at) if has_data => {
@@ -425,6 +430,7 @@ pub(crate) fn with_writes_completed(
             all.push(Arc::new(Patches {
                 file: fs.stat(&path)?.identity,
                 list: writes.patches,
+                // The journal that the patches come from, as it was when it was read.
                 source: (dir.join(FILE), stat),
             }));
         }
@@ -453,6 +459,7 @@ pub(crate) fn read_if_idle(
         return Ok(None);
     };
     let redo = Redo::read(fs, dir);
+    // If an owner has started or the journal has changed during the read, the result is stale, even if it is an error.
     if stat_if_idle()? != Some(stat) {
         return Ok(None);
     }

@@ -30,6 +30,7 @@ pub(in crate::log) enum LostMarkers {
 impl LostMarkers {
     /// Examines the corrupt range `lost` of `segment`. It is read only if it has the size of a marker.
     pub(in crate::log) fn of(segment: &Segment, lost: &Corruption) -> Result<Self> {
+        // A marker takes an offset, so a range without offsets held none.
         if lost.offsets.is_empty() {
             return Ok(Self::None);
         }
@@ -57,6 +58,8 @@ impl LostMarkers {
             bytes[at] ^= mask;
             let batch = Batch::new(&bytes)?;
             if batch.compute_crc() == batch.header().crc {
+                // The batch is intact now. It is a marker if it is a control batch with a single offset. Otherwise it merely has the size
+                // of one.
                 let is_marker =
                     control::is_marker(batch.header()) && batch.header().last_offset_delta() == 0;
                 return Ok(if is_marker {
@@ -82,6 +85,7 @@ pub(in crate::log) fn proven_markers(
     let outcomes = outcome::of_each(fs, dir, std::slice::from_ref(segment), txns, lost)?;
     let marker = |(txn, outcome)| match outcome {
         Outcome::AbortedAt(offset) => Some(end_marker(&txn, false, offset)),
+        // The index lists only aborts, so the offset of a commit marker is unknown. The first lost offset is used.
         Outcome::Committed => Some(end_marker(&txn, true, lost.start)),
         Outcome::Unknown | Outcome::StillOpen => None,
     };
