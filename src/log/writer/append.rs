@@ -114,7 +114,8 @@ impl Stamped<'_> {
 }
 
 impl WriterGuard<'_> {
-    /// Assigns offsets, checks producers, rolls if necessary, and writes the batches.
+    /// Assigns offsets, checks producers, rolls if necessary, and writes the batches. `version` is the transaction version of any
+    /// transaction markers among them.
     pub(crate) fn attempt_append(
         &mut self,
         incoming: &mut Incoming<'_>,
@@ -125,7 +126,8 @@ impl WriterGuard<'_> {
         blocking: Blocking,
     ) -> Result<Attempt> {
         // A non-blocking append checks below that the segment's file is open, but the pool may still close it before the write. The write
-        // then reopens it. While this guard exists, the pool does that without closing a file that would need a sync.
+        // then reopens it, for which the pool may have to close another file. While `_borrowing` exists, the pool closes no file that
+        // would need a sync, so the write does not block on one.
         let _borrowing = (blocking == Blocking::Refused).then(crate::io::BorrowingWrites::begin);
         if blocking == Blocking::Refused && !self.is_ready_for_plain_write()? {
             return Err(would_block(self.local));
@@ -133,6 +135,7 @@ impl WriterGuard<'_> {
         self.check_writable()?;
         let end = self.state.end;
         check_expected_end(self.local, end, options)?;
+        // `stamped` borrows its headers from one of these two, depending on the kind of append.
         let assigned;
         let kept: Vec<BatchHeader>;
         let witness = match incoming {
@@ -156,6 +159,7 @@ impl WriterGuard<'_> {
             }
             Incoming::Kept { bytes, batches } => {
                 kept = batches.iter().map(|(_, header)| *header).collect();
+                // The batches of a Raft leader also keep their offsets. They must already have the epoch of this append.
                 if options.origin == Origin::RaftLeader {
                     let epoch = leader_epoch(self.epochs().latest(), options)?;
                     for header in &kept {
@@ -183,6 +187,7 @@ impl WriterGuard<'_> {
         if stamped.headers.iter().any(BatchHeader::has_producer_id) {
             match producer_changes::check(self.producers(), &stamped, options.origin, version)? {
                 Outcome::Changes(checked) => changes = Some(checked),
+                // A producer has retried a batch. Nothing is written, and the result has the offsets of the stored batch.
                 Outcome::Duplicate(repeated) => {
                     return Ok(Attempt::Appended(AppendResult {
                         first_offset: repeated.first_offset(),
@@ -194,6 +199,7 @@ impl WriterGuard<'_> {
                 }
             }
         }
+        // A roll or a change to the leader epoch file is more I/O than a non-blocking append may do.
         if blocking == Blocking::Refused
             && (self.is_roll_due(&stamped, config)? || !self.state.has_epochs_of(stamped.headers))
         {
@@ -212,7 +218,7 @@ impl WriterGuard<'_> {
     /// - Writing checkpoints that a full disk has postponed. `check_online` returns true if there are any.
     /// - Writing *spilled* files, which a full disk has left in memory.
     /// - Refilling the space that the directory reserves for a full disk.
-    /// - Syncing directory entries.
+    /// - Syncing directory entries. The argument `false` is `may_flush`.
     /// - Adding an entry to the writer history.
     /// - Reopening the segment's file.
     fn is_ready_for_plain_write(&self) -> Result<bool> {
@@ -225,6 +231,7 @@ impl WriterGuard<'_> {
             && self.active().file().is_open())
     }
 
+    /// Rolls if necessary, announces the offsets to the `witness`, and writes the batches. The checks have already passed.
     #[inline]
     fn roll_and_write(
         &mut self,
@@ -255,8 +262,8 @@ impl WriterGuard<'_> {
         Ok(Attempt::Appended(self.result_of(stamped)))
     }
 
-    /// Rolls if necessary, and adds this writer to the writer history at its first append.
-    /// Returns the step that the caller must take first, if there is one.
+    /// Rolls if necessary, and adds a new writer to the writer history if this append needs one. Returns `None` if the batches can be
+    /// written now, and otherwise the step that the caller must take first.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "it is on the path of every append")]
     pub(super) fn prepare_write(
@@ -267,7 +274,8 @@ impl WriterGuard<'_> {
     ) -> Result<Option<Attempt>> {
         let step = self.maybe_roll(stamped, config, may_flush)?;
         if step != RollStep::Done {
-            // `PrepareFirst` only asks for the syncs that allow a roll. With the other steps, a roll has begun or is complete.
+            // `PrepareFirst` only asks for the syncs that allow a roll, so it is not yet a step of one. With `FlushFirst` a roll has begun,
+            // and with `Deferred` it is complete except for the sync of the old segment.
             let is_roll = step != RollStep::PrepareFirst;
             return Ok(Some(Attempt::Again { step, is_roll }));
         }
@@ -283,7 +291,8 @@ impl WriterGuard<'_> {
         }
         if !may_flush {
             // A later roll can postpone the sync of the old segment only if the *roll marker* exists, a file that tells recovery which
-            // segments may be unsynced (`roll.rs`). Request it early, so that the roll need not wait for it.
+            // segments may be unsynced (`roll.rs`). Request it early, so that the roll need not wait for it. If a flush may follow the
+            // append, the old segment is synced soon anyway, so the marker is not worth creating.
             self.request_marker(config);
         }
         Ok(None)
@@ -298,6 +307,7 @@ impl WriterGuard<'_> {
     /// not [`RollStep::Done`], the caller must run that step and try again.
     pub(crate) fn start_writer(&mut self) -> Result<RollStep> {
         self.check_writable()?;
+        // `may_flush` is false, so this asks only for the flush that every append would need.
         if self.state.sync.needs_flush_before_append(false) {
             return Ok(RollStep::FlushFirst);
         }
@@ -307,8 +317,8 @@ impl WriterGuard<'_> {
             let monitor = self.local.shared().monitor();
             monitor.time_syncs(|| add_writer_early(self.local, self.state.end))?;
             self.state.has_writer_entry = true;
-            // Loading a log without records drops its leader epoch, so that is stored in advance too. If this fails, the next append
-            // stores it.
+            // Loading drops the leader epoch of a log without records. The next append would then have to write the epoch file, so the
+            // first epoch is stored in advance too. If this fails, the next append stores it.
             if self.epochs().is_empty() {
                 let end = self.state.end;
                 self.change_epochs(|epochs| epochs.assign(FIRST_EPOCH, end).is_change())?;
@@ -342,8 +352,9 @@ impl WriterGuard<'_> {
         if !self.is_roll_due(stamped, config)? {
             return Ok(RollStep::Done);
         }
-        // A follower's offsets may begin above the log end (tests/spec/log.md 3.5). If the first offset is unknown, the base is the
-        // lowest one from which the last offset can be stored as a relative offset.
+        // The new segment starts at the first offset of the append, which on a follower may be above the log end offset
+        // (tests/spec/log.md 3.5). A message of magic 0 or 1 does not show its first offset. The segment then starts at the lowest offset
+        // from which the last one can be stored as a relative offset, but not below the log end offset.
         let lowest = stamped.last_offset() + -i64::from(MAX_RELATIVE_OFFSET);
         let base = stamped
             .known_first_offset()
@@ -372,7 +383,8 @@ impl WriterGuard<'_> {
             max_age_ms: config.max_segment_ms().saturating_sub(state.roll_jitter_ms),
             rolling_timestamp,
             created: active.created(),
-            // The clock only matters for a segment without timestamps.
+            // `should_roll` ignores `now` if the segment's first batch has a timestamp (`is_some` means not negative). That timestamp
+            // then serves as a placeholder, which saves reading the clock.
             now: rolling_timestamp
                 .filter(|first| first.is_some())
                 .unwrap_or_else(|| self.local.clock().now()),
@@ -380,8 +392,8 @@ impl WriterGuard<'_> {
         });
         // Two more cases need a roll:
         // - Another append has begun a roll, which waits for the flush of this segment. That flush would miss records that are added now.
-        // - A truncation has left a gap that the writer history does not record. If this segment continued after the gap, recovery could
-        //   mistake a torn batch there for lost flushed records.
+        // - A truncation has left a gap that the writer history does not record. The offsets of the gap can be below the recovery point,
+        //   so recovery expects records for them. If it found a torn batch there instead, it could conclude that flushed records are lost.
         Ok(reason.is_some() || state.sync.is_roll_pending() || state.has_unrecorded_gap)
     }
 
@@ -398,24 +410,30 @@ impl WriterGuard<'_> {
             changes.aborted(state.producers.producers())
         });
         let segment = state.active.segment();
-        // The number of entries that a rollback keeps. It is needed only if the append adds any.
+        // The number of transaction index entries that a rollback keeps. It is needed only if the append adds any.
         let txn_index_len = if aborted.is_empty() {
             0
         } else {
             segment.aborted_txns()?.len()
         };
+        // True if the leader epoch file needs no change for these batches.
         let has_epochs = state.has_epochs_of(stamped.headers);
-        // A rollback needs the segment's file to be open. If the append also writes the epoch file or the transaction index, the pool
-        // could close the segment's file to open those. `keep_open` prevents that until `_open` is dropped.
-        let opened = if has_epochs && aborted.is_empty() {
+        // A rollback needs the segment's file to be open. If the append writes no other file, it is enough to open it now (`ready`).
+        // Otherwise the pool could close it to open the epoch file or the transaction index. `keep_open` prevents that until `_open` is
+        // dropped.
+        let writes_only_segment = has_epochs && aborted.is_empty();
+        let opened = if writes_only_segment {
             segment.file().ready().map(|()| None)
         } else {
             segment.file().keep_open()
         };
         let _open = opened.map_err(|e| self.local.record_error(e))?;
         let written = state.store(stamped, config, self.local.clock());
-        // Whether the file may now hold a whole batch. A failed, partial write can leave the first of several. It can also leave the only
-        // one if the file was filled with zeros in advance (`fill.rs`), because the bytes that it did not write may be zeros too.
+        // The file may now hold a whole batch in three cases:
+        // - The write succeeded.
+        // - It failed partway, but there are several batches, so the first may be complete.
+        // - It failed partway, but the file was filled with zeros in advance (`fill.rs`). If the unwritten rest of the batch consists of
+        //   zeros too, the batch is complete.
         let may_have_batch = written.is_ok()
             || stamped.headers.len() > 1
             || state.active.has_zeros_for(stamped.bytes.len() as u64);
@@ -430,8 +448,10 @@ impl WriterGuard<'_> {
             // Roll back: truncate the file to its size before the append.
             let truncated = state.active.cut_back();
             let may_be_stored = truncated.is_err() && may_have_batch;
-            // Another process may have read a whole batch. The next append reuses its offsets, so it needs a new writer.
-            state.has_writer_entry &= !may_have_batch;
+            if may_have_batch {
+                // Another process may have read that batch. The next append reuses its offsets, so it needs a new writer.
+                state.has_writer_entry = false;
+            }
             let mut rolled_back = truncated;
             if rolled_back.is_ok() {
                 // The truncation needs a sync, or power loss could restore the batches. Record that first, because the rollback of the
@@ -445,10 +465,11 @@ impl WriterGuard<'_> {
             let Err(cause) = rolled_back else {
                 return Err(error);
             };
+            // The rollback has failed too, so the log rejects changes until it is loaded again.
             let text = format!("{error}; the records may be stored, because {cause}");
             self.mark_broken(cause);
-            // The caller must learn that the outcome is unknown. Only `ErrorKind::KafkaStorage` has that meaning, so it replaces any
-            // other kind.
+            // If a batch may have remained in the file, the caller must learn that the outcome is unknown. Only `ErrorKind::KafkaStorage`
+            // has that meaning, so it replaces any other kind.
             if may_be_stored && error.kind() != ErrorKind::KafkaStorage {
                 return Err(self.local.error(ErrorKind::KafkaStorage, text));
             }
@@ -461,6 +482,7 @@ impl WriterGuard<'_> {
         if let Some(changes) = changes {
             changes.merge_into(state.producers.producers_mut());
         }
+        // The producer state now reflects all batches below `end`.
         state.producers.set_map_end(end);
         self.publish_end(end);
         Ok(())
@@ -514,8 +536,9 @@ fn check_follower_batches(headers: &[BatchHeader], end: Offset) -> Result<()> {
     }
     let mut expected = end;
     for header in headers {
-        // Kafka compares last offsets only. klog is stricter, because recovery would end the log at a repeated offset. A batch that ends
-        // at `Offset::MAX` is left to `check_range`, which rejects it as an overflow.
+        // `follows` requires the whole batch to be at or above `expected`. Kafka compares last offsets only. klog is stricter, because
+        // recovery would end the log at a repeated offset. `follows` is also false for a batch that ends at `Offset::MAX`. Such a batch is
+        // left to `check_range`, which rejects it as an overflow.
         if !header.follows(expected) && header.last_offset != Offset::MAX {
             return Err(Error::new(
                 ErrorKind::OffsetsOutOfOrder,
@@ -573,7 +596,8 @@ fn record_count(stamped: &Stamped<'_>) -> u32 {
     counts.fold(0, |sum: u32, n| sum.saturating_add(n.unsigned_abs()))
 }
 
-/// The leader epoch that a batch gets: the one in the options, or else the log's `latest`.
+/// The leader epoch that a batch gets: the one in the options, or else the log's `latest`, or else the first epoch. Fails if the epoch in
+/// the options is negative, or if it is older than `latest` and the options refuse that.
 fn leader_epoch(latest: Option<LeaderEpoch>, options: &AppendOptions) -> Result<LeaderEpoch> {
     let Some(epoch) = options.leader_epoch else {
         return Ok(latest.unwrap_or(FIRST_EPOCH));

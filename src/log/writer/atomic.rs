@@ -40,7 +40,7 @@ impl Tail {
 impl Writer {
     /// Takes the append locks of several different logs. In each log directory, only one thread at a time may call this.
     pub(crate) fn lock_all<'a>(writers: impl Iterator<Item = &'a Self>) -> Vec<WriterGuard<'a>> {
-        // The check of the lock order counts all these locks as one.
+        // The check of the lock order counts all these locks as one, so only the first guard is registered with it.
         let mut order = Some(Held::enter(Level::Append));
         writers.map(|writer| writer.lock_as(order.take())).collect()
     }
@@ -59,9 +59,9 @@ impl WriterGuard<'_> {
         self.check_writable()?;
         check_append_size(&stamped, config)?;
         check_range(&stamped, self.state.end)?;
-        // The *rank* of a write says how much reserved space it may use. Only klog's `Store` API uses `Settle`, for a write that frees
-        // as much as it adds. The store has already checked such a write against the size limit of the whole topic, so the check of this
-        // log's own limit (`retention.bytes`) is skipped.
+        // `rank` says how much of the directory's reserved space the write may use. `Settle` marks a write that frees as much as it adds.
+        // Only klog's `Store` API makes such writes, and it has already checked them against the size limit of the whole topic. So they
+        // skip the check of this log's own limit (`retention.bytes`).
         if matches!(rank, Rank::Settle { .. }) {
             return Ok(());
         }
@@ -76,10 +76,13 @@ impl WriterGuard<'_> {
         config: &LogConfig,
     ) -> Result<Option<Attempt>> {
         if self.state.sync.has_stray_snapshot() {
-            // A failed roll or `summary.rs` may have left a *stray* producer snapshot: one at an offset inside the active segment. It
-            // would now lie between the earlier journal entries and the new one. A replay takes such a snapshot as a sign that another
-            // program has recovered or truncated the log, and may then skip the new entry (`log/redo.rs`). So `leave_journal` makes the
-            // earlier entries obsolete. `Offset::MAX` selects all segments of this log.
+            // A failed roll or `summary.rs` may have left a *stray* producer snapshot: one at an offset inside the active segment. That
+            // offset would lie between the batches of this log's earlier journal entries and those of the new entry. A replay takes a
+            // snapshot between two entries as a sign that another program has recovered or truncated the log. It may then skip the new
+            // entry (`log/redo.rs`).
+            //
+            // `leave_journal` prevents that: it makes the earlier entries obsolete, so that a replay starts with the new one. It applies
+            // to the segments below the given offset, here to all.
             self.local.leave_journal(Offset::MAX)?;
             self.state.sync.set_stray_snapshot(false);
         }
@@ -87,10 +90,10 @@ impl WriterGuard<'_> {
         self.prepare_write(&Stamped { bytes, headers }, config, true)
     }
 
-    /// Returns the log's [`Tail`]. The journal entry includes it if it has at most `bytes_max` bytes.
+    /// Returns the log's [`Tail`]. It is `Carried` if it has at most `bytes_max` bytes and can be read in full, otherwise `NeedsSync`.
     pub(crate) fn find_tail(&self, bytes_max: u64) -> Result<Tail> {
-        // `journaled_below` returns `None` after a failed append was truncated away. Only a sync ensures that power loss does not restore
-        // its batch.
+        // The records below `journaled` are synced or in the journal. There is no such offset after a failed append was truncated away.
+        // Only a sync then ensures that power loss does not restore its batch.
         let Some(journaled) = self.state.sync.journaled_below() else {
             return Ok(Tail::NeedsSync);
         };
@@ -107,6 +110,7 @@ impl WriterGuard<'_> {
         if durable >= self.end() || size == 0 {
             return Ok(Tail::Empty);
         }
+        // The tail starts at the file position of the first record that is not known to be durable.
         let from = segment.position_of(durable.max(segment.base_offset()), size)?;
         let Some(from) = from.filter(|from| size - from <= bytes_max) else {
             return Ok(Tail::NeedsSync);
@@ -139,6 +143,7 @@ impl WriterGuard<'_> {
             let open = segment.file().keep_open()?;
             if matches!(tail, Tail::NeedsSync) {
                 segment.file().sync()?;
+                // Synced records count as journaled, so a later write does not find them in its tail.
                 state.sync.journaled(state.end);
             }
             state.reserve(bytes, &config, clock).map(|()| open)
@@ -164,6 +169,7 @@ impl WriterGuard<'_> {
         self.state.producers.set_map_end(end);
         self.state.sync.journaled(end);
         self.publish_end(end);
+        // Readers may now treat the records below `end` as durable.
         self.published.raise_journaled(end);
     }
 }

@@ -21,9 +21,11 @@ use crate::types::Offset;
 /// state to find out what has changed.
 #[derive(Debug)]
 pub(super) struct AtLoad {
+    /// The active segment. It is only compared by address, to detect a roll.
     active: Weak<Segment>,
     /// Changes whenever records are removed.
     version: Version,
+    /// The log end offset.
     end: Offset,
 }
 
@@ -45,29 +47,37 @@ impl WriterGuard<'_> {
         let Some(at_load) = &self.state.at_load else {
             return Ok(None);
         };
-        // Since the log was loaded, there was no roll, no removal of records, and no producer snapshot inside the active segment.
-        let is_only_appended = at_load.active.as_ptr() == Arc::as_ptr(self.active())
+        let has_not_rolled = at_load.active.as_ptr() == Arc::as_ptr(self.active());
+        let has_no_new_records = at_load.end == self.end();
+        let is_only_appended = has_not_rolled
+            // No record has been removed.
             && at_load.version == self.published.version()
+            // No failed roll or background task has left a producer snapshot inside the active segment, which may be unsynced.
             && !self.state.sync.has_stray_snapshot()
-            // An append that aborts a transaction may have created the transaction index, which counts as more than an append.
-            && (at_load.end == self.end() || self.active().aborted_txns()?.is_empty());
+            // The transaction index is unchanged. An append that aborts a transaction writes it, but `FileChanges` does not cover that
+            // file. So this needs proof: either nothing was appended, or the index is empty.
+            && (has_no_new_records || self.active().aborted_txns()?.is_empty());
         Ok(is_only_appended.then(|| self.state.active.changes()))
     }
 
     /// Stores the leader epochs and a producer snapshot. `is_only_appended` says whether [`Self::only_changes`] returned `Some`.
     pub(crate) fn store_for_close(&mut self, is_only_appended: bool) -> Result<()> {
+        // The log start offset and the log end offset, by which `tidy` below finds the snapshots that are out of range.
         let range = self.rebuild_range();
         let base = self.active().base_offset();
         let state = &mut *self.state;
         state.epochs.store()?;
+        // The snapshot is taken at the *map end*, the offset up to which the producer state reflects the log.
         state.producers.set_map_end(state.end);
         let segments = self.published.segments();
-        let needs_none =
+        let needs_no_snapshot =
             (state.producers).needs_no_snapshot(&self.local.config(), segments.as_slice());
         let is_snapshot_ready = if is_only_appended {
-            // A small log of a store may need no snapshot (see the module comment). Otherwise, if there are no producers, `reuse_snapshot`
-            // can rename an empty earlier snapshot. That file is valid under either name, so it needs no sync.
-            needs_none || state.producers.reuse_snapshot(base)?
+            // A small log of a store may need no snapshot (see the module comment). `reuse_snapshot` returns true in two more cases:
+            // - The snapshot at the log end offset exists already.
+            // - There are no producers, and it could rename an empty earlier snapshot from inside the active segment. That file is valid
+            //   under either name, so it needs no sync.
+            needs_no_snapshot || state.producers.reuse_snapshot(base)?
         } else {
             false
         };
@@ -77,9 +87,10 @@ impl WriterGuard<'_> {
                 Some(path) => sync_if_exists(self.local.fs(), &path)?,
                 None => state.producers.take_snapshot(Durability::Synced)?,
             }
-            // The sync is skipped if the log's only snapshot has no producers. If power loss removes that file, startup finds no snapshot
-            // and arrives at the same state.
-            if !is_only_appended || !state.producers.has_only_empty_snapshot() {
+            // If the log was only appended to, the snapshot is the only directory entry that can need a sync. If it is also the log's only
+            // snapshot and has no producers, it may be lost: startup then finds no snapshot, and arrives at the same state.
+            let may_skip_dir_sync = is_only_appended && state.producers.has_only_empty_snapshot();
+            if !may_skip_dir_sync {
                 self.local.sync_dir()?;
             }
         }

@@ -9,7 +9,8 @@ use crate::state::epochs::EpochCache;
 use crate::types::Offset;
 
 impl State {
-    /// Whether these batches can be appended without a change to the leader epoch file.
+    /// Whether these batches can be appended without a change to the leader epoch file. The file must be known to match the cache
+    /// (`is_stored`), and every batch must have the latest epoch.
     #[inline]
     pub(super) fn has_epochs_of(&self, headers: &[BatchHeader]) -> bool {
         let is_known = |header: &BatchHeader| {
@@ -22,6 +23,7 @@ impl State {
     /// file is also rewritten if a failed append may have changed it.
     pub(super) fn store_epochs_of(&mut self, headers: &[BatchHeader]) -> Result<()> {
         let mut next = self.epochs.cache().clone();
+        // `is_stored` is false if the file's content is unknown, as after a failed write.
         let mut is_changed = !self.epochs.is_stored();
         for header in headers {
             let change = if header.is_v2() {
@@ -83,8 +85,8 @@ impl WriterGuard<'_> {
         };
         let error = self.local.record_error(error);
         if self.local.health().check().is_ok() {
-            // The new file may be in place although the call failed, so the old content is written again, unless the directory has gone
-            // offline. The first error is the one to return.
+            // The log directory is still online. The cache still has the old epochs, but the new file may be in place although the call
+            // failed. So the old epochs are written again. If that fails too, the first error is the one to return.
             let restored = self.state.epochs.store();
             let _ = restored.map_err(|e| self.local.record_error(e));
         }

@@ -33,7 +33,7 @@ const APPEND_BYTES_MAX: u64 = 32 << 10;
 pub(super) struct Syncs {
     /// The number of syncs since the last step.
     since_fill: u32,
-    /// Whether there was a sync since the last append that could have been mapped.
+    /// Whether there was a sync since the last call of `fill_and_store`. With `klog.append.mmap`, every ordinary append calls that.
     is_recent: bool,
     /// The size of the last step in bytes, and its time on the monotonic clock.
     last_step: Option<(u64, TimestampMs)>,
@@ -68,6 +68,7 @@ impl State {
         self.active.store(stamped.bytes)
     }
 
+    /// The slow path of [`Self::store`], for a log that maps its appends or has had enough syncs for a step.
     #[inline(never)]
     fn fill_and_store(
         &mut self,
@@ -80,7 +81,10 @@ impl State {
         // more than a write call.
         let follows_sync = std::mem::take(&mut self.syncs.is_recent);
         let is_small = bytes <= APPEND_BYTES_MAX;
+        // A mapped append makes its batch visible by storing one length field, so it takes only a single batch.
         let maps = config.maps_appends && is_small && !follows_sync && stamped.headers.len() == 1;
+        // A step is due if the append does not fit into the remaining zeros. `fills_for_syncs` is false only if the configuration states
+        // `preallocate=false`.
         if is_small && !self.active.has_zeros_for(bytes) {
             if maps {
                 // Large pages of the page cache are faster to map, and small ones are faster to sync.
@@ -89,6 +93,7 @@ impl State {
                 self.fill(bytes, config, clock, Pages::Small)?;
             }
         }
+        // `fill` may have written nothing. The append then falls back to a write call.
         if maps && self.active.has_zeros_for(bytes) {
             return self.active.store_mapped(stamped.bytes);
         }
@@ -107,16 +112,18 @@ impl State {
     ) -> Result<()> {
         self.syncs.since_fill = 0;
         let space = self.limits.space();
+        // The file position after the append.
         let end = self.active.segment().size_bytes() + bytes;
         let mut step = self.syncs.next_step(clock.monotonic());
         if let Some(limit) = space.limit() {
-            // The cap is rounded down to a power of two.
+            // `limit` is `klog.dir.max.bytes`. The cap is rounded down to a power of two.
             step = step.min(1 << (limit / LIMIT_PARTS).max(1).ilog2());
         }
         debug_assert!(
             step.is_power_of_two(),
             "a step of {step} bytes is not a power of two"
         );
+        // The zeros end at the next multiple of the step size, or at the size at which the segment rolls.
         let upto = end.next_multiple_of(step).min(config.roll_bytes().into());
         if upto < end {
             return Ok(());

@@ -84,7 +84,8 @@ impl Limits {
 }
 
 /// The size at which a log rolls in the directory that has this `space`. For a log that is not compacted, the manager may choose a
-/// smaller size than the configured one.
+/// smaller size than the configured one, to fit the directory's limit. It chooses one size for the logs that delete their oldest records at
+/// that limit (`deletes_when_full`), and one for those that refuse appends.
 #[inline]
 pub(crate) fn roll_bytes_in(space: &Space, config: &LogConfig) -> u64 {
     let configured = u64::from(config.roll_bytes());
@@ -115,8 +116,8 @@ pub(in crate::log) fn merges_when_compacted(
 }
 
 impl WriterGuard<'_> {
-    /// Sets space aside, and returns the bytes for [`Self::release_space`]. Fails with LOG_FULL at a limit, and with NO_SPACE on a
-    /// full disk.
+    /// Claims space in the directory for an append of `bytes`, and returns the amount that the caller must pass to
+    /// [`Self::release_space`] after the write. Fails with LOG_FULL at a limit, and with NO_SPACE on a full disk.
     #[inline]
     pub(super) fn claim_space(
         &mut self,
@@ -133,15 +134,15 @@ impl WriterGuard<'_> {
             .space()
             .claim(&request)
             .map_err(|e| self.local.record_failure("append to", e))?;
-        // The append may raise the log's demand, by making a later rewrite or the producer snapshot larger. `claimed` is 0 in a directory
-        // that does not track its space, where demand does not matter.
+        // `claimed` is 0 in a directory that does not track its space, where demand does not matter. Elsewhere the append can raise the
+        // log's demand in two ways: it adds bytes that a later rewrite must copy, or the log has producers, whose snapshot may have grown.
         if claimed > 0 && (request.rewrite > 0 || !self.producers().is_empty()) {
             self.raise_demand(request.rewrite);
         }
         Ok(claimed)
     }
 
-    /// Raises the log's demand so that it covers a segment whose rewrite takes `rewrite` bytes.
+    /// Raises the log's demand so that it covers a rewrite of `rewrite` bytes, and a snapshot of the current producers.
     #[inline]
     pub(crate) fn raise_demand(&mut self, rewrite: u64) {
         if let Some(budget) = self.demand_budget() {
@@ -151,8 +152,9 @@ impl WriterGuard<'_> {
 
     /// Returns the budget against which this log's demand is computed, or `None` if the log registers no demand.
     ///
-    /// With `klog.dir.max.bytes`, every log uses the budget of that limit. Without it, only a store has a budget, that of its disk. There
-    /// headroom takes real disk space, so it is kept only for the logs whose space only a rewrite can free (`reserves_rewrite_space`).
+    /// With `klog.dir.max.bytes`, every log uses the budget of that limit (`budget`). Without it, only a store has a budget, that of its
+    /// disk (`any_budget`). Headroom in that budget takes real disk space. So a log registers a demand there only if it cannot free
+    /// space without a rewrite (`reserves_rewrite_space`).
     fn demand_budget(&self) -> Option<Budget> {
         let space = self.state.limits.space();
         space.budget().or_else(|| {
@@ -167,9 +169,11 @@ impl WriterGuard<'_> {
 
     /// Registers the log's demand. `rewrite` is the size of its largest segment that may be rewritten.
     fn set_demand(&mut self, budget: Budget, rewrite: u64) {
-        // The size is rounded down to whole blocks, because each partition's fixed cost already includes one block for the snapshot.
+        // The size of the producer snapshot that a shutdown writes. It is rounded down to whole disk blocks, because the directory
+        // already sets aside one block for the snapshot of each partition.
         let snapshots = snapshot::size_bytes(self.producers().len()) / budget.block * budget.block;
-        // The ordinary headroom already covers a rewrite of up to one segment.
+        // Writing that snapshot counts as a rewrite too. The ordinary headroom already covers a rewrite of up to the budget's segment size,
+        // so only a larger one is registered.
         let largest = rewrite.max(snapshots);
         let rewrite = if largest > budget.segment_bytes() {
             largest
@@ -178,16 +182,19 @@ impl WriterGuard<'_> {
         };
         let dir_rules = self.state.limits.space().rules();
         let config = self.local.config();
-        // A store enlarges its reserve for each partition that only a rewrite can shrink, because that rewrite needs a roll first. It adds
-        // less if the rewrite will merge the last two segments. `partitions` and `merging` count this log as 0 or 1 in those two groups.
+        // A store (`treats_disk_as_limit`) enlarges its reserve for each log that only a rewrite can shrink, because that rewrite needs a
+        // roll first.
         let is_rewritten = dir_rules.treats_disk_as_limit && config.rules.reserves_rewrite_space;
+        // The store adds less for such a log if the rewrite will merge its last two segments.
         let merges =
             is_rewritten && merges_when_compacted(&self.published.segments(), &config, budget);
         self.state.limits.hold.set(Demand {
             rewrite,
             snapshots,
+            // The directory sums these two over its logs, so this log contributes 0 or 1 to each.
             partitions: is_rewritten.into(),
             merging: merges.into(),
+            // `relief` is extra reserve for later writes that must not be refused. A log itself asks for none.
             relief: 0,
         });
     }
@@ -202,11 +209,12 @@ impl WriterGuard<'_> {
             return self.state.limits.hold.set(Demand::default());
         }
         let is_compacted = self.local.config().cleanup_policy.compact;
+        // Find the largest segment that may be rewritten. Sizes up to the budget's segment size need no more than the ordinary headroom.
         let mut largest = budget.segment_bytes();
         for segment in self.published.segments().iter() {
             let bytes = segment.size_bytes();
-            // Find the largest segment that may be rewritten: one that can be compacted or split. `covers` is false for a segment that is
-            // too large to keep headroom for. Such a segment was written before the limit was set.
+            // `covers` is false for a segment that is too large to keep headroom for. Such a segment was written before the limit was set.
+            // Any other segment may be rewritten if the log is compacted, or if it has several batches, between which it can be split.
             if bytes > largest
                 && budget.covers(bytes)
                 && (is_compacted || segment.has_several_batches())
@@ -221,9 +229,10 @@ impl WriterGuard<'_> {
     pub(crate) fn slack(&self) -> Slack {
         let budget = self.state.limits.space().any_budget();
         let block = budget.map_or(1, |budget| budget.block);
+        // The estimated size of one snapshot, in whole disk blocks. The size of older snapshots is assumed to be that of the current one.
         let each = snapshot::size_bytes(self.producers().len()).next_multiple_of(block);
         let base = self.active().base_offset();
-        // One of the snapshots is needed for recovery.
+        // Count the snapshots up to the active segment, except one, which recovery needs.
         let count = self.state.producers.snapshots_upto(base).skip(1).count();
         Slack {
             zeros: self.state.active.zero_bytes() / block * block,
@@ -247,7 +256,7 @@ impl WriterGuard<'_> {
         self.state.limits.space().release(bytes);
     }
 
-    /// Fails with LOG_FULL if `retention.bytes` refuses an append of `bytes`.
+    /// Fails with LOG_FULL if an append of `bytes` would exceed the log's own limit (`refuses_above`), if it has one.
     #[inline]
     pub(crate) fn check_own_limit(&mut self, bytes: u64, config: &LogConfig) -> Result<()> {
         match config.refuses_above {
@@ -256,6 +265,7 @@ impl WriterGuard<'_> {
         }
     }
 
+    /// Returns an upper bound for the size of the log after an append of `bytes`.
     #[inline]
     fn size_with(&self, bytes: u64) -> u64 {
         let active = self.active().size_bytes() + bytes;
@@ -269,6 +279,7 @@ impl WriterGuard<'_> {
         let size: u64 = segments.iter().map(|segment| segment.size_bytes()).sum();
         self.state.limits.closed_bytes = size.saturating_sub(self.active().size_bytes());
         let partition = self.local.partition();
+        // `is_essential` is true while this thread makes an essential write, which may exceed the limit.
         if size + bytes <= limit || is_essential() {
             Ok(())
         } else if bytes > limit {

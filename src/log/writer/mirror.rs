@@ -23,6 +23,7 @@ impl WriterGuard<'_> {
             let _ = epochs.clear();
         }
         // Warnings about an invalid batch are discarded here. They are reported when the log is next loaded.
+        // `apply` returns the transaction that the batch aborts, if any, which goes into the in-memory transaction index.
         if let Some(txn) = state
             .producers
             .apply(epochs, header, marker, &mut LoadNotes::default())
@@ -48,7 +49,7 @@ impl WriterGuard<'_> {
         self.publish_end(offset);
     }
 
-    /// Makes `next` the active segment. `closed` is the previous active segment, reopened with its index files.
+    /// Makes `next` the active segment. `closed`, if present, is the previous active segment, reopened with its index files.
     pub(crate) fn mirror_roll(&mut self, closed: Option<Arc<Segment>>, next: SegmentWriter) {
         let end = next.segment().base_offset().max(self.state.end);
         let new: Vec<_> = closed
@@ -64,8 +65,10 @@ impl WriterGuard<'_> {
 
     /// Adopts the leader epochs that the owner has stored. Unlike the replayed ones, they include the epochs of deleted records.
     pub(crate) fn mirror_epochs(&mut self, mut stored: EpochCache, log_start: Offset) {
+        // The owner may be ahead of this process, so drop the epochs that start at or after the log end offset known here.
         let _ = stored.truncate_from_end(self.state.end);
-        // Keep the replayed epochs too: the owner writes a new epoch to the log before it updates the file.
+        // Keep the replayed epochs too: the owner writes a new epoch to the log before it updates the file. `assign_recovered` adds only
+        // an epoch that is newer than all in `stored`.
         for known in self.epochs().entries() {
             let _ = stored.assign_recovered(known.epoch, known.start_offset);
         }
@@ -85,10 +88,12 @@ impl WriterGuard<'_> {
         // To readers a reload counts as a truncation, so that a read which overlaps it starts again.
         let truncation = self.published.begin_truncation();
         if let Some(first) = first_removed {
+            // Cursors and waiters see this as a truncation that removes the offsets from `first` on, and ends the log at `first`.
             truncation.record(first, first);
         }
         if let Some(place) = place {
             self.local.mirror_move(place);
+            // Register the threads that wait for this log with its new log directory.
             self.published.move_waiters();
         }
         truncation.reload(&loaded);

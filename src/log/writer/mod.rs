@@ -78,13 +78,16 @@ pub(super) struct Writer {
 struct State {
     /// The active segment.
     active: SegmentWriter,
+    /// The log end offset.
     end: Offset,
     high_watermark: Offset,
     /// Whether the application sets the high watermark. Otherwise it follows the log end offset, because klog is the only replica.
     is_watermark_manual: bool,
+    /// The producer state and its snapshot files.
     producers: ProducerLog,
     /// The transactions whose first batches may have been deleted. The last stable offset depends on where they now begin.
     partly_deleted: PartlyDeleted,
+    /// The leader epoch cache and its checkpoint file.
     epochs: EpochFile,
     /// The random part of `segment.jitter.ms` that was drawn for the active segment (tests/spec/log.md 2.3).
     roll_jitter_ms: i64,
@@ -101,7 +104,8 @@ struct State {
     /// Whether the writer history already has the entry that covers the next append.
     has_writer_entry: bool,
     /// Whether a truncation has left the log end offset beyond the last batch, and the writer history does not record that gap.
-    /// Recovery would mistake zeros or a torn batch after the gap for lost flushed records, so the next append rolls first.
+    /// Recovery may then expect records at the offsets of the gap. If it found zeros or a torn batch instead, it would conclude that
+    /// flushed records are lost. So the next append rolls first.
     has_unrecorded_gap: bool,
     /// Whether the log is frozen for a move or a deletion. Every other change waits meanwhile.
     is_frozen: bool,
@@ -139,7 +143,8 @@ impl State {
             limits: Limits::new(local),
             syncs: fill::Syncs::default(),
             broken: None,
-            // Only a new log has a `new_name`. It needs no entry, because its random log id identifies its first writer.
+            // Only a new log has a `new_name`. Its first append needs no entry in the writer history: the random id that a log gets
+            // at its creation serves as the first entry.
             has_writer_entry: options.new_name.is_some(),
             has_unrecorded_gap: false,
             is_frozen: false,
@@ -184,8 +189,8 @@ impl Writer {
         loaded: Loaded,
         options: &LoadOptions,
     ) -> Self {
-        // Only a new log has a `new_name`. Its files are empty. They become durable with the sync of their directory entries, which
-        // precedes any close.
+        // If the files are durable now, a clean shutdown has to sync only what changes from here on (`at_load`). A new log, which has a
+        // `new_name`, counts as durable: its files are empty, and every shutdown syncs their directory entries first.
         let is_durable = options.new_name.is_some() || loaded.files == LoadedFiles::Durable;
         let writer = Self {
             local: Arc::clone(local),
@@ -194,6 +199,7 @@ impl Writer {
             thawed: Condvar::new(),
             is_suspended: AtomicBool::new(false),
         };
+        // The log is not frozen. `lock_frozen` is the way to take the lock without the check of the lock order.
         let mut guard = writer.lock_frozen();
         guard.publish();
         // Register with the directory how much free space this log needs for its rewrites and producer snapshots (`limits.rs`).
@@ -300,6 +306,7 @@ impl WriterGuard<'_> {
     /// Unless this thread is freeing space, this call also writes those, and fails if there is still no space for them.
     pub(super) fn check_writable(&self) -> Result<()> {
         self.local.check_changeable()?;
+        // `check_online` fails if the log directory is offline, and returns whether it has postponed checkpoints.
         let has_postponed = self.local.check_online()?;
         if let Some(cause) = &self.state.broken {
             let text = format!(
@@ -342,6 +349,7 @@ impl WriterGuard<'_> {
                     ..event.with_error(&error)
                 });
             }
+            // A failed search leaves an offset that is too low, which is safe.
             let partly_deleted = &self.state.partly_deleted;
             first_unstable = partly_deleted.first_unstable(self.producers());
         }
@@ -358,7 +366,7 @@ impl WriterGuard<'_> {
         match self.search_partly_deleted(self.published.start_offset()) {
             Ok(()) => self.publish(),
             Err(e) if e.is_disk_failure() || e.kind() == ErrorKind::NoFiles => return Err(e),
-            // A log must be able to open on a full disk, and with corrupt records.
+            // Other errors are ignored, because a log must be able to open on a full disk, and with corrupt records.
             Err(_) => {}
         }
         Ok(())
@@ -402,6 +410,7 @@ impl WriterGuard<'_> {
         if !self.state.is_watermark_manual {
             self.state.is_watermark_manual = true;
             self.set_high_watermark(self.published.stored_high_watermark());
+            // From now on, checkpoints store the published high watermark, not the value that was loaded.
             self.published.forget_loaded_watermark();
         }
     }
@@ -497,12 +506,14 @@ impl WriterGuard<'_> {
         next.high_watermark = state.high_watermark;
         next.is_watermark_manual = state.is_watermark_manual;
         next.has_writer_entry = state.has_writer_entry;
+        // The next append must roll if either the copy or the original has an unrecorded gap.
         next.has_unrecorded_gap |= state.has_unrecorded_gap;
         next.is_frozen = state.is_frozen;
         std::mem::swap(&mut state.partly_deleted, &mut next.partly_deleted);
         std::mem::swap(state, next);
         self.publish();
         drop(truncation);
+        // Register the threads that wait for this log with its new log directory.
         self.published.move_waiters();
     }
 }

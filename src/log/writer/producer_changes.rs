@@ -73,6 +73,7 @@ pub(super) fn check(
             ))
             .at_offset(header.base_offset));
         }
+        // In a leader append, a stale producer epoch is reported before any other error of a transactional batch (tests/spec/state.md 4.6).
         let assigns_offsets = matches!(origin, Origin::Client | Origin::Coordinator);
         if assigns_offsets && header.attributes.is_transactional() {
             append_rules::check_txn_epoch(producers, header)?;
@@ -88,8 +89,8 @@ pub(super) fn check(
         if let ControlBatch::EndTxn(marker, timestamp) = read {
             let version = match version {
                 Some(version) => version,
-                // Only a follower may omit the version. For any other origin, parsing the invalid version -1 produces the error
-                // INVALID_ARGUMENT.
+                // Only a follower may omit the version. For any other origin `fences` is true, and this arm always fails: -1 is not a
+                // valid version, so `from_number` returns INVALID_ARGUMENT.
                 None if rules.fences => TxnVersion::from_number(-1)?,
                 None => TxnVersion::Classic,
             };
@@ -122,6 +123,7 @@ impl Changes {
         }
         // The append is simulated on a copy, because the real state may change only after the write.
         let mut transactions = producers.transactions.clone();
+        // First open the transactions that the append begins, then end the completed ones in order.
         for staged in &self.staged {
             staged.begin_in(&mut transactions);
         }

@@ -131,12 +131,17 @@ impl WriterGuard<'_> {
         let syncs = local.shared().syncs();
         let bytes = self.active().size_bytes();
         let unsynced_max = syncs.unsynced_segments_max();
+        // A roll marker is worth creating if no flush follows anyway, and the segment has at least `klog.roll.defer.min.bytes`.
+        let worth_a_marker = !may_flush && syncs.is_worth_deferring(bytes);
+        // `klog.roll.max.unsynced.segments` must allow deferring, and the segment must not be empty.
         let may_defer = unsynced_max > 0
             && bytes > 0
-            && self.state.sync.may_defer(!may_flush && syncs.is_worth_deferring(bytes))
-            // The recovery point must be below `base`, both in memory and in the checkpoint. At `base` it would claim that the old
-            // segment's indexes are durable, which they are not until the deferred sync.
+            // No synchronous roll is pending, no rollback is unsynced, and the marker exists or is worth creating.
+            && self.state.sync.may_defer(worth_a_marker)
+            // The recovery point must be below `base`, both the value for the checkpoint and the one in memory. At `base` it would claim
+            // that the old segment's indexes are durable, which they are not until the deferred sync.
             && self.published.stored_recovery_point().max(self.published.recovery_point()) < base
+            // The roll leaves no offset gap. Recovery would mistake a gap after an unsynced segment for a lost tail.
             && self.active_ends_at(base)?;
         if !may_defer {
             return self.roll_at(base);
@@ -148,12 +153,14 @@ impl WriterGuard<'_> {
         let segment = Arc::clone(self.active());
         self.start_segment(base)
             .map_err(|e| local.record_error(e))?;
+        // `start_segment` has written a producer snapshot at `base`. It is synced later, together with the old segment.
         let snapshot = self.state.producers.take_unsynced();
         self.state.sync.roll_deferred(RolledSegment {
             segment,
             end: base,
             snapshot,
         });
+        // Wake the manager, whose next tick syncs the old segment.
         syncs.request_roll_sync();
         Ok(RollStep::Deferred)
     }
@@ -197,7 +204,9 @@ impl WriterGuard<'_> {
         // On a follower, `base` may be above the log end offset. A flush cannot go beyond the log end offset, so the roll waits until the
         // log is durable up to `end`, not up to `base`.
         let end = self.state.end;
-        if !self.state.sync.begin_roll(end, base == active_base) {
+        // A roll in place recreates the empty active segment, and usually needs no flush.
+        let in_place = base == active_base;
+        if !self.state.sync.begin_roll(end, in_place) {
             return Ok(RollStep::FlushFirst);
         }
         if base > end {
@@ -206,6 +215,7 @@ impl WriterGuard<'_> {
         }
         self.start_segment(base)
             .map_err(|e| self.local.record_error(e))?;
+        // `begin_roll` returned true, so all records before the new segment are durable.
         self.published.raise_recovery_point(base);
         Ok(RollStep::Done)
     }
@@ -230,6 +240,7 @@ impl WriterGuard<'_> {
         self.state.sync.set_stray_snapshot(true);
         self.state.producers.take_roll_snapshot()?;
         if is_new {
+            // The directory entries of the new files will need a sync.
             self.state.sync.segment_created();
         }
         let created = create_segment(local.shared_fs(), &dir, base, &config, local.clock().now());
@@ -246,10 +257,12 @@ impl WriterGuard<'_> {
             old.close();
         }
         self.state.sync.set_stray_snapshot(false);
+        // A gap that a truncation has left now lies before the new segment, so it needs no further roll.
         self.state.has_unrecorded_gap = false;
         self.state.limits.segment_closed();
         self.state.roll_jitter_ms = draw_jitter_ms(&config);
         self.published.add_segment(self.active());
+        // The log end offset is unchanged, but its segment and file position are new.
         self.publish_end(self.state.end);
         if is_new {
             local.emit(EventKind::Rolled, |event| Event {

@@ -1,8 +1,11 @@
 //! Writes a *summary* of the active segment: its index files and a producer snapshot. Recovery, and readers in other processes, then
 //! need not scan the part of the segment that the summary covers.
 //!
-//! A summary is used only once the recovery point in the checkpoint file has reached its end. So the previous summary of the segment is
-//! kept when a new one is written, and only the older ones are removed.
+//! A summary covers the records below the log end offset at the time of writing. It is used only once the recovery point in the
+//! checkpoint file has reached that offset, so a new summary is not usable at once. Until it is, recovery needs the previous one.
+//!
+//! Writing a summary therefore keeps the producer snapshot of the segment's previous summary, and removes those of all older summaries.
+//! The index files are shared by all summaries of a segment.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,7 +22,9 @@ pub(crate) const SUMMARY_BYTES_MIN: u64 = 4 << 20;
 /// The files that describe the records below `end`. They are used only once the checkpointed recovery point has reached `end`.
 pub(crate) struct Summary {
     pub(crate) end: Offset,
+    /// The segment whose index files the caller must sync.
     pub(crate) segment: Arc<Segment>,
+    /// The producer snapshot at `end`, which the caller must sync too.
     pub(crate) snapshot: Option<PathBuf>,
 }
 
@@ -38,7 +43,7 @@ impl WriterGuard<'_> {
         let snapshots = self.state.producers.snapshots_upto(Offset::MAX);
         let mut earlier: Vec<_> = snapshots.filter(is_summary).collect();
         // Take the latest summary of this segment out of the list, because it is kept. The snapshots left in `earlier` are removed below.
-        let last = earlier.pop_if(|at| *at > segment.base_offset());
+        let previous = earlier.pop_if(|at| *at > segment.base_offset());
         // The approximate file position of an offset: that of the nearest offset index entry at or below it.
         let position = |offset| {
             segment.with_indexes(|indexes| {
@@ -46,25 +51,29 @@ impl WriterGuard<'_> {
                 Ok(entry.map_or(0, |entry| u64::from(entry.position)))
             })
         };
-        let summarized = last.map_or(Ok(0), position)?;
+        // The bytes of this segment that the previous summary covers. The records below `durable_offset` survive power loss.
+        let summarized = previous.map_or(Ok(0), position)?;
         if position(self.published.durable_offset())? < summarized + SUMMARY_BYTES_MIN {
             return Ok(None);
         }
         self.check_writable()?;
         let state = &mut *self.state;
-        // The log tracks only one unsynced producer snapshot. If a flush is due, that may still be the snapshot of a roll. The new
-        // snapshot would replace it there, and the roll's snapshot would never be synced.
+        // The producer state remembers one unsynced snapshot file, which the next flush syncs. If a flush is due, that file may be the
+        // snapshot of a roll. Taking a snapshot now would overwrite the reference to it, so it would never be synced. The argument `true`
+        // asks whether even a synced append would need a flush first, which is the strictest form of the check.
         if state.sync.needs_flush_before_append(true) {
             return Ok(None);
         }
-        // The files now change by more than appends, so a clean shutdown must sync them all.
+        // The files now change by more than appends. Clearing `at_load` makes a clean shutdown sync them all (`close.rs`).
         state.at_load = None;
         state.active.finish_indexes()?;
-        // This snapshot is *stray*: unlike the snapshot of a roll, it is at an offset inside the segment.
+        // This snapshot is *stray*: unlike the snapshot of a roll, it is at an offset inside the segment. An atomic write and a
+        // clean shutdown must know that such a snapshot exists.
         state.sync.set_stray_snapshot(true);
+        // `take_snapshot` writes the snapshot at the offset that is set here, and does not sync it.
         state.producers.set_map_end(state.end);
         state.producers.take_snapshot(Durability::Later)?;
-        // The caller syncs the snapshot by its path, so its open file is dropped.
+        // The caller syncs the snapshot by its path, so the open file that was remembered for the next flush is dropped.
         state.producers.take_unsynced();
         for offset in earlier {
             state.producers.remove(offset)?;

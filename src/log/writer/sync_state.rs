@@ -39,8 +39,10 @@ pub(crate) struct SyncState {
     unsynced: VecDeque<RolledSegment>,
     /// Whether a failed append was rolled back by truncating the file, and that truncation is not synced yet.
     has_unsynced_rollback: bool,
-    /// The records below this offset are synced or in the journal. `Some(Offset::NONE)` means that this is not known of any record. A
-    /// rollback sets it to `None`, until an atomic write has synced the segment.
+    /// The records below this offset are synced or in the journal. There are two special values:
+    ///
+    /// - `Some(Offset::NONE)`: no record is known to be, as after loading or a truncation.
+    /// - `None`: a failed append was rolled back, so the next atomic write must sync the segment first.
     journaled: Option<Offset>,
     /// Whether there may be a *stray* producer snapshot: one at an offset inside the active segment. A failed roll or `summary.rs` leaves
     /// one.
@@ -58,6 +60,7 @@ enum DirEntrySync {
     /// unsynced. They are synced before the first change.
     Inherited,
     /// The log is new. Its first flush syncs the partition directory and all entries in it. Until then, power loss may remove the log.
+    /// [`NewName`] is the token with which that flush syncs the partition directory's own entry.
     NewLog(NewName),
     /// The first flush of a new log is running. A file that is replaced from now on may be too late for that flush.
     SyncingNewLog(NewName),
@@ -255,15 +258,17 @@ impl SyncState {
         self.entries = DirEntrySync::NewSegment;
     }
 
-    /// Whether a roll may be deferred. If there is no durable marker yet, one must be created first. `worth_a_marker` says whether the
-    /// caller thinks that deferring is worth that cost.
+    /// Whether a roll may be deferred. It may not while a synchronous roll is pending, or while the rollback of a failed append is
+    /// unsynced. If there is no durable marker yet, one must be created first. `worth_a_marker` says whether the caller thinks that
+    /// deferring is worth that cost.
     pub(super) fn may_defer(&self, worth_a_marker: bool) -> bool {
         !self.is_roll_pending()
             && !self.has_unsynced_rollback
             && (self.marker == Marker::Durable || worth_a_marker)
     }
 
-    /// Whether a roll can be deferred without any sync first.
+    /// Whether a roll can be deferred without any sync first: the marker is durable, no directory entries are due for a sync, and fewer
+    /// than `unsynced_max` segments are queued.
     pub(super) fn is_ready_to_defer(&self, unsynced_max: usize) -> bool {
         self.marker == Marker::Durable
             && self.entries == DirEntrySync::NoSyncDue
@@ -311,9 +316,12 @@ impl SyncState {
         self.marker == Marker::Requested
     }
 
-    /// Starts the creation of the marker, and returns whether the caller should write the file. No marker is created while a
-    /// synchronous roll is pending. That roll finishes without the flush lock, and may leave an offset gap. With a marker, recovery would
-    /// mistake that gap for a lost tail.
+    /// Starts the creation of the marker, and returns whether the caller should write the file. It should not in three cases:
+    ///
+    /// - The marker is durable already.
+    /// - A synchronous roll is pending. The caller's flush lock does not hold that roll back, and it may leave an offset gap. With a
+    ///   marker, recovery would mistake that gap for a lost tail.
+    /// - Directory entries are due for a sync. The caller has just synced them, so such a roll has created its segment meanwhile.
     pub(crate) fn begin_marker(&mut self) -> bool {
         let creates = self.marker != Marker::Durable
             && !self.is_roll_pending()

@@ -25,9 +25,11 @@ use crate::segment::{SegmentWriter, path_of};
 use crate::types::Offset;
 
 impl WriterGuard<'_> {
-    /// Makes the truncated log visible to readers, before any file changes. The log then ends at `offset`, and lacks the records from
-    /// `first_removed` on. `reopen` returns the new active segment, or `None` if no segment remains. If `reopen` fails, readers see no
-    /// change, and the log rejects changes until it is loaded again.
+    /// Makes the truncated log visible to readers, before any file changes. The log then consists of `segments`, starts at `start` and
+    /// ends at `offset`. It lacks the records from `first_removed` on. In the module's example, `offset` is 8 and `first_removed` is 5.
+    ///
+    /// `reopen` returns the new active segment, or `None` if no segment remains. If `reopen` fails, readers see no change, and the log
+    /// rejects changes until it is loaded again.
     pub(crate) fn begin_truncation(
         &mut self,
         segments: SegmentList,
@@ -37,6 +39,7 @@ impl WriterGuard<'_> {
         first_removed: Offset,
         reopen: impl FnOnce() -> Result<Option<SegmentWriter>>,
     ) -> Result<()> {
+        // Until `truncation` is dropped, every read starts again, so no reader sees a partial change.
         let truncation = self.published.begin_truncation();
         let active = reopen();
         if let Ok(active) = &active {
@@ -48,10 +51,12 @@ impl WriterGuard<'_> {
             };
             self.state.sync.truncated();
             self.state.end = offset;
+            // Discard what is known about transactions that have lost their first batches (`unstable.rs`). The producers will be rebuilt.
             self.state.partly_deleted = PartlyDeleted::new(offset);
             // The removed offsets will be reused, so the writer history needs a new entry (see `record_gap`).
             self.state.has_writer_entry = false;
             self.state.set_high_watermark(high_watermark);
+            // `record` reports the removed offsets to cursors and waiters, and `shorten` publishes the new segments and offsets.
             truncation.record(first_removed.max(self.published.start_offset()), offset);
             truncation.shorten(segments, start, end, high_watermark);
         }
@@ -68,8 +73,8 @@ impl WriterGuard<'_> {
         // The index files are removed, because no entry may describe a truncated batch: recovery treats a batch that contradicts an index
         // entry as corrupt. Like a new segment, this one gets its index files again when it is closed.
         //
-        // They are removed before the `.log` file is truncated, in case the process is killed before the sync below. The missing files then
-        // tell recovery that the end of the segment may be unsynced, even if that end is at the checkpointed recovery point.
+        // The order matters if the process is killed after it truncates the `.log` file, but before the sync below. The segment may then
+        // end at the checkpointed recovery point, and so look synced. The missing index files tell recovery that it may not be.
         let base = self.active().base_offset();
         for kind in [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex] {
             remove_file_if_exists(self.local.fs(), &path_of(&self.local.dir(), base, kind))?;
@@ -109,6 +114,7 @@ impl WriterGuard<'_> {
         state.roll_jitter_ms = draw_jitter_ms(&config);
         self.published.add_segment(state.active.segment());
         let cleared = state.epochs.cache_mut().clear();
+        // The file is also written if its content is unknown, as after a failed write.
         if cleared.is_change() || !state.epochs.is_stored() {
             state.epochs.store()?;
         }
@@ -124,24 +130,29 @@ impl WriterGuard<'_> {
         let gap = first_removed.min(end)..end;
         // The offset after the last remaining batch. If it is below `gap`, the offsets in between are a *hole*: they had no records even
         // before the truncation, as after a compaction.
-        let next = self.active().read_next_offset();
+        let records_end = self.active().read_next_offset();
         self.state.has_unrecorded_gap = false;
-        let recorded = match &next {
-            Ok(next) if *next < gap.start => add_gap_after_hole(self.local, *next, gap),
+        let recorded = match &records_end {
+            Ok(hole) if *hole < gap.start => add_gap_after_hole(self.local, *hole, gap),
+            // There is neither a hole nor a gap. The next append adds the history's new entry.
             Ok(_) if gap.is_empty() => return Ok(()),
+            // The read failed for a lasting reason other than corruption. The error is handled like that of a failed write.
             Err(e) if !e.is_corrupt_data() && !e.kind().is_retriable() => Err(e.clone()),
             // The last batch ends at the gap, or its end is unknown because of corruption or a temporary error.
             _ => add_gap(self.local, gap),
         };
         match recorded {
+            // Recording a gap also adds the new entry that a truncation needs.
             Ok(()) => self.state.has_writer_entry = true,
+            // Not an error, as explained above. The gap stays unrecorded.
             Err(e) if e.is_no_space() || e.kind() == ErrorKind::NoFiles => {}
             Err(e) => return Err(e),
         }
-        // The history now has the gap if the write succeeded, and if this log keeps a history at all (`is_kept`). The next append must
-        // roll if the last batch ends before the log end offset and the history lacks that gap, or if the end of that batch is unknown.
+        // The offsets topic keeps no history (`is_kept` is false). For it, the calls above succeed without recording anything.
         let is_recorded = self.state.has_writer_entry && is_kept(self.local);
-        self.state.has_unrecorded_gap = !next.is_ok_and(|next| next >= end || is_recorded);
+        // Appends may continue in this segment if the end of its last batch is known, and there is no gap after it or the gap is recorded.
+        let may_continue = records_end.is_ok_and(|offset| offset >= end || is_recorded);
+        self.state.has_unrecorded_gap = !may_continue;
         Ok(())
     }
 
@@ -155,6 +166,7 @@ impl WriterGuard<'_> {
             .rebuild(segments.as_slice(), range, Shutdown::Unclean, notes)
             // A failed rebuild leaves an incomplete state. Mark it as reflecting no batch, so that the next attempt does not start from it.
             .inspect_err(|_| producers.set_map_end(Offset::NONE))?;
+        // The high watermark is unchanged. Setting it again applies it to the rebuilt transactions, and publishes the last stable offset.
         self.publish_high_watermark(self.state.high_watermark);
         // The rebuild has removed and created producer snapshots.
         self.local.sync_dir()?;

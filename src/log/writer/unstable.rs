@@ -72,7 +72,7 @@ impl PartlyDeleted {
         let mut result = Ok(());
         for txn in producers.transactions.unstable_below(self.limit(start)) {
             let known = earlier.remove(&txn.first_offset);
-            // A search starts again if the log start offset has passed its result.
+            // An earlier search is resumed, unless the log start offset has passed its result. Then it starts again.
             let mut search = known.filter(|s| s.offset >= start).unwrap_or(Search {
                 offset: start.max(txn.first_offset),
                 is_found: false,
@@ -89,7 +89,7 @@ impl PartlyDeleted {
     /// Returns the first unstable offset as of the last search. If that search failed, the offset is too low, which is safe.
     pub(super) fn first_unstable(&self, producers: &Producers) -> Option<Offset> {
         let remaining = self.searches.values().map(|search| search.offset);
-        // The first of the transactions that have lost no batch.
+        // The lowest first offset among the transactions that begin at or above the limit, and so have lost no batch.
         let whole = producers
             .transactions
             .first_unstable_from(self.limit(self.start));
@@ -115,6 +115,7 @@ impl Search {
             let offsets = self.offset..txn.marker.unwrap_or(end);
             first_batch_of(txn.producer_id, segments, offsets)?.or(txn.marker)
         };
+        // An open transaction may have no batch left. The next search then resumes at the present log end offset.
         self.offset = self.offset.max(found.unwrap_or(end));
         self.is_found = found.is_some();
         Ok(())
@@ -133,6 +134,7 @@ fn first_batch_of(
     for segment in segments.range(offsets.start, offsets.end) {
         let from = offsets.start.max(segment.base_offset());
         let scan = BatchScan::headers(Arc::clone(segment.file()), 0..segment.size_bytes());
+        // The reader starts at an offset index entry at or before `from`, and `step_to` skips the batches before `from`.
         let mut reader = segment.reader_near(scan, from, Offset::MAX, Consumer::Lookup)?;
         loop {
             let header = match reader.step_to(from)? {
