@@ -87,8 +87,11 @@ impl Salvage {
             txn_batches: HashMap::new(),
             plan: Self::default(),
         };
+        // `limit` is the base offset of the next segment.
         for (index, (segment, limit)) in with_limits(&segments, Offset::MAX).enumerate() {
-            // An offset at which a batch is known to end. It validates the base offset of the last batch, which no CRC covers.
+            // No CRC covers a base offset, and the last batch of the log has no successor to confirm its own. The reader therefore checks
+            // it against `end`, an offset at which a batch is known to end. After a clean shutdown, the recovery point is such an offset.
+            // After a crash, `proven_end` returns the recovery point only if the segment's files prove that, and otherwise `Offset::NONE`.
             let end = match shutdown {
                 Shutdown::Clean => recovery_point,
                 Shutdown::Unclean => segment.proven_end(limit, recovery_point)?,
@@ -99,6 +102,7 @@ impl Salvage {
             loop {
                 match reader.step()? {
                     Step::Batch(scanned) => {
+                        // `marker_of` returns the whole batch if it is a transaction marker.
                         planner.keep(index, &scanned, reader.marker_of(&scanned)?.as_ref());
                     }
                     Step::Corrupt(mut lost) => {
@@ -119,6 +123,7 @@ impl Salvage {
 /// or the end that the corrupt batch's header states, if that header is plausible and its end is higher.
 pub(super) fn known_end(lost: &Corruption, segment: &Segment, recovery_point: Offset) -> Offset {
     let end = match lost.header {
+        // A later batch or segment bounds the range.
         _ if lost.offsets.end < Offset::MAX => lost.offsets.end,
         // `is_dense` checks that the header starts at the first lost offset, and that its record count confirms its last offset.
         Some(header) if check::is_dense(&header, &lost.offsets) => {
@@ -187,6 +192,7 @@ impl Planner<'_> {
             .without_zeros(segment.file(), lost.offsets.end)?;
         let markers = match LostMarkers::of(segment, &written)? {
             LostMarkers::None => SortedMap::new(),
+            // The range held exactly one marker, and its bytes could be reconstructed.
             LostMarkers::Restored(marker) => {
                 let offset = self.end_txn(&marker)?.base_offset;
                 self.plan.notes.push(format!(
@@ -194,8 +200,10 @@ impl Planner<'_> {
                 ));
                 [(offset, marker)].into()
             }
+            // The range may have held any number of markers.
             LostMarkers::Unknown => self.end_open_txns(index, &lost.offsets)?,
         };
+        // The replacement has each marker at its offset, and fillers for the lost offsets before, between and after them.
         let mut bytes = Vec::new();
         let mut next = lost.offsets.start;
         for (offset, mut marker) in markers {
@@ -233,8 +241,11 @@ impl Planner<'_> {
                 .remove(&txn.producer_id)
                 .unwrap_or_default();
             let commit = outcome == Outcome::Committed;
+            // Replaying the marker ends the transaction in `self.txns`. That is needed even if no offset is free. The marker is then not
+            // stored, and `lost.start` is only a placeholder.
             let marker = end_marker(&txn, commit, offset.unwrap_or(lost.start))?;
             self.end_txn(&marker)?;
+            // Count the records that salvage itself takes from consumers: it aborts them without proof, or it removes them below.
             if outcome == Outcome::Unknown || offset.is_none() {
                 self.plan.aborted += batches
                     .iter()

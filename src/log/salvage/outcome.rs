@@ -41,6 +41,7 @@ pub(super) fn of_each(
     if txns.is_empty() {
         return Ok(Vec::new());
     }
+    // If a snapshot after the range still lists the transaction as open, the range did not hold its marker.
     let open_later = open_in_snapshot(fs, dir, lost.end)?;
     let with_outcome = |txn: OpenTxn| match open_later.get(&txn.producer_id) {
         Some(first) if *first <= txn.first_offset => Ok((txn, Outcome::StillOpen)),
@@ -60,6 +61,8 @@ fn by_indexes(segments: &[Arc<Segment>], txn: &OpenTxn, lost: &Range<Offset>) ->
             .iter()
             .filter(|entry| entry.last_offset >= lost.start)
         {
+            // Each entry describes one abort, and its `last_offset` is that of the ABORT marker. A later transaction of the same producer
+            // has a higher first offset, so `is_own` is true only for the abort of `txn` itself.
             let is_own =
                 entry.producer_id == txn.producer_id && entry.first_offset <= txn.first_offset;
             if is_own && entry.last_offset < lost.end {
@@ -110,6 +113,7 @@ fn open_in_snapshot(
                     open.insert(entry.producer_id, first);
                 }
             })?;
+        // The snapshot is corrupt, so the entries that were read prove nothing.
         if read.is_err() {
             open.clear();
         }

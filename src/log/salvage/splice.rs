@@ -109,7 +109,9 @@ impl File for Rewrite {
         let last = (size, Vec::new());
         // The bytes of the new content that are still to be skipped before `position` is reached.
         let mut skip = position;
+        // The position in the old file after the previous edit.
         let mut kept_from = 0;
+        // The bytes of `buf` that are filled.
         let mut done = 0;
         for (start, (end, bytes)) in self.edits.iter().chain([(&size, &last)]) {
             // First the old bytes before the edit, then its new bytes.
