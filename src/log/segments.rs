@@ -157,12 +157,16 @@ impl SegmentList {
             }
             (cached.len(), largest)
         };
+        // The new entries for the cache. They are collected without its lock.
         let mut more = Vec::new();
         let mut found = None;
         for (i, segment) in segments.iter().enumerate().skip(known) {
             let max = segment.max_timestamp()?.timestamp;
-            // The cache grows only without a gap, and only by closed segments that have timestamps.
-            if i == known + more.len() && i + 1 < segments.len() && max.is_some() {
+            // Entry `i` of the cache covers the segments `0..=i`, so no segment can be added after one that was left out.
+            let is_next = i == known + more.len();
+            let is_closed = i + 1 < segments.len();
+            // `max.is_some()` is false for a segment without timestamps.
+            if is_next && is_closed && max.is_some() {
                 largest = largest.max(max);
                 more.push(largest);
             }

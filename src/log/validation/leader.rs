@@ -122,7 +122,8 @@ fn strategy(analysis: &Analysis, origin: Origin, config: &LogConfig) -> Strategy
     let keeps = if source == Codec::None && codec == Codec::None {
         headers.all(BatchHeader::is_v2)
     } else {
-        // An uncompressed control batch stays uncompressed on every topic.
+        // With compression on either side, the first batch decides. It is kept if it has the topic's codec and magic 2. An uncompressed
+        // control batch is kept too, because it stays uncompressed on every topic.
         headers.next().is_some_and(|first| {
             (source == codec && first.is_v2())
                 || (source == Codec::None && first.attributes.is_control())
@@ -160,6 +161,7 @@ fn check_batch(first: &BatchHeader, header: &BatchHeader, origin: Origin) -> Res
     if !header.is_v2() {
         return Ok(());
     }
+    // The number of offsets that the batch covers. A client's batch must have a record for each.
     let range = i64::from(header.last_offset_delta()) + 1;
     let is_client = origin == Origin::Client;
     // `flaws` feeds Kafka's metrics of invalid records. Kafka makes these checks only for clients, so only their failures count.
