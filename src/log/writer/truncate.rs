@@ -73,8 +73,9 @@ impl WriterGuard<'_> {
         // The index files are removed, because no entry may describe a truncated batch: recovery treats a batch that contradicts an index
         // entry as corrupt. Like a new segment, this one gets its index files again when it is closed.
         //
-        // The order matters if the process is killed after it truncates the `.log` file, but before the sync below. The segment may then
-        // end at the checkpointed recovery point, and so look synced. The missing index files tell recovery that it may not be.
+        // They are removed first, because the process may be killed between the truncation of the `.log` file and the sync below. The
+        // segment may then end at the checkpointed recovery point, and so look synced. The missing index files tell recovery that its end
+        // may be unsynced.
         let base = self.active().base_offset();
         for kind in [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex] {
             remove_file_if_exists(self.local.fs(), &path_of(&self.local.dir(), base, kind))?;
