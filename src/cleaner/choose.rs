@@ -101,10 +101,10 @@ pub fn first_uncleanable(
     let mut bound = bounds.last_stable.min(active);
     if min_lag_ms > 0 {
         // A segment with a timestamp after this time is too young to be cleaned.
-        let oldest = now.0.wrapping_sub(min_lag_ms);
+        let young_after = now.0.wrapping_sub(min_lag_ms);
         let young = non_active(segments, first_dirty)
             .iter()
-            .find(|segment| segment.largest_timestamp.0 > oldest);
+            .find(|segment| segment.largest_timestamp.0 > young_after);
         bound = young.map_or(bound, |young| bound.min(young.base));
     }
     first_dirty.max(bound)
@@ -123,6 +123,7 @@ pub fn compaction_delay_ms(
         .filter(|time| time.0 > 0)
         .min()
         .map_or(i64::MAX, |time| time.0);
+    // A batch with a timestamp before this time is overdue.
     let limit = now.0.wrapping_sub(max_lag_ms.max(0));
     if earliest < limit {
         limit.wrapping_sub(earliest)
@@ -160,6 +161,7 @@ impl Cleanable {
         let first_uncleanable = non_active(segments, uncleanable)
             .first()
             .map_or(active, |segment| segment.base);
+        // The total size of the segments that may hold offsets in `from..to`.
         let bytes = |from, to| -> u64 {
             let range = segment_range(segments, from, to);
             let covered = segments.get(range).unwrap_or_default();
@@ -168,7 +170,9 @@ impl Cleanable {
         Self {
             first_dirty,
             first_uncleanable,
+            // `Offset::NONE` is -1, so this starts at the first segment.
             clean_bytes: bytes(Offset::NONE, first_dirty),
+            // Rounding down may have moved `first_uncleanable` below `first_dirty`. The range is then empty.
             cleanable_bytes: bytes(first_dirty.min(first_uncleanable), first_uncleanable),
             delay_ms,
         }
@@ -195,8 +199,8 @@ impl Cleanable {
         }
     }
 
-    /// Returns whether the log should be cleaned: its dirty ratio is above `min_ratio`, or a record is overdue
-    /// (tests/spec/cleaner.md 2.6).
+    /// Returns whether the log should be cleaned (tests/spec/cleaner.md 2.6). It must not be empty. In addition, either a record is
+    /// overdue and there is something to clean, or the dirty ratio is above `min_ratio`.
     #[must_use]
     pub fn is_candidate(&self, min_ratio: f64) -> bool {
         let is_overdue = self.delay_ms > 0 && self.cleanable_bytes > 0;

@@ -39,10 +39,11 @@ pub(crate) struct Eraser<'a> {
 }
 
 impl<'a> Eraser<'a> {
-    /// `held_bytes_max` limits the memory for one batch.
+    /// Creates an eraser for the records that `is_erased` chooses. `held_bytes_max` limits the memory for one batch.
     pub(crate) fn new(log: &'a Log, is_erased: Choice<'a>, held_bytes_max: Option<usize>) -> Self {
         let body_bytes_max = to_usize(u64::from(log.config().max_decompressed_message_bytes));
-        // Erasing does not compact by key, so the bitmap of superseded records is empty and the offset map gets 0 bytes.
+        // `Rewriter` and `PassOptions` are shared with compaction, which uses a bitmap of superseded records and an offset map. Erasing
+        // needs neither, so the bitmap is empty and the map gets 0 bytes.
         let superseded = Superseded::new(Offset::ZERO, Offset::ZERO, 0);
         Self {
             log,
@@ -71,8 +72,9 @@ impl<'a> Eraser<'a> {
         // Delete the key index, klog's files for finding records by key. It may contain a key even if none of its records is left.
         self.log.key_files().erase()?;
         if let Some(last) = affected.last() {
-            // If the last affected segment is the active one, roll it first, because the active segment cannot be replaced.
-            if last.base_offset() == self.log.ends().0.segment_base {
+            // The active segment cannot be replaced, so roll it first if it is affected.
+            let active_base = self.log.ends().0.segment_base;
+            if last.base_offset() == active_base {
                 self.log.roll_for_upkeep()?;
             }
             self.log.flush()?;
@@ -82,12 +84,13 @@ impl<'a> Eraser<'a> {
             // Tell readers that keys may be gone. This precedes the error check, because a failed rewrite may have replaced the segment.
             self.log.published().note_erasure();
             rewritten?;
-            // Delete each old segment before rewriting the next, so that only one extra copy takes disk space. A replaced segment is
-            // normally deleted after a delay. Passing the largest possible time as "now" ends all such delays.
+            // Release and delete each old segment before rewriting the next, so that only one extra copy takes disk space.
             drop(segment);
+            // A replaced segment is normally deleted after a delay. Passing the largest possible time as "now" ends all such delays.
             self.log.remove_due(TimestampMs(i64::MAX))?;
         }
-        // Segments that are still waiting for their delayed deletion may hold such records too.
+        // Segments that were removed from the log earlier, and still wait for their delayed deletion, may hold chosen records too. So
+        // delete them even if the loop had nothing to do.
         self.log.remove_due(TimestampMs(i64::MAX))?;
         Ok(found)
     }
@@ -97,11 +100,13 @@ impl<'a> Eraser<'a> {
         let mut records = 0;
         let mut affected = Vec::new();
         let segments = self.log.segments();
+        // `limit` is the base offset of the next segment. `Source` reports a batch that reaches it as corrupt.
         for (segment, limit) in with_limits(segments.as_slice(), Offset::MAX) {
             let before = records;
             let mut source = Source::new(segment, 0..segment.size_bytes(), limit, &self.options);
             while let Some(scanned) = source.next()? {
                 let batch = source.reader.bytes_of(&scanned);
+                // `mark_dropped` is called only for its result, the number of chosen records in the batch.
                 records += batch
                     .and_then(|batch| self.rewriter.mark_dropped(&batch, self.is_erased))
                     .map_err(|e| source.name.locate(e, &scanned))?;
@@ -117,6 +122,7 @@ impl<'a> Eraser<'a> {
     /// Replaces a segment with a copy that lacks the chosen records. Fails if the log was truncated since `shape` was taken.
     fn rewrite(&mut self, segment: &Arc<Segment>, shape: Shape) -> Result<()> {
         let aborted = segment.aborted_txns()?;
+        // The copy may be as large as a segment file can be: 2^31 - 1 bytes, the same number as the largest relative offset.
         let bytes_max = u64::from(MAX_RELATIVE_OFFSET);
         let mut files = Files::begin(
             self.log,
@@ -132,6 +138,7 @@ impl<'a> Eraser<'a> {
                 .rewriter
                 .without(&batch, self.is_erased)
                 .map_err(locate)?;
+            // An abort marker takes its transaction index entry with it into the new segment.
             files.add(bytes, aborted_by(&aborted, &scanned.header))?;
         }
         files.finish()?;

@@ -29,7 +29,9 @@ pub struct Examined {
 }
 
 impl Examined {
-    /// Changes the snapshot as if a segment were split at `end`, so that a dry run can predict what cleaning the first part would free.
+    /// Changes the snapshot as if a segment were split in two at `end`. A *dry run*, a pass that only counts, can then predict what
+    /// cleaning the first part would free.
+    ///
     /// Here `end` is not the end of the log, but an offset inside that segment with its file position. The segment's records before
     /// `end` count as dirty, and the records from `end` on are uncleanable.
     pub(crate) fn split_at(mut self, end: LogEnd) -> Self {
@@ -104,8 +106,9 @@ pub fn examine(
         0
     } else {
         let mut times = Vec::new();
-        for dirty in non_active(&segments, dirty.offset) {
-            if let Some(segment) = list.floor(dirty.base) {
+        for properties in non_active(&segments, dirty.offset) {
+            // Look up the real segment with this base offset, to read its first batch.
+            if let Some(segment) = list.floor(properties.base) {
                 times.extend(segment.first_batch_timestamp()?);
             }
         }

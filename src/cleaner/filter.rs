@@ -25,7 +25,8 @@ pub enum Retention {
     Delete,
     /// An empty batch is kept, because this is the last batch of its producer.
     RetainEmptyForProducer,
-    /// An empty batch is kept, because this is the last batch below the high watermark.
+    /// An empty batch is kept, because this is the last batch below the high watermark. Without it, the log would lose the information
+    /// that its offsets reach that far (KAFKA-17076).
     RetainEmptyAtHighWatermark,
     /// The batch is deleted if filtering leaves it empty.
     DeleteEmpty,
@@ -138,7 +139,7 @@ pub enum Fate {
     DropMarker,
     /// The record is a control record.
     KeepControl,
-    /// The record is beyond the range that the offset map covers.
+    /// The record is beyond the range that the offset map covers, so it is left for a later cleaning.
     KeepUnmapped,
     /// The record has no key, so compaction cannot tell which record it replaces.
     DropNoKey,
@@ -207,7 +208,9 @@ pub fn fate_of(
     if record.has_value {
         return Fate::KeepLatest;
     }
+    // The record is a tombstone, and the latest record of its key.
     let is_kept = if batch.is_v2 {
+        // No horizon means that the tombstone is cleaned for the first time. It is kept, and `outcome` gives its batch a horizon.
         batch.horizon.is_none_or(|horizon| batch.now < horizon)
     } else {
         batch.legacy_tombstones == LegacyTombstones::Keep
@@ -245,8 +248,8 @@ pub enum Outcome {
 
 /// Decides what is written in place of a batch (tests/spec/cleaner.md 6.6).
 ///
-/// `starts_horizon` is true for a marker whose transaction has no data left. Such a marker, or a tombstone, gets `new_horizon` when it
-/// is kept for the first time. `new_horizon` is `None` if computing it has overflowed.
+/// A batch that has no delete horizon yet gets `new_horizon` in two cases: it keeps a tombstone, or it is a marker whose transaction has
+/// no data left. `starts_horizon` indicates the second case. `new_horizon` is `None` if computing it has overflowed.
 #[must_use]
 pub fn outcome(
     header: &BatchHeader,
@@ -271,7 +274,7 @@ pub fn outcome(
     if kept.records == kept.of && header.is_v2() {
         return Outcome::Verbatim;
     }
-    // A negative horizon counts as no horizon.
+    // The new batch keeps the horizon of the old one. A negative horizon counts as no horizon.
     Outcome::Rewritten(current_horizon.filter(|horizon| horizon.0 >= 0))
 }
 

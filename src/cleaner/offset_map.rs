@@ -38,11 +38,13 @@ pub struct KeyHash {
 }
 
 impl KeyHash {
+    /// Returns whether this hash is smaller than the one in `slot`.
     const fn is_below(self, slot: &Slot) -> bool {
         self.high < slot.high || (self.high == slot.high && self.low < slot.low)
     }
 }
 
+/// The two halves of a key's hash, and the key's latest offset. The offset is [`FREE`] if the slot is unused.
 #[derive(Clone, Copy, Debug)]
 struct Slot {
     high: u64,
@@ -83,7 +85,9 @@ pub struct OffsetMap {
     /// The number of slots that can be a key's home. Overflow slots may follow them.
     homes: usize,
     slots: Vec<Slot>,
+    /// The number of used slots.
     keys: usize,
+    /// The offset up to which the log has been mapped, inclusive.
     latest_offset: Offset,
 }
 
@@ -245,7 +249,7 @@ impl OffsetMap {
         match place {
             // `Taken` cannot occur, because the key is absent.
             Place::Taken(at) | Place::Free(at) => {
-                // The keys with the largest hashes have filled the table up to its last slot.
+                // Probing has run past the end of the table, so the key needs a new overflow slot.
                 if at >= self.slots.len() {
                     self.extend()?;
                 }
@@ -261,11 +265,13 @@ impl OffsetMap {
         Ok(())
     }
 
+    /// Returns the home of a key. `high` is the upper half of its hash.
     fn home_of(&self, high: u64) -> usize {
         // Scales the hash to `0..homes`. The upper half of the product is always below `homes`.
         to_usize(((u128::from(high) * self.homes as u128) >> 64) as u64)
     }
 
+    /// Probes from the key's home on. The used slots are sorted, so a free slot or a larger hash shows that the key is absent.
     fn place_of(&self, hash: KeyHash) -> Place {
         let home = self.home_of(hash.high);
         let from_home = self.slots.get(home..).unwrap_or_default();
@@ -314,6 +320,7 @@ impl OffsetMap {
         Ok(())
     }
 
+    /// Doubles the number of homes, up to the memory limit.
     fn grow(&mut self) -> Result<()> {
         let wanted = (self.homes * 2).min(self.slots_max);
         // If the doubled size is within a factor of 1.5 of the maximum, grow to the maximum now and save a small last step.
@@ -327,12 +334,14 @@ impl OffsetMap {
 
     /// Grows the table in place to `homes` home slots.
     ///
-    /// All keys first move to the end of the table, in order. Each key then moves to its new slot. That slot is never after the one it
-    /// comes from, so no key is overwritten.
+    /// The keys are first packed at the end of the longer table, in order. They are then spread out to their new slots, smallest hash
+    /// first. The table is long enough for all new slots, so spreading never moves a key to the right. It therefore cannot overwrite a
+    /// key that is still packed.
     fn resize(&mut self, homes: usize) -> Result<()> {
         let old_len = self.slots.len();
         self.homes = homes;
-        // Find the length that the keys need with their new homes, including overflow slots.
+        // Find the length that the keys need, including overflow slots. This simulates the spreading below: each key takes its new home
+        // or the slot after the previous key, and `needed` is the index after the last slot taken.
         let mut needed = 0;
         for slot in self.slots.iter().filter(|slot| !slot.is_free()) {
             needed = needed.max(self.home_of(slot.high)) + 1;

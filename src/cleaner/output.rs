@@ -44,6 +44,7 @@ pub(super) struct Files<'l> {
     headers: Vec<BatchHeader>,
     /// The transaction index entries of the current segment.
     aborted: Vec<AbortedTxn>,
+    /// Whether the log has taken the new segments, so that dropping this must not delete them.
     is_handed_over: bool,
 }
 
@@ -68,8 +69,8 @@ impl<'l> Files<'l> {
         })
     }
 
-    /// Adds a batch, with its transaction index entry if it is an abort marker. Returns the number of bytes that this call wrote to
-    /// disk, which is often 0 because batches are buffered.
+    /// Adds a batch, with its transaction index entry if it is an abort marker. Starts another segment if the current one is full.
+    /// Returns the number of bytes that this call wrote to disk, which is often 0 because batches are buffered.
     pub(super) fn add(&mut self, bytes: &[u8], aborted: Option<AbortedTxn>) -> Result<u64> {
         debug_assert!(
             self.writer.is_some(),
@@ -86,6 +87,7 @@ impl<'l> Files<'l> {
             if is_full {
                 written += self.start_segment(header.base_offset)?;
             } else if header.last_offset - base > i64::from(MAX_RELATIVE_OFFSET) {
+                // The indexes store offsets relative to the base offset, in 31 bits.
                 return Err(Error::corrupt(format!(
                     "the offset {} is too far from its segment's base offset {base}",
                     header.last_offset
@@ -159,7 +161,8 @@ impl<'l> Files<'l> {
     }
 }
 
-/// Returns the transaction index entry whose abort marker is the batch with this header, if there is one.
+/// Returns the transaction index entry whose abort marker is the batch with this header, if there is one. `aborted` is sorted by the
+/// offset of the marker, as in the index.
 pub(super) fn aborted_by(aborted: &[AbortedTxn], header: &BatchHeader) -> Option<AbortedTxn> {
     let found = aborted.binary_search_by_key(&header.last_offset, |txn| txn.last_offset);
     found.ok().map(|at| aborted[at])

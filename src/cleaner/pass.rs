@@ -1,6 +1,6 @@
 //! One cleaning pass over a log. It has two phases:
-//! 1. Mapping: read the dirty part, and map each key to its latest offset. The mapped range ends before the high
-//!    watermark, an open transaction or the active segment, or earlier if the offset map is full.
+//! 1. Mapping: read the dirty part, and map each key to its latest offset. The mapped range ends before the high watermark, an open
+//!    transaction or the active segment, or earlier if the offset map is full.
 //! 2. Copying: rewrite the segments without the records that a later record with the same key supersedes. Consecutive segments are
 //!    merged, and each such *group* is rewritten on its own.
 //!
@@ -8,6 +8,9 @@
 //! renames the synced `.cleaned` files to `.swap`, renames the old files to `.deleted`, and drops the `.swap` suffix. `erase.rs`, which
 //! removes all records of a key, copies and swaps segments in the same way. If a pass stops early, the groups that it has swapped stay
 //! cleaned. That is harmless, because cleaning them again gives the same result.
+//!
+//! A *dry run* goes through both phases, but writes nothing. It can also predict the effect of a roll or of splitting a segment in two.
+//! Unlike a real pass, it may then read the active segment, or stop copying in the middle of a segment.
 //!
 //! Both phases check the CRC of every batch (docs/reference/compatibility.md D81). A key with a flipped bit must not cause a valid
 //! record to be dropped, and a corrupt batch must not be rewritten with a new, valid CRC.
@@ -187,12 +190,15 @@ struct Pass<'a> {
     shape: Shape,
     /// The end of the log when it was examined.
     end: LogEnd,
-    /// The base offset and the aborted transactions of each segment that has any.
+    /// The base offset and the aborted transactions of each segment that has any. A transaction is listed under the segment that holds
+    /// its abort marker. Its `last_offset` is the offset of that marker.
     aborted: Vec<(Offset, Arc<Vec<AbortedTxn>>)>,
+    /// The range to clean.
     dirty: Cleanable,
     options: &'a PassOptions,
     map: OffsetMap,
     stats: Stats,
+    /// Publishes the progress and waits for the throttle. Its methods fail once the pass is aborted or cancelled.
     reporter: Reporter<'a>,
     config: Arc<LogConfig>,
 }
@@ -208,8 +214,11 @@ impl Pass<'_> {
         let unindexed = self
             .log
             .unindexed_aborts(&self.segments, Offset::ZERO..self.dirty.first_uncleanable)?;
+        // `limit` is the base offset of the next segment.
         for (segment, limit) in with_limits(self.segments.as_slice(), Offset::MAX) {
             let mut aborted = segment.aborted_txns()?;
+            // Add the unindexed transactions whose marker is in this segment, and keep the list sorted by the marker's offset. If the
+            // index has another entry for the same marker, replace it.
             for txn in unindexed
                 .iter()
                 .filter(|txn| (segment.base_offset()..limit).contains(&txn.last_offset))
@@ -231,6 +240,7 @@ impl Pass<'_> {
         self.stats.map_slots = self.map.slots();
         self.stats.map_keys = self.map.len();
 
+        // Copying starts at the first segment, because dirty records also supersede those in the clean part.
         let sources = segments_between(&self.segments, Offset::ZERO, end).to_vec();
         let bytes = sources.iter().map(|segment| self.bytes_of(segment)).sum();
         self.reporter.watch.enter(Phase::Copying, bytes);
@@ -260,7 +270,8 @@ impl Pass<'_> {
     }
 
     /// Returns the delete horizon for tombstones of magic 0 and 1. They are dropped from segments that were last modified at or before
-    /// this time (tests/spec/cleaner.md 4.1).
+    /// this time. As in Kafka, it is `delete.retention.ms` before the modification time of the last clean segment
+    /// (tests/spec/cleaner.md 4.1).
     fn legacy_horizon(&self) -> Result<TimestampMs> {
         let clean = segments_between(&self.segments, Offset::ZERO, self.dirty.first_dirty);
         let Some(last) = clean.last() else {
@@ -273,9 +284,12 @@ impl Pass<'_> {
         ))
     }
 
-    /// Returns the aborted transactions that may have data in `from..upper` (tests/spec/cleaner.md 9.2). The search starts at the
-    /// segment that holds `from`.
+    /// Returns the aborted transactions that may have data in `from..upper` (tests/spec/cleaner.md 9.2).
+    ///
+    /// A transaction is listed under the segment of its marker, which follows its data. So the search starts at the segment that holds
+    /// `from`, and may have to continue beyond `upper`.
     fn collect_aborted(&self, from: Offset, upper: Offset) -> Vec<AbortedTxn> {
+        // `floor` is the base offset of the segment that holds `from`.
         let Some(&floor) = self.bases[..self.bases.partition_point(|base| *base <= from)].last()
         else {
             return Vec::new();
@@ -285,10 +299,12 @@ impl Pass<'_> {
         let mut found = Vec::new();
         let entries = self.aborted.get(first..).unwrap_or_default();
         for txn in entries.iter().flat_map(|(_, txns)| txns.iter()) {
+            // Take the transaction if its marker is still in the log and it starts before `upper`.
             if txn.last_offset >= log_start && txn.first_offset < upper {
                 found.push(*txn);
             }
-            // No later entry can belong to a transaction that starts before `upper`.
+            // `completes` is true if the last stable offset had reached `upper` at this marker. All transactions that start before
+            // `upper` had ended by then, so no later entry is needed.
             if txn.completes(upper) {
                 break;
             }
@@ -304,7 +320,8 @@ impl Pass<'_> {
         self.bases.get(next).copied().unwrap_or(self.end.offset)
     }
 
-    /// Returns how many bytes of a segment the pass reads. This excludes what is appended to the active segment during a dry run.
+    /// Returns how many bytes of a segment the pass reads: all, except in the segment that holds `self.end`. A dry run reads that one
+    /// only up to `self.end`, and so ignores what is appended meanwhile.
     fn bytes_of(&self, segment: &Segment) -> u64 {
         let bytes = segment.size_bytes();
         if segment.base_offset() == self.end.segment_base {
@@ -327,6 +344,7 @@ impl Pass<'_> {
             });
         }
         let limits = GroupLimits {
+            // `roll_bytes` is `segment.bytes`, or less if a size limit requires smaller segments.
             log_bytes: u64::from(self.config.roll_bytes()),
             index_bytes: u64::from(self.config.segment_index_bytes),
         };
@@ -369,7 +387,8 @@ impl Pass<'_> {
             let next = dirty
                 .get(i + 1)
                 .map_or(first_uncleanable, |next| next.base_offset());
-            // The mapped range also covers an offset gap at the end of the segment (KAFKA-8764).
+            // The whole segment is mapped. Extend the mapped range to the offset before `next`, so that it also covers an offset gap at
+            // the end of the segment (KAFKA-8764).
             self.map.set_latest_offset(next + -1);
         }
         // Make the commit markers durable before older records are dropped. Suppose that a transactional record supersedes an older,
@@ -387,6 +406,7 @@ impl Pass<'_> {
         let start = self.dirty.first_dirty;
         let upper = self.upper_bound(segment);
         let bytes = self.bytes_of(segment);
+        // `position_near` uses the offset index, so the first batches that are read may be below `start`.
         let positions = segment.position_near(start, bytes)?..bytes;
         let mut source = Source::new(segment, positions, upper, self.options);
         while let Some(scanned) = source.next()? {
@@ -400,6 +420,8 @@ impl Pass<'_> {
                 return Ok(MapSpace::Full);
             }
             mapping.superseded.note_batch_end(&header);
+            // The whole batch is mapped, even if its last records added no key. A batch below `start` is not in the dirty part, and does
+            // not count.
             if header.last_offset >= start {
                 self.map.set_latest_offset(header.last_offset);
             }
@@ -429,6 +451,7 @@ impl Pass<'_> {
         // The last batch of each known producer is kept, even if it becomes empty.
         let producers = self.log.last_of_producers();
         for (i, segment) in group.iter().enumerate() {
+            // The offset at which this segment ends. For the last one of the group, it is the offset after its last batch.
             let upper = match group.get(i + 1) {
                 Some(next) => next.base_offset(),
                 None => segment.read_next_offset()?,
@@ -473,8 +496,9 @@ impl Pass<'_> {
             let locate = |e| source.name.locate(e, &scanned);
             let batch = source.reader.bytes_of(&scanned).map_err(locate)?;
             let is_control = header.attributes.is_control();
-            // A `Marker` is also built for a data batch, so that the code below handles both alike. For a data batch, `can_discard` means
-            // that its transaction was aborted.
+            // For a control batch, `can_discard` means that no data of its transaction is left, and `aborted` is the transaction index
+            // entry that an abort marker needs in the new segment. A data batch gets a `Marker` too, so that the code below handles both
+            // alike. Its `can_discard` means that its transaction was aborted.
             let marker = if is_control {
                 copy.transactions.on_control(&batch).map_err(locate)?
             } else {
@@ -484,6 +508,7 @@ impl Pass<'_> {
                 }
             };
             let discards_records = filter::discards_records(&header, marker.can_discard, now);
+            // The last write of the batch's producer, if the producer state still has that producer.
             let known = if header.has_producer_id() {
                 producers
                     .get(header.producer_id)
@@ -510,14 +535,15 @@ impl Pass<'_> {
                     high_watermark,
                     discards_records,
                 ),
+                // A marker whose data is gone first gets a delete horizon. A later pass drops it once that horizon is reached.
                 starts_horizon: is_control && marker.can_discard,
                 new_horizon,
             };
-            let written = copy
+            let remaining = copy
                 .rewriter
                 .filter(&batch, &decision, &self.map, &mut self.stats)
                 .map_err(locate)?;
-            if let (Output::Files(files), Some(bytes)) = (&mut *output, written) {
+            if let (Output::Files(files), Some(bytes)) = (&mut *output, remaining) {
                 let written = files.add(bytes, marker.aborted)?;
                 self.reporter.wait_for_throttle(written)?;
             }
@@ -531,6 +557,7 @@ impl Pass<'_> {
 struct Copying {
     transactions: CleanedTransactions,
     rewriter: Rewriter,
+    /// The result of [`Pass::legacy_horizon`].
     legacy_horizon: TimestampMs,
 }
 
@@ -540,6 +567,7 @@ struct Mapping {
     decoder: RecordDecoder,
     /// Up to [`CHUNK_RECORDS`] records of the current batch: the offset of each, and the hash of its key if it is to be mapped.
     keys: Vec<(Offset, Option<KeyHash>)>,
+    /// The bitmap of the offsets for which a later record with the same key was found.
     superseded: Superseded,
     /// Whether a transactional batch was seen.
     has_txns: bool,
@@ -574,16 +602,17 @@ fn map_batch(
         stats.mapped_records += 1;
         return Ok(MapSpace::Available);
     }
-    // The batch belongs to an aborted transaction.
-    if transactions.on_data(header) {
+    let is_aborted = transactions.on_data(header);
+    if is_aborted {
         stats.mapped_records += u64::try_from(header.record_count).unwrap_or(0);
         return Ok(MapSpace::Available);
     }
     decoder.begin(batch)?;
+    // Each iteration decodes a chunk of records into `keys`, and then maps them. The cache misses of a chunk can thus overlap.
     loop {
         keys.clear();
-        // `give_usual` is the decoder's fast path, used here for uncompressed batches. It may stop early, and the loop below then decodes
-        // the remaining records.
+        // `give_usual` is the decoder's fast path. The keys are taken from the stored bytes here, so the batch must not be compressed
+        // ("inflating"). The fast path may stop early, and the `while` loop then decodes the rest of the chunk.
         if !decoder.is_inflating() {
             decoder.give_usual(batch, CHUNK_RECORDS, |parts| {
                 let hash = match parts.key.of(batch.bytes()) {
@@ -612,7 +641,9 @@ fn map_batch(
                 if map.is_full() {
                     return Ok(MapSpace::Full);
                 }
-                superseded.note(offset, map.replace(hash, offset)?);
+                // This record supersedes the one to which its key was mapped before.
+                let previous = map.replace(hash, offset)?;
+                superseded.note(offset, previous);
             }
             stats.mapped_records += 1;
         }

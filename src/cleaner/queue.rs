@@ -3,7 +3,8 @@
 //!
 //! The other records keep their offsets. A batch with no record left is dropped, unless it has a producer id or is the last batch of
 //! the new segment. In both cases it remains as an empty batch. The first rule keeps producer sequences complete. The second keeps
-//! the segment's last offset, because klog takes an offset gap between two segments as a sign of lost records.
+//! the segment's last offset, because klog takes an offset gap between two segments as a sign of lost records. Control batches are
+//! copied unchanged.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -50,6 +51,7 @@ impl Needed {
     /// Returns the number of needed offsets in `range`.
     pub(crate) fn count(&self, range: &Range<Offset>) -> i64 {
         let listed = i64::try_from(self.listed(range).len()).unwrap_or(i64::MAX);
+        // Add the part of `range` from `self.from` on, in which every offset is needed.
         listed + (range.end - range.start.max(self.from)).max(0)
     }
 
@@ -60,8 +62,10 @@ impl Needed {
     /// Returns whether this set contains all offsets of `later`, a more recent set, within `range`. If not, a consumer group was created
     /// or reset meanwhile, and a rewrite that is based on this set would remove records that are needed again.
     pub(crate) fn includes(&self, later: &Self, range: &Range<Offset>) -> bool {
-        // `later` has two parts: all offsets from `later.from` on, and the listed ones. The first must not start earlier in `range` than
-        // the same part of this set. The second is checked offset by offset.
+        // A set has two parts: its *tail*, which is all offsets from `from` on, and its listed offsets.
+        // 1. Within `range`, the tail of `later` must not start before the tail of this set. The `max` and `min` ignore a difference that
+        //    is entirely outside `range`.
+        // 2. This set must contain each offset that `later` lists in `range`.
         later.from.max(range.start) >= self.from.min(range.end)
             && later
                 .listed(range)
@@ -81,10 +85,14 @@ fn offsets_of(header: &BatchHeader) -> Range<Offset> {
     first..header.last_offset.saturating_next()
 }
 
-/// The batch that contains a queue's first unfinished record, and how its bytes are distributed over its offsets. A consumer that works
-/// in order advances the first unfinished record with each acknowledgement, so this is cached instead of decoding the batch each time.
+/// The batch that contains a queue's first unfinished record, and how its bytes are distributed over its offsets.
+///
+/// It is used to estimate how many bytes of the batch are finished. If a consumer works in order, that number changes with each
+/// acknowledgement. The caller therefore caches the `Head`, instead of decoding the batch each time.
 pub(crate) struct Head {
+    /// The offsets of the batch.
     pub(crate) offsets: Range<Offset>,
+    /// The position of the batch in its segment.
     pub(crate) position: u64,
     /// Ascending offsets, each with the estimated bytes of the batch's records before it ([`Rewriter::prefix_shares`]).
     shares: Vec<(Offset, u64)>,
@@ -109,7 +117,8 @@ pub(crate) struct QueueCleaner<'a> {
 impl<'a> QueueCleaner<'a> {
     pub(crate) fn new(log: &'a Log, needed: &'a Needed) -> Self {
         let body_bytes_max = to_usize(u64::from(log.config().max_decompressed_message_bytes));
-        // A queue is not compacted by key, so the bitmap of superseded records is empty and the offset map gets 0 bytes.
+        // `Rewriter` and `PassOptions` are shared with compaction by key, which uses a bitmap of superseded records and an offset map. A
+        // queue needs neither, so the bitmap is empty and the map gets 0 bytes.
         let superseded = Superseded::new(Offset::ZERO, Offset::ZERO, 0);
         Self {
             log,
@@ -149,6 +158,7 @@ impl<'a> QueueCleaner<'a> {
                 freed += size;
                 continue;
             }
+            // Only some offsets are needed, so decode the batch and estimate the bytes of its finished records.
             let batch = source.reader.bytes_of(&scanned)?;
             let is_finished = |offset| !self.needed.contains(offset);
             freed += self.rewriter.share_of(&batch, is_finished)?;
@@ -170,6 +180,7 @@ impl<'a> QueueCleaner<'a> {
         };
         let header = &scanned.header;
         let offsets = offsets_of(header);
+        // There is nothing to measure if the batch is empty, is a control batch, or has no offset before `offset`.
         if header.record_count == 0 || header.attributes.is_control() || offsets.start >= offset {
             return Ok(None);
         }
@@ -198,6 +209,8 @@ impl<'a> QueueCleaner<'a> {
         let Some((first, last)) = segments.first().zip(segments.last()) else {
             return Ok(0);
         };
+        // The last argument is the size limit of the new segment. A segment file can have 2^31 - 1 bytes, which is the same number as the
+        // largest relative offset.
         let mut files = Files::begin(
             self.log,
             first.base_offset(),
@@ -211,6 +224,7 @@ impl<'a> QueueCleaner<'a> {
             while let Some(scanned) = source.next()? {
                 let header = &scanned.header;
                 let is_last = Arc::ptr_eq(segment, last) && scanned.end() == segment.size_bytes();
+                // The batches that remain even if none of their records is needed; see the top of this file.
                 let must_keep =
                     is_last || header.has_producer_id() || header.attributes.is_control();
                 if !must_keep && self.needed.count(&offsets_of(header)) == 0 {
@@ -221,6 +235,7 @@ impl<'a> QueueCleaner<'a> {
                 let bytes = self
                     .rewriter
                     .without(&batch, |record| !self.needed.contains(record.offset));
+                // An abort marker takes its transaction index entry with it into the new segment.
                 written += files.add(bytes.map_err(locate)?, aborted_by(&aborted, header))?;
             }
         }

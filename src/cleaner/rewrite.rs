@@ -3,6 +3,10 @@
 //! The records are first *judged*: each gets a *verdict*, kept or dropped. Most batches are then dropped or copied whole. A batch is
 //! encoded again only if it loses some records, gets a delete horizon or is converted to magic 2.
 //!
+//! Judging must know whether a later record has the same key. The *offset map* has the latest offset of each key, but a lookup has to
+//! hash the key. So the cleaner also fills a *bitmap* of superseded offsets while it builds that map. The bitmap is used for the batches
+//! that it covers, and the map for all others.
+//!
 //! Two other features remove records by a predicate instead of by these rules: erasing a key, and dropping the acknowledged records of
 //! a queue. They use [`Rewriter::without`] and the size estimates here.
 //!
@@ -27,10 +31,12 @@ const RECORD_BYTES_MIN: usize = 7;
 pub(super) struct Rewriter {
     decoder: RecordDecoder,
     builder: BatchBuilder,
-    /// The records that were judged last, at most [`CHUNK_RECORDS`]. For a small batch, these are all its records.
+    /// The last *chunk* of the current batch: records are judged [`CHUNK_RECORDS`] at a time, to bound the memory. A small batch is one
+    /// chunk, so it can be rewritten from this list without being decoded again.
     judged: Vec<Judged>,
+    /// The verdicts of all records of the current batch.
     verdicts: Verdicts,
-    /// The offsets for which the cleaner has found a later record with the same key.
+    /// The bitmap of the offsets for which the cleaner has found a later record with the same key.
     superseded: Superseded,
     /// The memory limit for the records of one batch, if any.
     held_bytes_max: Option<usize>,
@@ -44,6 +50,7 @@ type Span = (Offset, i32);
 #[derive(Default)]
 struct Verdicts {
     words: Vec<u64>,
+    /// The number of verdicts.
     len: usize,
 }
 
@@ -76,6 +83,7 @@ impl Verdicts {
 struct Judged {
     /// The location of the record's fields in the batch. It is used only if the batch is uncompressed.
     parts: RecordParts,
+    /// The offset of the record, and whether it has a key and a value.
     facts: RecordFacts,
     /// The hash of the key, if the record has a key and it must be looked up in the offset map.
     hash: Option<KeyHash>,
@@ -83,15 +91,18 @@ struct Judged {
 
 /// The decisions about a batch that do not depend on its records.
 pub(super) struct BatchDecision {
+    /// The inputs for judging each record.
     pub(super) rule: BatchRule,
+    /// What happens to the batch if none of its records is kept.
     pub(super) retention: Retention,
-    /// Whether the batch is a marker whose transaction has no data left.
+    /// Whether the batch is a marker whose transaction has no data left. Such a marker needs a delete horizon.
     pub(super) starts_horizon: bool,
     /// The delete horizon that the batch gets if it needs one and has none.
     pub(super) new_horizon: Option<TimestampMs>,
 }
 
 impl Rewriter {
+    /// Creates a rewriter. `max_body_bytes` is the log's limit on decompressed data, and `held_bytes_max` the memory limit for one batch.
     pub(super) fn new(
         max_body_bytes: usize,
         held_bytes_max: Option<usize>,
@@ -125,7 +136,8 @@ impl Rewriter {
         let header = *batch.header();
         stats.read_bytes += u64::from(header.size_bytes);
         let kept = if decision.retention == Retention::Delete {
-            // The records are not parsed, so their number comes from the header.
+            // The batch is aborted data or an expired marker, and is dropped whole. Its records are not parsed, so their number comes
+            // from the header.
             let records = u64::try_from(header.record_count).unwrap_or(0);
             let fate = if decision.rule.is_control {
                 Fate::DropMarker
@@ -168,10 +180,12 @@ impl Rewriter {
         let mut kept = Kept::default();
         // If the bitmap of superseded offsets covers the batch, no key has to be hashed.
         let uses_bitmap = self.superseded.covers(batch.header());
+        // Each iteration decodes one chunk into `judged`, and then judges its records.
         loop {
             self.judged.clear();
-            // `give_usual` is the decoder's fast path, used here for uncompressed batches. It may stop early, and the loop below then
-            // decodes the remaining records.
+            // `give_usual` is the decoder's fast path. The closure hashes no keys, so it needs the bitmap. It reads the stored bytes, so
+            // the batch must not be compressed ("inflating"). The fast path may stop early, and the `while` loop then decodes the rest of
+            // the chunk.
             if uses_bitmap && !self.decoder.is_inflating() {
                 self.decoder.give_usual(batch, CHUNK_RECORDS, |parts| {
                     let facts = RecordFacts {
@@ -210,8 +224,9 @@ impl Rewriter {
                 "the chunk size bounds the memory for a batch"
             );
             for judged in &self.judged {
-                // The bitmap says only whether a later record has the same key, not at which offset. `Offset::MAX` stands in for that
-                // offset, because any larger offset makes `fate_of` drop the record.
+                // `latest` returns the latest offset of the record's key: from the offset map if the key was hashed, otherwise from the
+                // bitmap. The bitmap says only that a later record exists, not at which offset. `Offset::MAX` stands in for it, because
+                // `fate_of` only checks whether the latest offset is above the record's own.
                 let latest = || match judged.hash {
                     Some(hash) => map.get(hash),
                     None => self
@@ -241,7 +256,7 @@ impl Rewriter {
     }
 
     /// Marks the data records that match as dropped in `verdicts`, and the others as kept. Returns the number of matches, which is 0 for
-    /// a control batch.
+    /// a control batch. Leaves `judged` empty, so [`Self::rewrite`] has to decode the batch again.
     pub(super) fn mark_dropped(
         &mut self,
         batch: &Batch<'_>,
@@ -280,10 +295,11 @@ impl Rewriter {
         Ok(stored_share(batch, matching, all))
     }
 
-    /// Returns ascending offsets, each with the estimated stored bytes of the batch's records before it. There is at most one pair for
-    /// each KiB of uncompressed records.
+    /// Estimates how the stored bytes of a batch are distributed over its offsets. A pair `(offset, bytes)` means that the records before
+    /// `offset` take `bytes`. The pairs are in ascending order, and there is at most one for each KiB of uncompressed records.
     pub(super) fn prefix_shares(&mut self, batch: &Batch<'_>) -> Result<Vec<(Offset, u64)>> {
         const STEP_BYTES: u128 = 1024;
+        // The uncompressed size of the records so far. `steps` samples it, and is scaled to stored bytes at the end.
         let mut all = 0;
         let mut steps: Vec<(Offset, u128)> = Vec::new();
         // This call only visits the records, so the closure returns false for each.
@@ -318,6 +334,7 @@ impl Rewriter {
             self.decoder.begin(batch)?;
             base = self.decoder.next(batch)?.map_or(base, |first| first.offset);
         }
+        // `span` is `None` if the delta does not fit in 32 bits. The functions below then choose the offsets themselves.
         let span = i32::try_from(header.last_offset - base)
             .ok()
             .map(|delta| (base, delta));
@@ -325,6 +342,7 @@ impl Rewriter {
         if found == self.verdicts.len as u64 {
             return self.build_empty(header, span);
         }
+        // The new batch keeps the delete horizon of the old one. A negative horizon counts as no horizon.
         self.rewrite(
             batch,
             header.delete_horizon().filter(|horizon| horizon.0 >= 0),
@@ -344,7 +362,10 @@ impl Rewriter {
         self.builder.finish(&options).map(|bytes| &*bytes)
     }
 
-    /// Builds a batch of magic 2 from the kept records. `span` overrides its offsets.
+    /// Builds a batch of magic 2, with the delete horizon `horizon`, from the records that `verdicts` marks as kept.
+    ///
+    /// The new batch covers the offsets of `span`. Without one, a batch of magic 2 keeps its own offsets, and an older batch reaches from
+    /// its first to its last kept record.
     fn rewrite(
         &mut self,
         batch: &Batch<'_>,
@@ -371,7 +392,9 @@ impl Rewriter {
             ..
         } = self;
         if decoder.is_inflating() || judged.len() < verdicts.len {
-            // Decode the batch again, because `judged` cannot supply the records: the batch is compressed, or `judged` lacks some of them.
+            // Decode the batch again, because `judged` cannot supply the records. Either the batch is compressed ("inflating"), and its
+            // records are not in the stored bytes. Or `judged` is incomplete: the batch had several chunks, or `mark_dropped` set the
+            // verdicts.
             let mut is_kept = verdicts.iter();
             decoder.begin(batch)?;
             while let Some(record) = decoder.next(batch)? {
@@ -432,6 +455,7 @@ fn push(builder: &mut BatchBuilder, base: &mut Option<Offset>, record: &Record<'
 
 /// Returns the header fields that a new batch inherits from the batch that it replaces.
 fn options_of(header: &BatchHeader, base_offset: Offset) -> BatchOptions {
+    // Magic 0 has no timestamps, and thus no timestamp type.
     let append_time = header.magic > 0 && header.attributes.is_log_append_time();
     let common = BatchOptions {
         base_offset,
@@ -480,11 +504,11 @@ fn check_producer(header: &BatchHeader) -> Result<()> {
 
 /// Estimates the uncompressed size of a record.
 fn uncompressed_bytes(record: &Record<'_>) -> u128 {
-    let fields = record
+    let headers = record
         .headers
         .map(|header| header.key.len() + header.value.map_or(0, <[u8]>::len));
     let content = [record.key, record.value].map(|part| part.map_or(0, <[u8]>::len));
-    (RECORD_BYTES_MIN + fields.chain(content).sum::<usize>()) as u128
+    (RECORD_BYTES_MIN + headers.chain(content).sum::<usize>()) as u128
 }
 
 /// Returns the fraction `part / all` of a batch's stored size, without its header. `part` and `all` are uncompressed sizes.

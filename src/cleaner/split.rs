@@ -12,18 +12,24 @@ use crate::log::{Log, Shape};
 use crate::segment::Segment;
 use crate::types::{MAX_RELATIVE_OFFSET, Offset};
 
-/// Splits the segment at `base` before the batch that holds `position`, or after that batch if it is the first one. Also splits
-/// wherever a part with several batches would exceed the log's segment size. The caller must ensure that the cleaner does not
-/// run on the log meanwhile.
+/// Splits the segment with the base offset `base` into *parts*, each of which becomes a segment. A new part starts:
+/// - At the batch that holds the file position `position`. If no part may start there, it starts at the next batch where one may.
+/// - At each batch that would make the current part larger than the log's segment size.
+///
+/// No new part starts at the first batch, or at a batch that the log's disk space limit will delete anyway.
+///
+/// The caller must ensure that the cleaner does not run on the log meanwhile.
 pub(crate) fn split(log: &Log, base: Offset, position: u64) -> Result<()> {
-    if base == log.ends().0.segment_base {
+    let active_base = log.ends().0.segment_base;
+    if base == active_base {
         // The active segment cannot be replaced, so roll it first.
         log.roll_for_upkeep()?;
     }
     log.sync_closed_segments()?;
     let (segments, shape) = log.segments_and_shape();
-    // `rewriting` lets the copy use the disk space that is reserved for compaction.
+    // `from_floor` returns the segments from the one that holds `base` on.
     match segments.from_floor(base) {
+        // The segment has a successor, so it is closed. `rewriting` lets the copy use the disk space that is reserved for compaction.
         [segment, next, ..] if segment.base_offset() == base => log
             .rewriting(segment.size_bytes(), || {
                 rewrite(log, segment, next.base_offset(), position, shape)
@@ -43,21 +49,24 @@ fn rewrite(
     shape: Shape,
 ) -> Result<()> {
     let aborted = segment.aborted_txns()?;
+    // The size at which the log rolls a segment.
     let part_bytes_max = u64::from(log.config().roll_bytes());
-    // The offset after the last batch that was copied, and the position at which the current part starts in the old segment.
+    // The offset after the last batch that was copied.
     let mut next = segment.base_offset();
+    // The position in the old segment at which the current part starts.
     let mut part_start = 0;
     // Whether the split at `position` is still to be made.
     let mut is_split_pending = true;
+    // `Files` gets the largest possible segment size, 2^31 - 1 bytes, so that only the loop below decides where the parts start.
     let mut files = Files::begin(log, next, segment.modified()?, MAX_RELATIVE_OFFSET.into())?;
     let mut source = Source::new(
         segment,
         0..segment.size_bytes(),
         limit,
-        // A split needs no offset map, so the map gets 0 bytes.
+        // These options are shared with compaction. The 0 is the size of its offset map, which a split does not need.
         &PassOptions::new(log.now(), 0),
     );
-    // The log may have a disk space limit, and delete its oldest records when it reaches that limit. It can then retain at most
+    // The log may have a disk space limit (`budget`), and delete its oldest records when it reaches it. It can then retain at most
     // `retained_bytes_max` bytes. A batch that is followed by at least that many bytes will be deleted anyway. Splitting among such
     // batches would gain nothing, so they all stay together in the first part.
     let retained_bytes_max = match log.budget() {
@@ -65,10 +74,13 @@ fn rewrite(
         _ => u64::MAX,
     };
     while let Some(scanned) = source.next()? {
+        // Whether a new part may start at this batch: it is not the first one, and will not be deleted anyway.
         let may_split =
             scanned.position > 0 && segment.size_bytes() - scanned.end() < retained_bytes_max;
+        // Whether the split at `position` is due: this batch holds `position`, or comes after it.
         let is_requested = is_split_pending && position < scanned.end();
-        if may_split && (is_requested || scanned.end() - part_start > part_bytes_max) {
+        let overfills_part = scanned.end() - part_start > part_bytes_max;
+        if may_split && (is_requested || overfills_part) {
             if is_requested {
                 is_split_pending = false;
             }
@@ -81,6 +93,7 @@ fn rewrite(
             .reader
             .bytes_of(&scanned)
             .map_err(|e| source.name.locate(e, &scanned))?;
+        // An abort marker takes its transaction index entry with it into the new segment.
         files.add(batch.bytes(), aborted_by(&aborted, &scanned.header))?;
         next = scanned.header.last_offset.next();
     }

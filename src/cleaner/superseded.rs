@@ -41,8 +41,8 @@ impl Superseded {
     #[inline]
     pub(super) fn note(&mut self, offset: Offset, replaced: Option<Offset>) {
         if offset <= self.last_noted {
-            // The records inside a replicated batch may repeat an offset. A bit could then stand for two records, so disable the bitmap.
-            // Without words it covers no batch.
+            // The offsets did not increase, which can happen inside a replicated batch. A bit could then stand for two records, so disable
+            // the bitmap. Once `words` is empty, `covers` is false for every batch.
             self.words.clear();
         }
         self.last_noted = offset;
@@ -58,11 +58,12 @@ impl Superseded {
         self.mapped_end = header.last_offset.saturating_next();
     }
 
-    /// Returns whether the bitmap is valid for all records of a batch. The batch must be within the mapped range and within the bitmap.
-    /// It must have magic 2, because an older header lacks the base offset.
-    ///
-    /// It must not be transactional either. Like Kafka, the mapping phase can mistake a committed batch for an aborted one and skip it
-    /// (tests/spec/cleaner.md 5.9). The bits of that batch then stay unset, even if later records supersede its records.
+    /// Returns whether the bitmap is valid for all records of a batch. That requires all of the following:
+    /// - The batch has magic 2, because an older header lacks the base offset.
+    /// - It is not transactional. Like Kafka, the mapping phase can mistake a committed batch for an aborted one and skip it
+    ///   (tests/spec/cleaner.md 5.9). The bits of that batch then stay unset, even if later records supersede its records.
+    /// - It is within the mapped range, `first..mapped_end`.
+    /// - The bitmap is long enough to have a bit for its last offset.
     pub(super) fn covers(&self, header: &BatchHeader) -> bool {
         header.is_v2()
             && !header.attributes.is_transactional()

@@ -25,6 +25,7 @@ pub struct Throttle {
     origin: Stopwatch,
     /// The end of the last booking.
     booked_until: Mutex<Duration>,
+    /// The total time that all threads have waited.
     waited: Mutex<Duration>,
 }
 
@@ -82,6 +83,8 @@ impl Throttle {
     fn book(&self, bytes: u64, now: Duration, age: Duration) -> Duration {
         let seconds = bytes as f64 / self.bytes_per_second;
         let cost = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
+        // The booking may start in the past, which credits the pass with time that it has not used. It never starts before the previous
+        // booking ends.
         let earliest = now.saturating_sub(age.min(CATCH_UP_MAX));
         let mut booked_until = self.booked_until.lock();
         *booked_until = earliest.max(*booked_until).saturating_add(cost);

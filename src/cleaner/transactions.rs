@@ -19,7 +19,7 @@ use crate::types::{Offset, ProducerId};
 /// The state of the transactions in the batches seen so far.
 #[derive(Default)]
 pub struct CleanedTransactions {
-    /// The aborted transactions whose first offset has not been reached yet, lowest first, as that offset and an index into
+    /// The aborted transactions whose first offset has not been reached yet, lowest first. Each item is that offset and an index into
     /// `entries`. The index also distinguishes equal offsets.
     pending: BinaryHeap<Reverse<(Offset, usize)>>,
     /// The entries that `pending` refers to.
@@ -79,6 +79,7 @@ impl CleanedTransactions {
             ongoing.has_data = true;
             return true;
         }
+        // The cleaner stops before any open transaction, so one that was not aborted was committed.
         self.committed.insert(header.producer_id);
         false
     }
@@ -111,6 +112,7 @@ impl CleanedTransactions {
                 },
                 _ => discarded,
             },
+            // The producer is in `committed` only if data of this transaction was seen. Otherwise the marker has nothing left to commit.
             COMMIT => Marker {
                 can_discard: !self.committed.remove(&header.producer_id),
                 aborted: None,
