@@ -41,8 +41,8 @@ pub(crate) struct Corruption {
     pub(crate) header: Option<BatchHeader>,
     /// Whether the range is known to be a single batch.
     pub(crate) is_one_batch: bool,
-    /// Whether the range may contain data that is worth saving: a batch whose CRC matches, but which was skipped. For example, only its
-    /// base offset or its size field is corrupt. The CRC covers neither.
+    /// Whether the range may contain data that is worth saving: a batch that was skipped although its CRC matches. That happens, for
+    /// example, if only its base offset or its size field is corrupt, because the CRC covers neither.
     pub(crate) has_intact_bytes: bool,
     /// Whether the range reaches the end of the file. Stays true after [`Self::without_zeros`].
     pub(crate) is_tail: bool,
@@ -98,8 +98,11 @@ impl Corruption {
             let sector_end = (at + 1).next_multiple_of(SECTOR_BYTES);
             part.resize(to_usize(sector_end.min(self.bytes.end) - at), 0);
             file.read_at(&mut part, at)?;
+            // The first sign: the sector may never have reached the disk.
+            let is_all_zeros = part.iter().all(|&byte| byte == 0);
+            // The second sign: the sector may have been written half filled. It applies only if the batch reaches the end of the sector.
             let ends_sector_with_zero = sector_end <= self.bytes.end && part.ends_with(&[0]);
-            if ends_sector_with_zero || part.iter().all(|&byte| byte == 0) {
+            if is_all_zeros || ends_sector_with_zero {
                 return Ok(true);
             }
             at = sector_end;
@@ -114,7 +117,12 @@ impl Corruption {
     /// known to have had records. The zeros are removed only if the corrupt batch accounts for all offsets of the range below `end`. For
     /// example, if the range starts at offset 10 and its batch has 5 offsets, they are removed if `end` is 15, but not if it is 16.
     pub(crate) fn without_zeros(mut self, file: &Arc<dyn File>, end: Offset) -> Result<Self> {
-        // `check::width` is the number of offsets that a batch covers, according to its header.
+        // The four conditions, in order:
+        // 1. The range reaches the end of the file, where preallocated space is.
+        // 2. It is not yet known to be a single batch. If it is, there are no zeros to remove.
+        // 3. Only zeros follow its first batch.
+        // 4. That batch accounts for all offsets below `end`. `check::width` is the number of offsets that it covers according to its
+        //    header. The header may be corrupt, so at least one is assumed.
         if self.is_tail
             && !self.is_one_batch
             && let Some(batch) = self.batch_before_zeros(file)?
@@ -139,18 +147,20 @@ impl Corruption {
         let position = self.bytes.start;
         // The position after the last non-zero byte of the file.
         let written = written_end(&**file)?;
+        // There is no batch if the range holds only zeros, or is too short for a header.
         if written <= position || self.bytes.end - position < HEADER_BYTES as u64 {
             return Ok(None);
         }
         let mut head = [0; HEADER_BYTES];
         file.read_at(&mut head, position)?;
-        // Parses a header, and returns its batch only if no non-zero byte follows that batch.
+        // Parses a header. Returns its batch only if the batch fits in the range (`check::frame`) and only zeros follow it.
         let parse_if_last = |head: [u8; HEADER_BYTES]| {
             let header = check::frame(&head, self.bytes.end - position).ok()?;
             Some(Scanned { position, header }).filter(|batch| batch.end() >= written)
         };
         let mut scan = BatchScan::headers(Arc::clone(file), self.bytes.clone());
-        // Flip each of the 32 bits of the size field in turn. The CRC check comes last, because it reads the whole batch.
+        // Flip each of the 32 bits of the size field in turn. Accept a size if only zeros follow the batch, the batch itself does not end
+        // in too many zeros, and its CRC matches. The CRC check comes last, because it reads the whole batch.
         for bit in 0..32 {
             let mut flipped = head;
             flipped[SIZE_AT + bit / 8] ^= 1 << (bit % 8);
@@ -161,9 +171,9 @@ impl Corruption {
                 return Ok(Some(batch));
             }
         }
-        // No corrected size gives a valid CRC, so use the stored size, which nothing confirms. Reject it for a control batch unless it is
-        // the size of a transaction marker. Callers conclude from any other size that the batch was not a marker, and would overlook
-        // that a marker was lost.
+        // No corrected size gives a valid CRC, so use the stored size, although it may be wrong. A control batch is returned only if that
+        // is the size of a transaction marker. If it were returned with another size, callers would conclude that it was not a marker,
+        // and could overlook that a marker was lost.
         Ok(parse_if_last(head).filter(|Scanned { header, .. }| {
             !header.attributes.is_control() || END_MARKER_BYTES.contains(&header.size_bytes)
         }))

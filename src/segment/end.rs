@@ -1,7 +1,7 @@
 //! Decides whether the recovery point is known to be the end of a batch in the last segment.
 //!
 //! No CRC covers the base offset of a batch, and the last batch of a log has no successor to compare that offset with. If a batch is
-//! known to end at the recovery point, [`super::BatchReader`] can compare it with the recovery point instead.
+//! known to end at the recovery point, [`super::BatchReader`] can check the last batch's offsets against the recovery point instead.
 
 use std::ops::Range;
 use std::path::Path;
@@ -18,9 +18,11 @@ use crate::types::Offset;
 /// Returns the recovery point if a batch of the last segment provably ended there, otherwise [`Offset::NONE`]. `offsets` is the range
 /// of the segment, which ends at [`Offset::MAX`] for the last one.
 ///
-/// A truncation can leave the recovery point inside an offset gap, where no batch ends. Either of two things proves that one does:
+/// The recovery point is not always the end of a batch, because a truncation can leave it in an offset gap. Either of two things proves
+/// that a batch ends there:
 /// - The shutdown was clean.
 /// - The last time index entry is for the offset just before the recovery point. A time entry always has the last offset of a batch.
+///   This proof is not accepted if klog has recorded that a gap may end at the recovery point (see `may_end_gap`).
 pub(crate) fn proven_end(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -35,6 +37,7 @@ pub(crate) fn proven_end(
     if exists(fs, &dir.with_file_name(marker::FILE))? {
         return Ok(recovery_point);
     }
+    // The last entry of the time index. It stays all zeros if the index is missing or empty.
     let mut stored = [0; ENTRY_BYTES];
     match fs.open(
         &path_of(dir, offsets.start, SegmentFileKind::TimeIndex),
