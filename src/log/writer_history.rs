@@ -7,6 +7,9 @@
 //! too, and detect later that a truncation, a crash or a restore has replaced the record. Offset commits, `klog push` and the index of
 //! record keys do that.
 //!
+//! A *gap* is a range of offsets that the log has skipped, for example in a truncation. The file records gaps too, so that their offsets
+//! are not mistaken for lost or consumed records.
+//!
 //! Below, a *store* is klog's API for applications, and a *send* is an append through it.
 //!
 //! # Why an entry is synced before the first append
@@ -30,9 +33,10 @@
 //! the topic still succeeds, because the application may only want to consume. The first send then reports the error. But a failed sync
 //! of the directory starts a recovery, as it always does.
 //!
-//! A store also runs two other kinds of sync early, so that the first send need not wait for them:
-//! - The first leader epoch. For a new log, it is written before the flush that creates the log, and that flush syncs it. Loading an
-//!   empty log drops the epoch, so declaring the topic stores it again, with two more syncs.
+//! For the same reason, a store runs two other kinds of sync before the first send needs them. Their code is not in this file.
+//! - The checkpoint of the first leader epoch. For a new log, it is written before the flush that creates the log, and that flush syncs
+//!   it. If the log is still empty at the next startup, loading drops the epoch. Declaring the topic then stores it again, with two
+//!   more syncs.
 //! - The directory entry of a new segment. If retention empties a log, it syncs the entry of the segment that it has created.
 
 use std::ops::Range;
@@ -67,6 +71,7 @@ pub(crate) fn copy_writer_history(fs: &dyn FileSystem, from: &Path, to: &Path) -
     if history == read(fs, to)? {
         Ok(())
     } else if history == WriterHistory::default() {
+        // The source has an empty history, which a missing file stands for.
         remove_file_if_exists(fs, &to.join(FILE))?;
         fs.sync_dir(to)
     } else {
@@ -108,15 +113,17 @@ pub(super) fn add_writer(local: &LocalLog, end: Offset) -> Result<()> {
     add(local, &[end])
 }
 
-/// Stores a new writer that skips the offsets of `gap`, so that they are not mistaken for lost or consumed records. The file records a
-/// gap as two consecutive entries of the same writer.
+/// Stores a new writer that skips the offsets of `gap`. The file records a gap as two consecutive entries of the same writer.
 #[cold]
 pub(super) fn add_gap(local: &LocalLog, gap: Range<Offset>) -> Result<()> {
     add(local, &[gap.start, gap.end])
 }
 
 /// Like [`add_gap`], but also records that the offsets from `hole` to `gap.start` have no records. A truncation uses this if the last
-/// remaining batch ends before the truncated offsets start.
+/// remaining batch ends before the truncated offsets start, as it can after a compaction.
+///
+/// For example, a truncation to offset 8 removes a batch that starts at 5, and the last remaining batch ends at offset 1. Then `hole` is
+/// 2 and `gap` is `5..8`.
 #[cold]
 pub(super) fn add_gap_after_hole(local: &LocalLog, hole: Offset, gap: Range<Offset>) -> Result<()> {
     add(local, &[hole, gap.start, gap.end])
@@ -131,8 +138,10 @@ pub(super) fn add_writer_early(local: &LocalLog, end: Offset) -> Result<()> {
     }
     let dir = local.dir();
     let content = with_new_writer(local, &[end])?;
-    // This syncs the new file, but not the directory. The log's cached identity is read from the file, so it is cleared afterwards.
+    // `replace_file_unnamed` syncs and renames the new file, but does not sync the directory. That sync is a separate step here, so
+    // that only its error goes to `record_error`, which takes the log directory offline.
     let replaced = replace_file_unnamed(local.fs(), &dir.join(FILE), &content);
+    // Clear the log's cached copy of the history, which is part of its "identity". The file may have changed even after an error.
     local.forget_identity();
     replaced?;
     local.fs().sync_dir(&dir).map_err(|e| local.record_error(e))
@@ -145,6 +154,7 @@ fn add(local: &LocalLog, starts: &[Offset]) -> Result<()> {
     }
     let content = with_new_writer(local, starts)?;
     let stored = replace_file(local.fs(), &local.dir().join(FILE), &content);
+    // Clear the log's cached copy of the history. The file may have changed even after an error.
     local.forget_identity();
     stored.map_err(|e| local.record_error(e))
 }
