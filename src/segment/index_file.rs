@@ -49,6 +49,7 @@ impl<const N: usize> IndexFile<N> {
             bytes.truncate(read);
             return Ok(is_sane(&bytes).then_some(Self::InMemory(bytes)));
         }
+        // `map` returns `None` if this file system uses no mappings.
         let Some(mapping) = file.map(len)? else {
             let paged = Paged::open(file, to_usize(len) / N, is_sane)?;
             return Ok(paged.map(|paged| Self::Paged(Box::new(paged))));
@@ -106,6 +107,7 @@ fn still_mapped<'m>(mapping: &'m Mapping, file: &dyn File) -> Result<&'m [u8]> {
 #[derive(Debug)]
 pub(super) struct Paged<const N: usize> {
     file: Arc<dyn File>,
+    /// The number of entries in the file.
     count: usize,
     pages: Vec<Page<N>>,
 }
@@ -172,6 +174,7 @@ impl<const N: usize> Paged<N> {
         let bytes = entries.as_flattened_mut();
         let position = (first * N) as u64;
         let is_whole = self.file.read_at(bytes, position)? == bytes.len();
+        // While the file is being opened, the page is not in `pages` yet, and has no CRC to compare with.
         let known = self.pages.get(number);
         if is_whole && known.is_none_or(|page| page.crc == crc32c(bytes)) {
             return Ok(entries);

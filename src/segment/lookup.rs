@@ -1,13 +1,16 @@
 //! Finds the batch that holds an offset, and the run of valid batches that a read returns from there.
 //!
-//! A batch is *dense* if it has magic 2, starts right after the previous batch, and has one record for each of its offsets. Its header
-//! can then be trusted without a CRC check. A batch is *intact* if its CRC matches. A *corrupt range* is a part of the file with no valid
-//! batch; variables call it `lost`. Of the offset index entries, the *floor* is the last one at or below the target offset, and the
-//! *ceiling* is the first one at or above it.
+//! Terms:
+//! - A batch is *dense* if it has magic 2, no offset gap before it, and one record for each of its offsets. Its header can then be
+//!   trusted without a CRC check. [`check::is_dense`] takes a range of offsets: the batch must start at its start, and end within it.
+//! - A batch is *intact* if its CRC matches.
+//! - A *corrupt range* is a part of the file with no valid batch. Variables call it `lost`.
+//! - An offset index entry has the position and the last offset of a batch. The *floor* is the last entry at or below the target offset,
+//!   and the *ceiling* is the first one at or above it. Variables call the two together `around`.
 //!
 //! A lookup tries three methods, the cheapest first:
-//! 1. Read the batch that the next index entry points to, if that batch is likely to hold the offset.
-//! 2. Scan headers from the previous index entry, as long as the batches are dense ([`check::is_dense`]).
+//! 1. Read the batch that the ceiling points to, if that batch is likely to hold the offset.
+//! 2. Scan headers from the floor, as long as the batches are dense.
 //! 3. Use a [`BatchReader`], which handles offset gaps, compacted batches, old formats and corruption.
 //!
 //! Implements tests/spec/log.md 2.11-2.13.
@@ -103,6 +106,7 @@ impl Segment {
                 let derived = ClosedIndexes::in_memory(self.base_offset, offsets, times);
                 let result = search(IndexView::Closed(&derived));
                 let derived = Arc::new(Indexes::Closed(derived.into()));
+                // Keep the derived entries for later searches, unless another thread has replaced the indexes meanwhile.
                 self.indexes.compare_and_swap(&indexes, derived);
                 result
             }
@@ -117,15 +121,15 @@ impl Segment {
         Ok(found.map(|(batch, _)| batch))
     }
 
-    /// As [`Self::translate`], and copies the bytes that the lookup has already read, from the start of the batch on, into `ahead`, so
-    /// that the caller need not read them again. Also returns the number of these bytes.
+    /// As [`Self::translate`], but also saves the caller a read. The lookup has usually read the first bytes of the batch. It copies
+    /// the bytes that it has, from the start of the batch on, into `ahead`, and returns their number with the batch.
     pub fn translate_reading(
         self: &Arc<Self>,
         target: Offset,
         end: u64,
         ahead: &mut [u8],
     ) -> Result<Option<(BatchPosition, usize)>> {
-        // Search the whole segment, and apply `end` afterwards. A batch that `end` divides would otherwise be reported as a torn write.
+        // Search the whole segment, and apply `end` afterwards. A batch that straddles `end` would otherwise be reported as a torn write.
         let found = self.locate(target, Extent::unlimited(end.max(self.size_bytes())), ahead)?;
         let found = found.filter(|(batch, _)| batch.position + u64::from(batch.size_bytes) <= end);
         Ok(found.map(|(batch, held)| (batch, held.min(to_usize(end - batch.position)))))
@@ -167,8 +171,10 @@ impl Segment {
     /// Unlike [`Self::translate`], this does not need the batch's base offset, for which a compressed batch of magic 0 or 1 must be read
     /// completely.
     pub fn position_of(self: &Arc<Self>, target: Offset, end: u64) -> Result<Option<u64>> {
-        // `target` can be among the offsets of a corrupt range and still be after its batch, because those offsets include any gap that
-        // follows the batch. If the header shows that the batch is dense and ends below `target`, use the position after the range.
+        // The offsets of a corrupt range include any offset gap after it. For example, if the corrupt batch has the offsets 10-14 and
+        // the next batch starts at 20, the range has 10-19. The target 17 is then in the range, but after its batch.
+        //
+        // So return the end of the range if it has a header that is dense, and thus trusted, and that ends below `target`.
         let edge = |lost: &Corruption| match lost.header {
             Some(header) if check::is_dense(&header, &(lost.offsets.start..target)) => {
                 lost.bytes.end
@@ -234,7 +240,7 @@ impl Segment {
     }
 
     /// Scans from the last index entry at or below `target` to the first batch or corrupt range that reaches `target`. Also returns the
-    /// scan, whose buffer may already hold the batch.
+    /// scan, whose buffer may already hold the batch. `consumer` names the calling part of klog, which decides what counts as corrupt.
     fn find_below(
         &self,
         around: &OffsetSurroundings,
@@ -249,15 +255,18 @@ impl Segment {
                 return Ok((scan, Step::Batch(scanned)));
             }
         }
+        // The dense batches cover the whole rest of the segment, and none reaches the target.
         if dense.is_complete(&scan) {
             return Ok((scan, Step::End));
         }
+        // The dense scan met something that it cannot judge. Search again with the general reader.
         let mut reader = self.reader_near(scan, target, extent.limit, consumer)?;
         let step = reader.step_to(target)?;
         Ok((reader.into_scan(), step))
     }
 
     /// Returns a reader that starts at or before `target`: at an intact batch that has an offset index entry, or else at position 0.
+    /// The offsets of the batches must be below `limit`.
     pub(crate) fn reader_near(
         &self,
         mut scan: BatchScan,
@@ -277,25 +286,28 @@ impl Segment {
     }
 
     /// Returns the position and base offset of the last indexed batch at or before `target`. The index has no checksum, so an entry is
-    /// used only if the log has a matching batch at its position.
+    /// used only if the log has a matching batch at its position. Otherwise the entry before it is tried, and finally position 0.
     fn confirmed_floor(&self, scan: &mut BatchScan, target: Offset) -> Result<(u64, Offset)> {
-        let mut below = target;
+        // The highest offset that the entry may have. It drops below each entry that is rejected.
+        let mut max_offset = target;
         loop {
-            let Some(entry) = self.with_indexes(|indexes| indexes.floor_offset(below))? else {
+            let Some(entry) = self.with_indexes(|indexes| indexes.floor_offset(max_offset))? else {
                 return Ok((0, self.base_offset));
             };
-            // Normally an entry has the last offset of the batch at its position, and that match confirms it. An older broker wrote one
-            // entry for an append of several batches, so its entries may never match. Rejecting them all would move the start back to
-            // position 0. Once one entry has been rejected (`below < target`), it is therefore enough that the batch of an earlier entry
-            // is intact and ends before the offset of the rejected one.
+            let has_rejected_entry = max_offset < target;
+            // The batch at the entry's position must be intact, and its offsets must be in order and not below the segment's base
+            // offset (`follows`). One of two things must also hold:
+            // - The batch ends with the entry's offset. This is the normal case.
+            // - A later entry was rejected, and the batch ends below that entry's offset. This is for older brokers, which wrote one
+            //   entry for an append of several batches. Their entries may never match, and rejecting all would lead to position 0.
             if let Some(Scanned { position, header }) = scan.intact_at(u64::from(entry.position))?
                 && header.follows(self.base_offset)
                 && (header.last_offset == entry.offset
-                    || (below < target && header.last_offset <= below))
+                    || (has_rejected_entry && header.last_offset <= max_offset))
             {
                 return Ok((position, header.base_offset));
             }
-            below = entry.offset + -1;
+            max_offset = entry.offset + -1;
         }
     }
 
@@ -314,24 +326,26 @@ impl Segment {
             let scan = BatchScan::headers(Arc::clone(&self.file), above.start..end);
             let mut scan = scan.expecting(first_read_bytes(above.end - above.start));
             match scan.next_batch() {
+                // The ceiling's batch ends at or above the target. If it also starts at or below the target, the guess was right.
                 Ok(Some(first))
                     if has_base_offset(&first.header) && first.header.base_offset <= target =>
                 {
                     scan.move_to(first.position);
                     return Ok((scan, around.ceiling));
                 }
-                // Ignore corruption here. The scan from the previous index entry reaches it and reports it.
                 Err(e) if !e.is_corrupt_data() => return Err(e),
+                // The guess is wrong or unconfirmed, or the batch is corrupt. The scan from the floor reaches corruption and reports it.
                 _ => {}
             }
         }
         Ok((self.headers_below(&around, end), around.floor))
     }
 
-    /// Returns the file positions from the first index entry at or above the target to the next entry, if the batch of that first entry
-    /// is likely to hold the target.
+    /// Returns the file positions from the ceiling to the entry after it, if the ceiling's batch is likely to hold the target.
     pub(super) fn likely_range(&self, around: &OffsetSurroundings, end: u64) -> Option<Range<u64>> {
         let below = around.below(end);
+        // `below` has the positions from the floor to the ceiling. It is empty if the ceiling has exactly the target offset. If it holds
+        // only the floor's batch, that batch ends below the target, so the target is in the next batch, which is the ceiling's.
         if below.is_empty() || self.is_single_batch(around, &below) {
             around.above(end)
         } else {
@@ -366,7 +380,8 @@ impl Segment {
         scan.expecting(bytes)
     }
 
-    /// Returns the batch of the next index entry if it holds `target`, and the number of bytes that were read into `ahead`.
+    /// Returns the ceiling's batch if it holds `target`, and the number of bytes that were read into `ahead`. Reads nothing and returns
+    /// `None` if that batch is unlikely to hold the target.
     fn read_indexed_batch(
         &self,
         around: &OffsetSurroundings,
@@ -389,11 +404,12 @@ impl Segment {
         };
         let read = self.file.read_mapped(buffer, range.start)?;
         let read_bytes = buffer.get(..read).unwrap_or_default();
-        // Ignore corruption here. The scan from the previous index entry reaches it and reports it.
+        // `frame` parses the header and checks its size field. Ignore corruption here: the scan from the floor reaches it and reports it.
         let Ok(header) = check::frame(read_bytes, rest) else {
             return Ok(None);
         };
-        // Leave the batch to the other methods if it contradicts the entry, starts after the target or is not dense.
+        // Leave the batch to the other methods if it contradicts the entry, starts after the target or is not dense. The previous batch
+        // has not been read, so the test for density cannot look for an offset gap, and uses the batch's own base offset.
         if header.last_offset != entry.offset
             || target < header.base_offset
             || !check::is_dense(&header, &(header.base_offset..limit))
@@ -422,7 +438,7 @@ impl Segment {
     }
 
     /// Returns the run of valid batches that starts with `first` and ends at or before the position `upto`. `first` must come from
-    /// [`Self::locate`]. If the caller has already read these bytes, it passes them in `held`.
+    /// [`Self::locate`]. If the caller has already read these bytes, it passes them in `held`, from the start of `first` on.
     #[inline]
     pub(crate) fn run_from(
         &self,
@@ -438,6 +454,7 @@ impl Segment {
             has_txns: false,
             is_blocked: false,
         };
+        // Reads the headers from the file if there is no `held`.
         let mut scan = None;
         // The run without its last batch.
         let mut before_last = run;
@@ -472,7 +489,8 @@ impl Segment {
 
     /// Continues a run over offset gaps, old formats and compacted batches, up to a corrupt range.
     fn extend_run(&self, mut run: Run, upto: u64, extent: Extent) -> Result<Run> {
-        // The 8 extra bytes are the offset field of the batch at `upto`, with which the reader confirms the batch before it.
+        // The reader confirms a batch by comparing its last offset with the base offset of the next one. That field has 8 bytes, so
+        // fetch 8 bytes beyond `upto` in the same read.
         let scan = BatchScan::headers(Arc::clone(&self.file), run.end..extent.bytes)
             .mapped()
             .expecting(upto - run.end + 8);

@@ -162,8 +162,8 @@ impl Segment {
         };
         let offset_bytes = read_for_check(&*offsets, offset_index::ENTRY_BYTES)?;
         let time_bytes = read_for_check(&*times, time_index::ENTRY_BYTES)?;
-        let whole = offsets.len()? == offset_bytes.len() as u64;
-        let coverage = if whole {
+        let is_read_whole = offsets.len()? == offset_bytes.len() as u64;
+        let coverage = if is_read_whole {
             Coverage::Whole
         } else {
             Coverage::Ends
@@ -205,8 +205,9 @@ impl Segment {
     pub(super) fn agrees_with(&self, indexes: &ClosedIndexes, coverage: Coverage) -> Result<bool> {
         let indexes = IndexView::Closed(indexes);
         if let Some(last) = indexes.last_offset()? {
-            // If the whole index was read, scan from the entry before the last. That also detects a last entry that points too far: an
-            // earlier batch already reaches its offset, and a lookup would miss that batch.
+            // The last entry could point too far into the file, beyond a batch that already reaches its offset. A lookup would then miss
+            // that batch. To detect this, scan from the entry before the last. If only the ends of the index were read, that entry is
+            // unknown, so only the batch of the last entry is checked.
             let from = match coverage {
                 Coverage::Whole => indexes.search_offsets(|e| e.offset < last.offset)?.before,
                 Coverage::Ends => Some(last),
@@ -216,10 +217,11 @@ impl Segment {
             }
         }
         match indexes.last_time()? {
+            // An empty time index is right if the segment has no batch, or if the timestamp of its first batch is unset.
             None => Ok(!self
                 .first_batch_timestamp()?
                 .is_some_and(TimestampMs::is_some)),
-            // Only the first and last offset entries were read, so finding the batch of the time entry would take a long scan.
+            // Only the first and last offset entries were read, so finding the batch of the time entry would take a long scan. Accept it.
             Some(_) if coverage == Coverage::Ends => Ok(true),
             Some(entry) => Ok(self
                 .header_of(&indexes, entry.offset)?
@@ -251,11 +253,13 @@ impl Segment {
         let position = u64::from(entry.position);
         loop {
             match scan.next_batch() {
+                // A batch before the entry's position must end below the entry's offset.
                 Ok(Some(scanned)) if scanned.position < position => {
                     if scanned.header.last_offset >= entry.offset {
                         return Ok(false);
                     }
                 }
+                // The next batch must start exactly at that position, and end with the offset or follow the gap that contains it.
                 Ok(Some(scanned)) => {
                     let header = &scanned.header;
                     let is_its_batch =
@@ -275,14 +279,16 @@ impl Segment {
         let time_path = self.path(SegmentFileKind::TimeIndex);
         match self.open_sane_indexes(&offset_path, &time_path) {
             Ok(Some(opened)) => return Ok(opened),
+            // The files are invalid. Rebuild the entries below.
             Ok(None) => {}
-            // Another process changed the files while they were read. Rebuild the entries, as for invalid files.
+            // A file is missing, or another process changed it while it was read. Rebuild the entries in this case too.
             Err(e) if e.is_changed_meanwhile() => {}
             Err(e) => return Err(e),
         }
         let (offsets, times) = self.derive_indexes()?.encode();
-        // This runs inside a read, which must not sync. A write that is short of file descriptors may normally sync and close another file
-        // to get one. While the guard exists, this thread's writes get their descriptors as reads do, without a sync.
+        // The writes below run inside a read, and a read must not sync. But if file descriptors are scarce, a write normally frees one by
+        // syncing and closing another file. This guard prevents that: until it is dropped, this thread's writes get their descriptors
+        // as reads do, without a sync.
         let _borrowing = BorrowingWrites::begin();
         // A failed write is no reason to fail the read, because the entries in memory serve as well.
         let _ = overwrite(&*self.fs, &offset_path, &offsets)
@@ -317,6 +323,7 @@ impl Segment {
             &offsets,
         )?;
         overwrite(&*self.fs, &self.path(SegmentFileKind::TimeIndex), &times)?;
+        // Forget what was read from the old files. The next use reads the new ones.
         *self.max_timestamp.lock() = None;
         self.indexes
             .store(Arc::new(Indexes::Closed(OnceCell::new())));
@@ -328,6 +335,7 @@ impl Segment {
     pub(super) fn derive_indexes(&self) -> Result<GrowingIndexes> {
         let derived = self.empty_indexes();
         let mut entries = EntriesDue::new(self.base_offset, self.options.index_interval_bytes);
+        // `Offset::MAX`: no upper limit for the offsets is known. `next_intact` skips corrupt ranges.
         let mut reader = self.reader(Offset::MAX, Consumer::Lookup);
         while let Some(scanned) = reader.next_intact()? {
             entries.add_batch(&derived, &scanned.header, scanned.position);
@@ -340,7 +348,9 @@ impl Segment {
     pub fn into_writer(self: Arc<Self>) -> Result<SegmentWriter> {
         let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
         let growing = match &*self.indexes() {
+            // The entries are already in memory.
             Indexes::Growing(_) => None,
+            // Copy all entries from the files.
             Indexes::Closed(_) => {
                 Some(self.with_indexes(|view| GrowingIndexes::below(capacity, Offset::MAX, &view))?)
             }
@@ -417,7 +427,7 @@ fn read_for_check(file: &dyn File, entry_bytes: usize) -> Result<Vec<u8>> {
     let len = file.len()?;
     let mut bytes;
     if len <= CHECKED_WHOLE_BYTES || !len.is_multiple_of(entry_bytes as u64) {
-        // A file with a partial entry is invalid, so the read need not cover all of a large one.
+        // A large file gets here only if it ends in a partial entry. It is then invalid, so reading its start is enough.
         bytes = vec![0; to_usize(len.min(CHECKED_WHOLE_BYTES + 1))];
         let read = file.read_at(&mut bytes, 0)?;
         bytes.truncate(read);
@@ -437,6 +447,7 @@ fn read_for_check(file: &dyn File, entry_bytes: usize) -> Result<Vec<u8>> {
 /// Decides which batches get index entries while a whole segment is scanned, and adds those entries (tests/spec/log.md 2.15). They
 /// equal the entries of a writer that wrote the segment without a restart.
 pub(super) struct EntriesDue {
+    /// `index.interval.bytes`.
     interval: u64,
     /// The position of the last batch that got an entry.
     last_entry_position: u64,
@@ -453,7 +464,7 @@ impl EntriesDue {
         }
     }
 
-    /// Resumes after the batch at `position`, which already has its entries. The second argument is the last time entry.
+    /// Continues indexes whose last offset entry is for the batch at `position`. The second argument is their last time entry.
     pub(super) fn after(self, position: u64, TimeEntry { timestamp, offset }: TimeEntry) -> Self {
         Self {
             last_entry_position: position,
@@ -474,6 +485,7 @@ impl EntriesDue {
             "batches must be added in file order"
         );
         self.max.update(header);
+        // An entry is due once more than the interval has passed. It stores the position in 32 bits, so a larger position gets none.
         if position - self.last_entry_position > self.interval
             && let Ok(at) = u32::try_from(position)
         {
@@ -489,6 +501,7 @@ impl EntriesDue {
     /// Adds the final time entry of a closed segment, and returns the largest timestamp.
     pub(super) fn finish(self, indexes: &GrowingIndexes) -> MaxTimestamp {
         if self.max.timestamp.is_some() {
+            // The time index reserves its last slot for this entry, so it is added even if the index counts as full.
             indexes.maybe_add_time(self.max.to_entry(), TimeSlot::Reserved);
         }
         self.max

@@ -44,8 +44,8 @@ impl Segment {
             (around.ceiling, above)
         } else {
             let below = around.below(extent.bytes);
-            // Read from the entry below the target. Estimate the target's position by interpolating between that entry and the next. Add
-            // two batches and an eighth as a margin.
+            // Read from `floor`. `below` has the positions from there to `ceiling`. Estimate how far into them the target is, as if every
+            // offset took the same number of bytes. As a margin, add two batches, and then an eighth of the sum.
             let low = around.floor.map_or(self.base_offset, |entry| entry.offset);
             let high = around.ceiling.map_or(extent.limit, |entry| entry.offset);
             let bytes_per_offset =
@@ -54,6 +54,7 @@ impl Segment {
                 bytes_per_offset.saturating_mul(target.0.abs_diff(low.0)) + 2 * batch_bytes as u64;
             (around.floor, below.start..below.start + guess + guess / 8)
         };
+        // The number of readable bytes from the start of the read to the end of the segment.
         let rest = extent.bytes.saturating_sub(range.start);
         // `wanted` is the number of bytes that the buffer should have, and `held` the number that it has. `at` is the position of the
         // current batch in the buffer, and `next` the base offset that this batch must have.
@@ -76,8 +77,10 @@ impl Segment {
                 return Ok(None);
             }
             // Step through the headers in the buffer. If the target's batch is not completely there, the outer loop reads more.
+            // `end` is the position in the buffer after the last batch whose header was parsed.
             let mut end = at;
             while let Some(head) = buffer[..held].get(at..at + HEADER_BYTES) {
+                // `frame` parses the header, and fails if the size field is impossible or the batch exceeds the segment.
                 let Ok(header) = check::frame(head, rest - at as u64) else {
                     return Ok(None);
                 };
@@ -85,6 +88,7 @@ impl Segment {
                     // The index entry has the last offset of the first batch, which gives the base offset to expect.
                     next = entry.offset + -i64::from(header.last_offset_delta());
                 }
+                // Give up if the batch starts after the target, which means that starting at `ceiling` was wrong, or if it is not dense.
                 if target < next || !check::is_dense(&header, &(next..extent.limit)) {
                     return Ok(None);
                 }

@@ -51,6 +51,7 @@ impl Segment {
         let Some(last) = last.and_then(|stored| OffsetEntry::decode(stored, 0, base)) else {
             return Ok(None);
         };
+        // Take the time entries only up to the same batch. The scan adds the later ones again.
         let times = self.leading_entries(
             SegmentFileKind::TimeIndex,
             time_index::ENTRY_BYTES,
@@ -58,6 +59,8 @@ impl Segment {
                 TimeEntry::decode(stored, 0, base).is_some_and(|entry| entry.offset <= last.offset)
             },
         )?;
+        // The entries must be in order and in range (`is_sane`), and the last one of each index must match its batch (`agrees_with`).
+        // `Coverage::Whole` says that `stored` has every entry of the prefix, not only the first and the last.
         let is_sane = self.are_offsets_sane(&offsets) && self.are_times_sane(&times);
         let stored = ClosedIndexes::in_memory(base, offsets, times);
         if !is_sane || !self.agrees_with(&stored, Coverage::Whole)? {
@@ -72,8 +75,8 @@ impl Segment {
         let (Some(batch), Some(time)) = (batch, indexes.last_time()) else {
             return Ok(None);
         };
-        // Only a header of magic 2 is sure to have the base offset. If the batch has a later timestamp than the last time entry, the
-        // time index is incomplete.
+        // The scan needs the batch's base offset, which only a header of magic 2 is sure to have. Also, a time entry is added with each
+        // offset entry if the largest timestamp has increased. So if this batch is later than the last time entry, an entry is missing.
         if !batch.header.is_v2() || batch.header.max_timestamp > time.timestamp {
             return Ok(None);
         }
@@ -85,8 +88,8 @@ impl Segment {
         }))
     }
 
-    /// Returns the offset up to which the time index is known to be complete, even if a crash has shortened its file. That is the offset
-    /// after its last entry, or the base offset if it has none.
+    /// Returns the offset after the last entry of the time index, or the base offset if it has none. A crash may have removed entries
+    /// from the end of the file, so the index is known to be complete only below this offset.
     pub(crate) fn time_index_end(&self) -> Result<Offset> {
         let times =
             self.leading_entries(SegmentFileKind::TimeIndex, time_index::ENTRY_BYTES, |_| {

@@ -6,6 +6,9 @@
 //! The CRC of a batch covers neither its base offset nor its length. The reader therefore checks them against the neighbouring batches,
 //! the segment's offset range and the offset index. [`super::policy`] decides which defects are reported, and [`super::resync`] finds
 //! the next batch after one.
+//!
+//! A base offset that is too low overlaps the previous batch, and is easy to detect. One that is too high looks like an *offset gap*,
+//! which compaction and replication also leave. Such a batch counts as displaced only if other evidence contradicts the gap.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -35,13 +38,14 @@ pub(crate) enum Step {
 pub(crate) struct BatchReader<'s> {
     scan: BatchScan,
     consumer: Consumer,
-    /// The offsets that the remaining batches may have. Ends at [`Offset::MAX`] if the end is unknown.
+    /// The offsets that the remaining batches may have. Starts after the last valid batch. Ends at [`Offset::MAX`] if the end is unknown.
     allowed: Range<Offset>,
     /// An offset at which a batch is known to end, or -1.
     recovery_point: Offset,
     /// The segment, if its index file may be used to find the next batch after a defect.
     segment: Option<&'s Segment>,
-    /// The segment, if base offsets are checked against its offset index and that index has entries left.
+    /// The same segment, for a second use of its index: checking the base offsets of intact batches. `None` if the consumer does not ask
+    /// for that check, or once the reader has passed the last entry.
     indexed: Option<&'s Segment>,
     /// The next offset index entry, as found by the last search.
     next_entry: Option<OffsetEntry>,
@@ -78,7 +82,7 @@ impl<'s> BatchReader<'s> {
         allowed: Range<Offset>,
         consumer: Consumer,
     ) -> Self {
-        // A consumer that checks every CRC needs whole batches. The value in `Defect::Crc` does not affect the action.
+        // `Action::Report` for a CRC defect means that the consumer checks every CRC, so it needs whole batches. The 0 is a placeholder.
         let scan = match consumer.action(Defect::Crc(0)) {
             Action::Report => BatchScan::new(Arc::clone(file), 0..len),
             _ => BatchScan::headers(Arc::clone(file), 0..len),
@@ -133,9 +137,8 @@ impl<'s> BatchReader<'s> {
             return Ok(Step::End);
         }
         let position = self.scan.position();
-        // The first batch after a corrupt range always gets a CRC check.
-        let is_in_doubt = self.resumed == Some(position);
-        Ok(match self.examine(position, is_in_doubt)? {
+        let follows_corruption = self.resumed == Some(position);
+        Ok(match self.examine(position, follows_corruption)? {
             Ok(scanned) => {
                 debug_assert!(
                     scanned.header.follows(self.allowed.start),
@@ -186,33 +189,41 @@ impl<'s> BatchReader<'s> {
         }
     }
 
-    /// Validates the batch at `position`, and returns it or its defect. `is_in_doubt` forces a CRC check.
+    /// Validates the batch at `position`, and returns it or its defect. `follows_corruption` is true for the first batch after a corrupt
+    /// range. That batch always gets a CRC check, and the records lost in the range may explain an offset gap before it.
     fn examine(
         &mut self,
         position: u64,
-        is_in_doubt: bool,
+        follows_corruption: bool,
     ) -> Result<std::result::Result<Scanned, Defect>> {
+        // `frame_at` parses the header. It finds a defect if the size field is impossible or the batch is incomplete.
         let scanned = match self.scan.frame_at(position)? {
             Ok(scanned) => scanned,
             Err(defect) => return Ok(Err(defect)),
         };
         let header = &scanned.header;
-        let misplaced = check::placement(header, &self.allowed);
+        // The defect, if any, in the fields that the CRC does not cover: offsets outside `allowed`, or an unknown magic.
+        let placement_defect = check::placement(header, &self.allowed);
         let crc = Defect::Crc(header.crc);
-        let needs_crc = self.consumer.action(crc) == Action::Report
-            || is_in_doubt
-            || misplaced.is_some()
+        let checks_every_crc = self.consumer.action(crc) == Action::Report;
+        // A CRC check reads the whole batch. The other consumers therefore run it only if the header is in doubt: it follows a corrupt
+        // range, it has a defect, or the next batch does not confirm it.
+        let needs_crc = checks_every_crc
+            || follows_corruption
+            || placement_defect.is_some()
             || !self.is_confirmed(&scanned)?;
         if needs_crc && !self.scan.has_valid_crc(&scanned)? {
             return Ok(Err(crc));
         }
         let has_gap = header.base_offset > self.allowed.start;
+        // The batch is displaced if the check of the previous batch has already blamed it, or if the evidence contradicts its gap.
         if self.disputed == Some(position)
-            || (has_gap && self.is_displaced(&scanned, is_in_doubt)?)
+            || (has_gap && self.is_displaced(&scanned, follows_corruption)?)
         {
             return Ok(Err(Defect::Displaced(header.base_offset)));
         }
-        Ok(match misplaced {
+        // As in Kafka, some consumers accept an unknown magic, or offsets beyond the end of the segment.
+        Ok(match placement_defect {
             Some(defect) if self.consumer.action(defect) != Action::Accept => Err(defect),
             _ => Ok(scanned),
         })
@@ -225,6 +236,7 @@ impl<'s> BatchReader<'s> {
     /// header would be that of a marker with one bit flipped.
     fn is_confirmed(&self, scanned: &Scanned) -> Result<bool> {
         let header = &scanned.header;
+        // The base offset of the next batch. After the last batch, the end of the allowed offsets takes its place.
         let next = self
             .scan
             .offset_field_at(scanned.end())?
@@ -235,14 +247,17 @@ impl<'s> BatchReader<'s> {
     }
 
     /// Decides whether an offset gap before a batch comes from a corrupt base offset. Compaction and replication leave legal gaps.
+    ///
+    /// For example, the previous batch ends at 9, this one claims 74-78, and the next has 15-19. This batch is out of order with the next
+    /// one, and its five offsets would fit at 10-14, so it is displaced.
     fn is_displaced(&mut self, scanned: &Scanned, follows_corruption: bool) -> Result<bool> {
         let header = &scanned.header;
         let from = self.allowed.start;
         // `check::slack` is the number of offsets that a range has to spare if the batch is placed in it. It is negative if the range is
         // too small.
         //
-        // The batch is displaced if its index entry says that it ends below its own base offset, and it would fit between the previous
-        // batch and that end.
+        // First ask the index. The batch is displaced if it has an entry, it has magic 2 (so that the header has its true base offset and
+        // width), the entry's last offset is below that base offset, and the batch would fit between the previous batch and that offset.
         if let Some(last) = self.indexed_offset(scanned.position)?
             && header.is_v2()
             && last < header.base_offset
@@ -250,32 +265,35 @@ impl<'s> BatchReader<'s> {
         {
             return Ok(true);
         }
-        // The gap is legal if the next batch starts after this one.
+        // The usual case, which needs no CRC check: the gap is legal if this batch is within the allowed offsets, and the next batch
+        // starts at a higher offset than this one ends.
         let following = self.scan.offset_field_at(scanned.end())?;
         let is_inside = check::placement(header, &self.allowed).is_none();
         if is_inside && following.is_some_and(|next| next > header.last_offset) {
             return Ok(false);
         }
+        // Otherwise the next batch is evidence only if it is intact. A second scan reads it, so that the reader's buffer stays as it is.
         let mut probe = self.scan.probe();
         let Some(next) = probe.intact_at(scanned.end())? else {
             return Ok(self.is_last_displaced(header, follows_corruption));
         };
         let slack = check::slack(header, &(from..next.header.base_offset));
-        // Do not blame this batch if the two do not overlap, if the next is a duplicate of it, or if it could not precede the next anyway.
+        // Do not blame this batch if the next one starts after it, if the next one is a duplicate of it, or if it would not fit before
+        // the next one even without the gap.
         if next.header.base_offset > header.last_offset || next.header == *header || slack < 0 {
             return Ok(false);
         }
-        // The two batches overlap, and this one would fit into the gap before the next, so it is reported. But the next one could be the
-        // displaced one instead, if it would fit between this batch and `bound`. It is then reported too.
-        //
-        // There is one exception. If nothing bounds the offsets, any batch fits after this one, which proves little. If this batch also
-        // fills its gap exactly (`slack == 0`), it alone is blamed.
+        // The two batches conflict, and moving this one down would resolve that, so it is reported. But moving the next one up may
+        // resolve it too. If the next one would fit between this batch and `bound`, either could be displaced, and both are reported.
         let bound = probe
             .intact_at(next.end())?
             .map_or(self.allowed.end, |third| third.header.base_offset);
         let fits_after =
             check::slack(&next.header, &(header.last_offset.saturating_next()..bound)) >= 0;
-        if fits_after && (slack > 0 || bound < Offset::MAX) {
+        // Without a bound any batch fits, which proves little. If this batch also fills the space before the next one exactly, it is the
+        // far better suspect, and it alone is reported.
+        let is_clearly_this_batch = bound == Offset::MAX && slack == 0;
+        if fits_after && !is_clearly_this_batch {
             self.disputed = Some(next.position);
         }
         Ok(true)
@@ -288,9 +306,11 @@ impl<'s> BatchReader<'s> {
             return header.last_offset >= self.allowed.end
                 && check::slack(header, &self.allowed) >= 0;
         }
-        // Otherwise this is the end of the log, and only the recovery point is evidence. The batch is displaced if, without the gap, it
-        // would end exactly at the recovery point, and its base offset differs from the expected one in a single bit. But if a corrupt
-        // range precedes the batch, the records lost there are the better explanation for the gap.
+        // Otherwise this is the end of the log, and only the recovery point is evidence. The batch is displaced if all of these hold:
+        // - No corrupt range precedes it. The records lost there would be the better explanation for the gap.
+        // - It has magic 2, so its header says how many offsets it covers.
+        // - Without the gap, it would end exactly at the recovery point.
+        // - Its base offset differs from the expected one in a single bit, so one flipped bit explains the gap.
         !follows_corruption
             && header.is_v2()
             && check::slack(header, &(self.allowed.start..self.recovery_point)) == 0
@@ -306,6 +326,7 @@ impl<'s> BatchReader<'s> {
                 .is_none_or(|e| u64::from(e.position) < position)
         {
             let is_before = |e: OffsetEntry| u64::from(e.position) < position;
+            // `at` is the first entry at or after `position`.
             self.next_entry = segment
                 .with_indexes(|view| view.search_offsets(is_before))?
                 .at;
@@ -326,6 +347,7 @@ impl<'s> BatchReader<'s> {
             .resync
             .take()
             .unwrap_or_else(|| Box::new(Resync::new(&self.scan)));
+        // The defective batch, if its header can be parsed.
         let first = self.scan.frame_at(start)?.ok();
         let segment = self.segment;
         // The index is only extra evidence, so a failure to read it counts as a missing entry.
@@ -337,6 +359,7 @@ impl<'s> BatchReader<'s> {
         let mut is_one_batch;
         // `next` is the offset at which valid batches resume, or `None` if the corrupt range reaches the end of the scan.
         let next = loop {
+            // `boundary` is where the next batch seems to start. `is_batch_end` says that the batch at `at` is known to end there.
             let (boundary, is_batch_end) = resync.next_boundary(at, &self.allowed, &is_indexed)?;
             debug_assert!(
                 at < boundary && boundary <= self.scan.end(),
@@ -348,8 +371,9 @@ impl<'s> BatchReader<'s> {
             if self.scan.rest_bytes() == 0 {
                 break None;
             }
-            // If the next header confirms the offsets of the corrupt batch, report that batch on its own, even if the next is corrupt too.
-            // A consumer that delivers records gets a separate report for each corrupt batch whose offsets are known.
+            // A consumer that delivers records gets a separate report for each corrupt batch whose offsets are known. The range then
+            // ends here, even if the next batch is corrupt too. The offsets are known if the batch ends at this boundary, they are
+            // within `allowed`, the next base offset continues them, and that base offset is part of a header of magic 2.
             if let Some(first) = first
                 && self.consumer.delivers()
                 && first.end() == at
@@ -363,7 +387,7 @@ impl<'s> BatchReader<'s> {
                 self.allowed.start = first.header.last_offset.next();
                 break Some(self.allowed.start);
             }
-            // `true` forces a CRC check. If this batch is defective too, it joins the corrupt range and the search continues.
+            // `true`: this batch follows corruption. If it is defective too, it joins the corrupt range and the search continues.
             if let Ok(next) = self.examine(at, true)? {
                 // This decompresses a wrapper of magic 0 or 1. If that fails, the offset in its header is the best that is known.
                 let base = self.scan.base_offset_of(&next);
@@ -371,11 +395,13 @@ impl<'s> BatchReader<'s> {
                 break Some(base.unwrap_or(next.header.base_offset));
             }
         };
+        // Whether the range may hold data that is worth saving: a batch that was skipped although its CRC matches.
         let has_intact_bytes = resync.take_skipped_intact();
         self.resync = Some(resync);
         Ok(Corruption {
             defect,
             bytes: start..at,
+            // `max` keeps the range from being reversed, for example after accepted batches have passed `allowed.end`.
             offsets: from..next.unwrap_or(self.allowed.end).max(self.allowed.start),
             header: first
                 .filter(|first| first.end() == at)
@@ -390,6 +416,7 @@ impl<'s> BatchReader<'s> {
 /// The fast path of lookups: a scan of *dense* batches ([`check::is_dense`]), which have magic 2, no offset gap before them and one
 /// record for each offset. It stops at the first other batch, and the caller then switches to a [`BatchReader`].
 pub(super) struct DenseScan {
+    /// The next batch must start at the start of this range, and end within it. Ends at [`Offset::MAX`] if the end is unknown.
     allowed: Range<Offset>,
     /// The index entry of the first batch, unless the scan starts at the start of the segment.
     entry: Option<OffsetEntry>,
@@ -417,7 +444,8 @@ impl DenseScan {
         Ok(Some(scanned))
     }
 
-    /// Returns whether the scan has reached the end of the segment, both in bytes and in offsets.
+    /// Returns whether the scan has reached the end of the segment, both in bytes and in offsets. If the end offset is unknown, the
+    /// bytes alone decide.
     pub(super) fn is_complete(&self, scan: &BatchScan) -> bool {
         scan.rest_bytes() == 0 && (self.allowed.is_empty() || self.allowed.end == Offset::MAX)
     }
@@ -442,6 +470,7 @@ impl Segment {
         let file = self
             .fs
             .open(&self.path(SegmentFileKind::OffsetIndex), OpenMode::Read)?;
+        // A binary search by position, directly in the file.
         let mut slots = 0..file.len()? / ENTRY_BYTES as u64;
         while !slots.is_empty() {
             let slot = slots.start.midpoint(slots.end);
@@ -453,7 +482,7 @@ impl Segment {
                 Some((position, offset)) if position == batch.position => {
                     return Ok(offset == batch.header.last_offset);
                 }
-                // Preallocated slots at the end are zero.
+                // A position of 0 marks a preallocated slot. These are at the end of the file, so the search continues before them.
                 Some((position @ 1.., _)) if position < batch.position => slots.start = slot + 1,
                 _ => slots.end = slot,
             }

@@ -46,10 +46,12 @@ pub struct Recovery {
 /// The result of checking the batches of a segment. Nothing has been changed yet.
 #[derive(Debug)]
 pub struct Verified {
+    /// The index entries of the valid batches.
     indexes: Indexes,
     max_timestamp: MaxTimestamp,
+    /// The position after the last valid batch.
     valid_bytes: u64,
-    /// Whether all batches are known to be on disk: they end exactly at the last synced offset, and at most zeros follow.
+    /// Whether the scan needed no sync: the batches end exactly at the last synced offset, and at most zeros follow.
     pub(crate) is_synced: bool,
     /// The corruption that ended the valid batches before the end of the file, if any.
     pub(crate) corruption: Option<Box<Corruption>>,
@@ -93,7 +95,7 @@ impl Segment {
         self.verify_after(self.empty_prefix(), limit, recovery_point, None, on_batch)
     }
 
-    /// As [`Self::verify_within`], for the batches after `prefix`, the first part of the segment whose index entries are loaded.
+    /// As [`Self::verify_within`], but skips `prefix`: the first batches of the segment, whose index entries are already loaded.
     ///
     /// Recovery must not accept batches that are only in the page cache. After a failed sync, the cache can hold batches that the disk
     /// lacks. The file is therefore normally synced and dropped from the cache first, so that the batches are read from the disk.
@@ -108,8 +110,9 @@ impl Segment {
         mut synced_below: Option<Offset>,
         mut on_batch: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
-        // If the synced records end within the prefix, any batch after the prefix is unsynced. If there is one (its header is not all
-        // zeros), sync at once. Otherwise the scan would read that batch twice, before and after the sync.
+        // The scan starts at the position `prefix.position` and the offset `prefix.offset`. If the synced records end at or before that
+        // offset, any batch that the scan finds is unsynced. So if a batch starts there (the bytes are not all zeros), give up
+        // `synced_below` now. The scan would otherwise read that batch twice, before and after the sync.
         if synced_below.is_some_and(|synced| synced <= prefix.offset) {
             let mut head = [0; HEADER_BYTES];
             self.file.read_at(&mut head, prefix.position)?;
@@ -121,8 +124,10 @@ impl Segment {
         if synced_below.is_none() {
             self.file.drop_cache()?;
         }
+        // `entries` decides which batches get index entries, and adds them to the in-memory indexes, `growing`.
         let growing = &prefix.indexes;
         let mut entries = prefix.entries;
+        // Creates a reader of the positions `bytes`, whose batches must not start below the offset `first`.
         let reader_of = |bytes, first: Offset| {
             let scan = BatchScan::new(Arc::clone(&self.file), bytes);
             BatchReader::new(scan, first..limit, Consumer::Recovery)
@@ -131,6 +136,7 @@ impl Segment {
         };
         let mut reader = reader_of(prefix.position..self.size_bytes(), prefix.offset);
         let mut valid_bytes = prefix.position;
+        // The positions that were last read a second time because another process had changed them.
         let mut retried = None;
         let corruption = loop {
             let next_offset = reader.next_offset();
@@ -144,10 +150,12 @@ impl Segment {
                 reader = reader_of(valid_bytes..self.size_bytes(), next_offset);
                 continue;
             }
-            // If this process only reads, the process that writes the log may have changed the end of the last segment meanwhile. The
-            // last segment is the one without a `limit`. Read the rest of it again, but only once for the same range of bytes.
+            // If this process only reads, another process may be writing the last segment. The scan can then stop at what only looks like
+            // corruption or an error. If the file has changed there, read the rest again. Do so only once for the same range of bytes, so
+            // that the loop ends.
             let has_stopped = !matches!(step, Ok(Step::Batch(_)));
-            if has_stopped && limit == Offset::MAX && self.adopt_changed_tail(&step, valid_bytes)? {
+            let is_last_segment = limit == Offset::MAX;
+            if has_stopped && is_last_segment && self.adopt_changed_tail(&step, valid_bytes)? {
                 let rest = valid_bytes..self.size_bytes();
                 if retried.as_ref() != Some(&rest) {
                     retried = Some(rest.clone());
@@ -161,6 +169,7 @@ impl Segment {
                 Step::End => break None,
             };
             let last_offset = scanned.header.last_offset;
+            // An index entry stores an offset as its distance from the base offset, in 31 bits.
             if last_offset.relative_to(self.base_offset).is_none() {
                 return Err(Error::new(
                     ErrorKind::SegmentOverflow,
@@ -190,7 +199,9 @@ impl Segment {
     fn agrees_with_sync(&self, step: &Result<Step>, from: Offset, synced: Offset) -> Result<bool> {
         Ok(match step {
             Ok(Step::Batch(scanned)) => scanned.header.last_offset < synced,
+            // The batches must not end before the synced records do.
             Ok(Step::End) => from == synced,
+            // The reader reports preallocated zeros after the last batch as corrupt. Here they count as the end of the file.
             Ok(Step::Corrupt(lost)) => from == synced && lost.is_zero_tail(&*self.file)?,
             // The caller reports the error.
             Err(_) => true,
@@ -203,6 +214,7 @@ impl Segment {
     fn adopt_changed_tail(&self, step: &Result<Step>, position: u64) -> Result<bool> {
         let rest = position..self.size_bytes();
         match step {
+            // The read found bytes missing. That is harmless if the file now ends within `rest`, so that no valid batch was removed.
             Err(e) if e.is_changed_meanwhile() => {
                 // This returns the current length of the file. A read-only open otherwise keeps the length that it saw first.
                 let len = self.file.take_in_growth()?;
@@ -211,7 +223,8 @@ impl Segment {
                 }
                 Ok(rest.contains(&len))
             }
-            // Valid batches follow the corrupt bytes. The writer may have completed a batch here since they were read, so read again.
+            // Valid batches follow the corrupt bytes. The scan may have read these bytes before the writer stored a batch in them, and
+            // the later ones afterwards. Assume so if a new read finds a batch with a valid CRC at `position`.
             Ok(Step::Corrupt(lost)) if !lost.is_tail => {
                 let mut again = BatchScan::headers(Arc::clone(&self.file), rest);
                 Ok(again.intact_at(position)?.is_some())

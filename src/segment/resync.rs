@@ -3,11 +3,16 @@
 //! A batch is *intact* if its CRC matches. That alone does not prove that it is a batch of the log, because a record value can itself
 //! contain an intact batch. The evidence for a boundary, strongest first:
 //!
-//! 1. The CRC of the corrupt batch matches at its *stated length*, the one in its size field, or at that length with one bit flipped.
+//! 1. The CRC of the corrupt batch matches, so the defect is in a field that the CRC does not cover, such as the base offset or the size.
+//!    The CRC is tried at the *stated length*, the one in the size field. In case a bit of that field has flipped, it is also tried at
+//!    each length that differs in one bit.
 //! 2. A batch starts at the stated length.
 //! 3. A byte-by-byte search finds a *run* of consecutive batches, and the run is *top-level*: it belongs to the log, and is not the value
 //!    of a record in the corrupt batch. An index entry for one of its batches proves that. Otherwise the bytes before and after the run
 //!    decide, because a record value has its length before it and the rest of its record after it.
+//!
+//! A header is *plausible* if its fields pass the cheap checks of `is_plausible`. [`check::placement`] is one of them: it returns `None`
+//! if the offsets are within the allowed range and the magic is known.
 
 use std::ops::Range;
 
@@ -20,7 +25,7 @@ use crate::types::Offset;
 
 /// The number of bytes that are searched at a time.
 const WINDOW_BYTES: usize = 64 * 1024;
-/// A run of batches of at least this length is never treated as a record value.
+/// A run of batches of at least this length is followed no further, and is not treated as a record value.
 const LONG_RUN_BYTES: u64 = 16 << 20;
 /// The size of a disk sector. A write that never reached the disk leaves at least this many zeros.
 const SECTOR_BYTES: usize = 512;
@@ -29,7 +34,8 @@ const SECTOR_BYTES: usize = 512;
 pub(super) struct Resync {
     /// A second scan of the same file, so that the search does not disturb the reader's own.
     probe: BatchScan,
-    /// The number of bytes that may still be checksummed. Without a bound, a crafted file would take quadratic time.
+    /// The number of bytes that may still be checksummed. Without a bound, a crafted file would take quadratic time. Once the budget
+    /// is used up, the byte-by-byte search finds nothing more.
     budget: u64,
     /// See [`Self::take_skipped_intact`].
     skipped_intact: bool,
@@ -63,8 +69,10 @@ impl Resync {
         let read = self.probe.head_at(start)?;
         head[..read.len()].copy_from_slice(read);
         let size = u32::from_be_bytes([0, 1, 2, 3].map(|i| head[SIZE_AT + i]));
+        // The corrupt batch with its stated length, or `None` if that length is impossible or reaches beyond the file.
         let stated = self.probe.frame_at(start)?.ok();
-        // Evidence 1: the CRC matches at the stated length, or with one bit of it flipped.
+        // Evidence 1: the CRC matches at the stated length (`flipped` is 0), or with one bit of it flipped. A changed length is only a
+        // guess, so it must lead to another batch or to the end of the file before its CRC is computed.
         for flipped in std::iter::once(0).chain((0..32).map(|bit| 1 << bit)) {
             if let Some(batch) = self.resized(head, start, size ^ flipped)
                 && (flipped == 0 || self.is_boundary(batch.end(), allowed)?)
@@ -74,18 +82,18 @@ impl Resync {
                 return Ok((batch.end(), true));
             }
         }
-        // The corrupt batch may be a torn write, whose header is correct but whose end is missing. Assume so if the header has magic 2 and
-        // the expected base offset. A run that ends within the stated length may then be one of the batch's record values, so the search
-        // below accepts only a run that ends after `claimed_end`.
-        let plausible =
-            BatchHeader::parse(&head).filter(|h| h.magic == 2 && h.base_offset == allowed.start);
-        let claimed_end = plausible.map_or(start, |h| start + u64::from(h.size_bytes));
         // Evidence 2: a batch starts at the stated length.
         if let Some(stated) = stated
             && self.is_boundary(stated.end(), allowed)?
         {
             return Ok((stated.end(), true));
         }
+        // The corrupt batch may be a torn write, whose header is correct but whose end is missing. Assume so if the header has magic 2 and
+        // the expected base offset. `claimed_end` is then the end of its stated length. A run that ends there or earlier may be one of
+        // the batch's record values, and is not accepted. For any other header `claimed_end` is `start`, which rules out no run.
+        let torn_header =
+            BatchHeader::parse(&head).filter(|h| h.magic == 2 && h.base_offset == allowed.start);
+        let claimed_end = torn_header.map_or(start, |h| start + u64::from(h.size_bytes));
         // Evidence 3: search for an intact batch.
         let mut from = start + 1;
         while let Some(found) = self.next_candidate(from, allowed)? {
@@ -93,7 +101,8 @@ impl Resync {
             if !self.is_intact(&found)? {
                 continue;
             }
-            // Perhaps only the size field is corrupt, and the batch ends here. That field excludes the first 12 bytes of a batch.
+            // Perhaps only the size field is corrupt, in several bits, and the corrupt batch ends where `found` starts. That is so if
+            // `found` continues its offsets, and its CRC matches at this length. The size field excludes the first 12 bytes of a batch.
             let own_size = u32::try_from((found.position - start).saturating_sub(12)).unwrap_or(0);
             if let Some(batch) = self.resized(head, start, own_size)
                 && found.header.base_offset == batch.header.last_offset.saturating_next()
@@ -102,7 +111,8 @@ impl Resync {
                 self.skipped_intact = true;
                 return Ok((found.position, true));
             }
-            // Accept the batches found only if they are not a record value. Otherwise continue the search after them.
+            // Accept the run that starts with `found` only if it is top-level and reaches beyond a possible torn write. Otherwise treat it
+            // as a record value, and continue the search after it.
             let (run_end, is_top_level) = self.follow_run(start, found, allowed.end, is_indexed)?;
             if is_top_level && run_end > claimed_end {
                 return Ok((found.position, false));
@@ -113,7 +123,7 @@ impl Resync {
         Ok((self.probe.end(), false))
     }
 
-    /// Returns the batch at `start` as it would be with another size field.
+    /// Returns the batch at `start` as it would be with another size field, or `None` if that size is too small or exceeds the file.
     fn resized(&self, mut head: [u8; HEADER_BYTES], start: u64, size: u32) -> Option<Scanned> {
         head[SIZE_AT..SIZE_AT + 4].copy_from_slice(&size.to_be_bytes());
         let header = check::frame(&head, self.probe.end() - start).ok()?;
@@ -160,13 +170,16 @@ impl Resync {
         let end = self.probe.end();
         while from < end && self.budget > 0 {
             let window = self.probe.window_at(from, WINDOW_BYTES)?;
+            // No further window follows if this one reaches the end, or is too short for the search to advance.
             let is_last = from + window.len() as u64 == end || window.len() <= HEADER_BYTES;
             // The number of positions to try. The next window repeats the last bytes, in which a header would be incomplete.
             let starts = window.len() - if is_last { 0 } else { HEADER_BYTES };
+            // A window of zeros holds no header, because a size field is never 0.
             let is_zero = window == &ZEROS[..window.len()];
             let candidates = if is_zero { 0 } else { starts };
             for i in 0..candidates {
                 let position = from + i as u64;
+                // The cheapest test comes first: a known magic, then a possible size field, then the other fields.
                 if window.get(i + MAGIC_AT).is_some_and(|magic| *magic <= 2)
                     && let Ok(header) = check::frame(&window[i..], end - position)
                     && is_plausible(&header, allowed)
@@ -181,7 +194,7 @@ impl Resync {
             from += starts as u64;
             if is_zero {
                 // Skip the hole at the end of a preallocated file. Resume a little before the next data, because a header can start
-                // with zeros.
+                // with zeros. `written_from` returns the position at which the hole ends, or `None` if no data follows.
                 let written = self.probe.file().written_from(from)?.unwrap_or(end);
                 from = from.max(written.saturating_sub(HEADER_BYTES as u64));
             }
@@ -193,18 +206,19 @@ impl Resync {
     fn records_end_at(&mut self, start: u64, position: u64) -> Result<bool> {
         let mut at = start + HEADER_BYTES as u64;
         while at < position && self.budget > 0 {
-            // A record has at least 6 bytes after its length.
+            // A record starts with its length, a varint of `prefix` bytes. At least 6 bytes follow that.
             let Ok((len @ 6.., prefix)) = read_varint(self.probe.head_at(at)?) else {
                 return Ok(false);
             };
             at += prefix as u64 + u64::from(len.unsigned_abs());
+            // Nothing is checksummed here, but the bytes read count against the budget, so that this walk is bounded too.
             self.budget = self.budget.saturating_sub(HEADER_BYTES as u64);
         }
         Ok(at == position)
     }
 
     /// Follows consecutive batches from `first` on. Returns where they end, and whether they are *top-level*: batches of the log,
-    /// not the value of a record in the corrupt batch at `start`.
+    /// not the value of a record in the corrupt batch at `start`. The offsets of the run must be below `limit`.
     fn follow_run(
         &mut self,
         start: u64,
@@ -223,6 +237,7 @@ impl Resync {
         let mut last = first;
         while last.end() < self.probe.end() && last.end() - first.position < LONG_RUN_BYTES {
             // An index entry proves that the run is top-level. Each check reads the index file, so only the first batches are checked.
+            // The run is then followed no further, and is taken to reach the end of the file.
             if last.position - first.position < WINDOW_BYTES as u64 && is_indexed(&last) {
                 return Ok((self.probe.end(), true));
             }
@@ -240,9 +255,10 @@ impl Resync {
                     if is_zeroed || rest.starts_with(&expected.0.to_be_bytes()) {
                         return Ok((last.end(), true));
                     }
-                    // The run is also top-level if its last batch is corrupt, if an intact batch with unexpected offsets follows, or if
-                    // the records of the corrupt batch end where the run starts. These checks use up the budget, so each runs only if
-                    // the previous ones have found nothing.
+                    // Three more signs of a top-level run. They use up the budget, so each is checked only if the previous ones fail:
+                    // - The last batch of the run is corrupt, so it is itself the corrupt batch at which the run ends.
+                    // - An intact batch with unexpected offsets follows, and not the rest of a record.
+                    // - The records of the corrupt batch at `start` end exactly where the run starts, so the run is in none of them.
                     let is_top_level = !self.is_intact(&last)?
                         || matches!(next, Ok(next) if self.is_intact(&next)?)
                         || self.records_end_at(start, first.position)?;
@@ -250,12 +266,16 @@ impl Resync {
                 }
             }
         }
+        // The run reaches the end of the file, so no rest of a record follows it, or it is too long to count as a value.
         Ok((last.end(), true))
     }
 }
 
-/// Returns whether a header is plausible enough to check its CRC. No batch is more than 2^32 offsets away from the previous one in its
-/// segment.
+/// Returns whether a header is plausible enough to check its CRC. All of these must hold:
+/// - Its offsets are within `allowed`, and its magic is known.
+/// - It ends less than 2^32 offsets after the previous batch, as every batch of the same segment does.
+/// - Its compression codec is known.
+/// - With magic 2, its record count is between 0 and the number of offsets that it covers ([`check::width`]).
 fn is_plausible(header: &BatchHeader, allowed: &Range<Offset>) -> bool {
     check::placement(header, allowed).is_none()
         && header.last_offset - allowed.start < 1 << 32

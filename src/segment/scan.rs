@@ -189,6 +189,7 @@ impl BatchScan {
     /// Returns the offset in the first 8 bytes of the batch at `position`, or `None` if fewer bytes remain. Does not change the buffer.
     pub(crate) fn offset_field_at(&self, position: u64) -> Result<Option<Offset>> {
         let mut field = [0; 8];
+        // Take the field from the buffer if it is there. Otherwise read it from the file, unless the scan or the file ends first.
         if let Some(held) = self.held_from(position).first_chunk() {
             field = *held;
         } else if position + 8 > self.end || self.file.read_at(&mut field, position)? < 8 {
@@ -339,12 +340,14 @@ impl BatchScan {
         Ok(rest.get(..len).unwrap_or(rest))
     }
 
-    /// Refills the buffer so that it starts at `position`. Bytes that are already buffered are not read again.
+    /// Refills the buffer so that it starts at `position`, with `len` bytes or one chunk, whichever is more. Reads nothing beyond the end
+    /// of the scan. Bytes that are already buffered are not read again.
     fn fill(&mut self, position: u64, len: usize) -> Result<()> {
         debug_assert!(
             self.held <= self.buffer.len(),
             "the held bytes must be in the buffer"
         );
+        // If `position` is within the buffer, move the bytes from there on to its start.
         let kept_from = position
             .checked_sub(self.buffer_at)
             .map(to_usize)
@@ -356,7 +359,8 @@ impl BatchScan {
             }
             None => 0,
         };
-        // A read close to the previous one means that the batches are small, so larger reads save system calls.
+        // A read close to the previous one means that the batches are small, so larger reads save system calls. "Close" is at most one
+        // buffer length after the buffered bytes. An empty buffer means that there was no previous read to compare with.
         let is_near = position <= self.buffer_at + 2 * self.held as u64;
         if is_near && self.held > 0 {
             self.chunk_bytes = self
@@ -367,6 +371,7 @@ impl BatchScan {
         self.buffer_at = position;
         self.held = kept;
         let rest = to_usize(self.end.saturating_sub(position));
+        // The number of bytes that the buffer should hold afterwards.
         let target = len.max(self.chunk_bytes).min(rest);
         if target <= kept {
             return Ok(());

@@ -114,6 +114,7 @@ impl Segment {
     ) -> Result<Option<RecordTime>> {
         let around =
             self.with_indexes(|indexes| indexes.search_times(|e| e.timestamp <= target))?;
+        // `around.before` is the last time entry at or below the target. `from` is the offset at which the scan starts.
         let from = around.before.map_or(self.base_offset, |e| {
             // No record up to the entry's offset has a later timestamp than the entry. If that is below the target, skip them all.
             if e.timestamp < target {
@@ -132,9 +133,11 @@ impl Segment {
             if scanned.header.max_timestamp < target {
                 continue;
             }
-            // If only the start of the batch is buffered, search that part first, which often saves a read. After an error or no match,
-            // read and search the whole batch. Do so too for a match in the last record: if that record ends before the batch does, the
-            // batch is malformed, and the full search reports it.
+            // If the records can be read without decoding, and only the start of the batch is buffered, search that part first. A match
+            // there saves a read. An error proves nothing, because the buffer may end inside a record.
+            //
+            // A match in the last record is not used. The buffer ends before the batch does, so it cannot hold the whole last record
+            // unless the batch is malformed. The search of the whole batch reports that.
             let header = &scanned.header;
             let buffered = scan.held_from(scanned.position);
             if can_skim(header)
@@ -145,6 +148,7 @@ impl Segment {
             {
                 return Ok(Some(record_time(header, timestamp, offset)));
             }
+            // Search the whole batch. It almost certainly has the record, so the batches after it need not be read.
             scan = scan.without_reading_ahead();
             let batch = scan.bytes_of(&scanned)?;
             if let Some((timestamp, offset)) =
@@ -153,6 +157,7 @@ impl Segment {
                 return Ok(Some(record_time(&scanned.header, timestamp, offset)));
             }
         }
+        // The fast path has searched up to the end of the segment.
         if dense.is_complete(&scan) {
             return Ok(None);
         }
@@ -284,6 +289,7 @@ fn skim_to(
         if timestamp >= target && offset >= start {
             hit = Some((timestamp, offset));
         }
+        // Continue with the next record until one matches.
         hit.is_none()
     })
     .map_err(|e| e.at_offset(header.base_offset))?;
@@ -292,6 +298,9 @@ fn skim_to(
 
 /// Returns how many of the `bytes` between two index entries to read first: up to where `target` would be if timestamps were spread
 /// evenly, plus a margin of 1/32. Copying these bytes is most of the cost of a lookup.
+///
+/// `around.before` is the last time entry at or below the target, and `around.at` the one after it. Returns all `bytes` unless the
+/// target is strictly between two entries.
 fn likely_bytes(around: &Around<TimeEntry>, target: TimestampMs, bytes: u64) -> u64 {
     match (around.before, around.at) {
         (Some(before), Some(after)) if before.timestamp < target => {

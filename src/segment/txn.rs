@@ -36,6 +36,7 @@ impl Segment {
         let bytes_max = self.size_bytes().max(ALWAYS_ALLOWED_BYTES);
         // CORRUPT_INDEX tells the code that loads the segment to rebuild the index.
         let corrupt = |e: Error| Error::new(ErrorKind::CorruptIndex, e.to_string()).in_file(&path);
+        // `open_bounded` returns `None` for a missing file, and an inner error for a file of more than `bytes_max` bytes.
         let (file, len) = match open_bounded(&*self.fs, &path, bytes_max)? {
             None => return Ok(Vec::new()),
             Some(opened) => opened.map_err(corrupt)?,

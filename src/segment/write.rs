@@ -44,12 +44,15 @@ pub struct SegmentWriter {
     /// A copy of the bytes that remain after a truncation. [`Self::cut_back`] renames it over a `.log` file that cannot be truncated in
     /// place.
     replacement: Option<Arc<dyn File>>,
+    /// Tracks the zeros that were written after the last batch.
     zero_fill: ZeroFill,
 }
 
-/// What a writer has done to the files of its segment, apart from appending batches. The log consults this when it is closed.
+/// What a writer has done to the files of its segment, apart from appending batches. When the log is closed, this tells it which
+/// files need a sync.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct FileChanges {
+    /// Whether the writer has truncated the `.log` file.
     pub(crate) has_truncated: bool,
     /// Whether the writer has written to each of [`INDEX_FILES`].
     has_written_index: [bool; 2],
@@ -162,6 +165,7 @@ impl SegmentWriter {
             "a mapped write must only overwrite zeros that were written"
         );
         let end = self.segment.size_bytes();
+        // The last argument is the part of the batch to store last: its length field.
         self.segment
             .file
             .write_mapped(batch, end, SIZE_AT..LEADER_EPOCH_AT)
@@ -267,8 +271,8 @@ impl SegmentWriter {
     ///
     /// The indexes in memory do not change, so appends may continue. This must then be called again.
     pub fn finish(&mut self) -> Result<()> {
-        // If zeros were written, truncate even if appends have overwritten them all. `store_mapped` may have mapped the file, and
-        // truncating removes that mapping.
+        // Truncate if zeros were written, or if the file has another length than the segment. The first case applies even if appends have
+        // overwritten all the zeros: `store_mapped` may have mapped the file, and truncating removes that mapping.
         if self.zero_fill.filled() > 0 || self.segment.file.len()? != self.segment.size_bytes() {
             self.cut_back()?;
         }
@@ -283,8 +287,8 @@ impl SegmentWriter {
             let max = self.max_timestamp;
             let last_time = max.timestamp.is_some().then_some(max.to_entry());
             let (offsets, times) = growing.encode_finished(last_time);
-            // The entry for `last_time` is in the file but not in memory. If appends continue, another entry takes its place, so it
-            // does not count as stored.
+            // Only the entries in memory count as stored. The entry for `last_time` is written to the file alone. If appends continue,
+            // another entry takes its place, and the next call must overwrite it.
             let stable_bytes = growing.encoded_bytes();
             for (at, content) in [offsets, times].iter().enumerate() {
                 self.write_index(at, content)?;
@@ -303,6 +307,7 @@ impl SegmentWriter {
         // Write the whole file if it is shorter than expected. It may have been deleted to free space on a full disk.
         let stored = self.stored_index_bytes[at];
         let from = if stored <= len { stored } else { 0 };
+        // The file counts as written if it or `content` has bytes after `from`. One of the two steps below then changes it.
         self.changes.has_written_index[at] |= from < content.len().max(len);
         if from < content.len() {
             file.write_at(&content[from..], from as u64)?;

@@ -60,6 +60,7 @@ impl ZeroFill {
         }
         match self.fill(file, zeros.clone(), pages) {
             Err(e) if e.is_no_space() => {
+                // Do not retry this range, and stop `prepare` from filling. Keep the batches and the zeros of earlier calls.
                 self.refused = zeros.end;
                 self.preallocated = 0;
                 file.set_len(zeros.start.max(self.filled))
@@ -87,7 +88,8 @@ impl ZeroFill {
             .min(self.preallocated);
         debug_assert!(end >= write.end, "the zeros must cover the write");
         if self.fill(file, write.start..end, Pages::Large).is_err() {
-            // A disk that is too full for the zeros may still have space for the append. If not, the append's own write fails.
+            // Stop filling this file, and ignore the error. A disk that is too full for the zeros may still have space for the append.
+            // If not, the append's own write fails.
             self.preallocated = 0;
         }
     }
