@@ -156,7 +156,7 @@ fn a_replacement_of_segments_is_finished_or_undone_whatever_crashes_come() {
 fn values_in(disk: &SimFs, config: &Arc<Resolved>) -> Vec<(i64, String)> {
     let manager = crash::open(disk, &Arc::new(ManualClock::new(TimestampMs(T))), config).unwrap();
     let log = manager.log(&crash::partition("a")).unwrap();
-    let records = crash::read_from(&log, Offset(0), 0, 1000).unwrap();
+    let records = crash::read_from(&log, log.start_offset(), 0, 1000).unwrap();
     assert_eq!(
         log.end_offset().0,
         records.last().map_or(0, |(offset, _)| offset + 1)

@@ -60,6 +60,10 @@ pub(super) fn settle(
 ) -> Result<bool> {
     debug_assert!(files.is_sorted(), "a swap is completed in offset order");
     let mut changed = false;
+    // A killed process may have left its last rename unsynced. The steps below rely on the names, so those must be durable first.
+    if files.iter().any(|f| f.state != FileState::Live) {
+        fs.sync_dir(dir)?;
+    }
     // Files are renamed from `.cleaned` to `.swap`, highest base offset first. So a `.cleaned` file proves that the `.swap` files
     // at its base offset and above are an incomplete set (KAFKA-6264).
     let min_cleaned = in_state(&files, FileState::Cleaned).map(|f| f.offset).min();
@@ -84,8 +88,10 @@ pub(super) fn settle(
 
     // If the `.swap` files are the parts of a split, `old` is the `.log` that was split. No `.swap` file then remains for the code below.
     if let Some(old) = super::split::find_old_segment(fs, dir, &files)? {
-        settle_split(fs, dir, &files, old, notes)?;
-        files.retain(|f| f.state != FileState::Swap);
+        let text = format!("finished the split of {}", old.name());
+        notes.note(FindingKind::Repaired, text);
+        finish_split(fs, dir, &files, old)?;
+        files = super::list_segment_files(fs, dir)?;
         changed = true;
     }
     match check_swaps(fs, dir, &files)? {
@@ -131,37 +137,27 @@ pub(super) fn settle(
     Ok(changed)
 }
 
-/// Undoes the split of the segment `old` if that is still live, and completes it otherwise.
+/// Completes the split of the segment whose `.log` is `old`, and leaves that file as `.deleted`.
 ///
 /// A part may have copied corrupt batches or offsets from `old`, which recovery handles later. So, unlike in other swaps, the parts are
 /// not validated, and the segments within their offsets are not deleted: a corrupt offset could extend that range over later segments.
-fn settle_split(
+fn finish_split(
     fs: &dyn FileSystem,
     dir: &Path,
     files: &[SegmentFile],
     old: SegmentFile,
-    notes: &mut LoadNotes,
 ) -> Result<()> {
-    // A killed process may have renamed `old` without a sync. The decision below relies on that name, so it must be durable first.
-    fs.sync_dir(dir)?;
     if old.state == FileState::Live {
-        notes.note(
-            FindingKind::Repaired,
-            format!("undid the split of {}", old.name()),
-        );
-        // The lowest part is deleted last. After a crash, the next startup looks for `old` at or just before the lowest remaining part.
-        for part in files.iter().rev().filter(|f| f.state == FileState::Swap) {
-            remove_all(fs, dir, [part])?;
-        }
-        return Ok(());
+        let deleted = old.in_state(FileState::Deleted);
+        fs.rename(&dir.join(old.name()), &dir.join(deleted.name()))?;
+        fs.sync_dir(dir)?;
     }
-    notes.note(
-        FindingKind::Repaired,
-        format!("finished the split of {}", old.name()),
-    );
-    // The indexes of `old` may still have their live names. They must not become those of the part with the same base offset.
-    let stale_indexes = in_state(files, FileState::Live).filter(|f| has_replacement(files, f));
-    remove_all(fs, dir, stale_indexes)?;
+    // The indexes of `old` may still have their live names. They must not become those of a part with the same base offset.
+    let is_index =
+        |f: &SegmentFile| !matches!(f.kind, SegmentFileKind::Log | SegmentFileKind::Snapshot);
+    let indexes =
+        in_state(files, FileState::Live).filter(|f| f.offset == old.offset && is_index(f));
+    remove_all(fs, dir, indexes)?;
     rename_swaps(fs, dir, files)?;
     fs.sync_dir(dir)
 }

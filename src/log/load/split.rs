@@ -100,10 +100,17 @@ pub(super) fn find_old_segment(
     // can be any of the `.deleted` ones, because the names do not show which deletion they belong to.
     let earlier = logs.filter(|f| f.offset <= lowest_swap);
     let last_live = earlier.clone().rfind(|f| f.state == FileState::Live);
-    let deleted = earlier.filter(|f| f.state == FileState::Deleted);
+    // A live segment with the base offset of a `.swap` file is still to be replaced, so no `.deleted` file can be the old segment.
+    let replaces_live = last_live.is_some_and(|live| live.offset == lowest_swap);
+    let deleted = earlier.filter(|f| f.state == FileState::Deleted && !replaces_live);
+    let swap_bytes: u64 = swaps.iter().map(|&(_, bytes)| bytes).sum();
     for old in deleted.chain(last_live) {
         let file = fs.open(&dir.join(old.name()), OpenMode::Read)?;
         let size_bytes = file.len()?;
+        // While the old segment is live, all its parts are `.swap` files. This spares most other swaps the scan.
+        if old.state == FileState::Live && size_bytes != swap_bytes {
+            continue;
+        }
         let parts = match parts_of(file, size_bytes) {
             // A split of this file would have failed with the same error, so it is not the old segment.
             Err(e) if !e.is_io() => continue,
@@ -111,13 +118,9 @@ pub(super) fn find_old_segment(
         };
         // Only a segment that overflows is ever split. Without this check, a compaction that has removed nothing would match too.
         let overflows = parts.iter().any(|part| !fits(old.offset, part.last));
-        let is_part = |swap| {
-            parts
-                .iter()
-                .any(|part| (part.base, part.end - part.start) == swap)
-        };
-        // Every `.swap` file must be a part. But a part need not have a `.swap` file: it may be live already, or deleted by an undo.
-        if overflows && swaps.iter().copied().all(is_part) {
+        // The first parts may be live already, so the `.swap` files must be the last ones.
+        let expected: Vec<_> = parts.iter().map(|p| (p.base, p.end - p.start)).collect();
+        if overflows && expected.ends_with(&swaps) {
             return Ok(Some(*old));
         }
     }
