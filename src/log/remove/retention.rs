@@ -253,7 +253,9 @@ impl Remover {
             let candidates = &ages[..ages.len() - usize::from(is_small)];
             if candidates.len() > count {
                 let unconsumed = first_unconsumed().min(input.high_watermark);
-                count = count.max(candidates.partition_point(|age| age.upper <= unconsumed));
+                // Not a binary search: after a concurrent roll, the last `upper` is an older log end, below the one before it.
+                let consumed = candidates.iter().take_while(|age| age.upper <= unconsumed);
+                count = count.max(consumed.count());
             }
         }
         // Nothing expires if the log uses tiered storage, or if its stored settings cannot be read.
