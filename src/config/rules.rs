@@ -4,7 +4,7 @@
 //!
 //! | Rules | Depend on | Resolved |
 //! |---|---|---|
-//! | [`LogRules`] | The kind that a store has declared for the topic | With each configuration of the log |
+//! | [`LogRules`] | The kind that a store has declared for the topic, and one rule of the manager | With each configuration of the log |
 //! | [`DirRules`] | Whether the directory has a `klog.store` | When its owner opens it (`manager/for_store/rules.rs`) |
 //! | [`ManagerRules`] | Whether a store runs the manager | When the store builds the configuration |
 //!

@@ -162,9 +162,10 @@ impl Reader {
             is_first_larger: false,
         };
         if start >= upper {
-            // There is nothing to read. Fail if corruption is the reason. First, a read-only log may end early, at a corrupt batch.
+            // There is nothing to read. That is an error if corruption has caused it, which can happen in two ways.
+            // One: a read-only log ends early, because a corrupt batch *blocks* it.
             self.published.check_not_blocked()?;
-            // Second, a committed read may have stopped below the high watermark, at a transaction that only seems open because its marker
+            // Two: a committed read has stopped below the high watermark, at a transaction that only seems open because its marker
             // is corrupt.
             if upper < watermarks.high_watermark {
                 self.check_no_lost_marker()?;
@@ -220,7 +221,7 @@ impl Reader {
             };
             return Ok((empty, Some(place)));
         }
-        // There is no readable batch: compaction has removed all records from `start` up to `next_offset`.
+        // There is no readable batch: the offsets from `start` up to `next_offset` have no records, as after a compaction.
         let empty = ReadResult {
             next_offset,
             ..empty
@@ -246,8 +247,8 @@ struct Place {
 }
 
 impl Place {
-    /// Finds the valid batches in the `len` bytes from the first batch on, and records them in `found`. `held` has these bytes if
-    /// the caller has read them.
+    /// Finds the *run* of consecutive valid batches in the `len` bytes from the first batch on, and records it in `found`. `held` has
+    /// these bytes if the caller has read them.
     #[inline]
     fn take_run(
         &self,

@@ -121,10 +121,10 @@ fn expired_prefix(
 /// Reads the largest timestamps into `ages`, up to the first segment that has not expired.
 ///
 /// A segment that was written under a wrong clock can have a timestamp far in the future, which would stop retention by age. The rule
-/// `distrusts_future_timestamps` handles that. A segment is *future-dated* if an append would now reject its timestamp as too far ahead. It
-/// was written before the later segments, so once they have expired, it gets their timestamp and expires with them.
+/// `distrusts_future_timestamps` handles that. A segment is *future-dated* if an append would now reject its timestamp as too far ahead.
+/// Such a segment is really older than the segments after it, so it expires when they do.
 ///
-/// But the present clock may be the wrong one, so this needs evidence:
+/// But the present clock may be the wrong one, and a few records that were stamped by it must not delete a whole log. So:
 /// - The expired later segments must have at least as many bytes as the future-dated ones.
 /// - The modification times of their files must have expired too, because a program can give new records old timestamps.
 fn read_ages(
@@ -139,7 +139,7 @@ fn read_ages(
     let latest_ms = now
         .0
         .saturating_add(config.timestamp_after_max_ms.max(CLOCK_ERROR_MS_MIN));
-    // The indexes of the future-dated segments, and how many of their bytes are not yet outweighed by expired later segments.
+    // The positions of the future-dated segments in `ages`, and their bytes less those of the expired segments after them.
     let mut ahead = Vec::new();
     let mut unmatched_bytes = 0;
     for (index, segment) in segments.iter().enumerate() {
@@ -195,8 +195,8 @@ impl Remover {
     /// when needed:
     /// - `first_unconsumed()` is the committed offset of the slowest group in `klog.retention.groups`. The records from there on do not
     ///   expire by age. With `klog.on.full=refuse`, they do not expire by size either.
-    /// - `first_dead_job()` replaces it for expiry by age under the rule `expires_unconsumed`. A *dead job* is a record of a work queue
-    ///   that has failed for good. It must stay in the log as long as it has no dead letter.
+    /// - With the rule `expires_unconsumed`, age deletes unconsumed records too, but none from `first_dead_job()` on. A *dead job* is a
+    ///   record of a work queue that has failed for good. It must stay until it has been copied to the dead-letter queue.
     pub(crate) fn expired(
         &self,
         config: &LogConfig,
@@ -386,7 +386,7 @@ impl Remover {
         }
         debug_assert!(count < list.len(), "the active segment is never deleted");
         let _unlisted = self.unlist(&|base| base < first_kept)?;
-        // Readers must be able to continue without the file names. That is prepared first, so that a failure changes nothing.
+        // `detach` loads the indexes, so that running reads can continue after the renames. It is first, so that a failure changes nothing.
         for segment in expired {
             segment.detach().map_err(|e| self.local.record_error(e))?;
         }
@@ -396,8 +396,8 @@ impl Remover {
             self.retire_segment(&mut writer, segment).map_err(failed)?;
         }
         self.local.sync_dir().map_err(failed)?;
-        // This comes last, so that the segments stay in the segment list if a step above fails. Checkpoints then keep the log start offset,
-        // and the next pass tries the deletion again.
+        // This comes last, so that the segments stay in the segment list if a step above fails. The next pass then tries again, and
+        // until then the log start offset is checkpointed, which happens only while it is above the first base offset.
         self.published.remove_segments_below(first_kept);
         Ok(self.report_deleted(expired))
     }

@@ -5,13 +5,14 @@
 //! `io/space/mod.rs` describes the whole mechanism. The terms are:
 //!
 //! - *Rewrite*: the compaction of a segment, or its *split* into two so that the first part can be deleted. Both need space for a copy.
-//! - *Headroom*: space that the directory keeps free for rolls, offset commits and rewrites.
-//! - *Demand*: what a log needs beyond the ordinary headroom, such as space to rewrite an oversized segment. The code in this file
+//! - *Headroom*: space that the directory keeps free for rolls, offset commits and rewrites. The *ordinary* headroom is enough to rewrite
+//!   one segment of the budget's segment size.
+//! - *Demand*: the additional headroom and reserve that one log needs, such as space to rewrite an oversized segment. This file
 //!   computes it, and registers it with the directory.
 //! - *Reserve*: further free space, for the writes that free at least what they add, such as tombstones.
 //! - *Rank*: how much of the reserve and the headroom a write may use. An *essential* write, such as a commit, may use all.
-//! - *Budget*: the sizes of these parts under one limit. A *store* (a directory of klog's `Store` API) treats the size of its disk as a
-//!   limit too, so it has a budget even without `klog.dir.max.bytes`.
+//! - *Budget*: the sizes of these parts under one limit, and the segment size that suits that limit. A *store* (a directory of klog's
+//!   `Store` API) treats the size of its disk as a limit too, so it has a budget even without `klog.dir.max.bytes`.
 
 use super::WriterGuard;
 use crate::config::LogConfig;
@@ -28,7 +29,7 @@ pub(super) struct Limits {
     /// An upper bound for the bytes of all segments but the active one; `u64::MAX` if they are unknown. They are counted again only if an
     /// append seems to exceed the log's own limit.
     closed_bytes: u64,
-    /// The log's demand, as registered with its directory.
+    /// The log's registration with the space of its directory, which holds the log's demand.
     hold: Hold,
 }
 
@@ -153,8 +154,8 @@ impl WriterGuard<'_> {
     /// Returns the budget against which this log's demand is computed, or `None` if the log registers no demand.
     ///
     /// With `klog.dir.max.bytes`, every log uses the budget of that limit (`budget`). Without it, only a store has a budget, that of its
-    /// disk (`any_budget`). Headroom in that budget takes real disk space. So a log registers a demand there only if it cannot free
-    /// space without a rewrite (`reserves_rewrite_space`).
+    /// disk (`any_budget`). Headroom under a limit is only counted, but on a disk a reserve file must occupy it. So a log registers a
+    /// demand there only if it cannot free space without a rewrite (`reserves_rewrite_space`).
     fn demand_budget(&self) -> Option<Budget> {
         let space = self.state.limits.space();
         space.budget().or_else(|| {

@@ -74,15 +74,16 @@ impl WriterGuard<'_> {
         // entry as corrupt. Like a new segment, this one gets its index files again when it is closed.
         //
         // They are removed first, because the process may be killed between the truncation of the `.log` file and the sync below. The
-        // segment may then end at the checkpointed recovery point, and so look synced. The missing index files tell recovery that its end
-        // may be unsynced.
+        // checkpointed recovery point was already lowered to the new end, so the segment would look synced. Recovery would then skip its
+        // own sync, and power loss could restore the removed batches. Missing index files make recovery sync the segment.
         let base = self.active().base_offset();
         for kind in [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex] {
             remove_file_if_exists(self.local.fs(), &path_of(&self.local.dir(), base, kind))?;
         }
         self.state.active.cut_back()?;
-        // `cut_back` has truncated the `.log` file. If a zero-copy read still maps the removed bytes, it has replaced the segment with a
-        // shorter copy instead. So the segment is published again, for readers to find that copy.
+        // `cut_back` has truncated the `.log` file after the last batch that the writer has kept. If a zero-copy read still maps the
+        // removed bytes, `cut_back` has replaced the segment with a shorter copy instead. So the segment is published again, for readers
+        // to find that copy.
         let kept = self.active();
         self.published.add_segment(kept);
         kept.keep_aborted(aborted)?;

@@ -19,7 +19,7 @@ pub(in crate::manager) fn dir_rules(
     Ok(if is_marked { DirRules::STORE } else { unmarked })
 }
 
-/// A store recovers strictly, and so does any other manager in its directory, unless `klog.on.corruption` is stated.
+/// A store recovers strictly. So does another owner of its directory, unless it states `klog.on.corruption` or a broker has run there.
 pub(in crate::manager) fn strict_recovery(broker: &BrokerConfig) -> StrictRecovery {
     match broker.on_corruption {
         OnCorruption::Fail if broker.rules.truncates_torn_tails => StrictRecovery::Always,
