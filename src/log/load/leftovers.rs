@@ -7,8 +7,8 @@
 //! Three operations use swaps:
 //! - The cleaner replaces segments with compacted ones.
 //! - A *split* divides one segment whose offsets overflow its index into several *parts* (`split.rs`). It copies the bytes unchecked, so
-//!   a part can be complete and still hold a corrupt batch. Validating the parts would therefore prove nothing. Instead, a split is undone
-//!   if its old segment is still live, and completed if that is already `.deleted`.
+//!   a part can be complete and still hold a corrupt batch. Validating the parts would therefore prove nothing. Instead, a split is
+//!   completed as soon as all its parts are `.swap` files.
 //! - A backup updates its copy of a log (`src/backup/install.rs`). It may add a *start marker*, which makes the swap delete the first
 //!   segments of the copy too ([`start_marker`]).
 //!

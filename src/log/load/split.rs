@@ -17,7 +17,7 @@ use std::sync::Arc;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::io::{Audience, File, FileSystem, OpenMode, copy_to_file};
-use crate::segment::{BatchScan, Segment, SegmentOptions, rename_files};
+use crate::segment::{BatchScan, Segment, SegmentOptions};
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs};
 
 /// The bytes `start..end` of the old file, which become the segment with the base offset `base`.
@@ -67,15 +67,8 @@ pub(super) fn split(
         fs.rename(&cleaned, &path(part.base, FileState::Swap))?;
         fs.sync_dir(dir)?;
     }
-    rename_files(&**fs, dir, base, FileState::Live, FileState::Deleted)?;
-    fs.sync_dir(dir)?;
-    // Lowest base offset first, with a sync after each, so that power loss cannot leave a live part between two `.swap` files. The
-    // ordinary completion of a swap would take such a part for a replaced segment, and delete it.
-    for part in &parts {
-        let swap = path(part.base, FileState::Swap);
-        fs.rename(&swap, &path(part.base, FileState::Live))?;
-        fs.sync_dir(dir)?;
-    }
+    // The remaining steps are those that complete a split after a crash.
+    super::settle_swaps(&**fs, dir)?;
     Ok(parts.iter().map(|part| part.base).collect())
 }
 
