@@ -67,9 +67,10 @@
 //!
 //! # Retention
 //!
-//! A log that klog creates keeps its records until you configure its topic. Any topic configuration, even a codec alone, turns
-//! on Kafka's default retention of 7 days, and so does naming a log to [`Manager::retain`]. Set `retention.ms=-1` to keep the
-//! records:
+//! Open an [`Application`]. Its logs keep to the limits that you state, such as `retention.bytes`, and delete nothing else.
+//!
+//! A plain [`Manager`] has Kafka's defaults. Any topic configuration, even a codec alone, then turns on a retention of 7 days, and so
+//! does naming a log to [`Manager::retain`]. Set `retention.ms=-1` to keep the records:
 //!
 //! ```
 //! let mut config = klog::ConfigSet::broker();
@@ -165,9 +166,9 @@ pub use {
         TickResult, WriteBatch,
     },
     service::{
-        Appender, AppenderOptions, AppenderThread, Background, CancelToken, Descriptor,
-        EventOptions, EventStream, Leftover, Patience, Ready, TableOptions, Tag, Take, Ticket,
-        Waiter, metrics, next_records_waiting, read_waiting, view_waiting, wait,
+        Appender, AppenderOptions, AppenderThread, Application, Background, CancelToken,
+        Descriptor, EventOptions, EventStream, Leftover, Patience, Ready, TableOptions, Tag, Take,
+        Ticket, Waiter, metrics, next_records_waiting, read_waiting, view_waiting, wait,
     },
     store::Store,
     types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicPartition},

@@ -32,7 +32,7 @@ use super::superseded::Superseded;
 use super::throttle::Throttle;
 use super::transactions::{CleanedTransactions, Marker};
 use super::watch::{CancelCheck, Phase, Reporter, Watch};
-use crate::config::LogConfig;
+use crate::config::{LogConfig, segment_ms_within};
 use crate::error::Result;
 use crate::format::decoder::{InnerRule, RecordDecoder};
 use crate::format::txn_index::AbortedTxn;
@@ -348,7 +348,42 @@ impl Pass<'_> {
             log_bytes: u64::from(self.config.roll_bytes()),
             index_bytes: u64::from(self.config.segment_index_bytes),
         };
-        Ok(group_segments(&sizes, limits, self.dirty.first_uncleanable))
+        let mut groups = Vec::new();
+        for run in self.runs_of_one_age(sources)? {
+            let next = sources.get(run.end).map(|next| next.base_offset());
+            let upto = next.unwrap_or(self.dirty.first_uncleanable);
+            for group in group_segments(&sizes[run.clone()], limits, upto) {
+                groups.push(run.start + group.start..run.start + group.end);
+            }
+        }
+        Ok(groups)
+    }
+
+    /// Divides `sources` into the runs within which segments may be merged. Under the rule `merges_by_age` and a maximum age, the largest
+    /// timestamps of a run are in one period. The periods are fixed, so repeated merges cannot widen a segment.
+    fn runs_of_one_age(&self, sources: &[Arc<Segment>]) -> Result<Vec<std::ops::Range<usize>>> {
+        let mut runs = Vec::new();
+        let mut start = 0;
+        if let Some(age_ms) = self.config.stated_retention_ms()
+            && self.config.rules.merges_by_age
+        {
+            let mut run_period = None;
+            for (at, segment) in sources.iter().enumerate() {
+                if segment.size_bytes() == 0 {
+                    continue;
+                }
+                let period = segment.largest_timestamp()?.0 / segment_ms_within(age_ms);
+                if run_period
+                    .replace(period)
+                    .is_some_and(|last| last != period)
+                {
+                    runs.push(start..at);
+                    start = at;
+                }
+            }
+        }
+        runs.push(start..sources.len());
+        Ok(runs)
     }
 
     /// The mapping phase: maps each key of the dirty part to its latest offset, until the map is full (tests/spec/cleaner.md 5).

@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use super::broker_keys as keys;
-use super::choices::{OnCorruption, UnmanagedTopics};
+use super::choices::{Defaults, OnCorruption, UnmanagedTopics};
 use super::log_config::unsigned;
 use super::rules::ManagerRules;
 use super::set::ConfigWarning;
@@ -38,6 +38,8 @@ pub struct BrokerConfig {
     pub initial_task_delay_ms: i64,
     /// `log.retention.check.interval.ms`; at least 1.
     pub retention_check_interval_ms: i64,
+    /// Whether that key is set. Otherwise the logs' rules may shorten the interval.
+    pub(crate) has_retention_check_interval: bool,
     /// `log.flush.scheduler.interval.ms`. Kafka has no lower bound for it.
     pub flush_scheduler_interval_ms: i64,
     /// Whether that key is set. Otherwise `flush.ms` is scheduled from the first unflushed append.
@@ -56,6 +58,8 @@ pub struct BrokerConfig {
     pub producer_id_expiration_check_interval_ms: i64,
     /// `transaction.max.timeout.ms`; at least 1.
     pub transaction_max_timeout_ms: i64,
+    /// `klog.defaults`, if it is stated.
+    pub(super) defaults: Option<Defaults>,
     /// `klog.max.open.files`; `None` takes the bound from the process's limit of descriptors.
     pub max_open_files: Option<u32>,
     /// `klog.unmanaged.topics`.
@@ -141,6 +145,7 @@ impl BrokerConfig {
             background_threads: unsigned(values.read(&keys::BACKGROUND_THREADS)),
             initial_task_delay_ms: values.read(&keys::INITIAL_TASK_DELAY_MS),
             retention_check_interval_ms: values.read(&keys::RETENTION_CHECK_INTERVAL_MS),
+            has_retention_check_interval: values.has(&keys::RETENTION_CHECK_INTERVAL_MS),
             flush_scheduler_interval_ms: values.read(&keys::FLUSH_SCHEDULER_INTERVAL_MS),
             has_flush_scheduler_interval: values
                 .get(keys::FLUSH_SCHEDULER_INTERVAL_MS.def.name)
@@ -159,6 +164,8 @@ impl BrokerConfig {
                 .read(&keys::PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS)
                 .into(),
             transaction_max_timeout_ms: values.read(&keys::TRANSACTION_MAX_TIMEOUT_MS).into(),
+            defaults: Defaults::from_name(&values.read(&keys::DEFAULTS))
+                .filter(|_| values.has(&keys::DEFAULTS)),
             max_open_files: (max_open_files > 0).then_some(max_open_files),
             unmanaged_topics: UnmanagedTopics::from_name(&unmanaged_topics).unwrap_or_default(),
             verify_on_open: values.read(&keys::VERIFY_ON_OPEN),
@@ -177,6 +184,11 @@ impl BrokerConfig {
             on_corruption: OnCorruption::from_name(&values.read(&keys::ON_CORRUPTION))
                 .unwrap_or_default(),
         }
+    }
+
+    /// Whether this configuration has `klog.defaults=application`.
+    pub(crate) fn is_application(&self) -> bool {
+        self.defaults == Some(Defaults::Application)
     }
 
     /// The directories of a broker that was configured so: [`Self::log_dirs`], else Kafka's default.

@@ -1,7 +1,7 @@
 //! The broker keys that klog knows: those of config.md 2, then klog's own of config.md 9.
 
 use super::choices::{
-    CleanupPolicy, Compression, OnCorruption, OnFull, TimestampType, UnmanagedTopics,
+    CleanupPolicy, Compression, Defaults, OnCorruption, OnFull, TimestampType, UnmanagedTopics,
 };
 use super::key::{Key, KeyDef, Rule, Scope, keys};
 
@@ -222,6 +222,9 @@ keys! {
         "remote.log.storage.manager.impl.prefix", "rsm.config.", TIERED).rule(Rule::NonEmpty).stored();
 
     // 9 Keys of klog itself
+    DEFAULTS: String = Key::string("klog.defaults", "kafka",
+        "With application, a log keeps to the limits that are stated and deletes nothing else, unknown keys are refused, and \
+         background work runs. Each log stores the choice; only an explicit kafka undoes it.").rule(Rule::OneOf(Defaults::NAMES));
     MAX_OPEN_FILES: i32 = Key::int("klog.max.open.files", 0,
         "Maximum number of open segment and index files; 0 derives it from the process's descriptor limit.").at_least(0);
     UNMANAGED_TOPICS: String = Key::string("klog.unmanaged.topics", "ignore",

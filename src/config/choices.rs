@@ -1,23 +1,23 @@
 //! Values that are one of a few names, or some of them. The names are Kafka's.
 
 macro_rules! choice {
-    ($(#[$doc:meta])* $name:ident { $($(#[$note:meta])* $variant:ident = $text:literal,)* }) => {
+    ($(#[$doc:meta])* $visibility:vis $name:ident { $($(#[$note:meta])* $variant:ident = $text:literal,)* }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-        pub enum $name { $($(#[$note])* $variant,)* }
+        $visibility enum $name { $($(#[$note])* $variant,)* }
 
         impl $name {
             pub(super) const NAMES: &'static [&'static str] = &[$($text,)*];
 
             /// The name that a configuration uses.
             #[must_use]
-            pub const fn name(self) -> &'static str {
+            $visibility const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $text,)* }
             }
 
             /// The choice with this name; names are case-sensitive.
             #[must_use]
-            pub fn from_name(name: &str) -> Option<Self> {
+            $visibility fn from_name(name: &str) -> Option<Self> {
                 match name { $($text => Some(Self::$variant),)* _ => None }
             }
         }
@@ -26,7 +26,7 @@ macro_rules! choice {
 
 choice! {
     /// What `compression.type` says; the order is that of Kafka's messages.
-    Compression {
+    pub Compression {
         /// Batches are stored uncompressed.
         Uncompressed = "uncompressed",
         /// Batches are stored with zstd.
@@ -45,7 +45,7 @@ choice! {
 
 choice! {
     /// What `message.timestamp.type` says.
-    TimestampType {
+    pub TimestampType {
         /// Records keep the timestamps they come with.
         #[default]
         CreateTime = "CreateTime",
@@ -57,7 +57,7 @@ choice! {
 choice! {
     /// What `klog.unmanaged.topics` says: how retention and the cleaner treat topics that were found on disk and given
     /// no overrides, not even an empty set (manager.md 2.2).
-    UnmanagedTopics {
+    pub UnmanagedTopics {
         /// They are left alone.
         #[default]
         Ignore = "ignore",
@@ -69,7 +69,7 @@ choice! {
 choice! {
     /// The value of `klog.on.corruption`: what loading does with a log that has a corrupt batch.
     #[non_exhaustive]
-    OnCorruption {
+    pub OnCorruption {
         /// Truncate the log at the corrupt batch, as Kafka does.
         #[default]
         Truncate = "truncate",
@@ -83,12 +83,23 @@ choice! {
 choice! {
     /// The value of `klog.on.full`: what happens to a topic at a size limit, once nothing expired or consumed is left.
     #[non_exhaustive]
-    OnFull {
+    pub OnFull {
         /// Appends fail with LOG_FULL.
         #[default]
         Refuse = "refuse",
         /// Its oldest records are deleted.
         Delete = "delete",
+    }
+}
+
+choice! {
+    /// The value of `klog.defaults`.
+    pub(super) Defaults {
+        /// Those of a broker.
+        #[default]
+        Kafka = "kafka",
+        /// A log keeps to the limits that are stated, and deletes nothing else.
+        Application = "application",
     }
 }
 

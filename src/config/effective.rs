@@ -46,6 +46,13 @@ pub(crate) enum Provenance<'a> {
     MetadataDisagrees,
 }
 
+impl Provenance<'_> {
+    /// Whether a broker owns the log, or may own it.
+    pub(crate) fn is_brokers(self) -> bool {
+        !matches!(self, Self::Created | Self::Found)
+    }
+}
+
 /// What the files say about one log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogFacts<'a> {
@@ -68,17 +75,17 @@ impl Resolved {
         if let Some(given) = self.overrides_for(facts.topic)
             && self.purpose() != Purpose::Program
         {
-            stated.extend(given.0.stated_by(ConfigSource::CommandTopic));
+            stated.extend(given.values.stated_by(ConfigSource::CommandTopic));
             // The kind of a store's topic may have overruled some.
-            stated.retain(|(key, value, _)| settings.overrides.0.get(key) == Some(value));
+            stated.retain(|(key, value, _)| settings.overrides.values.get(key) == Some(value));
         }
-        stated.extend(settings.overrides.0.stated_by(ConfigSource::Topic));
+        stated.extend(settings.overrides.values.stated_by(ConfigSource::Topic));
         stated.extend(inherited);
         let mut config = LogConfig::read(&Values::of(&stated), settings.overrides.clone());
         config.stated = stated;
         config.contradicted_policy = contradicted_policy(facts, &config).map(Box::new);
         config.tiered = match facts.provenance {
-            Provenance::Broker(overrides, _) => overrides.0.read(&REMOTE_STORAGE_ENABLE),
+            Provenance::Broker(overrides, _) => overrides.values.read(&REMOTE_STORAGE_ENABLE),
             _ => {
                 facts.has_remote_cache || self.source.values.read(&REMOTE_LOG_STORAGE_SYSTEM_ENABLE)
             }
@@ -108,7 +115,10 @@ impl Resolved {
         if let Some(declared) = settings.declared {
             config.fit_kind(declared, self.broker.store_volume_bytes);
         }
-        config.rules = LogRules::resolve(config.kind(), self.broker.rules);
+        if settings.is_application {
+            config.fit_application();
+        }
+        config.rules = LogRules::resolve(&config, settings.is_application, self);
         config
     }
 
@@ -143,7 +153,7 @@ impl Resolved {
                 stated.retain(|(key, _, source)| {
                     internal_topics::offsets_inherit(key) || *source == ConfigSource::CommandBroker
                 });
-                TopicOverrides::of_offsets_topic().0
+                TopicOverrides::of_offsets_topic().values
             }
             _ => internal_topics::overrides(facts.topic),
         };
@@ -152,8 +162,15 @@ impl Resolved {
         stated
     }
 
-    /// The known settings of the topic, combined with the overrides of this run.
+    /// The known settings of the topic, combined with the overrides and the defaults of this run.
     fn settings(&self, facts: &LogFacts<'_>, inherited: &Stated) -> TopicSettings {
+        let mut settings = self.with_passed_overrides(facts, inherited);
+        self.choose_defaults(facts.topic, &mut settings);
+        settings.is_application &= !facts.provenance.is_brokers();
+        settings
+    }
+
+    fn with_passed_overrides(&self, facts: &LogFacts<'_>, inherited: &Stated) -> TopicSettings {
         let stored = facts.stored.cloned().unwrap_or_default();
         let known = match facts.provenance {
             Provenance::Broker(overrides, _) => TopicSettings::of(overrides),
@@ -204,13 +221,21 @@ impl Resolved {
             && config.cleanup_policy.compact
             && config.source_of(&CLEANUP_POLICY.def).is_inherited();
         let deletes = config.cleanup_policy.delete;
+        let default_age = match config.states(&RETENTION_MS.def) {
+            false if settings.is_application => Some(Suspension::Application),
+            false if settings.suspends_default_age => Some(Suspension::AwaitsRetentionMs),
+            _ => None,
+        };
+        let age = limit(config.source_of(&RETENTION_MS.def), settings.protects_age);
         DeletionRules {
             is_managed,
             may_be_tiered: config.tiered || is_unverified,
             policy: forbidden
                 .or(guesses_compaction.then_some(Suspension::NoMetadata))
                 .or(unmanaged),
-            age: limit(config.source_of(&RETENTION_MS.def), settings.protects_age)
+            age: forbidden
+                .or(default_age)
+                .or(age)
                 .filter(|_| deletes && config.retention_ms.is_some()),
             size: limit(
                 config.source_of(&RETENTION_BYTES.def),
@@ -246,7 +271,9 @@ impl Resolved {
         }
         match facts.provenance {
             Provenance::Created => true,
-            Provenance::Found | Provenance::MetadataAbsent => facts.stored.is_some(),
+            Provenance::Found | Provenance::MetadataAbsent => facts
+                .stored
+                .is_some_and(|stored| !stored.has_only_defaults()),
             Provenance::Broker(..) => self.purpose() != Purpose::Program,
             // A broker may have changed the topic since the overrides were stored.
             Provenance::MetadataDisagrees => false,
@@ -294,7 +321,7 @@ fn contradicted_policy(facts: &LogFacts<'_>, config: &LogConfig) -> Option<Confi
         _ => facts.stored.map(|stored| &stored.overrides),
     };
     let is_known = overrides.is_some() || matches!(facts.provenance, Provenance::Created);
-    let own = overrides.and_then(|overrides| overrides.0.get(row.name));
+    let own = overrides.and_then(|overrides| overrides.values.get(row.name));
     let inherited = config.stated.iter().find(|(key, _, source)| {
         *key == row.name && *source > ConfigSource::Topic && !is_commands(*source)
     });

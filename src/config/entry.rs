@@ -69,6 +69,10 @@ pub enum Suspension {
     NotStated,
     /// The log is unmanaged.
     Unmanaged,
+    /// The value is Kafka's built-in one, and the log follows `klog.defaults=application`.
+    Application,
+    /// The value is Kafka's built-in one. The topic's text had an unknown key, or the log has left `klog.defaults=application`.
+    AwaitsRetentionMs,
 }
 
 impl Suspension {
@@ -83,6 +87,8 @@ impl Suspension {
             Self::NoProperties => "no-properties",
             Self::NotStated => "not-stated",
             Self::Unmanaged => "unmanaged",
+            Self::Application => "application",
+            Self::AwaitsRetentionMs => "awaits-retention-ms",
         }
     }
 }
@@ -99,6 +105,10 @@ impl fmt::Display for Suspension {
             Self::NoProperties => "the broker's static configuration is unknown; pass --properties",
             Self::NotStated => "not stated for this topic; a program that passes a topic config does apply it",
             Self::Unmanaged => "the log is unmanaged",
+            Self::Application => "the log has klog.defaults=application, so only a stated limit deletes",
+            Self::AwaitsRetentionMs => {
+                "the topic was passed an unknown key, or has left klog.defaults=application; state retention.ms"
+            }
         })
     }
 }
@@ -180,6 +190,11 @@ impl LogConfig {
         stated.map_or(ConfigSource::Default, |(.., source)| *source)
     }
 
+    /// Whether the topic or a broker key gives `row` its value.
+    pub(super) fn states(&self, row: &KeyDef) -> bool {
+        self.source_of(row) != ConfigSource::Default
+    }
+
     /// Why no segment may be deleted or compacted, even if the caller names the log.
     pub(crate) fn forbids_deletion(&self) -> Option<Suspension> {
         self.deletion
@@ -205,6 +220,13 @@ impl LogConfig {
             && self.source_of(&RETENTION_MS.def) == ConfigSource::Default
     }
 
+    /// `retention.ms`, if it is stated and background work applies it.
+    pub(crate) fn stated_retention_ms(&self) -> Option<i64> {
+        let is_applied = self.cleanup_policy.delete && self.deletion.age.is_none();
+        self.retention_ms
+            .filter(|_| is_applied && self.states(&RETENTION_MS.def))
+    }
+
     /// A warning if a command's `cleanup.policy` removes records that the topic's known policy keeps.
     #[must_use]
     pub fn policy_warning(&self) -> Option<String> {
@@ -221,7 +243,8 @@ impl LogConfig {
     pub fn size_limit_warning(&self) -> Option<String> {
         let is_applied = self.cleanup_policy.delete && self.deletion.size.is_none();
         let (limit, segment) = (self.retention_bytes?, self.roll_bytes());
-        (is_applied && limit < u64::from(segment)).then(|| {
+        // A derived roll size always keeps the log within its bound.
+        (is_applied && !self.rules.derives_roll_size && limit < u64::from(segment)).then(|| {
             format!(
                 "retention.bytes={limit} is less than segment.bytes={segment}: retention deletes whole segments, so a log \
                  exceeds the limit by up to two of them; lower segment.bytes"

@@ -31,6 +31,10 @@ pub(super) fn overrides(topic: &str) -> Values {
     values
 }
 
+pub(super) fn is_internal(topic: &str) -> bool {
+    overrides(topic) != Values::default()
+}
+
 /// Whether an offsets topic that no broker owns inherits this topic key. Commits are flushed as often as records.
 pub(super) fn offsets_inherit(key: &str) -> bool {
     [FLUSH_MESSAGES.def.name, FLUSH_MS.def.name].contains(&key)
@@ -50,6 +54,6 @@ impl TopicOverrides {
         values.set(&SEGMENT_BYTES.def, Value::Int(104_857_600));
         // Commits roll the log when they compact it. Rolling by time would give each rare commit a segment.
         values.set(&SEGMENT_MS.def, Value::Long(i64::MAX));
-        Self(values)
+        Self { values, text: None }
     }
 }

@@ -156,6 +156,12 @@ pub(super) struct KeyDef {
     pub(super) doc: &'static str,
 }
 
+impl PartialEq for KeyDef {
+    fn eq(&self, other: &Self) -> bool {
+        (self.scope, self.name) == (other.scope, other.name)
+    }
+}
+
 impl KeyDef {
     /// The row without klog's refusal of features that only a broker has.
     pub(super) fn of_a_broker(mut self) -> Self {

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::application::segment_ms_within;
 use super::log_config::{LogConfig, TopicOverrides, segment_bytes_within};
 use super::topic_keys::{
     CLEANUP_POLICY, INDEX_INTERVAL_BYTES, ON_FULL, RETENTION_BYTES, RETENTION_GROUPS, RETENTION_MS,
@@ -63,7 +64,7 @@ impl TopicKind {
     pub(crate) fn initial_overrides(self) -> TopicOverrides {
         let mut overrides = TopicOverrides::default();
         if self == Self::Table {
-            overrides.0.set(
+            overrides.values.set(
                 &INDEX_INTERVAL_BYTES.def,
                 Value::Int(TABLE_INDEX_INTERVAL_BYTES),
             );
@@ -72,7 +73,8 @@ impl TopicKind {
     }
 
     /// Sets the keys that follow from the kind, and keeps limits from being inherited.
-    pub(super) fn impose(self, TopicOverrides(values): &mut TopicOverrides) {
+    pub(super) fn impose(self, overrides: &mut TopicOverrides) {
+        let values = &mut overrides.values;
         for key in [&RETENTION_MS, &RETENTION_BYTES] {
             if !values.has(key) {
                 values.set(&key.def, Value::Long(-1));
@@ -153,7 +155,7 @@ impl LogConfig {
 
     /// Sizes the segments of a declared topic, where its overrides do not.
     pub(super) fn fit_kind(&mut self, declared: Declared, volume_bytes: Option<u64>) {
-        let (kind, stated) = (declared.kind, &self.overrides.0);
+        let (kind, stated) = (declared.kind, &self.overrides.values);
         (self.declared, self.file_delete_delay_ms) = (Some(declared), 0);
         if kind != TopicKind::History && !stated.has(&SEGMENT_BYTES) {
             self.segment_bytes_max = self.segment_bytes_max.min(SEGMENT_BYTES_MAX);
@@ -168,7 +170,7 @@ impl LogConfig {
                 .min(segment_bytes_within(share).max(SEGMENT_BYTES_MIN));
         }
         if let Some(age) = self.retention_ms.filter(|_| !stated.has(&SEGMENT_MS)) {
-            self.segment_ms = (age / 8).max(1000);
+            self.segment_ms = segment_ms_within(age);
         }
         if kind == TopicKind::Table {
             // The log's own check would refuse tombstones too.

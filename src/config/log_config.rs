@@ -4,10 +4,13 @@
 //!
 //! Implements config.md 4.5, 5 and 6.8.
 
+use std::sync::Arc;
+
 use super::choices::{CleanupPolicy, Compression, OnFull, TimestampType};
 use super::entry::{ConfigEntry, ConfigSource, DeletionRules, Stated, Suspension};
 use super::kind::Declared;
 use super::rules::LogRules;
+use super::set::{ConfigSet, ConfigWarning};
 use super::topic_keys as keys;
 use super::value::Value;
 use super::values::Values;
@@ -19,8 +22,18 @@ pub struct TopicDefaults(pub(super) Values);
 
 /// The overrides of one topic, each checked on its own. [`Default`] is the empty set, which still says that the topic
 /// was given a configuration (manager.md 2.2).
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct TopicOverrides(pub(super) Values);
+#[derive(Clone, Debug, Default)]
+pub struct TopicOverrides {
+    pub(super) values: Values,
+    /// The set that they came from, if it has warnings. The manager reports those, or refuses the overrides.
+    pub(super) text: Option<Arc<ConfigSet>>,
+}
+
+impl PartialEq for TopicOverrides {
+    fn eq(&self, other: &Self) -> bool {
+        self.values == other.values
+    }
+}
 
 /// The effective configuration of one log. [`Default`] is what Kafka gives a topic without overrides on a broker
 /// without settings. Durations are milliseconds and never negative.
@@ -114,18 +127,24 @@ impl Default for LogConfig {
 }
 
 impl TopicOverrides {
-    pub(super) fn values_mut(&mut self) -> &mut Values {
-        &mut self.0
+    pub(crate) fn warnings(&self) -> &[ConfigWarning] {
+        self.text.as_ref().map_or(&[], |text| text.warnings())
+    }
+
+    /// Whether their text had a line that was not applied.
+    pub(crate) fn has_skipped_lines(&self) -> bool {
+        let text = self.text.as_ref();
+        text.is_some_and(|text| !text.skipped.is_empty())
     }
 
     /// The keys that the topic overrides, by name.
     pub fn keys(&self) -> impl Iterator<Item = &'static str> {
-        self.0.keys()
+        self.values.keys()
     }
 
     /// The value of an override as text; `None` if the topic leaves the key at its default.
     pub fn get(&self, key: &str) -> Option<String> {
-        self.0.get(key).map(Value::to_string)
+        self.values.get(key).map(Value::to_string)
     }
 
     /// Whether nothing is overridden.
@@ -154,7 +173,7 @@ impl TopicDefaults {
     /// `InvalidConfig` if the merged `min.compaction.lag.ms` is above `max.compaction.lag.ms`.
     pub fn overlaid(&self, overrides: &TopicOverrides) -> Result<LogConfig> {
         let mut merged = self.0.clone();
-        merged.overlay(&overrides.0);
+        merged.overlay(&overrides.values);
         check_compaction_lags(&merged)?;
         Ok(LogConfig::read(&merged, overrides.clone()))
     }
@@ -235,7 +254,7 @@ impl LogConfig {
             rules: LogRules::default(),
             contradicted_policy: None,
             stated: [
-                overrides.0.stated_by(ConfigSource::Topic),
+                overrides.values.stated_by(ConfigSource::Topic),
                 values.stated_by(ConfigSource::StaticBroker),
             ]
             .concat(),

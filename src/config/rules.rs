@@ -4,14 +4,18 @@
 //!
 //! | Rules | Depend on | Resolved |
 //! |---|---|---|
-//! | [`LogRules`] | The kind that a store has declared for the topic, and one rule of the manager | With each configuration of the log |
+//! | [`LogRules`] | The kind that a store has declared for the topic, or `klog.defaults`; and the manager | With each configuration of the log |
 //! | [`DirRules`] | Whether the directory has a `klog.store` | When its owner opens it (`manager/for_store/rules.rs`) |
 //! | [`ManagerRules`] | Whether a store runs the manager | When the store builds the configuration |
 //!
 //! The first two come from files, so a plain manager and the command obey them in a store's directory too.
 #![expect(clippy::struct_excessive_bools, reason = "the rules are independent")]
 
+use super::broker_keys::RETENTION_ON_ROLL;
 use super::kind::TopicKind;
+use super::log_config::LogConfig;
+use super::resolved::Resolved;
+use super::topic_keys::{MIN_CLEANABLE_DIRTY_RATIO, SEGMENT_MS};
 
 /// The rules of one log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -48,21 +52,43 @@ pub(crate) struct LogRules {
     pub(crate) rolls_to_drop_tombstones: bool,
     /// A first segment that compaction has emptied is deleted, so that a log without keys takes no more space than a new one.
     pub(crate) deletes_emptied_segment: bool,
+    /// The cleaner merges only segments of a similar age. Otherwise new records would keep the old ones of their segment from expiring.
+    pub(crate) merges_by_age: bool,
+    /// The manager does not warn of exceeded limits and lost segments, because the store that owns the log does.
+    pub(crate) leaves_warnings_to_store: bool,
+    /// The roll size follows from `retention.bytes`, and in a compacted log from its size, so that the log keeps to its bound.
+    pub(crate) derives_roll_size: bool,
+    /// A segment rolls by age only if that much time has also passed on the clock, so that a backfill does not roll at each record.
+    pub(crate) rolls_by_clock: bool,
+    /// Retention stops at the last stable offset, so that a transaction is never committed without its first records.
+    pub(crate) keeps_open_transactions: bool,
+    /// `retention.bytes` keeps what `klog.retention.groups` has not consumed. Only a stated `klog.on.full=delete` deletes that.
+    pub(crate) keeps_unconsumed: bool,
+    /// Retention runs at the first append, after each roll and at the close, so that a limit needs neither a thread nor a long run.
+    pub(crate) retains_on_roll: bool,
+    /// Retention runs every few seconds, and a roll wakes the cleaner, which also rolls a quiet log. Kafka's periods suit larger logs.
+    pub(crate) has_prompt_upkeep: bool,
+    /// The cleaner measures the live data, because the dirty ratio misses large values that small records have superseded.
+    pub(crate) measures_live_data: bool,
 }
 
 impl LogRules {
-    /// The rules for a topic of this `kind`, which is `None` unless a store has declared the topic.
-    pub(super) fn resolve(kind: Option<TopicKind>, manager: ManagerRules) -> Self {
+    /// The rules for a log with this `config` in the `run` of a manager. `is_application` says that it follows `klog.defaults=application`.
+    pub(super) fn resolve(config: &LogConfig, is_application: bool, run: &Resolved) -> Self {
+        let (kind, manager) = (config.kind(), run.broker.rules);
+        let has_upkeep = is_application && run.is_owners();
+        let stated = &run.source.values;
+        let declines_on_roll = stated.has(&RETENTION_ON_ROLL) && !stated.read(&RETENTION_ON_ROLL);
         let is_declared = kind.is_some();
         let is_queue = kind == Some(TopicKind::Queue);
         let is_table = kind == Some(TopicKind::Table);
         Self {
-            keeps_manifest: is_declared,
+            keeps_manifest: is_declared || is_application,
             omits_needless_snapshots: is_declared,
             keeps_unused_epoch_file: is_declared,
             resumes_index_interval: is_declared || manager.resumes_index_intervals,
             searches_later_segments: is_declared,
-            distrusts_future_timestamps: is_declared,
+            distrusts_future_timestamps: is_declared || is_application,
             expires_unconsumed: is_declared,
             deletes_when_consumed: is_queue,
             syncs_after_emptying: is_declared,
@@ -74,6 +100,15 @@ impl LogRules {
             counts_on_merging: is_table,
             rolls_to_drop_tombstones: is_declared,
             deletes_emptied_segment: is_table,
+            merges_by_age: is_declared || is_application,
+            leaves_warnings_to_store: is_declared,
+            derives_roll_size: is_application && !config.states_segment_bytes(),
+            rolls_by_clock: is_application && !config.states(&SEGMENT_MS.def),
+            keeps_open_transactions: is_application,
+            keeps_unconsumed: is_application && config.on_full.is_none(),
+            retains_on_roll: has_upkeep && !declines_on_roll,
+            has_prompt_upkeep: has_upkeep,
+            measures_live_data: has_upkeep && !config.states(&MIN_CLEANABLE_DIRTY_RATIO.def),
         }
     }
 }
@@ -133,6 +168,8 @@ pub(crate) struct ManagerRules {
     pub(crate) spreads_periodic_tasks: bool,
     /// The cleaner's threads start only once a log is compacted, because many programs have none.
     pub(crate) starts_cleaners_on_demand: bool,
+    /// The manager only inspects, copies or repairs logs. It neither stores `klog.defaults`, nor runs the retention that this implies.
+    pub(crate) leaves_upkeep_to_owner: bool,
 }
 
 impl ManagerRules {
@@ -146,5 +183,6 @@ impl ManagerRules {
         defers_new_properties: true,
         spreads_periodic_tasks: true,
         starts_cleaners_on_demand: true,
+        leaves_upkeep_to_owner: false,
     };
 }

@@ -7,13 +7,17 @@
 
 use std::collections::HashSet;
 use std::fmt;
+use std::sync::Arc;
 
+use super::broker_keys::DEFAULTS;
+use super::choices::Defaults;
 use super::effective::Purpose;
 use super::key::{KeyDef, Scope};
 use super::log_config::TopicOverrides;
 use super::other_keys::{OldKey, find_old_key, is_cluster_key};
 use super::properties::{Property, parse_properties};
 use super::suggest::advice;
+use super::text_faults::{BYTE_ORDER_MARK, MarkedLine, SkippedLine};
 use super::topic_name;
 use super::value::{Value, parse};
 use super::values::{Values, find};
@@ -68,7 +72,9 @@ pub struct ConfigSet {
     pub(super) on_top: SortedSet<&'static str>,
     pub(super) values: Values,
     pub(super) topics: SortedMap<String, TopicOverrides>,
-    warnings: Vec<ConfigWarning>,
+    /// The lines of its texts that were not applied.
+    pub(super) skipped: Vec<SkippedLine>,
+    pub(super) warnings: Vec<ConfigWarning>,
     /// Texts of `warnings`: each is given once.
     warned: HashSet<String>,
 }
@@ -128,6 +134,7 @@ impl ConfigSet {
             on_top: SortedSet::new(),
             values: Values::default(),
             topics: SortedMap::new(),
+            skipped: Vec::new(),
             warnings: Vec::new(),
             warned: HashSet::new(),
         }
@@ -170,7 +177,7 @@ impl ConfigSet {
         match Known::of(Scope::Topic, key) {
             Known::Row(row) => {
                 let value = self.parse(row, key, value, None).map_err(in_topic)?;
-                self.overrides_mut(topic).values_mut().set(row, value);
+                self.overrides_mut(topic).values.set(row, value);
             }
             Known::Old(old) => {
                 self.warn(None, key, format!("topic {topic}: {}", old.warning(key)));
@@ -195,18 +202,23 @@ impl ConfigSet {
     /// Sets what a properties text says, on top of what is set already. For a broker it may have lines
     /// `topic.<name>.<key>` too; `<key>` is the longest topic key that ends the line and leaves a valid name.
     ///
-    /// Returns the warnings that this text adds, of unknown keys too; they are also kept for [`Self::warnings`].
+    /// Returns the warnings that this text adds, of unknown keys too; they are also kept for [`Self::warnings`]. With
+    /// `klog.defaults=application`, an unknown key fails when the set is resolved or passed to a manager.
     ///
     /// # Errors
     /// `InvalidConfig` for a bad value or a malformed text; the line is in the message and in
     /// [`Error::record_index`].
     pub fn load_properties(&mut self, text: &[u8]) -> Result<Vec<ConfigWarning>> {
-        let properties = parse_properties(text)?;
+        let unmarked = text.strip_prefix(BYTE_ORDER_MARK);
+        let properties = parse_properties(unmarked.unwrap_or(text))?;
         // On a copy, for an error must leave nothing behind.
         let mut loaded = self.clone();
         loaded.has_properties = self.purpose != Purpose::Program;
         for property in &properties {
-            loaded.load(property).map_err(|error| {
+            // Nothing is deleted because of this one key, so it is read even behind the mark.
+            let is_marked =
+                unmarked.is_some() && property.line == 1 && property.key != DEFAULTS.def.name;
+            loaded.load(property, is_marked).map_err(|error| {
                 error
                     .context(format_args!("line {}", property.line))
                     .at_record(property.line)
@@ -255,12 +267,22 @@ impl ConfigSet {
     /// `InvalidArgument` if this is a set of broker keys.
     pub fn topic_overrides(&self) -> Result<TopicOverrides> {
         self.expect_scope(Scope::Topic)?;
-        let mut overrides = TopicOverrides::default();
-        overrides.values_mut().overlay(&self.values);
-        Ok(overrides)
+        Ok(TopicOverrides {
+            values: self.values.clone(),
+            text: (!self.warnings.is_empty()).then(|| Arc::new(self.clone())),
+        })
     }
 
-    fn load(&mut self, property: &Property) -> Result<()> {
+    /// Sets `klog.defaults=application`, unless that key is stated.
+    pub(crate) fn default_to_application(&mut self) -> Result<()> {
+        if self.values.has(&DEFAULTS) {
+            return Ok(());
+        }
+        self.set(DEFAULTS.def.name, Defaults::Application.name())
+    }
+
+    /// Applies one line. `is_marked` says that it follows a byte-order mark.
+    fn load(&mut self, property: &Property, is_marked: bool) -> Result<()> {
         let Property { line, key, value } = property;
         let topic_line = if self.scope == Scope::Broker {
             topic_name::split_line(key)
@@ -271,10 +293,13 @@ impl ConfigSet {
             Some((_, topic_key)) => Known::of(Scope::Topic, topic_key),
             None => Known::of(self.scope, key),
         };
-        if let Some((topic, _)) = topic_line {
+        if let Some((topic, _)) = topic_line.filter(|_| !is_marked) {
             self.overrides_mut(topic);
         }
         match known {
+            Known::Row(row) if is_marked => {
+                self.skip_marked(property, topic_line.map(|(topic, _)| topic), row);
+            }
             Known::Row(row) => {
                 let in_topic = |error: Error| match topic_line {
                     Some((topic, _)) => error.context(format_args!("topic {topic}")),
@@ -290,19 +315,51 @@ impl ConfigSet {
                     self.warn(Some(*line), key, text);
                 }
                 match topic_line {
-                    Some((topic, _)) => self.overrides_mut(topic).values_mut().set(row, parsed),
+                    Some((topic, _)) => self.overrides_mut(topic).values.set(row, parsed),
                     None => self.values.set(row, parsed),
                 }
             }
             Known::Old(old) => self.warn(Some(*line), key, old.warning(key)),
             Known::Cluster => {}
-            Known::Unknown => self.warn(
-                Some(*line),
-                key,
-                unknown(self.scope, key).message().to_string(),
-            ),
+            Known::Unknown => {
+                let text = unknown(self.scope, key).message().to_string();
+                let warning = self.warn_of_line(property, text);
+                self.skipped.push(SkippedLine::UnknownKey(warning));
+            }
         }
         Ok(())
+    }
+
+    /// Keeps a line that follows a byte-order mark for [`Self::strict`].
+    fn skip_marked(&mut self, property: &Property, topic: Option<&str>, row: &KeyDef) {
+        let text = format!(
+            "{} follows a byte-order mark, so it is an unknown key, as in Kafka; save the text without the mark",
+            property.key
+        );
+        let values = match topic {
+            Some(topic) => self.topics.get(topic).map(|overrides| &overrides.values),
+            None => Some(&self.values),
+        };
+        let line = MarkedLine {
+            earlier: values.and_then(|values| values.get(row.name)).cloned(),
+            warning: self.warn_of_line(property, text),
+            topic: topic.map(str::to_owned),
+            key: *row,
+            value: match parse(row, &property.value) {
+                Ok(parsed) => Ok(parsed.value),
+                Err(error) => Err(error.message().to_owned()),
+            },
+        };
+        self.skipped.push(SkippedLine::Marked(Box::new(line)));
+    }
+
+    fn warn_of_line(&mut self, property: &Property, text: String) -> ConfigWarning {
+        self.warn(Some(property.line), &property.key, text.clone());
+        ConfigWarning {
+            line: Some(property.line),
+            key: property.key.clone(),
+            text,
+        }
     }
 
     /// Parses a value; `written` is the key with which warnings are filed.
@@ -335,7 +392,7 @@ impl ConfigSet {
         }
     }
 
-    fn overrides_mut(&mut self, topic: &str) -> &mut TopicOverrides {
+    pub(super) fn overrides_mut(&mut self, topic: &str) -> &mut TopicOverrides {
         self.topics.entry(topic.to_string()).or_default()
     }
 

@@ -16,12 +16,18 @@ use crate::error::{Error, ErrorKind, Result};
 
 /// What has been stated for one topic.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a line of the file")]
 pub(crate) struct TopicSettings {
     pub(crate) overrides: TopicOverrides,
     /// Whether an inherited `retention.ms` is suspended.
     pub(crate) protects_age: bool,
     /// Whether an inherited `retention.bytes` is suspended.
     pub(crate) protects_size: bool,
+    /// Whether the topic follows `klog.defaults=application`.
+    pub(crate) is_application: bool,
+    /// Whether Kafka's built-in `retention.ms` is suspended. Unlike `protects_age`, it lets explicit broker keys apply, and ends only
+    /// when `retention.ms` is stated.
+    pub(crate) suspends_default_age: bool,
     /// Present for the topic of a store. No change of the overrides can contradict it.
     pub(crate) declared: Option<Declared>,
     /// The groups of a declared topic other than a queue, whose groups are in `klog.retention.groups`. They hold no records.
@@ -31,27 +37,50 @@ pub(crate) struct TopicSettings {
 impl TopicSettings {
     /// These overrides, without protection.
     pub(crate) fn of(overrides: &TopicOverrides) -> Self {
-        Self {
-            overrides: overrides.clone(),
-            ..Self::default()
-        }
+        Self::default().with(overrides)
     }
 
     /// These overrides for a topic whose earlier ones are lost: every limit that they omit is suspended.
     pub(crate) fn protected(overrides: &TopicOverrides) -> Self {
         Self {
-            overrides: overrides.clone(),
-            protects_age: !overrides.0.has(&RETENTION_MS),
-            protects_size: !overrides.0.has(&RETENTION_BYTES),
-            declared: None,
-            store_groups: Vec::new(),
+            protects_age: !overrides.values.has(&RETENTION_MS),
+            protects_size: !overrides.values.has(&RETENTION_BYTES),
+            ..Self::of(overrides)
         }
+    }
+
+    /// Suspends Kafka's built-in `retention.ms`, if it could apply.
+    pub(super) fn suspend_default_age(&mut self) {
+        self.suspends_default_age = !self.overrides.values.has(&RETENTION_MS);
+    }
+
+    /// Ends the suspension of the built-in `retention.ms` if that key is stated. Starts it if `passed` has lost a line of its text,
+    /// because that line may have been meant to keep the records.
+    fn update_default_age(&mut self, passed: &TopicOverrides) {
+        if self.suspends_default_age || passed.has_skipped_lines() {
+            self.suspend_default_age();
+        }
+    }
+
+    /// The settings as klog 0.7.0 reads them. It knows only `protects_age`, which also keeps it from applying the 7 days.
+    pub(crate) fn for_older_release(&self) -> Self {
+        Self {
+            protects_age: self.protects_age || self.is_application || self.suspends_default_age,
+            is_application: false,
+            suspends_default_age: false,
+            ..self.clone()
+        }
+    }
+
+    /// Whether the settings only record the choice of defaults, which does not give a topic a configuration.
+    pub(crate) fn has_only_defaults(&self) -> bool {
+        (self.is_application || self.suspends_default_age) && self.overrides.is_empty()
     }
 
     /// The settings after `new` replaces all overrides. Repeating a replacement changes nothing, so a program may pass
     /// the same overrides at every start.
     pub(crate) fn replaced(&self, new: &TopicOverrides, inherited: &TopicDefaults) -> Self {
-        let (before, after) = (&self.overrides.0, &new.0);
+        let (before, after) = (&self.overrides.values, &new.values);
         let is_restated = [&CLEANUP_POLICY.def, &RETENTION_MS.def].iter().any(|key| {
             after.get(key.name).is_some() && after.get(key.name) != before.get(key.name)
         });
@@ -71,31 +100,35 @@ impl TopicSettings {
             let mut groups = passed.unwrap_or_default();
             kept.retain(|group| !groups.contains(group));
             groups.append(&mut kept);
-            overrides.0.set(&RETENTION_GROUPS.def, Value::List(groups));
+            overrides
+                .values
+                .set(&RETENTION_GROUPS.def, Value::List(groups));
         }
         // The limits of a store's topic stay unless they are stated.
         if self.declared.is_some() {
             return self.with(&overrides);
         }
-        Self {
+        let mut replaced = Self {
             overrides,
-            declared: None,
-            store_groups: Vec::new(),
             protects_age: protects(&RETENTION_MS, self.protects_age),
             protects_size: protects(&RETENTION_BYTES, self.protects_size),
-        }
+            ..self.clone()
+        };
+        replaced.update_default_age(new);
+        replaced
     }
 
     /// The settings with `set` on top. A size limit alone does not end the protection against deletion by age.
     pub(crate) fn with(&self, set: &TopicOverrides) -> Self {
         let mut changed = self.clone();
-        changed.overrides.0.overlay(&set.0);
-        let is_restated = set.0.has(&CLEANUP_POLICY) || set.0.has(&RETENTION_MS);
+        changed.overrides.values.overlay(&set.values);
+        let is_restated = set.values.has(&CLEANUP_POLICY) || set.values.has(&RETENTION_MS);
         changed.protects_age &= !is_restated;
-        changed.protects_size &= !is_restated && !set.0.has(&RETENTION_BYTES);
+        changed.protects_size &= !is_restated && !set.values.has(&RETENTION_BYTES);
         if let Some(declared) = self.declared {
             declared.kind.impose(&mut changed.overrides);
         }
+        changed.update_default_age(set);
         changed
     }
 
@@ -111,7 +144,7 @@ impl TopicSettings {
                     format!("{key} is both set and deleted; name it once"),
                 ));
             }
-            changed.overrides.0.remove(key);
+            changed.overrides.values.remove(key);
         }
         if let Some(Declared { kind, .. }) = self.declared {
             kind.impose(&mut changed.overrides);
@@ -124,7 +157,7 @@ impl TopicSettings {
 impl TopicOverrides {
     /// The value of `klog.retention.groups`, if it is stated.
     pub(crate) fn retention_groups(&self) -> Option<Vec<String>> {
-        self.0.read(&RETENTION_GROUPS)
+        self.values.read(&RETENTION_GROUPS)
     }
 
     /// Sets a key that was read from a file. Returns whether klog knows the key.
@@ -132,7 +165,7 @@ impl TopicOverrides {
         let Some(row) = find(Scope::Topic, key) else {
             return Ok(false);
         };
-        self.0.set(row, parse_recorded(row, value)?);
+        self.values.set(row, parse_recorded(row, value)?);
         Ok(true)
     }
 }

@@ -31,6 +31,14 @@ pub const KLOG_OPEN_NO_MMAP: u32 = 32;
 /// directory, and locks it until the manager is closed. It cannot be combined with KLOG_OPEN_READ_ONLY.
 /// A cursor at the log end refreshes its log, even without a timeout.
 pub const KLOG_OPEN_CONSUMER: u32 = 64;
+/// klog_manager_open: set klog.defaults=application, unless the config states that key. Each log then keeps to the limits
+/// that are stated for it, and deletes nothing else. Unknown keys are refused, background threads run unless the clock is
+/// manual, and warnings are printed to standard error.
+pub const KLOG_OPEN_APPLICATION: u32 = 128;
+/// klog_manager_open: start no background threads, even with klog.defaults=application. Call klog_tick instead.
+pub const KLOG_OPEN_NO_BACKGROUND: u32 = 256;
+/// klog_manager_open: print no warnings, even with klog.defaults=application. Read them with klog_events_open instead.
+pub const KLOG_OPEN_QUIET: u32 = 512;
 
 /// klog_manager_close: write nothing and drop the records queued in appenders, as a crash would; the next open
 /// recovers.

@@ -96,6 +96,7 @@ pub(crate) struct OpenManager {
     pub(crate) clock: Option<Arc<crate::io::ManualClock>>,
     /// The thread that runs tasks, if one was wanted; gone once the manager is closed.
     pub(crate) background: parking_lot::Mutex<Option<crate::service::Background>>,
+    pub(crate) _printer: Option<crate::service::WarningPrinter>,
     /// What appends for appenders that nobody waits for.
     pub(crate) appending: Arc<Appending>,
     /// Its close, if one was called that need not wait for the end.

@@ -114,12 +114,11 @@ fn open_log(
     options: &klog_log_options,
 ) -> Result<Arc<Log>> {
     let topic_id = (options.flags & KLOG_LOG_HAS_TOPIC_ID != 0).then_some(Uuid(options.topic_id));
-    let overrides = match options.config.id {
-        0 => None,
-        _ => Some(handles::with_config(options.config, |set| {
-            set.topic_overrides()
-        })?),
-    };
+    let mut overrides = None;
+    if options.config.id != 0 {
+        let passed = handles::with_config(options.config, |set| set.topic_overrides())?;
+        overrides = Some(manager.config().accept(&partition.topic, &passed)?);
+    }
     let is_manual = options.flags & KLOG_LOG_MANUAL_HW != 0;
     // Checked before anything is made.
     if let Some(overrides) = &overrides {

@@ -21,14 +21,14 @@ use super::types::{
     klog_config, klog_error, klog_log, klog_manager, klog_manager_info, klog_manager_options,
     klog_status,
 };
-use crate::config::{ConfigSet, Resolved};
+use crate::config::{ConfigSet, Resolved, Scope};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::uuid::Uuid;
 use crate::io::{Clock, Deadline, ManualClock, SystemClock, UnmappedFs};
 use crate::log::Log;
 use crate::log::escape;
 use crate::manager::{self, HighWatermarks, Manager, ManagerOptions, MissingDir};
-use crate::service::Background;
+use crate::service::{Background, WarningPrinter};
 use crate::sorted::OrderBy;
 use crate::types::TimestampMs;
 
@@ -66,7 +66,10 @@ fn open(options: &klog_manager_options) -> Result<OpenManager> {
         | KLOG_OPEN_HW_FROM_CHECKPOINT
         | KLOG_OPEN_READ_ONLY
         | KLOG_OPEN_NO_MMAP
-        | KLOG_OPEN_CONSUMER;
+        | KLOG_OPEN_CONSUMER
+        | KLOG_OPEN_APPLICATION
+        | KLOG_OPEN_NO_BACKGROUND
+        | KLOG_OPEN_QUIET;
     check_flags(options.flags, known, "opts.flags")?;
     check_reserved(&options.reserved, "opts")?;
     let mut dirs = Vec::new();
@@ -99,6 +102,8 @@ fn open(options: &klog_manager_options) -> Result<OpenManager> {
     let is_read_only = access != 0;
     let manual = options.flags & KLOG_OPEN_MANUAL_CLOCK != 0;
     let clock = manual.then(|| Arc::new(ManualClock::new(TimestampMs(options.now_ms))));
+    let has_thread = wants_background(options, &config)? && !is_read_only;
+    let prints = config.broker.is_application() && options.flags & KLOG_OPEN_QUIET == 0;
     let opening = Opening::begin();
     let mut defaults = ManagerOptions::new(dirs, config);
     #[cfg(feature = "test-hooks")]
@@ -139,29 +144,39 @@ fn open(options: &klog_manager_options) -> Result<OpenManager> {
     })?;
     let manager = Arc::new(manager);
     let poison = Arc::new(AtomicBool::new(false));
-    let background = match options.background_threads {
-        0 => None,
-        _ if is_read_only => None,
-        _ => Some(Background::start(&manager, Arc::clone(&poison))?),
-    };
-    let has_thread = options.background_threads > 0 && !is_read_only;
+    let printer = prints.then(|| WarningPrinter::start(&manager));
+    let background = has_thread.then(|| Background::start(&manager, Arc::clone(&poison)));
     Ok(OpenManager {
         manager,
+        _printer: printer.transpose()?,
         appending: Appending::new(has_thread, Arc::clone(&poison)),
         poison,
         clock,
-        background: parking_lot::Mutex::new(background),
+        background: parking_lot::Mutex::new(background.transpose()?),
         closing: OnceCell::new(),
     })
 }
 
 fn resolve(options: &klog_manager_options) -> Result<Arc<Resolved>> {
-    let resolved = if options.config.id == 0 {
-        ConfigSet::broker().resolve()?
-    } else {
-        handles::with_config(options.config, |set| set.resolve())?
+    let mut set = match options.config.id {
+        0 => ConfigSet::broker(),
+        _ => handles::with_config(options.config, |set| Ok(set.clone()))?,
     };
-    Ok(Arc::new(resolved))
+    if options.flags & KLOG_OPEN_APPLICATION != 0 && set.scope() == Scope::Broker {
+        set.default_to_application()?;
+    }
+    Ok(Arc::new(set.resolve()?))
+}
+
+fn wants_background(options: &klog_manager_options, config: &Resolved) -> Result<bool> {
+    let is_requested = options.background_threads > 0;
+    if is_requested && options.flags & KLOG_OPEN_NO_BACKGROUND != 0 {
+        return Err(Error::invalid_argument(
+            "opts.background_threads is not 0, but opts.flags has KLOG_OPEN_NO_BACKGROUND; choose one",
+        ));
+    }
+    let is_declined = options.flags & (KLOG_OPEN_NO_BACKGROUND | KLOG_OPEN_MANUAL_CLOCK) != 0;
+    Ok(is_requested || (config.broker.is_application() && !is_declined))
 }
 
 /// Refreshes a read-only manager with the changes that the owning process has made since the last refresh, for one log

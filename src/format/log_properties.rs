@@ -37,6 +37,14 @@ pub(crate) struct StoredTopic {
     pub(crate) settings: TopicSettings,
 }
 
+impl StoredTopic {
+    /// Whether klog 0.7.0 has written this from `original`. It drops the lines that it does not know, but keeps the revision.
+    pub(crate) fn is_older_copy_of(&self, original: &Self) -> bool {
+        (self.id, self.revision) == (original.id, original.revision)
+            && self.settings == original.settings.for_older_release()
+    }
+}
+
 /// Encodes the file.
 pub(crate) fn write(properties: &LogProperties) -> Vec<u8> {
     let mut lines = vec![
@@ -55,8 +63,19 @@ pub(crate) fn write(properties: &LogProperties) -> Vec<u8> {
     {
         lines.push(format!("config.id={id}"));
         lines.push(format!("config.revision={revision}"));
-        lines.push(format!("protected.age={}", settings.protects_age));
+        // klog 0.7.0 ignores the lines that suspend the 7 days, so `protected.age` does that for it.
+        let protects_age = settings.for_older_release().protects_age;
+        lines.push(format!("protected.age={protects_age}"));
         lines.push(format!("protected.size={}", settings.protects_size));
+        if settings.is_application {
+            lines.push("defaults=application".to_owned());
+        }
+        if settings.suspends_default_age {
+            lines.push("default.age=suspended".to_owned());
+        }
+        if protects_age != settings.protects_age {
+            lines.push("protected.age.scope=default".to_owned());
+        }
         if let Some(Declared { kind, partitions }) = settings.declared {
             lines.push(format!("store.kind={kind}"));
             lines.push(format!("store.partitions={partitions}"));
@@ -137,7 +156,10 @@ pub(crate) fn parse(content: &[u8]) -> Result<LogProperties> {
         None => return Err(corrupt("the version is missing")),
     }
     let mut settings = TopicSettings {
-        protects_age: get("protected.age") != Some("false"),
+        protects_age: get("protected.age") != Some("false")
+            && get("protected.age.scope") != Some("default"),
+        is_application: get("defaults") == Some("application"),
+        suspends_default_age: get("default.age") == Some("suspended"),
         protects_size: get("protected.size") != Some("false"),
         ..TopicSettings::default()
     };

@@ -86,3 +86,20 @@ fn open_at(dir: Option<&File>, path: &Path, flags: libc::c_int) -> io::Result<Ow
         }
     }
 }
+
+/// Writes a short text to standard error, unless that is closed or full. A warning must neither stall its caller nor raise SIGPIPE.
+pub(crate) fn print_if_ready(text: &str) {
+    let mut stream = libc::pollfd {
+        fd: libc::STDERR_FILENO,
+        events: libc::POLLOUT,
+        revents: 0,
+    };
+    // SAFETY: `stream` is one valid entry.
+    unsafe { libc::poll(&raw mut stream, 1, 0) };
+    if stream.revents == libc::POLLOUT {
+        // A pipe that is ready has space for this much.
+        let len = text.len().min(libc::PIPE_BUF);
+        // SAFETY: `text` has at least `len` bytes.
+        unsafe { libc::write(libc::STDERR_FILENO, text.as_ptr().cast(), len) };
+    }
+}

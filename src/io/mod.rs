@@ -62,6 +62,7 @@ pub use clock::{Clock, ManualClock, Stopwatch, SystemClock};
 pub(crate) use clock::{wall_offset_ms, wall_time};
 pub(crate) use copy::{append_range, copy_to_file, has_same_bytes};
 pub use deadline::Deadline;
+pub(crate) use descriptor::print_if_ready;
 pub use eventfd::EventFd;
 pub use host::{Holder, free_bytes};
 pub use mapping::Mapping;

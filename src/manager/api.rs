@@ -239,7 +239,12 @@ impl Manager {
         if self.context.check_open().is_ok() {
             self.reclaim.on_roll().retain_unopened(None);
             let logs = self.logs();
+            self.retain_promptly(logs.clone());
             self.unattended.check_at_close(&logs);
+            for log in &logs {
+                let first_dirty = || self.first_dirty_offset(log);
+                self.unattended.check_short_run(log, first_dirty);
+            }
             if logs.iter().any(|log| log.counts().bytes_in > 0) {
                 self.dirs.deletions().remove_inherited(&self.context);
             }
@@ -417,9 +422,10 @@ impl Manager {
     }
 
     /// Runs one pass over a log, whatever its dirty ratio, even if it is marked uncleanable. Returns `None` if there is nothing
-    /// to clean. INVALID_CONFIG if its `cleanup.policy` has no `compact`; BUSY if another pass runs on it, CLEAN_PAUSED if it is paused.
+    /// to clean. INVALID_CONFIG if its `cleanup.policy` has no `compact`; CLEAN_PAUSED if it is paused. If another pass runs on it, the call
+    /// waits with `klog.defaults=application`, and otherwise fails with BUSY.
     pub fn clean(&self, log: &Arc<Log>, options: &CleanOptions<'_>) -> Result<Option<Cleaned>> {
-        let cleaned = self.compaction.clean(log, options, Store::Now);
+        let cleaned = self.compaction.clean_named(log, options, Store::Now);
         self.sweep()
             .after_pass(options.pass.unwrap_or(Pass::Apply), cleaned)
     }

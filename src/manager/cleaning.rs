@@ -4,7 +4,8 @@
 //! A thread that changes what the cleaner reads waits for the end of the running pass, and delays the next one meanwhile.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -16,6 +17,7 @@ use crate::cleaner::throttle::Throttle;
 use crate::cleaner::watch::{Progress, Watch};
 use crate::config::BrokerConfig;
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::Bell;
 use crate::io::thread::ThreadId;
 use crate::log::{Event, EventKind};
 use crate::sorted::SortedMap;
@@ -49,6 +51,10 @@ pub(super) struct Cleaning {
     uncleanable: Mutex<SortedMap<TopicPartition, Error>>,
     /// `log.cleaner.io.max.bytes.per.second`, for all passes together.
     throttle: ArcSwapOption<Throttle>,
+    /// Whether the cleaner should have a turn before its backoff has passed.
+    is_turn_requested: AtomicBool,
+    /// Wakes the cleaner's threads. It lives as long as the background threads do.
+    threads: Mutex<Weak<Bell>>,
 }
 
 impl Cleaning {
@@ -61,6 +67,8 @@ impl Cleaning {
             rewrites: Mutex::default(),
             uncleanable: Mutex::default(),
             throttle: ArcSwapOption::empty(),
+            is_turn_requested: AtomicBool::new(false),
+            threads: Mutex::default(),
         };
         cleaning.set_rate(broker);
         cleaning
@@ -74,6 +82,26 @@ impl Cleaning {
 
     pub(super) fn throttle(&self) -> Option<Arc<Throttle>> {
         self.throttle.load_full()
+    }
+
+    pub(super) fn link_threads(&self, wake: &Arc<Bell>) {
+        *self.threads.lock() = Arc::downgrade(wake);
+    }
+
+    /// Whether the manager has background threads.
+    pub(super) fn has_threads(&self) -> bool {
+        self.threads.lock().strong_count() > 0
+    }
+
+    /// Ends the cleaner's backoff, in its threads or at the next tick.
+    pub(super) fn request_turn(&self) {
+        self.is_turn_requested.store(true, Ordering::SeqCst);
+        let wake = self.threads.lock().upgrade();
+        wake.inspect(|wake| wake.ring());
+    }
+
+    pub(super) fn take_turn_request(&self) -> bool {
+        self.is_turn_requested.swap(false, Ordering::SeqCst)
     }
 
     /// Waits until a log's state changes, or for a tenth of a second.
@@ -168,6 +196,18 @@ impl Cleaning {
         Work::begin(self, &mut self.states.lock(), partition)
     }
 
+    /// As [`Self::begin_if_free`], but first aborts the work of another thread and waits for its end. Returns `None` if the log is
+    /// paused, for example by a move, because that may last for any time.
+    pub(super) fn begin_urgently<'a>(&'a self, partition: &'a TopicPartition) -> Option<Work<'a>> {
+        let may_wait = !self.is_held_by_caller();
+        let mut states = self.states.lock();
+        while may_wait && let Some(running) = states.running(partition) {
+            running.abort();
+            self.changed.wait_for(&mut states, WAIT);
+        }
+        Work::begin(self, &mut states, partition)
+    }
+
     pub(super) fn pause(&self, partition: &TopicPartition) -> Result<()> {
         let mut states = self.states.lock();
         // Another thread is already waiting for the end of the same pass. This call adds a pause after it.
@@ -258,6 +298,14 @@ impl Cleaning {
                 ),
                 ..event.with_error(error)
             });
+        }
+    }
+
+    /// Lets the cleaner try a log again after retention has deleted segments, among which may have been the corrupt one.
+    pub(super) fn segments_deleted(&self, partition: &TopicPartition) {
+        let mut marked = self.uncleanable.lock();
+        if marked.get(partition).is_some_and(Error::is_corrupt_data) {
+            marked.remove(partition);
         }
     }
 

@@ -22,7 +22,7 @@
 //! | `dirs` | The log directories: their locks, checkpoints and deleted partitions |
 //! | `cleaning.rs` | Which logs are being compacted, or have compaction paused. The cleaner's throttle |
 //! | `sweep.rs` | No state of the logs. It removes the deleted segments and logs that are due, for a tick or after another call |
-//! | `unattended.rs`, `on_roll.rs` | Which work the program has never run. Which logs still await `klog.retention.on.roll` |
+//! | `unattended.rs`, `on_roll.rs` | Which work the program has never run, and which warnings about limits it has had. Which logs await retention |
 //! | `topics` | Stored and effective topic configuration |
 //! | `groups` | Committed offsets, and their correction when a log's records were replaced. A consumer's locked group files |
 //! | `retention` | No state. It runs retention, delete-records and truncation, in order with the checkpoints |
@@ -32,7 +32,7 @@
 //! | `lifecycle` | No state of the logs. It creates, deletes, moves, reloads and closes them |
 //!
 //! `startup` loads the directories and builds the registry, and `tasks.rs` runs a *tick*: one run of the periodic tasks that are due.
-//! `for_store` has all code that only a store's logs need.
+//! `obstacles.rs` explains why a limit does not hold. `for_store` has all code that only a store's logs need.
 
 mod api;
 mod atomic;
@@ -43,6 +43,7 @@ mod dirs;
 mod for_store;
 mod groups;
 mod lifecycle;
+mod obstacles;
 mod on_roll;
 mod opening;
 mod reclaim;

@@ -1,7 +1,14 @@
-//! Retention without a thread or a tick: `klog.retention.on.roll`, and the retries of writes that lack space.
+//! Retention without a thread or a tick, and the retries of writes that lack space.
 //!
-//! A log is loaded with its stored configuration, which the program may replace when it opens the log. Retention
-//! therefore waits for that. Logs that the program does not open follow at the first roll, tick, full disk or close.
+//! A log is loaded with its stored configuration, which the program may replace when it opens the log. Retention therefore waits for that.
+//!
+//! | | Retention runs | A log that the program does not open follows |
+//! |---|---|---|
+//! | `klog.retention.on.roll` | When the log is opened, and after each roll | At the first roll, tick, full disk or close |
+//! | The log's rule `retains_on_roll` | Before its first append, after each roll, and at the close | At the first periodic pass |
+//!
+//! A deletion waits for the sync of the rolled segment. So under the log's rule, the appending thread leaves it to the background thread,
+//! for as long as the log stays within its bound.
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -17,7 +24,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::io::Rank;
 use crate::log::{Event, EventKind, Log, LogListener, Need};
-use crate::sorted::SortedMap;
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{TimestampMs, TopicPartition};
 
 /// The part that frees space. It is above this one, and its caller holds no lock.
@@ -32,6 +39,8 @@ pub(super) struct OnRoll {
     retains: bool,
     /// The loaded logs that have not had their first turn.
     unopened: Mutex<SortedMap<TopicPartition, Weak<Log>>>,
+    /// The logs whose retention is left to the background thread.
+    requested: Mutex<SortedSet<TopicPartition>>,
     reclaim: OnceLock<Weak<dyn FreeSpace>>,
     unattended: Arc<Unattended>,
     sweep: Arc<Sweep>,
@@ -50,6 +59,7 @@ impl OnRoll {
         Arc::new(Self {
             retains,
             unopened: Mutex::default(),
+            requested: Mutex::default(),
             reclaim: OnceLock::new(),
             unattended: Arc::clone(unattended),
             sweep: Arc::clone(sweep),
@@ -95,15 +105,86 @@ impl OnRoll {
 
     /// Gives the unopened logs their turn, except those of the topic `spared`. Returns whether retention ran on any.
     pub(super) fn retain_unopened(&self, spared: Option<&str>) -> bool {
-        let logs: Vec<_> = {
+        self.retain_unopened_if(|log| {
+            let waits_for_pass = !self.retains && log.config().rules.has_prompt_upkeep;
+            !waits_for_pass && Some(&*log.partition().topic) != spared
+        })
+    }
+
+    /// Gives all unopened logs their turn, before a periodic pass.
+    pub(super) fn stop_waiting(&self) {
+        self.retain_unopened_if(|_| true);
+    }
+
+    fn retain_unopened_if(&self, is_due: impl Fn(&Log) -> bool) -> bool {
+        let mut logs: Vec<_> = {
             let mut unopened = self.unopened.lock();
-            let due = unopened.extract_if(.., |partition, _| Some(&*partition.topic) != spared);
-            due.filter_map(|(_, log)| log.upgrade()).collect()
+            unopened.retain(|_, log| log.strong_count() > 0);
+            unopened.values().filter_map(Weak::upgrade).collect()
         };
+        logs.retain(|log| is_due(log) && self.unopened.lock().remove(log.partition()).is_some());
         for log in &logs {
             self.retain(log);
         }
         self.retains && !logs.is_empty()
+    }
+
+    /// Returns the logs whose retention was left to the background thread.
+    pub(super) fn take_requests(&self) -> SortedSet<TopicPartition> {
+        std::mem::take(&mut self.requested.lock())
+    }
+
+    /// Whether the log's own rule asks for retention now.
+    pub(super) fn follows_rule_of(&self, log: &Log) -> bool {
+        let config = log.config();
+        config.rules.retains_on_roll
+            && config.deletion.is_managed
+            && config.cleanup_policy.delete
+            && (config.retention_bytes.is_some() || config.retention_ms.is_some())
+            && !self.is_unopened(log)
+    }
+
+    /// Applies the rule `retains_on_roll`. A failure is an event.
+    fn keep_limits(&self, log: &Log) {
+        if !self.follows_rule_of(log) {
+            return;
+        }
+        // Deleted files count against the limit on the disk, and the background thread may not have removed them yet.
+        let removed = log.remove_due(TimestampMs(i64::MAX)).map(drop);
+        let retained = if log.config().needs_retention_at(log.size_bytes()) {
+            log.delaying_appends(|| self.remove_excess(log))
+        } else if self.cleaning.has_threads() {
+            self.requested.lock().insert(log.partition().clone());
+            self.context.syncs().wake().ring();
+            Ok(())
+        } else {
+            let work = self.cleaning.begin_if_free(log.partition());
+            work.map_or(Ok(()), |work| self.remove_expired(log, &work))
+        };
+        if let Err(error) = removed.and(retained) {
+            self.report_failure(log, &error);
+        }
+    }
+
+    /// Runs the retention of a log that cannot take another segment within its bound, even if that aborts a cleaner pass.
+    fn remove_excess(&self, log: &Log) -> Result<()> {
+        if log.expired_under(&log.config().in_background())?.segments == 0 {
+            self.unattended.check_limits(log);
+            return Ok(());
+        }
+        let Some(work) = self.cleaning.begin_urgently(log.partition()) else {
+            self.unattended.check_paused(log);
+            return Ok(());
+        };
+        self.remove_expired(log, &work)
+    }
+
+    fn remove_expired(&self, log: &Log, work: &Work<'_>) -> Result<()> {
+        if remove_expired(log, work)? {
+            self.cleaning.segments_deleted(log.partition());
+        }
+        self.unattended.check_limits(log);
+        Ok(())
     }
 
     /// Runs `operation` again for as long as it lacks space and some can be freed.
@@ -131,7 +212,7 @@ impl OnRoll {
         if self.retains
             && log.config().deletion.is_managed
             && let Some(work) = self.cleaning.begin_if_free(log.partition())
-            && let Err(error) = remove_expired(log, &work)
+            && let Err(error) = self.remove_expired(log, &work)
         {
             self.report_failure(log, &error);
         }
@@ -155,10 +236,16 @@ impl OnRoll {
 impl LogListener for OnRoll {
     fn before_first_append(&self, log: &Log) {
         self.opened(log);
+        self.keep_limits(log);
     }
 
     fn rolled(&self, log: &Log) {
         self.retain(log);
+        self.keep_limits(log);
+        let config = log.config();
+        if config.rules.has_prompt_upkeep && config.cleanup_policy.compact {
+            self.cleaning.request_turn();
+        }
         if self.retains {
             self.retain_unopened(None);
         }

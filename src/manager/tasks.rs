@@ -21,6 +21,9 @@ const DELETE_FILES_IDLE_MS: i64 = 1000;
 /// per period on average.
 const LOGS_PER_PERIOD: usize = 128;
 
+/// The period of retention for logs with the rule `has_prompt_upkeep`, unless `log.retention.check.interval.ms` is stated.
+const PROMPT_RETENTION_MS: i64 = 15_000;
+
 /// What a tick did.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TickResult {
@@ -39,9 +42,11 @@ impl Manager {
         self.run_due()
     }
 
-    /// Records that a thread calls [`Self::run_due`] from now on. Returns the signal that wakes it early.
-    pub(crate) fn start_background(&self) -> Arc<Bell> {
+    /// Records that a thread calls [`Self::run_due`] from now on. Returns the signal that wakes it early. `wake_cleaners` is rung when
+    /// a log needs the cleaner.
+    pub(crate) fn start_background(&self, wake_cleaners: &Arc<Bell>) -> Arc<Bell> {
         self.unattended.note_all();
+        self.cleaning.link_threads(wake_cleaners);
         Arc::clone(self.context.syncs().wake())
     }
 
@@ -64,6 +69,14 @@ impl Manager {
         let mut first = Log::flush_each(&logs.collect::<Vec<_>>(), Log::flush_scheduled)
             .and(self.sync_deferred_rolls())
             .inspect_err(|e| self.context.emit_task_failed(Task::Flusher, e));
+        let requested = self.reclaim.on_roll().take_requests();
+        let requested = requested
+            .iter()
+            .filter_map(|partition| self.log(partition).ok());
+        self.retain_promptly(requested.collect());
+        if self.cleaning.take_turn_request() {
+            self.schedule.bring_forward(Task::Cleaner, now);
+        }
         while let Some(task) = self.schedule.take_due(now) {
             let ran = self.run(task);
             first = first.and(ran.inspect_err(|e| self.context.emit_task_failed(task, e)));
@@ -83,6 +96,27 @@ impl Manager {
         self.schedule
             .bring_forward(Task::Retention, later(now, period_ms));
         self.context.syncs().wake().ring();
+    }
+
+    /// Runs the retention of those `logs` whose own rule asks for it. A failure is an event.
+    pub(super) fn retain_promptly(&self, mut logs: Vec<Arc<Log>>) {
+        logs.retain(|log| log.is_online() && self.reclaim.on_roll().follows_rule_of(log));
+        if self.context.check_writable().is_ok()
+            && let Err(error) = self.retention.retain_promptly(&logs)
+        {
+            self.context.emit_task_failed(Task::Retention, &error);
+        }
+    }
+
+    /// Whether retention runs every [`PROMPT_RETENTION_MS`]. The setting of this run counts too, because it may create a log at any time.
+    fn has_prompt_retention(&self) -> bool {
+        let broker = &self.config().broker;
+        let is_prompt = |log: &Arc<Log>| {
+            let config = log.config();
+            config.rules.has_prompt_upkeep && config.deletion.is_managed
+        };
+        !broker.has_retention_check_interval
+            && (broker.is_application() || self.logs().iter().any(is_prompt))
     }
 
     pub(super) fn sweep(&self) -> &Sweep {
@@ -161,7 +195,11 @@ impl Manager {
                     self.schedule
                         .reschedule(task, later(self.clock().monotonic(), pause_ms));
                 }
-                self.reclaim.on_roll().retain_unopened(None);
+                if self.has_prompt_retention() {
+                    let due = later(self.clock().monotonic(), PROMPT_RETENTION_MS);
+                    self.schedule.bring_forward(task, due);
+                }
+                self.reclaim.on_roll().stop_waiting();
                 let retained = self.retention.retain_all(Pass::Apply).map(drop);
                 let compacted = self.reclaim.queues().compact_in_background(&self.logs());
                 self.logs().iter().for_each(|log| log.list_new_segments());

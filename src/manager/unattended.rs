@@ -1,4 +1,4 @@
-//! Warns a program that has configured retention, compaction or `flush.ms`, but runs nothing that enforces it.
+//! Warns a program whose retention, compaction or `flush.ms` does not hold: nothing enforces it, or it has met an obstacle.
 //!
 //! Each warning is published at most once, and only when the work is overdue, so a program that runs it later is not warned.
 
@@ -8,9 +8,11 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use parking_lot::Mutex;
 
 use super::context::Context;
+use super::obstacles::{self, COMPACTED_SLACK_BYTES, Cause, Obstacle};
 use crate::config::{Purpose, Resolved};
 use crate::log::{Event, EventKind, Log};
-use crate::types::{TimestampMs, TopicPartition};
+use crate::sorted::SortedSet;
+use crate::types::{Offset, TimestampMs, TopicPartition};
 
 /// How long a flush must be overdue for a warning.
 const FLUSH_GRACE_MS: i64 = 1000;
@@ -30,6 +32,10 @@ const ALL: u8 = Upkeep::Retention as u8 | Upkeep::Compaction as u8 | Upkeep::Flu
 pub(super) struct Unattended {
     /// The kinds of [`Upkeep`] that have neither run nor been warned about.
     pending: AtomicU8,
+    /// The kinds of [`Upkeep`] that have completed a pass, or been warned about.
+    completed: AtomicU8,
+    /// The obstacles that were reported, with their topic. `None` if this manager reports none.
+    reported: Option<Mutex<SortedSet<(String, Cause)>>>,
     /// When background work would have run retention twice, in monotonic time.
     overdue_at: TimestampMs,
     /// The first compacted log that rolled.
@@ -50,15 +56,17 @@ impl Unattended {
             } else {
                 0
             }),
+            completed: AtomicU8::new(0),
+            reported: config.is_owners().then(Mutex::default),
             overdue_at: TimestampMs(context.clock().monotonic().0.saturating_add(grace_ms)),
             uncompacted: Mutex::default(),
             context: Arc::clone(context),
         };
         if broker.retention_on_roll {
-            unattended.note(Upkeep::Retention);
+            unattended.note_pass(Upkeep::Retention);
         }
         if !broker.cleaner.enable || broker.dir_max_bytes.is_some() {
-            unattended.note(Upkeep::Compaction);
+            unattended.note_pass(Upkeep::Compaction);
         }
         Arc::new(unattended)
     }
@@ -66,6 +74,87 @@ impl Unattended {
     /// Records that the program runs this work. Returns whether it was unattended until now.
     pub(super) fn note(&self, upkeep: Upkeep) -> bool {
         self.pending.fetch_and(!(upkeep as u8), Ordering::SeqCst) & upkeep as u8 != 0
+    }
+
+    /// As [`Self::note`], for work that has also had time for a whole pass.
+    pub(super) fn note_pass(&self, upkeep: Upkeep) {
+        self.note(upkeep);
+        self.completed.fetch_or(upkeep as u8, Ordering::SeqCst);
+    }
+
+    /// Checks a log on which retention has just run.
+    pub(super) fn check_limits(&self, log: &Log) {
+        if self.reports(log) {
+            for obstacle in obstacles::after_retention(log) {
+                self.report(log, obstacle);
+            }
+        }
+    }
+
+    /// Checks a log whose retention was skipped because its cleaning is paused.
+    pub(super) fn check_paused(&self, log: &Log) {
+        if let Some(problem) = obstacles::size_excess(log, &log.config()) {
+            let reason =
+                "it is being moved or its cleaning is paused; retention resumes afterwards";
+            self.report(log, Obstacle::new(Cause::Pause, &problem, reason));
+        }
+    }
+
+    /// Checks a log of a program that is closing. Background work may never have had time for it. `first_dirty` returns its cleaner
+    /// checkpoint.
+    pub(super) fn check_short_run(&self, log: &Log, first_dirty: impl Fn() -> Option<Offset>) {
+        let (config, appended) = (log.config(), log.counts().bytes_in);
+        if appended == 0 || !config.deletion.is_managed || !self.reports(log) {
+            return;
+        }
+        let lacks_pass = |upkeep: Upkeep| self.completed.load(Ordering::SeqCst) & upkeep as u8 == 0;
+        if lacks_pass(Upkeep::Retention) && !config.rules.retains_on_roll {
+            // Nothing has read this timestamp yet. A failure to read it will be reported by the pass that needs it.
+            let oldest = || log.segments().first()?.largest_timestamp().ok();
+            let age_excess = || obstacles::age_excess(log, &config, oldest()?);
+            let problem = obstacles::size_excess(log, &config)
+                .or_else(|| config.stated_retention_ms().and_then(|_| age_excess()));
+            if let Some(problem) = problem {
+                let reason = "this run ended before the first pass of retention; set klog.defaults=application or \
+                              klog.retention.on.roll=true, or lower log.initial.task.delay.ms";
+                self.report(log, Obstacle::new(Cause::ShortRuns, &problem, reason));
+            } else if let Some(obstacle) = obstacles::of_active_segment(log, &config) {
+                self.report(log, obstacle);
+            }
+        }
+        if lacks_pass(Upkeep::Compaction) && config.cleanup_policy.compact {
+            let segments = log.segments();
+            let dirty = segments.from_floor(first_dirty().unwrap_or(Offset::ZERO));
+            let closed = dirty.iter().rev().skip(1);
+            let dirty_bytes: u64 = closed.map(|segment| segment.size_bytes()).sum();
+            let other_bytes = log.size_bytes().saturating_sub(dirty_bytes);
+            // The next run may still clean what this one has appended.
+            if dirty_bytes > 2 * other_bytes + COMPACTED_SLACK_BYTES + appended {
+                let problem = format!("{dirty_bytes} bytes of the log are not compacted");
+                let reason = "this run ended before the cleaner completed a pass; call klog_clean before the close";
+                self.report(log, Obstacle::new(Cause::ShortRuns, &problem, reason));
+            }
+        }
+    }
+
+    fn reports(&self, log: &Log) -> bool {
+        self.reported.is_some() && !log.config().rules.leaves_warnings_to_store
+    }
+
+    fn report(&self, log: &Log, obstacle: Obstacle) {
+        let partition = log.partition();
+        let key = (partition.topic.to_string(), obstacle.cause);
+        if self
+            .reported
+            .as_ref()
+            .is_some_and(|all| all.lock().insert(key))
+        {
+            self.context.emit(EventKind::Config, |event| Event {
+                partition: Some(partition.clone()),
+                text: obstacle.text,
+                ..event
+            });
+        }
     }
 
     /// Records that the program ticks, or has a background thread.
@@ -83,6 +172,7 @@ impl Unattended {
             && config.cleanup_policy.delete
             && config.deletion.size.is_none()
             && config.refuses_above.is_none()
+            && !config.rules.retains_on_roll
             && let Some(limit) = config
                 .retention_bytes
                 .filter(|&limit| log.size_bytes() > limit)
@@ -120,6 +210,7 @@ impl Unattended {
         if self.lacks(Upkeep::Retention)
             && config.cleanup_policy.delete
             && config.deletion.age.is_none()
+            && !config.rules.retains_on_roll
             && let Some(limit) = config.retention_ms
             && let Some(oldest) = log.segments().iter().find_map(|s| s.cached_max_timestamp())
             && log.now().0.saturating_sub(oldest.0) > limit
@@ -144,6 +235,7 @@ impl Unattended {
         if !self.note(upkeep) {
             return;
         }
+        self.note_pass(upkeep);
         let (work, alternative) = match upkeep {
             Upkeep::Retention => ("retention", "set klog.retention.on.roll=true"),
             Upkeep::Compaction => ("compaction", "call klog_clean"),

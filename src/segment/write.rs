@@ -146,6 +146,11 @@ impl SegmentWriter {
         Ok(self.rolling_timestamp)
     }
 
+    /// As [`Self::rolling_timestamp`], but `None` if the batch would have to be read.
+    pub(crate) fn cached_rolling_timestamp(&self) -> Option<TimestampMs> {
+        self.rolling_timestamp
+    }
+
     /// Writes whole batches after the end of the segment. They are not part of it until [`Self::commit`]. After an error some bytes may
     /// have been written, and the caller must truncate them with [`Self::cut_back`].
     pub fn store(&mut self, bytes: &[u8]) -> Result<()> {

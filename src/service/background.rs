@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::{Bell, Deadline, thread};
+use crate::io::{Bell, Deadline, Heard, thread};
 use crate::log::Log;
 use crate::manager::Manager;
 
@@ -27,8 +27,9 @@ pub struct Background {
 #[derive(Debug, Default)]
 struct Shared {
     is_stopped: AtomicBool,
-    /// Not a condition variable: parking_lot lists sleeping threads in a global table, which a forked child inherits.
-    wake: Bell,
+    /// Wakes the cleaner's threads. Not a condition variable: parking_lot lists sleeping threads in a global table, which a forked
+    /// child inherits.
+    wake: Arc<Bell>,
     /// Wakes only the thread that ticks. A roll rings it too.
     wake_tasks: Arc<Bell>,
     /// The failure of the last tick that failed.
@@ -42,9 +43,11 @@ impl Background {
     /// Starts the threads. They hold no manager that its program has dropped. If a task panics its thread ends, and
     /// `has_panicked` is set.
     pub fn start(manager: &Arc<Manager>, has_panicked: Arc<AtomicBool>) -> Result<Self> {
+        let wake = Arc::default();
         let shared = Arc::new(Shared {
             has_panicked,
-            wake_tasks: manager.start_background(),
+            wake_tasks: manager.start_background(&wake),
+            wake,
             ..Shared::default()
         });
         let mut started = Self {
@@ -126,9 +129,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Waits, unless it is all over. Whether it is.
-    fn is_over_after(&self, wait_ms: u64) -> bool {
-        let heard = self.wake.listen();
+    /// Waits, unless the cleaner was woken since `heard`. Returns whether the threads are stopped.
+    fn is_over_after(&self, heard: Heard, wait_ms: u64) -> bool {
         if !self.is_stopped.load(Ordering::SeqCst) {
             self.wake
                 .sleep(heard, Deadline::within(Duration::from_millis(wait_ms)));
@@ -161,6 +163,7 @@ fn clean(manager: &Weak<Manager>, shared: &Shared, number: usize) {
         Ok(())
     };
     loop {
+        let heard = shared.wake.listen();
         let wait_ms = {
             let Some(manager) = manager.upgrade() else {
                 return;
@@ -184,7 +187,7 @@ fn clean(manager: &Weak<Manager>, shared: &Shared, number: usize) {
                 }
             }
         };
-        if shared.is_over_after(u64::try_from(wait_ms).unwrap_or(0)) {
+        if shared.is_over_after(heard, u64::try_from(wait_ms).unwrap_or(0)) {
             return;
         }
     }

@@ -4,6 +4,7 @@
 //! Whatever sleeps does so in one loop (`patience`), on a bell that what it waits for rings.
 
 mod appender;
+mod application;
 mod background;
 mod cancel;
 mod events;
@@ -20,6 +21,8 @@ mod waiter;
 
 pub(crate) use appender::WeakAppender;
 pub use appender::{Appender, AppenderOptions, AppenderThread, Leftover, Ticket};
+pub use application::Application;
+pub(crate) use application::WarningPrinter;
 pub use background::Background;
 pub use cancel::CancelToken;
 pub(crate) use cancel::TokenWatch;

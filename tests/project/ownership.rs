@@ -58,7 +58,8 @@ const OWNERS: [Owner; 3] = [
             ("store_file", "StoreFiles", "context registry"),
             ("dirs", "Dirs LogDir", "context report registry store_file"),
             ("cleaning", "Cleaning", "context"),
-            ("unattended", "Unattended", "context"),
+            ("obstacles", "", ""),
+            ("unattended", "Unattended", "context obstacles"),
             ("sweep", "Sweep", "context registry dirs"),
             (
                 "on_roll",
@@ -79,7 +80,7 @@ const OWNERS: [Owner; 3] = [
             (
                 "compaction",
                 "Compaction",
-                "context registry dirs cleaning unattended on_roll topics retention",
+                "context registry dirs cleaning obstacles unattended on_roll topics retention",
             ),
             ("needed", "", "groups"),
             (

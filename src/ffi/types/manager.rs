@@ -19,7 +19,7 @@ pub struct klog_manager_options {
     /// A broker config (copied), or null for the defaults.
     pub config: klog_config,
     /// Nonzero: library threads run the background tasks until the manager is closed. 0: the caller must call
-    /// klog_tick.
+    /// klog_tick, except with KLOG_OPEN_APPLICATION.
     pub background_threads: u32,
     /// Threads per directory that load and close logs. Default: num.recovery.threads.per.data.dir.
     pub recovery_threads: u32,

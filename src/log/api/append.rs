@@ -8,7 +8,7 @@
 //!
 //! On a full disk without a size limit, a batch of tombstones may instead *borrow* the space of a small reserve file (`space.rs`).
 //!
-//! Before the first append after loading, `prepare_first_append` lowers any consumer group position that is beyond the log end offset.
+//! Before the first append after loading, `prepare_append` lowers any consumer group position that is beyond the log end offset.
 //! The group would otherwise skip the new records. That step may block.
 
 use crate::config::{LogConfig, TimestampType};
@@ -258,11 +258,11 @@ impl Log {
         let is_synced = options.durability == WriteDurability::Synced;
         // `i64::MAX` means that `flush.messages` is not set, and likewise for `flush.ms` below.
         let may_flush = is_synced || config.flush_messages < i64::MAX;
-        // A non-blocking append can wait neither for a flush, nor for the group positions to be lowered before the first append.
-        if context.blocking == Blocking::Refused && (may_flush || self.awaits_first_append()) {
+        // A non-blocking append can wait neither for a flush, nor for the work that precedes the first append or follows a roll.
+        if context.blocking == Blocking::Refused && (may_flush || self.needs_preparation()) {
             return Err(would_block(&self.local));
         }
-        self.prepare_first_append()?;
+        self.prepare_append()?;
         if may_flush {
             // Sync a changed `klog.properties` (the log's stored configuration) before the write, so that a failure leaves the log
             // unchanged. Otherwise the flush would store the file, and could fail when the records are already appended.
@@ -485,7 +485,7 @@ impl Log {
 
     /// Runs the syncs that must precede the first append after loading, so that this append need not wait for them.
     pub(crate) fn start_writer(&self) -> Result<()> {
-        self.prepare_first_append()?;
+        self.prepare_append()?;
         loop {
             let step = self.writer.lock().start_writer()?;
             if step == RollStep::Done {

@@ -161,7 +161,7 @@ impl Log {
         // Complete a segment swap or a truncation that has failed halfway.
         self.resume()?;
         // After loading, lower any consumer group position that is beyond the log end offset.
-        self.prepare_first_append()?;
+        self.prepare_append()?;
         // Store a changed `klog.properties`, the log's configuration.
         self.flusher.sync_properties()
     }

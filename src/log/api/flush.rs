@@ -178,6 +178,20 @@ impl Log {
         self.flusher.roll()
     }
 
+    /// Rolls a compacted log whose active segment should not wait for an append. Returns whether it rolled.
+    pub(crate) fn roll_if_overdue(&self) -> Result<bool> {
+        let is_overdue = self.writer.lock().is_roll_overdue(&self.config())?;
+        if is_overdue {
+            self.roll_for_upkeep()?;
+        }
+        Ok(is_overdue)
+    }
+
+    /// The timestamp of the active segment's first batch, if it has one and it is known without I/O.
+    pub(crate) fn cached_rolling_timestamp(&self) -> Option<crate::types::TimestampMs> {
+        self.writer.lock().cached_rolling_timestamp()
+    }
+
     /// Shuts the log down cleanly: its records, indexes and a producer snapshot become durable. Later calls on the log fail with
     /// CLOSED. That is so even if this call fails; the next startup then runs recovery. A read-only log writes nothing.
     #[doc(hidden)]

@@ -71,6 +71,10 @@ pub(crate) struct Link {
     /// Whether a position may be beyond the log end, because a crash or a repair shortened the log. The first append rewinds such
     /// positions.
     needs_rewind: AtomicBool,
+    /// Whether an append must call [`Log::prepare_append`] first: `needs_rewind` is set, or `gate` is held. It may be set needlessly.
+    needs_preparation: AtomicBool,
+    /// Appends wait while a thread holds this to delete the log's excess. Other threads could otherwise append without bound meanwhile.
+    gate: Mutex<()>,
     /// Set only for a log of a read-only manager.
     owner: OnceLock<Arc<dyn OwnerDirs>>,
     /// The last write that found no space.
@@ -90,6 +94,7 @@ impl Log {
     pub(crate) fn link_consumers(&self, consumers: Arc<dyn Consumers>) {
         self.link.consumers.get_or_init(|| consumers);
         self.link.needs_rewind.store(true, Ordering::SeqCst);
+        self.link.needs_preparation.store(true, Ordering::SeqCst);
     }
 
     /// Whether `consumers` stores the positions of this log.
@@ -148,15 +153,39 @@ impl Log {
         self.link.listener.get().map(|listener| call(&**listener))
     }
 
-    /// Whether [`Self::prepare_first_append`] has work to do.
-    pub(super) fn awaits_first_append(&self) -> bool {
-        self.link.needs_rewind.load(Ordering::SeqCst) && self.link.consumers.get().is_some()
+    /// Whether [`Self::prepare_append`] may block.
+    #[inline]
+    pub(super) fn needs_preparation(&self) -> bool {
+        self.link.needs_preparation.load(Ordering::SeqCst)
+    }
+
+    /// Must succeed before each append. The caller holds no lock.
+    #[inline]
+    pub(super) fn prepare_append(&self) -> Result<()> {
+        if self.needs_preparation() {
+            self.prepare_first_append()?;
+            let _open = self.link.gate.lock();
+            self.link.needs_preparation.store(false, Ordering::SeqCst);
+        }
+        Ok(())
+    }
+
+    /// Makes the appends that start from now on wait until `work` has returned.
+    pub(crate) fn delaying_appends<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _closed = self.link.gate.lock();
+        self.link.needs_preparation.store(true, Ordering::SeqCst);
+        let outcome = work();
+        let needs_rewind = self.link.needs_rewind.load(Ordering::SeqCst);
+        self.link
+            .needs_preparation
+            .store(needs_rewind, Ordering::SeqCst);
+        outcome
     }
 
     /// Before the first append since the log was loaded, lowers the positions that are beyond the log end. Their groups would otherwise
-    /// skip the new records. This must succeed before any append.
-    #[inline]
-    pub(super) fn prepare_first_append(&self) -> Result<()> {
+    /// skip the new records.
+    #[cold]
+    fn prepare_first_append(&self) -> Result<()> {
         if self.link.needs_rewind.load(Ordering::SeqCst)
             && let Some(consumers) = self.link.consumers.get()
         {

@@ -220,16 +220,21 @@ impl Remover {
         let mut input = RetentionInput::of(
             config,
             self.published.start_offset(),
-            watermarks.high_watermark,
+            if config.rules.keeps_open_transactions {
+                watermarks.last_stable_offset()
+            } else {
+                watermarks.high_watermark
+            },
             self.local.clock().now(),
         );
         // With `klog.on.full=refuse`, a log that has reached its size limit rejects appends instead of deleting unconsumed records. So for
         // this pass, raise the limit until the unconsumed segments fit. Without groups, no record counts as consumed.
-        if config.on_full == Some(OnFull::Refuse)
+        // The rule `keeps_unconsumed` does the same for a log with groups, without rejecting appends.
+        let has_groups = !config.retention_groups.is_empty();
+        if (config.on_full == Some(OnFull::Refuse) || (config.rules.keeps_unconsumed && has_groups))
             && let Some(limit) = &mut input.bytes_max
             && ages.iter().map(|age| age.size_bytes).sum::<u64>() >= *limit
         {
-            let has_groups = !config.retention_groups.is_empty();
             let consumed = if has_groups {
                 first_unconsumed()
             } else {
@@ -246,7 +251,7 @@ impl Remover {
         };
         let mut count = expired_segments(&ages, &by_size);
         // Under this rule, the segments that all groups have consumed expire too, whatever their age.
-        if config.rules.deletes_when_consumed && !config.retention_groups.is_empty() {
+        if config.rules.deletes_when_consumed && has_groups {
             let is_small = ages
                 .last()
                 .is_some_and(|active| active.size_bytes < CONSUMED_ACTIVE_BYTES_MIN);

@@ -369,7 +369,7 @@ impl WriterGuard<'_> {
         let state = &mut *self.state;
         let rolling_timestamp = state.active.rolling_timestamp()?;
         let active = state.active.segment();
-        let reason = should_roll(&RollInput {
+        let input = RollInput {
             base_offset: active.base_offset(),
             size_bytes: active.size_bytes(),
             // An append that is larger than the roll size must still fit into an empty segment.
@@ -389,12 +389,17 @@ impl WriterGuard<'_> {
                 .filter(|first| first.is_some())
                 .unwrap_or_else(|| self.local.clock().now()),
             is_index_full: state.active.is_index_full(),
-        });
+        };
+        let is_full = if config.rules.derives_roll_size || config.rules.rolls_by_clock {
+            state.is_derived_roll_due(input, config, self.local, self.published)
+        } else {
+            should_roll(&input).is_some()
+        };
         // Two more cases need a roll:
         // - Another append has begun a roll, which waits for the flush of this segment. That flush would miss records that are added now.
         // - A truncation has left a gap that the writer history does not record. The offsets of the gap can be below the recovery point,
         //   so recovery expects records for them. If it found a torn batch there instead, it could conclude that flushed records are lost.
-        Ok(reason.is_some() || state.sync.is_roll_pending() || state.has_unrecorded_gap)
+        Ok(is_full || state.sync.is_roll_pending() || state.has_unrecorded_gap)
     }
 
     /// Writes and publishes batches. After a failure the log is unchanged, or rejects appends until it is reopened, so that no

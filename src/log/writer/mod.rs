@@ -16,6 +16,7 @@
 mod append;
 mod atomic;
 mod close;
+mod derived_roll;
 mod epochs;
 mod fill;
 mod limits;
@@ -95,6 +96,8 @@ struct State {
     sync: SyncState,
     /// Lets a clean shutdown skip syncs. `None` unless all files were durable or empty after loading, and only appends have followed.
     at_load: Option<AtLoad>,
+    /// The state of the rolls that `klog.defaults=application` derives.
+    derived: derived_roll::DerivedRoll,
     /// The state of the checks against size limits.
     limits: Limits,
     /// The recent syncs, which decide whether zeros are preallocated ahead of the appends.
@@ -140,6 +143,7 @@ impl State {
             roll_jitter_ms: roll::draw_jitter_ms(&options.config),
             sync: SyncState::new(options.new_name, loaded.files),
             at_load: None,
+            derived: derived_roll::DerivedRoll::new(end),
             limits: Limits::new(local),
             syncs: fill::Syncs::default(),
             broken: None,

@@ -260,6 +260,7 @@ impl WriterGuard<'_> {
         // A gap that a truncation has left now lies before the new segment, so it needs no further roll.
         self.state.has_unrecorded_gap = false;
         self.state.limits.segment_closed();
+        self.state.derived.segment_started(base);
         self.state.roll_jitter_ms = draw_jitter_ms(&config);
         self.published.add_segment(self.active());
         // The log end offset is unchanged, but its segment and file position are new.

@@ -110,6 +110,16 @@ impl Compaction {
         Some(CleanedLog::new(log.partition(), outcome))
     }
 
+    /// Whether the cleaner may work on a log without being given its name.
+    pub(super) fn may_choose(&self, log: &Log) -> bool {
+        let config = log.config();
+        config.cleanup_policy.compact
+            && config.deletion.policy.is_none()
+            && config.deletion.is_managed
+            && !self.cleaning.is_uncleanable(log.partition())
+            && self.dirs.of(log).is_some_and(LogDir::is_online)
+    }
+
     /// Takes a log for cleaning and examines it. Returns `None` if the cleaner may not choose it now.
     fn examine_for_choice<'a>(
         &'a self,
@@ -117,14 +127,8 @@ impl Compaction {
         options: &CleanOptions<'_>,
         skipped: &BTreeSet<TopicPartition>,
     ) -> Result<Option<(Work<'a>, Examined)>> {
-        let (config, partition) = (log.config(), log.partition());
-        if !config.cleanup_policy.compact
-            || config.deletion.policy.is_some()
-            || !config.deletion.is_managed
-            || self.cleaning.is_uncleanable(partition)
-            || skipped.contains(partition)
-            || !self.dirs.of(log).is_some_and(LogDir::is_online)
-        {
+        let partition = log.partition();
+        if !self.may_choose(log) || skipped.contains(partition) {
             return Ok(None);
         }
         let examine = |work| {

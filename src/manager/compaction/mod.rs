@@ -7,13 +7,14 @@
 mod choice;
 mod for_space;
 mod gauges;
+mod quiet;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::cleaning::{Cleaning, Work};
+use super::cleaning::{Availability, Cleaning, Work};
 use super::context::Context;
 use super::dirs::Dirs;
 use super::on_roll::OnRoll;
@@ -37,6 +38,7 @@ use crate::types::{MAX_RELATIVE_OFFSET, Offset, TopicPartition};
 use choice::Ranking;
 use gauges::LastRuns;
 pub use gauges::{CleanerGauges, Uncleanable};
+use quiet::Measurements;
 
 /// Whether the log is rolled before the pass. The active segment is never cleaned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -112,6 +114,7 @@ pub(super) enum Store {
 pub(super) struct Compaction {
     ranking: Mutex<Ranking>,
     last_runs: Mutex<LastRuns>,
+    measurements: Mutex<Measurements>,
     context: Arc<Context>,
     registry: Arc<Registry>,
     dirs: Arc<Dirs>,
@@ -131,6 +134,7 @@ impl Compaction {
         Self {
             ranking: Mutex::default(),
             last_runs: Mutex::default(),
+            measurements: Mutex::default(),
             context: Arc::clone(&lower.context),
             registry: Arc::clone(&lower.registry),
             dirs: Arc::clone(&lower.dirs),
@@ -139,6 +143,46 @@ impl Compaction {
             on_roll: Arc::clone(&lower.on_roll),
             topics: Arc::clone(topics),
             retention: Arc::clone(retention),
+        }
+    }
+
+    /// As [`Self::clean`], for a call of the program.
+    pub(super) fn clean_named(
+        &self,
+        log: &Arc<Log>,
+        options: &CleanOptions<'_>,
+        store: Store,
+    ) -> Result<Option<Cleaned>> {
+        let mut options = *options;
+        self.after_others(log, options.cancel, || {
+            let cleaned = self.clean(log, &options, store);
+            if !options.is_dry() {
+                options.roll = Roll::Leave;
+            }
+            cleaned
+        })
+    }
+
+    /// Repeats `attempt` while it fails because another thread works on a log with the rule `has_prompt_upkeep`. Each roll wakes the
+    /// cleaner there, so a program's own call would often fail.
+    pub(in crate::manager) fn after_others<T>(
+        &self,
+        log: &Log,
+        cancel: Option<CancelCheck<'_>>,
+        mut attempt: impl FnMut() -> Result<T>,
+    ) -> Result<T> {
+        loop {
+            let outcome = attempt();
+            let is_busy = matches!(&outcome, Err(e) if e.kind() == ErrorKind::Busy);
+            if !is_busy || !log.config().rules.has_prompt_upkeep {
+                return outcome;
+            }
+            cancel.map_or(Ok(()), |check| check())?;
+            match self.cleaning.availability(log.partition()) {
+                Availability::Paused => return outcome,
+                Availability::Busy => self.cleaning.wait_for_change(),
+                Availability::Free => {}
+            }
         }
     }
 
@@ -185,7 +229,7 @@ impl Compaction {
         let mut done = Vec::new();
         logs.iter().try_for_each(|log| check_compacted(log))?;
         for log in logs {
-            let outcome = match self.clean(log, options, Store::Buffered) {
+            let outcome = match self.clean_named(log, options, Store::Buffered) {
                 // A log that may not be cleaned has had no pass.
                 Err(e) if e.kind() == ErrorKind::InvalidConfig => return Err(e),
                 outcome => outcome.transpose(),
@@ -373,6 +417,8 @@ impl Compaction {
         let stored = work.end().and(stored);
         let cleaned = outcome?;
         stored?;
+        self.unattended.note_pass(Upkeep::Compaction);
+        self.note_pass(log, &cleaned);
         if let Some(dir) = self.dirs.of(log) {
             dir.emit(EventKind::Cleaned, log.partition());
         }
@@ -410,7 +456,10 @@ impl Compaction {
                         }
                         retained => retained?,
                     }
-                    return Ok(cleaned.is_some());
+                    let has_rolled = self.roll_quiet_logs();
+                    return Ok(cleaned.is_some()
+                        || has_rolled
+                        || self.compact_by_measurement(cancel));
                 }
             }
         }
@@ -418,7 +467,7 @@ impl Compaction {
 
     /// Retention of the managed logs that are compacted (cleaner.md 2.8): by log start offset and, with `delete` in the
     /// policy, by size and time. A cleaner thread starts at once, so it skips the logs whose configuration the program may
-    /// be about to replace.
+    /// be about to replace. Unlike Kafka, it includes uncleanable logs, because deleting a segment needs none of its batches.
     fn retain_compacted(&self) -> Result<()> {
         let logs = self.registry.logs();
         let retained = self
@@ -428,7 +477,6 @@ impl Compaction {
                 if !config.cleanup_policy.compact
                     || !config.deletion.is_managed
                     || self.on_roll.is_unopened(log)
-                    || self.cleaning.is_uncleanable(log.partition())
                 {
                     return Ok(None);
                 }

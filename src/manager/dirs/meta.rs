@@ -71,7 +71,9 @@ impl Dirs {
 pub(super) fn read_meta(fs: &dyn FileSystem, dir: &Path) -> Result<MetaProperties> {
     let path = dir.join(meta_properties::FILE);
     match read_file(fs, &path)? {
-        Some(content) => meta_properties::parse(&content).map_err(|e| e.in_file(&path)),
+        Some(content) => {
+            meta_properties::parse(&content).map_err(|e| e.context(dir.display()).in_file(&path))
+        }
         None => Ok(MetaProperties::default()),
     }
 }

@@ -22,17 +22,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::LowerParts;
-use super::cleaning::Cleaning;
+use super::cleaning::{Cleaning, Paused, Work};
 use super::context::Context;
 use super::dirs::Dirs;
 use super::groups::Groups;
-use super::registry::Registry;
+use super::registry::{Registry, for_each};
 use super::unattended::{Unattended, Upkeep};
 use crate::config::LogConfig;
 use crate::error::Result;
 use crate::log::{Deleted, Log, Urgency};
 use crate::sorted::OrderBy;
-use crate::types::{Offset, TopicPartition};
+use crate::types::{Offset, TimestampMs, TopicPartition};
 
 pub(super) use truncate::PartialBatch;
 
@@ -56,6 +56,13 @@ pub struct Retained {
     pub log_start: Offset,
     /// Where it ends.
     pub log_end: Offset,
+}
+
+/// Keeps the cleaner from a log. An append that needs retention waits for the end of work, but not for that of a pause.
+#[expect(dead_code, reason = "the guards are only dropped")]
+enum Turn<'a> {
+    Work(Work<'a>),
+    Pause(Paused<'a>),
 }
 
 pub(super) struct Retention {
@@ -84,16 +91,32 @@ impl Retention {
         self.context.check_open()?;
         if pass == Pass::Apply {
             self.context.check_owned()?;
-            self.unattended.note(Upkeep::Retention);
+            self.unattended.note_pass(Upkeep::Retention);
         }
         self.retain_in_background(&self.registry.logs(), pass, |log| {
             let config = log.config();
-            if !config.deletion.is_managed || config.cleanup_policy.compact {
+            let (partition, is_prompt) = (log.partition(), config.rules.has_prompt_upkeep);
+            // The cleaner runs the retention of compacted logs, but a long pass over another log would delay that.
+            let is_cleaners =
+                config.cleanup_policy.compact && !(is_prompt && config.cleanup_policy.delete);
+            if !config.deletion.is_managed || is_cleaners {
                 return Ok(None);
             }
-            // The policy may change to `compact` meanwhile, so the cleaner is paused. A busy log waits for the next pass.
-            self.cleaning.try_hold(log.partition())
+            // The policy may change to `compact` meanwhile, so the cleaner is excluded. A busy log waits for the next pass.
+            if is_prompt {
+                return Ok(self.cleaning.begin(partition)?.map(Turn::Work));
+            }
+            Ok(self.cleaning.try_hold(partition)?.map(Turn::Pause))
         })
+    }
+
+    /// One pass over logs with the rule `retains_on_roll`. Their files are removed at once.
+    pub(super) fn retain_promptly(&self, logs: &[Arc<Log>]) -> Result<()> {
+        let retained = self.retain_in_background(logs, Pass::Apply, |log| {
+            self.cleaning.begin(log.partition())
+        });
+        let remove_files = |log: &Arc<Log>| log.remove_due(TimestampMs(i64::MAX)).map(drop);
+        retained.and(for_each(logs.iter().cloned(), remove_files))
     }
 
     /// One pass over those of `logs` for which `admit` returns a guard against the cleaner. Returns the first failure after
@@ -118,6 +141,9 @@ impl Retention {
     /// Applies the limits of each log, whether it is managed or not. Aborts a cleaner pass on it. Returns the outcomes in the
     /// order of `logs`.
     pub(super) fn retain_named(&self, logs: &[Arc<Log>], pass: Pass) -> Vec<Result<Retained>> {
+        if pass == Pass::Apply {
+            self.unattended.note_pass(Upkeep::Retention);
+        }
         let outcomes = self.retain_each(logs, pass, |log| {
             let paused = self.cleaning.hold(log.partition())?;
             Ok(Some((log.config(), paused)))
@@ -188,7 +214,12 @@ impl Retention {
             log.delete_below_start()
         });
         log.end_retention();
-        Ok(retained(log, deleted?, log.start_offset()))
+        let deleted = deleted?;
+        if deleted.segments > 0 {
+            self.cleaning.segments_deleted(log.partition());
+        }
+        self.unattended.check_limits(log);
+        Ok(retained(log, deleted, log.start_offset()))
     }
 }
 

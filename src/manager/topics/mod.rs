@@ -19,7 +19,9 @@ use super::on_roll::OnRoll;
 use super::registry::Registry;
 use super::report::{Report, log_in};
 use super::{Access, LowerParts, ManagerOptions};
-use crate::config::{LogConfig, Provenance, Resolved, Suspension, TopicOverrides};
+use crate::config::{
+    LogConfig, Provenance, Purpose, Resolved, Suspension, TopicOverrides, TopicSettings,
+};
 use crate::error::Result;
 use crate::format::uuid::Uuid;
 use crate::log::{Event, EventKind, FindingKind, Log};
@@ -102,6 +104,9 @@ impl Topics {
             self.warn_once(partition, &problem);
         }
         topics.accept_passed(&partition.topic, &config)?;
+        if self.context.access() == Access::Own && config.is_owners() {
+            topics.store_defaults(&partition.topic, &config)?;
+        }
         Ok(topics.config(partition, &config))
     }
 
@@ -115,9 +120,34 @@ impl Topics {
         create: impl FnOnce(Arc<LogConfig>, Vec<u8>) -> Result<Log>,
     ) -> Result<Log> {
         let (mut topics, config) = (self.stored.lock(), self.config());
-        let initial = overrides.or_else(|| config.overrides_for(&partition.topic));
-        let content = topics.create(partition, topic_id, is_replica, initial)?;
+        let initial = self.initial_settings(&partition.topic, overrides);
+        let content = topics.create(partition, topic_id, is_replica, initial, &config)?;
         create(topics.config(partition, &config), content)
+    }
+
+    /// The settings of a new topic. Each configuration that this run has passed replaces the one before it, as it would for an existing
+    /// topic. So what the last one omits is protected from the first run on.
+    fn initial_settings(&self, topic: &str, last: Option<&TopicOverrides>) -> TopicSettings {
+        let config = self.config();
+        let at_open = self.config_at_open.overrides_for(topic);
+        let passed = [at_open, config.overrides_for(topic), last];
+        let mut settings = TopicSettings::default();
+        for overrides in passed.into_iter().flatten() {
+            settings = match config.purpose() {
+                Purpose::Program => settings.replaced(overrides, &config.topic_defaults),
+                _ => TopicSettings::of(overrides),
+            };
+        }
+        settings
+    }
+
+    /// Checks the overrides that a program has passed for `topic`, and returns them as this manager reads them.
+    pub(super) fn accept(&self, topic: &str, passed: &TopicOverrides) -> Result<TopicOverrides> {
+        let accepted = self.config().accept(topic, passed)?;
+        for warning in accepted.warnings() {
+            self.warn_of_topic(topic, None, &format!("topic {topic}: {warning}"));
+        }
+        Ok(accepted)
     }
 
     /// Forgets a partition that could not be created, or that its owner has deleted. Passed overrides stay.
@@ -148,6 +178,23 @@ impl Topics {
             report.add(FindingKind::Config, log_in(&dir, log.partition()), text);
         }
         self.warn_about_limits(log);
+        self.warn_about_losses(log);
+    }
+
+    /// The load report lists lost segments too, but not as a warning.
+    fn warn_about_losses(&self, log: &Log) {
+        let rules = log.config().rules;
+        if let Some(text) = log.loss_at_load()
+            && rules.keeps_manifest
+            && !rules.leaves_warnings_to_store
+            && self.config().is_owners()
+        {
+            self.context.emit(EventKind::Recovered, |event| Event {
+                partition: Some(log.partition().clone()),
+                text: text.to_owned(),
+                ..event
+            });
+        }
     }
 
     /// Configures a log that is about to be served. The caller has locked the current logs for an update.
@@ -157,6 +204,7 @@ impl Topics {
         // The log's next flush tries again, and returns the error.
         let _ = self.store_settings(&mut topics, log);
         self.warn_about(log);
+        self.warn_about_losses(log);
     }
 
     /// Brings the log's `klog.properties` up to date.
@@ -188,6 +236,12 @@ impl Topics {
         let config = log.config();
         if config.deletion.age.is_none() {
             self.warn_about_built_in_age(log);
+        }
+        if let Some(why @ Suspension::AwaitsRetentionMs) = config.deletion.age
+            && self.context.access() == Access::Own
+        {
+            let text = format!("Kafka's default retention of 7 days is suspended: {why}");
+            self.warn_once(log.partition(), &text);
         }
         if let Some(text) = config.size_limit_warning() {
             self.warn_once(log.partition(), &text);
@@ -228,13 +282,17 @@ impl Topics {
 
     /// Publishes a warning once for each topic.
     fn warn_once(&self, partition: &TopicPartition, text: &str) {
+        self.warn_of_topic(&partition.topic, Some(partition), text);
+    }
+
+    fn warn_of_topic(&self, topic: &str, partition: Option<&TopicPartition>, text: &str) {
         let mut warned = self.warned.lock();
-        if !warned.insert((partition.topic.to_string(), text.to_owned())) {
+        if !warned.insert((topic.to_owned(), text.to_owned())) {
             return;
         }
         let monitor = self.context.monitor();
         let event = Event {
-            partition: Some(partition.clone()),
+            partition: partition.cloned(),
             text: text.to_owned(),
             ..Event::new(EventKind::Config, monitor.now())
         };

@@ -21,6 +21,11 @@ impl Topics {
         self.reconfigure(None, |topics, logs| {
             let before = self.config();
             let after = Arc::new(before.with_changes(changes)?);
+            if !after.broker.is_application() {
+                for warning in changes.warnings() {
+                    self.warn_of_topic("", None, &warning.to_string());
+                }
+            }
             after.broker.check_dirs(&self.given_dirs)?;
             self.config.store(Arc::clone(&after));
             self.cleaning.set_rate(&after.broker);
@@ -36,10 +41,14 @@ impl Topics {
     }
 
     pub(crate) fn set_topic_config(&self, topic: &str, overrides: &TopicOverrides) -> Result<()> {
+        let overrides = &self.accept(topic, overrides)?;
         // Programs pass the same overrides for every partition that they open.
         {
             let _no_change_is_half_done = self.block_changes();
-            if self.config().overrides_for(topic) == Some(overrides) {
+            let is_same = |earlier: &TopicOverrides| {
+                earlier == overrides && earlier.has_skipped_lines() == overrides.has_skipped_lines()
+            };
+            if self.config().overrides_for(topic).is_some_and(is_same) {
                 return self.context.check_open();
             }
         }
@@ -68,6 +77,7 @@ impl Topics {
         set: &TopicOverrides,
         delete: &[&str],
     ) -> Result<()> {
+        let set = &self.accept(topic, set)?;
         self.reconfigure_topic(topic, |topics, logs| {
             self.context.check_owned()?;
             let config = self.config();
@@ -217,6 +227,12 @@ impl Topics {
         topic: &str,
         settings: TopicSettings,
     ) -> Result<()> {
+        let config = self.config();
+        let settings = if config.is_owners() {
+            topics.with_defaults(topic, settings, &config)
+        } else {
+            settings
+        };
         let Some(known) = topics.get_mut(topic) else {
             return Ok(());
         };

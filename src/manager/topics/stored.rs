@@ -28,7 +28,9 @@ pub fn stored_log_id(fs: &dyn FileSystem, partition_dir: &Path) -> Result<Option
     match log_properties::parse(&file.content) {
         Ok(properties) => Ok(properties.log_id),
         Err(_) if file.is_new => Ok(None),
-        Err(e) => Err(e.in_file(&partition_dir.join(FILE))),
+        Err(e) => Err(e
+            .context(partition_dir.display())
+            .in_file(&partition_dir.join(FILE))),
     }
 }
 
@@ -85,6 +87,8 @@ impl Topic {
     fn merge(&mut self, found: StoredTopic) {
         match &self.stored {
             _ if self.has_conflict => {}
+            Some(known) if found.is_older_copy_of(known) => {}
+            Some(known) if known.is_older_copy_of(&found) => self.stored = Some(found),
             Some(known)
                 if known.revision.min(found.revision) > 0
                     && known.settings != found.settings
@@ -102,6 +106,12 @@ impl Topic {
         self.stored
             .as_ref()
             .is_some_and(|stored| stored.revision == 0)
+    }
+
+    /// Whether all files are readable and agree.
+    fn is_known(&self) -> bool {
+        let is_unreadable = |member: &Member| matches!(member.file, FileState::Unreadable(_));
+        !self.has_conflict && !self.is_lost() && !self.members.values().any(is_unreadable)
     }
 
     pub(super) fn settings(&self) -> TopicSettings {
@@ -250,7 +260,8 @@ impl StoredTopics {
         partition: &TopicPartition,
         topic_id: Option<Uuid>,
         is_replica: bool,
-        initial: Option<&TopicOverrides>,
+        initial: TopicSettings,
+        config: &Resolved,
     ) -> Result<Vec<u8>> {
         let log_id = Some(Uuid::random()?);
         let topic = self.by_name.entry(partition.topic.to_string()).or_default();
@@ -267,24 +278,69 @@ impl StoredTopics {
             );
             return Err(Error::new(ErrorKind::InvalidPartitions, text));
         }
-        if let Some(overrides) = initial.filter(|_| topic.members.is_empty()) {
-            topic.restate(TopicSettings::of(overrides))?;
+        let is_first = topic.members.is_empty();
+        if is_first {
+            topic.restate(initial)?;
         }
-        let file = FileState::Holds(version(topic.stored.as_ref()));
-        topic.members.insert(
-            partition.partition,
-            Member {
-                log_id,
-                is_replica,
-                topic_id,
-                file,
-            },
-        );
+        let member = Member {
+            log_id,
+            is_replica,
+            topic_id,
+            file: FileState::Stale,
+        };
+        topic.members.insert(partition.partition, member);
+        // A command's configuration is stored only for a new topic.
+        if is_first || config.is_owners() {
+            self.store_defaults(&partition.topic, config)?;
+        }
+        let topic = self.by_name.entry(partition.topic.to_string()).or_default();
+        if let Some(member) = topic.members.get_mut(&partition.partition) {
+            member.file = FileState::Holds(version(topic.stored.as_ref()));
+        }
         Ok(log_properties::write(&LogProperties {
             log_id,
             is_replica,
             topic: topic.stored.clone(),
         }))
+    }
+
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.by_name.keys().cloned().collect()
+    }
+
+    /// Returns `settings` with `klog.defaults` of this run, if the topic stores that. A broker's topic does not, nor does one that was
+    /// found on disk and has no settings.
+    pub(super) fn with_defaults(
+        &self,
+        name: &str,
+        mut settings: TopicSettings,
+        config: &Resolved,
+    ) -> TopicSettings {
+        let mut is_klogs = settings != TopicSettings::default();
+        let topic = self.by_name.get(name);
+        for member in topic.iter().flat_map(|topic| topic.members.values()) {
+            let is_created = member.log_id.is_some();
+            let provenance = self.broker.provenance(name, member.topic_id, is_created);
+            if provenance.is_brokers() {
+                return settings;
+            }
+            is_klogs |= is_created;
+        }
+        if is_klogs {
+            config.choose_defaults(name, &mut settings);
+        }
+        settings
+    }
+
+    /// Adds `klog.defaults` of this run to a topic's settings, in memory. Settings that are not fully known stay as they are, because
+    /// only a stated configuration may replace those.
+    pub(crate) fn store_defaults(&mut self, name: &str, config: &Resolved) -> Result<()> {
+        let Some(topic) = self.by_name.get(name).filter(|topic| topic.is_known()) else {
+            return Ok(());
+        };
+        let settings = self.with_defaults(name, topic.settings(), config);
+        self.get_mut(name)
+            .map_or(Ok(()), |topic| topic.restate(settings))
     }
 
     pub(super) fn is_replica(&self, partition: &TopicPartition) -> bool {
@@ -403,6 +459,12 @@ impl StoredTopics {
         let member = topic.members.get_mut(&partition.partition)?;
         // A placeholder does not spread: the file that caused it may be readable again next time.
         if matches!(member.file, FileState::Holds(held) if held == current || is_lost) {
+            return None;
+        }
+        // A file would make a log that was found on disk a managed one for klog 0.7.0.
+        let has_no_file = member.log_id.is_none() && matches!(member.file, FileState::Holds(None));
+        let stored = topic.stored.as_ref();
+        if has_no_file && stored.is_some_and(|stored| stored.settings.has_only_defaults()) {
             return None;
         }
         member.file = FileState::Holds(current);

@@ -1,0 +1,96 @@
+//! `klog.defaults=application`: which topics follow it, and the segment sizes and ages that it derives from their limits.
+//!
+//! Retention deletes whole segments, and compaction skips the active one. So a limit holds only if segments are small beside it.
+//! docs/reference/topic-configuration.md states the resulting bounds.
+
+use super::choices::Defaults;
+use super::internal_topics;
+use super::log_config::LogConfig;
+use super::resolved::Resolved;
+use super::settings::TopicSettings;
+use super::topic_keys::{
+    FILE_DELETE_DELAY_MS, INTERNAL_SEGMENT_BYTES, RETENTION_MS, SEGMENT_BYTES, SEGMENT_MS,
+};
+
+/// The least size at which a compacted log rolls. Smaller segments would cost a cleaner pass, with its syncs, for too few bytes.
+pub(crate) const COMPACTED_ROLL_BYTES_MIN: u64 = 4 << 20;
+
+/// The size at which a compacted log rolls, if its other segments have `closed_bytes`. It grows with the log, so that a large log has
+/// few segments.
+pub(crate) fn compacted_roll_bytes(closed_bytes: u64) -> u64 {
+    COMPACTED_ROLL_BYTES_MIN.max(closed_bytes / 8)
+}
+
+/// The time that a segment may span under a maximum age. The cleaner merges segments within one such period, so a record outlives
+/// the maximum age by at most two of them, which is a quarter.
+pub(crate) fn segment_ms_within(age_ms: i64) -> i64 {
+    (age_ms / 8).max(1000)
+}
+
+impl Resolved {
+    /// Applies `klog.defaults` of this run to the settings of a topic that is not a broker's. Without that key, the stored choice stays.
+    pub(crate) fn choose_defaults(&self, topic: &str, settings: &mut TopicSettings) {
+        if settings.declared.is_some() || internal_topics::is_internal(topic) {
+            settings.is_application = false;
+            return;
+        }
+        match self.broker.defaults {
+            Some(Defaults::Application) => settings.is_application = true,
+            // The program has never had to state that it keeps its records.
+            Some(Defaults::Kafka) if settings.is_application => {
+                settings.is_application = false;
+                settings.suspend_default_age();
+            }
+            Some(Defaults::Kafka) | None => {}
+        }
+        if self.source.has_skipped_line_of(topic) {
+            settings.suspend_default_age();
+        }
+    }
+}
+
+impl LogConfig {
+    /// Derives the roll size, the roll age and the deletion delay, unless they are stated.
+    pub(super) fn fit_application(&mut self) {
+        if !self.states(&FILE_DELETE_DELAY_MS.def) {
+            self.file_delete_delay_ms = 0;
+        }
+        if let Some(bytes) = self.derived_roll_bytes()
+            && !self.states_segment_bytes()
+        {
+            let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+            self.segment_bytes_max = self.segment_bytes_max.min(bytes);
+        }
+        if let Some(age_ms) = self.retention_ms
+            && self.cleanup_policy.delete
+            && !self.states(&SEGMENT_MS.def)
+        {
+            debug_assert!(self.states(&RETENTION_MS.def));
+            self.segment_ms = self.segment_ms.min(segment_ms_within(age_ms));
+        }
+    }
+
+    pub(super) fn states_segment_bytes(&self) -> bool {
+        self.states(&SEGMENT_BYTES.def) || self.states(&INTERNAL_SEGMENT_BYTES.def)
+    }
+
+    /// The roll size that keeps the log within a quarter of `retention.bytes` and 1 MiB.
+    ///
+    /// Three segments come on top of the limit: the oldest, which is only partly beyond it; one that waits for the background thread;
+    /// and the active one. The cleaner's copy is a fourth. They share a fifth of the limit and 768 KiB. The rest is for the indexes.
+    fn derived_roll_bytes(&self) -> Option<u64> {
+        let limit = self
+            .retention_bytes
+            .filter(|_| self.cleanup_policy.delete)?;
+        let segments = if self.cleanup_policy.compact { 4 } else { 3 };
+        Some((limit / 5 + (768 << 10)) / segments)
+    }
+
+    /// Whether a log of `size_bytes` needs retention before it fills another segment. See [`Self::derived_roll_bytes`].
+    pub(crate) fn needs_retention_at(&self, size_bytes: u64) -> bool {
+        match (self.retention_bytes, self.derived_roll_bytes()) {
+            (Some(limit), Some(roll_bytes)) => size_bytes > limit.saturating_add(2 * roll_bytes),
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! The rolls that `klog.defaults=application` derives: the rules `derives_roll_size` and `rolls_by_clock`.
+//!
+//! A segment rolls by age once both its timestamps and the clock have advanced by the roll age. The timestamps alone would roll a backfill
+//! at each record. The clock alone would roll at each start of a program that appends late events, because no file says when a loaded
+//! segment was started.
+
+use super::roll::{RollInput, should_roll};
+use super::{State, WriterGuard};
+use crate::config::{LogConfig, compacted_roll_bytes};
+use crate::error::Result;
+use crate::log::local::LocalLog;
+use crate::log::published::Published;
+use crate::types::{Offset, TimestampMs};
+
+#[derive(Debug)]
+pub(super) struct DerivedRoll {
+    /// A segment that starts below this offset had records when the log was loaded.
+    loaded_below: Offset,
+    /// The size at which the active segment of a compacted log rolls; 0 until an append needs it.
+    compacted_bytes: u64,
+}
+
+impl DerivedRoll {
+    pub(super) fn new(end: Offset) -> Self {
+        Self {
+            loaded_below: end,
+            compacted_bytes: 0,
+        }
+    }
+
+    pub(super) fn segment_started(&mut self, base: Offset) {
+        self.loaded_below = self.loaded_below.min(base);
+        self.compacted_bytes = 0;
+    }
+}
+
+fn roll_bytes_of_compacted(published: &Published) -> u64 {
+    let segments = published.segments();
+    let closed = segments.as_slice().iter().rev().skip(1);
+    compacted_roll_bytes(closed.map(|segment| segment.size_bytes()).sum())
+}
+
+impl State {
+    /// As [`should_roll`], with the derived size and age.
+    #[inline(never)]
+    pub(super) fn is_derived_roll_due(
+        &mut self,
+        mut input: RollInput,
+        config: &LogConfig,
+        local: &LocalLog,
+        published: &Published,
+    ) -> bool {
+        if config.rules.derives_roll_size && config.cleanup_policy.compact {
+            if self.derived.compacted_bytes == 0 {
+                self.derived.compacted_bytes = roll_bytes_of_compacted(published);
+            }
+            let derived = self.derived.compacted_bytes.max(input.incoming_bytes);
+            input.max_size_bytes = input.max_size_bytes.min(derived);
+        }
+        // Without a timestamp, Kafka's rule goes by the clock too.
+        if let Some(first) = input.rolling_timestamp.filter(|first| first.is_some())
+            && config.rules.rolls_by_clock
+        {
+            let age_ms = input.max_age_ms.max(0).unsigned_abs();
+            let incoming = input.incoming_max_timestamp;
+            if incoming.0.abs_diff(first.0) > age_ms {
+                let now = local.clock().now();
+                // An earlier timestamp does not delay the expiry of the segment. But if the first one is from a wrong clock, the new
+                // records must not share its segment.
+                let has_advanced = !incoming.is_some() || incoming > first || first > now;
+                let started = self.start_time(first);
+                if has_advanced && now.0.abs_diff(started.0) > age_ms {
+                    return true;
+                }
+            }
+            input.max_age_ms = i64::MAX;
+        }
+        should_roll(&input).is_some()
+    }
+
+    /// When the active segment was started, on the clock. `first` is the timestamp of its first batch.
+    fn start_time(&self, first: TimestampMs) -> TimestampMs {
+        let active = self.active.segment();
+        if active.base_offset() < self.derived.loaded_below {
+            first
+        } else {
+            active.created()
+        }
+    }
+}
+
+impl WriterGuard<'_> {
+    /// Whether a compacted log should roll without waiting for an append: its first record is due for compaction, or compaction has
+    /// shrunk the log, and with that its roll size.
+    pub(crate) fn is_roll_overdue(&mut self, config: &LogConfig) -> Result<bool> {
+        let bytes = self.active().size_bytes();
+        if bytes == 0 {
+            return Ok(false);
+        }
+        if config.rules.derives_roll_size && bytes > roll_bytes_of_compacted(self.published) {
+            return Ok(true);
+        }
+        let first = self.state.active.rolling_timestamp();
+        let first = first.map_err(|e| self.local.record_error(e))?;
+        let Some(first) = first.filter(|first| first.is_some()) else {
+            return Ok(false);
+        };
+        let started = self.state.start_time(first).max(first);
+        let age_ms = self.local.clock().now().0.saturating_sub(started.0);
+        Ok(age_ms > config.max_segment_ms())
+    }
+
+    /// The timestamp of the active segment's first batch, if it has one and it is known without I/O.
+    pub(crate) fn cached_rolling_timestamp(&self) -> Option<TimestampMs> {
+        let first = self.state.active.cached_rolling_timestamp();
+        first.filter(|first| first.is_some())
+    }
+}

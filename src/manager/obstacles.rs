@@ -1,0 +1,229 @@
+//! Finds out why a log exceeds a stated limit, for a warning that names the cause and the setting.
+//!
+//! A limit counts as exceeded only beyond the bound of `klog.defaults=application`: a quarter, and 1 MiB or a minute. The checks use
+//! what is in memory, because a warning must not cost I/O or hide its failure.
+
+use crate::config::{LogConfig, OnFull};
+use crate::log::Log;
+use crate::types::{Offset, TimestampMs};
+
+/// A compacted log may have this many bytes beyond three times its live data.
+pub(super) const COMPACTED_SLACK_BYTES: u64 = 8 << 20;
+
+/// What keeps a limit from holding. Each is reported once for a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cause {
+    HighWatermark,
+    Transaction,
+    Group,
+    Refusal,
+    Pause,
+    LargeSegment,
+    LongSegment,
+    FutureTimestamp,
+    QuietLog,
+    ShortRuns,
+}
+
+pub(super) struct Obstacle {
+    pub(super) cause: Cause,
+    pub(super) text: String,
+}
+
+impl Obstacle {
+    pub(super) fn new(cause: Cause, problem: &str, reason: &str) -> Self {
+        let text = format!("{problem}, because {reason}");
+        Self { cause, text }
+    }
+}
+
+/// The obstacles of a log on which retention has just run.
+pub(super) fn after_retention(log: &Log) -> Vec<Obstacle> {
+    let config = log.config();
+    let found = [
+        of_size(log, &config),
+        of_oldest_segment(log, &config),
+        of_active_segment(log, &config),
+        of_compaction(log, &config),
+    ];
+    found.into_iter().flatten().collect()
+}
+
+/// Describes the excess if the log is beyond the bound of its `retention.bytes`.
+pub(super) fn size_excess(log: &Log, config: &LogConfig) -> Option<String> {
+    let is_applied = config.cleanup_policy.delete && config.deletion.size.is_none();
+    let limit = config.retention_bytes.filter(|_| is_applied)?;
+    let slack = limit / 4 + (1 << 20) + u64::from(config.max_message_bytes);
+    let bytes = log.size_bytes();
+    (bytes > limit.saturating_add(slack))
+        .then(|| format!("the log has {bytes} bytes despite retention.bytes={limit}"))
+}
+
+/// Describes the excess if a segment whose largest timestamp is `time` is beyond the bound of the log's `retention.ms`.
+pub(super) fn age_excess(log: &Log, config: &LogConfig, time: TimestampMs) -> Option<String> {
+    let limit = config.stated_retention_ms()?;
+    let age_ms = log.now().0.saturating_sub(time.0);
+    (age_ms > limit.saturating_add(slack_ms(limit))).then(|| {
+        format!("the log has records that are {age_ms} ms old despite retention.ms={limit}")
+    })
+}
+
+fn slack_ms(limit: i64) -> i64 {
+    limit / 4 + 60_000
+}
+
+fn of_size(log: &Log, config: &LogConfig) -> Option<Obstacle> {
+    let problem = size_excess(log, config)?;
+    let refuses = config.on_full == Some(OnFull::Refuse);
+    let holders = Holders {
+        transactions: config.rules.keeps_open_transactions,
+        groups: refuses || config.rules.keeps_unconsumed,
+    };
+    if let Some(mut obstacle) = holders.of(log, end_of_oldest_segment(log), &problem) {
+        if obstacle.cause == Cause::Group {
+            obstacle.text += "; set klog.on.full=delete to delete them, or klog.on.full=refuse to refuse appends";
+        }
+        return Some(obstacle);
+    }
+    if refuses {
+        let reason = "klog.on.full=refuse keeps its records; delete some, or raise the limit";
+        return Some(Obstacle::new(Cause::Refusal, &problem, reason));
+    }
+    let oldest_bytes = log.segments().first()?.size_bytes();
+    let is_large = oldest_bytes > config.retention_bytes? / 4 + (1 << 20);
+    // That warning has said the same when the log was configured.
+    if !is_large || config.size_limit_warning().is_some() {
+        return None;
+    }
+    let remedy = if config.rules.derives_roll_size {
+        "newer segments are smaller"
+    } else {
+        "lower segment.bytes"
+    };
+    let reason = format!(
+        "retention deletes whole segments, and the oldest has {oldest_bytes} bytes; {remedy}"
+    );
+    Some(Obstacle::new(Cause::LargeSegment, &problem, &reason))
+}
+
+/// Retention by age stops at the first segment that it cannot delete.
+fn of_oldest_segment(log: &Log, config: &LogConfig) -> Option<Obstacle> {
+    let limit = config.stated_retention_ms()?;
+    let time = log.segments().first()?.cached_max_timestamp()?;
+    if time.0.saturating_sub(log.now().0) > slack_ms(limit) {
+        let problem = format!("retention.ms={limit} deletes nothing");
+        let reason = format!(
+            "the oldest segment has the future timestamp {time}; check the clock and message.timestamp.after.max.ms, or delete the \
+             records before offset {}",
+            end_of_oldest_segment(log)
+        );
+        return Some(Obstacle::new(Cause::FutureTimestamp, &problem, &reason));
+    }
+    let problem = age_excess(log, config, time)?;
+    let holders = Holders {
+        transactions: config.rules.keeps_open_transactions,
+        groups: true,
+    };
+    holders.of(log, end_of_oldest_segment(log), &problem)
+}
+
+/// The first records of a segment stay until its last one has expired, and are not compacted before it has rolled.
+pub(super) fn of_active_segment(log: &Log, config: &LogConfig) -> Option<Obstacle> {
+    let lag_ms = config.max_compaction_lag_ms;
+    let has_lag = config.cleanup_policy.compact && lag_ms < i64::MAX;
+    let limit = config.stated_retention_ms();
+    if limit.is_none() && !has_lag {
+        return None;
+    }
+    let first = log.cached_rolling_timestamp()?;
+    let last = log.segments().last()?.cached_max_timestamp()?;
+    let span_ms = last.0.saturating_sub(first.0);
+    if let Some(limit) = limit.filter(|limit| span_ms > slack_ms(*limit))
+        && !config.rules.rolls_by_clock
+    {
+        let problem = format!("records will outlive retention.ms={limit} by {span_ms} ms");
+        let reason = format!(
+            "retention deletes whole segments, and one may span segment.ms={}; lower that",
+            config.segment_ms
+        );
+        return Some(Obstacle::new(Cause::LongSegment, &problem, &reason));
+    }
+    let age_ms = log.now().0.saturating_sub(first.0);
+    let is_quiet = log.now().0.saturating_sub(last.0) > slack_ms(lag_ms);
+    if has_lag && is_quiet && age_ms > lag_ms && !config.rules.has_prompt_upkeep {
+        let problem = format!("records are not compacted within max.compaction.lag.ms={lag_ms}");
+        let reason = "the active segment rolls only at an append; set klog.defaults=application, or roll the log";
+        return Some(Obstacle::new(Cause::QuietLog, &problem, reason));
+    }
+    None
+}
+
+/// Compaction stops at the first record that is held. That matters once the held part outweighs the rest of the log.
+fn of_compaction(log: &Log, config: &LogConfig) -> Option<Obstacle> {
+    if !config.cleanup_policy.compact || !config.rules.has_prompt_upkeep {
+        return None;
+    }
+    let segments = log.segments();
+    let (_active, closed) = segments.as_slice().split_last()?;
+    let mut holding_from = log.last_stable_offset();
+    if let Some((position, _)) = log.holding_group() {
+        holding_from = holding_from.min(position);
+    }
+    let held = segments.from_floor(holding_from);
+    let [first_held, after_first, ..] = held else {
+        return None;
+    };
+    let (mut free_bytes, mut held_bytes) = (0, 0);
+    for segment in closed {
+        if segment.base_offset() < first_held.base_offset() {
+            free_bytes += segment.size_bytes();
+        } else {
+            held_bytes += segment.size_bytes();
+        }
+    }
+    let lag_ms = config.max_compaction_lag_ms;
+    let waited = |time: TimestampMs| log.now().0.saturating_sub(time.0);
+    let is_late = first_held
+        .cached_max_timestamp()
+        .is_some_and(|time| waited(time) > lag_ms.saturating_add(slack_ms(lag_ms)));
+    if held_bytes <= 2 * free_bytes + COMPACTED_SLACK_BYTES && !is_late {
+        return None;
+    }
+    let holders = Holders {
+        transactions: true,
+        groups: true,
+    };
+    let problem = format!("{held_bytes} bytes of the log are not compacted");
+    holders.of(log, after_first.base_offset(), &problem)
+}
+
+fn end_of_oldest_segment(log: &Log) -> Offset {
+    let segments = log.segments();
+    let second = segments.as_slice().get(1);
+    second.map_or_else(|| log.end_offset(), |second| second.base_offset())
+}
+
+/// What can keep records from a limit, besides the high watermark.
+struct Holders {
+    transactions: bool,
+    groups: bool,
+}
+
+impl Holders {
+    /// The obstacle that holds a record below `end`, if there is one.
+    fn of(&self, log: &Log, end: Offset, problem: &str) -> Option<Obstacle> {
+        let high_watermark = log.high_watermark();
+        if high_watermark < end {
+            let reason = format!("its high watermark is {high_watermark}; raise that");
+            return Some(Obstacle::new(Cause::HighWatermark, problem, &reason));
+        }
+        let stable = log.last_stable_offset();
+        if self.transactions && stable < end {
+            let reason = format!("a transaction is open at offset {stable}; commit or abort it");
+            return Some(Obstacle::new(Cause::Transaction, problem, &reason));
+        }
+        let (position, _) = log.holding_group().filter(|_| self.groups)?;
+        let reason = log.describe_hold().filter(|_| position < end)?;
+        Some(Obstacle::new(Cause::Group, problem, &reason))
+    }
+}
