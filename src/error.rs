@@ -4,6 +4,7 @@
 //! An [`Error`] is made once, at the place that knows, and passed up unchanged. Its message is one sentence with the
 //! values that matter; the numbers and the path are fields too, so that no caller parses text.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -275,7 +276,7 @@ pub struct Error(Box<Context>);
 struct Context {
     kind: ErrorKind,
     kafka_code: i32,
-    message: String,
+    message: Cow<'static, str>,
     path: Option<PathBuf>,
     os_errno: Option<i32>,
     partition: Option<i32>,
@@ -331,10 +332,20 @@ impl Error {
     #[cold]
     #[inline(never)]
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+        Self::with_text(kind, Cow::Owned(message.into()))
+    }
+
+    /// An error whose message is not formatted or copied, for a frequent result such as END.
+    pub(crate) fn fixed(kind: ErrorKind, message: &'static str) -> Self {
+        Self::with_text(kind, Cow::Borrowed(message))
+    }
+
+    #[inline(never)]
+    fn with_text(kind: ErrorKind, message: Cow<'static, str>) -> Self {
         Self(Box::new(Context {
             kind,
             kafka_code: kind.default_kafka_code(),
-            message: message.into(),
+            message,
             path: None,
             os_errno: None,
             partition: None,
@@ -363,7 +374,7 @@ impl Error {
             _ => ErrorKind::KafkaStorage,
         };
         // Loading a log looks for several optional files, so this one error is common enough to be worth a shortcut.
-        let cause: std::borrow::Cow<'_, str> = match errno {
+        let cause: Cow<'_, str> = match errno {
             Some(libc::ENOENT) => "No such file or directory (os error 2)".into(),
             _ => error.to_string().into(),
         };
@@ -483,13 +494,13 @@ impl Error {
     #[must_use]
     #[inline(never)]
     pub fn context(mut self, what: impl fmt::Display) -> Self {
-        self.0.message = format!("{what}: {}", self.0.message);
+        self.0.message = format!("{what}: {}", self.0.message).into();
         self
     }
 
     /// Puts ": why" after the message.
     pub(crate) fn because(mut self, why: impl fmt::Display) -> Self {
-        self.0.message = format!("{}: {why}", self.0.message);
+        self.0.message = format!("{}: {why}", self.0.message).into();
         self
     }
 

@@ -153,7 +153,7 @@ fn decode(
                 return Err(Error::new(
                     ErrorKind::BufferTooSmall,
                     format!(
-                        "the batch at offset {} needs room for {records} records and {bytes} bytes",
+                        "the batch at offset {} does not fit the output: it needs space for {records} records and {bytes} bytes",
                         header.base_offset
                     ),
                 )
@@ -165,9 +165,9 @@ fn decode(
     }
     copy_growable(out, answer);
     if answer.bytes == 0 {
-        return Err(Error::new(
+        return Err(Error::fixed(
             ErrorKind::End,
-            format!("no whole batch is left in {} bytes", bytes.len()),
+            "no whole batch is left in the input",
         ));
     }
     Ok(())

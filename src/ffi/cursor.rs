@@ -330,9 +330,9 @@ fn finish(
     answer.bytes = bytes as u64;
     copy_growable(out, answer);
     if count == 0 {
-        return Err(Error::new(
+        return Err(Error::fixed(
             ErrorKind::End,
-            format!("offset {position} is the log end"),
+            "the cursor has no more records to read for now",
         ));
     }
     Ok(())

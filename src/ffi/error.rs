@@ -24,8 +24,14 @@ pub(crate) fn check(err: *const klog_error) -> Result<(), klog_status> {
     }
 }
 
-/// Describes a failure in the caller's struct, which may be null, as far as there is room.
+/// Describes a failure in the caller's struct, which may be null, as far as there is room. Every status has a message, also
+/// END and BUFFER_TOO_SMALL, because programs print it for anything but KLOG_OK.
 pub(crate) fn fill(err: *mut klog_error, error: &Error) {
+    debug_assert!(
+        !error.message().is_empty(),
+        "{} has no message",
+        error.kind()
+    );
     if err.is_null() {
         return;
     }
@@ -47,27 +53,24 @@ pub(crate) fn fill(err: *mut klog_error, error: &Error) {
     let message_at = std::mem::offset_of!(klog_error, message);
     let path_at = std::mem::offset_of!(klog_error, path);
     let room = |at: usize, len: usize| size.saturating_sub(at).min(len);
-    // END and BUFFER_TOO_SMALL are no failures: no text is made for them.
-    if !matches!(error.kind(), ErrorKind::End | ErrorKind::BufferTooSmall) {
-        let message = error.message().as_bytes();
+    let message = error.message().as_bytes();
+    let (len, cut) = put_text(
+        &mut out.message,
+        room(message_at, 448),
+        message,
+        TextCut::AtCharacter,
+    );
+    out.message_len = len;
+    out.flags |= if cut { KLOG_ERRF_MESSAGE_CUT } else { 0 };
+    if let Some(path) = error.path() {
         let (len, cut) = put_text(
-            &mut out.message,
-            room(message_at, 448),
-            message,
-            TextCut::AtCharacter,
+            &mut out.path,
+            room(path_at, 512),
+            path.as_os_str().as_bytes(),
+            TextCut::Anywhere,
         );
-        out.message_len = len;
-        out.flags |= if cut { KLOG_ERRF_MESSAGE_CUT } else { 0 };
-        if let Some(path) = error.path() {
-            let (len, cut) = put_text(
-                &mut out.path,
-                room(path_at, 512),
-                path.as_os_str().as_bytes(),
-                TextCut::Anywhere,
-            );
-            out.path_len = len;
-            out.flags |= if cut { KLOG_ERRF_PATH_CUT } else { 0 };
-        }
+        out.path_len = len;
+        out.flags |= if cut { KLOG_ERRF_PATH_CUT } else { 0 };
     }
     copy_growable(err, out);
 }

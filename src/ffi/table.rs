@@ -104,7 +104,7 @@ pub extern "C" fn klog_table_get(
         let output = Output::new(buf, cap, record, out)?;
         let key = bytes(key, key_len, "key")?;
         let found = handles::with_table(call, table, |table, _| table.get(key))?;
-        output.write(&found.ok_or_else(|| Error::new(ErrorKind::End, "the key is absent"))?)
+        output.write(&found.ok_or_else(|| Error::fixed(ErrorKind::End, "the key is absent"))?)
     })
 }
 
@@ -285,7 +285,7 @@ pub extern "C" fn klog_table_cursor_next(
                 undelivered => undelivered,
             };
             let next =
-                next.ok_or_else(|| Error::new(ErrorKind::End, "the table has no more records"))?;
+                next.ok_or_else(|| Error::fixed(ErrorKind::End, "the table has no more records"))?;
             output
                 .write(&next)
                 .inspect_err(|_| open.undelivered = Some(next))

@@ -270,6 +270,23 @@ fn wrong_struct_sizes_are_told_and_larger_structs_of_later_headers_are_fine() {
 }
 
 #[test]
+fn a_small_read_buffer_is_explained() {
+    let root = tempfile::tempdir().unwrap();
+    let owner = manager(root.path());
+    let (t, one) = (log(owner, "t"), record(b"k", b"v"));
+    ok(|e| klog_append(t, &raw const one, 1, null(), null_mut(), e));
+    let (mut buf, mut read) = ([0u8; 10], init!(klog_read_result));
+    let err = refused(KLOG_ERR_BUFFER_TOO_SMALL, "the buffer has 10", |e| {
+        klog_read(t, 0, null(), buf.as_mut_ptr().cast(), 10, &raw mut read, e)
+    });
+    let message = text(&err.message);
+    let needed = format!("needs {} bytes", read.bytes_needed);
+    assert!(message.contains(&needed), "{message}");
+    assert_eq!(err.message_len as usize, message.len());
+    close(owner);
+}
+
+#[test]
 fn names_partitions_and_flags_of_a_log_are_checked() {
     let root = tempfile::tempdir().unwrap();
     let owner = manager(root.path());

@@ -58,6 +58,7 @@ pub(crate) fn refused(
     let (answer, message, err) = call(f);
     assert_eq!(answer, status, "{message}");
     assert_eq!(err.status, status);
+    assert!(!message.is_empty(), "status {status} has no message");
     assert!(message.contains(part), "{message:?} does not say {part:?}");
     err
 }

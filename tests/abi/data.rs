@@ -74,6 +74,10 @@ fn append_what_comes_packed(t: klog_log, cursor: klog_cursor) {
         (small.0, read.bytes_needed),
         (KLOG_ERR_BUFFER_TOO_SMALL, 32 + 56)
     );
+    assert_eq!(
+        small.1,
+        "the next record needs a buffer of 88 bytes, but it has 60"
+    );
     ok(|e| {
         klog_cursor_next_packed(
             cursor,
@@ -206,6 +210,9 @@ fn check_three_copies(cursor: klog_cursor) {
         KLOG_ERR_END
     );
     assert_eq!(read.next_offset, 9, "END says where the log ends");
+    refused(KLOG_ERR_END, "no more records", |e| {
+        klog_cursor_next(cursor, places.as_mut_ptr(), 64, &raw mut read, e)
+    });
 }
 
 #[test]

@@ -154,7 +154,7 @@ fn a_record_is_announced_and_outlasts_a_small_buffer() {
         send(store, JOBS, &[7; 500]);
         ok(|e| klog_store_events(store, &within(60_000, 0), to, 1000, null_mut(), e));
         assert_eq!(text(&buf), "records\tjobs\n");
-        let needed = refused(KLOG_ERR_BUFFER_TOO_SMALL, "", |e| {
+        let needed = refused(KLOG_ERR_BUFFER_TOO_SMALL, "but it has 100", |e| {
             take(within(0, 0), 100, e)
         })
         .position;

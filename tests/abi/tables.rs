@@ -63,10 +63,10 @@ fn a_record_fits_the_reported_size_at_any_alignment() {
     );
     ok(|e| append(KLOG_KEY_ABSENT, e));
     let (mut got, mut result) = (sent, init!(klog_table_result));
-    refused(KLOG_ERR_END, "", |e| {
+    refused(KLOG_ERR_END, "the key is absent", |e| {
         klog_table_get(table, key, 2, null_mut(), 0, &raw mut got, null_mut(), e)
     });
-    refused(KLOG_ERR_BUFFER_TOO_SMALL, "", |e| {
+    refused(KLOG_ERR_BUFFER_TOO_SMALL, "needs a buffer of", |e| {
         klog_table_get(
             table,
             key,

@@ -81,7 +81,7 @@ pub(super) fn pack(
     out: &mut [klog_delivery],
     buffer: &mut [u8],
 ) -> Result<usize> {
-    let (mut count, mut scratch) = (0, Vec::new());
+    let (mut count, mut scratch, cap) = (0, Vec::new(), buffer.len());
     if let Some(mut writer) = PackedWriter::new(buffer, -1) {
         for (place, delivery) in out.iter_mut().zip(all) {
             if !writer.push(&as_record(delivery, &mut scratch)) {
@@ -96,7 +96,7 @@ pub(super) fn pack(
             let needed = HEAD_BYTES + PackedWriter::entry_bytes(&as_record(first, &mut scratch));
             Err(Error::new(
                 ErrorKind::BufferTooSmall,
-                format!("the record needs {needed} bytes"),
+                format!("the record needs a buffer of {needed} bytes, but it has {cap}"),
             )
             .at_position(needed as u64))
         }
@@ -157,7 +157,7 @@ pub(super) fn pack_page(
     let buffer = buffer(buf, cap, "buf")?;
     let page = read(page_size(max, cap)?)?;
     if page.records.is_empty() && cap < HEAD_BYTES {
-        let text = format!("an empty page needs {HEAD_BYTES} bytes");
+        let text = format!("an empty page needs a buffer of {HEAD_BYTES} bytes, but it has {cap}");
         return Err(Error::new(ErrorKind::BufferTooSmall, text).at_position(HEAD_BYTES as u64));
     }
     let count = pack(&page.records, out, buffer)?;

@@ -116,7 +116,7 @@ pub struct klog_error {
     pub reserved0: u32,
     /// Reserved; must be 0.
     pub reserved1: u64,
-    /// One sentence in English, NUL-terminated UTF-8.
+    /// One sentence in English, NUL-terminated UTF-8. Every status has one, also KLOG_ERR_END.
     pub message: [c_char; 448],
     /// File or directory concerned, raw bytes, NUL-terminated; empty if none.
     pub path: [c_char; 512],

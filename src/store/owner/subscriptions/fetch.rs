@@ -40,7 +40,7 @@ impl Subscriptions {
         mut progress: Progress,
         call: Call<'_>,
     ) -> Result<Reply> {
-        let at_end = || Error::new(ErrorKind::End, "the subscription has reached its end");
+        let at_end = || Error::fixed(ErrorKind::End, "the subscription has reached its end");
         // The reader of a dead-letter queue that does not exist has no places.
         if progress.places.is_empty() {
             return Err(at_end());
