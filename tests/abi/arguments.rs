@@ -402,6 +402,17 @@ fn lengths_times_and_flags_of_records_are_checked() {
         klog_append(t, negative.as_ptr(), 2, null(), null_mut(), e)
     });
     assert_eq!((err.record_index, err.kafka_code), (1, 32));
+    let mut microseconds = record(b"k", b"v");
+    microseconds.flags = KLOG_RECORD_HAS_TIMESTAMP;
+    microseconds.timestamp_ms = 1_700_000_000_000_000;
+    for part in [
+        "1700000000000000 is outside the allowed range [0, ",
+        "message.timestamp.after.max.ms=3600000",
+    ] {
+        refused(KLOG_ERR_INVALID_TIMESTAMP, part, |e| {
+            klog_append(t, &raw const microseconds, 1, null(), null_mut(), e)
+        });
+    }
     assert_eq!(end_offset(t), 0);
     assert_eq!(snapshot(root.path()), before, "nothing was made or changed");
     close(owner);

@@ -75,7 +75,7 @@ fn bad_input_changes_nothing() {
                 (late.key, late.timestamp) = (Some(vec![]), Some(i64::MAX / 2));
             })),
             ErrorKind::InvalidTimestamp,
-            "",
+            "4611686018427387903 is outside the allowed range",
         );
         fails(
             queue.get("a", NOW),

@@ -1,6 +1,6 @@
 //! Checks single records against a topic's rules for keys and timestamps, and builds the error that lists the invalid records.
 //!
-//! The messages are Kafka's. Implements tests/spec/state.md 3.4 (checks 1, 3 and 4) and 3.5.
+//! The messages are Kafka's. That of an append adds the first invalid timestamp and its limit. Implements tests/spec/state.md 3.4 (checks 1, 3 and 4) and 3.5.
 
 #![allow(clippy::inline_always)] // The check runs for every record.
 
@@ -70,12 +70,32 @@ impl Rules {
         }
         if self.keeps_create_time && timestamp != TimestampMs::NONE {
             // The subtractions wrap on overflow, as in Kafka.
-            let is_out_of_range = self.now.wrapping_sub(timestamp.0) > self.before_max_ms
+            let is_out_of_range = self.is_too_old(timestamp)
                 || timestamp.0.wrapping_sub(self.now) > self.after_max_ms;
             return is_out_of_range.then_some(Finding::Timestamp);
         }
         // The topic uses LogAppendTime, or the record has no timestamp. As in Kafka, the timestamp type is checked only in these cases.
         declares_append_time.then_some(Finding::AppendTime)
+    }
+
+    #[inline(always)]
+    fn is_too_old(&self, timestamp: TimestampMs) -> bool {
+        self.now.wrapping_sub(timestamp.0) > self.before_max_ms
+    }
+
+    /// Explains a timestamp that is out of range: its value, the allowed range, and the key that it violates.
+    fn explain_range(&self, timestamp: TimestampMs) -> String {
+        let (side, limit) = if self.is_too_old(timestamp) {
+            ("before", self.before_max_ms)
+        } else {
+            ("after", self.after_max_ms)
+        };
+        format!(
+            "{timestamp} is outside the allowed range [{}, {}] of milliseconds since 1970 \
+             (message.timestamp.{side}.max.ms={limit}); correct the timestamp, or raise that limit",
+            self.now.saturating_sub(self.before_max_ms).max(0),
+            self.now.saturating_add(self.after_max_ms)
+        )
     }
 
     /// Returns Kafka's record error for `finding`. The caller sets its `index`.
@@ -122,7 +142,8 @@ pub(super) struct Findings {
     count: usize,
     /// The counts by cause, for Kafka's metrics of invalid records. Timestamp errors have no such metric.
     flaws: RecordFlaws,
-    has_timestamp_error: bool,
+    /// The explanation of the first timestamp error.
+    timestamp_error: Option<String>,
 }
 
 impl Findings {
@@ -145,9 +166,16 @@ impl Findings {
         match finding {
             Finding::Magic => self.flaws.magic += 1,
             Finding::NullKey => self.flaws.no_key += 1,
-            Finding::Timestamp | Finding::AppendTime => {}
+            Finding::Timestamp => {
+                self.timestamp_error
+                    .get_or_insert_with(|| rules.explain_range(timestamp));
+            }
+            Finding::AppendTime => {
+                self.timestamp_error.get_or_insert_with(|| {
+                    "the batch has the timestamp type LogAppendTime, which only the log may set; use CreateTime".to_owned()
+                });
+            }
         }
-        self.has_timestamp_error |= matches!(finding, Finding::Timestamp | Finding::AppendTime);
         if self.listed.len() < LISTED_MAX {
             let error = rules.describe(finding, timestamp, offset);
             self.listed.push(RecordError { index, ..error });
@@ -164,11 +192,12 @@ impl Findings {
             self.count.min(LISTED_MAX),
             "every invalid record is listed, up to the limit"
         );
-        let error = if self.has_timestamp_error {
+        let error = if let Some(why) = self.timestamp_error {
             Error::new(
                 ErrorKind::InvalidTimestamp,
                 "One or more records have been rejected due to invalid timestamp",
             )
+            .because(why)
         } else {
             Error::invalid_record(format!(
                 "One or more records have been rejected due to {} record errors in total, and only showing the \

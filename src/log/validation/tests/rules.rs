@@ -80,7 +80,12 @@ fn e18_a_timestamp_error_takes_precedence_in_the_append_and_a_null_key_in_a_reco
             assert_eq!(listed(&error), [(0, 87), (1, 32), (2, 87)]);
             assert_eq!(
                 error.message(),
-                "One or more records have been rejected due to invalid timestamp"
+                format!(
+                    "One or more records have been rejected due to invalid timestamp: {late} is outside the allowed range \
+                     [0, {}] of milliseconds since 1970 (message.timestamp.after.max.ms=3600000); correct the timestamp, \
+                     or raise that limit",
+                    late - 1
+                )
             );
         }
     }
@@ -98,6 +103,17 @@ fn rule_3_5_a_timestamp_error_states_the_allowed_range() {
             T0 + 20
         )
     );
+    for part in [
+        format!(
+            "{} is outside the allowed range [{}, {}]",
+            T0 - 11,
+            T0 - 10,
+            T0 + 20
+        ),
+        "message.timestamp.before.max.ms=10".to_owned(),
+    ] {
+        assert!(error.message().contains(&part), "{error}");
+    }
 }
 
 #[test]
@@ -180,6 +196,7 @@ fn e19_a_create_time_topic_validates_a_log_append_time_batch_by_its_max_timestam
         );
         // The batch is rejected if it has no max timestamp, or one that is out of range.
         let error = append(&flagged(codec, 5, -1), &config()).unwrap_err();
+        assert!(error.message().contains("type LogAppendTime"), "{error}");
         assert_eq!(listed(&error), [(0, 32), (1, 32)]);
         let error = append(&flagged(codec, 5, T0 - 1001), &bounded(1000, 2000)).unwrap_err();
         assert_eq!(listed(&error), [(0, 32), (1, 32)]);
