@@ -134,7 +134,9 @@ fn head(fs: &dyn FileSystem, dir: &Path) -> Result<String> {
     };
     let _ = writeln!(text, "clean {clean}");
     if let Some(content) = read_file(fs, &dir.join(meta_properties::FILE))? {
-        for (key, value) in meta_properties::properties(&content)? {
+        let properties =
+            meta_properties::properties(&content).map_err(|e| e.context(dir.display()))?;
+        for (key, value) in properties {
             let _ = writeln!(text, "meta {key}={value}");
         }
     }

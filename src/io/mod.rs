@@ -402,7 +402,10 @@ pub fn open_bounded(
     if len > bytes_max {
         return Ok(Some(Err(Error::new(
             ErrorKind::CorruptState,
-            format!("it has {len} bytes, more than the {bytes_max} that such a file can have"),
+            format!(
+                "{} has {len} bytes, more than the {bytes_max} that such a file can have",
+                path.display()
+            ),
         )
         .in_file(path))));
     }

@@ -21,7 +21,7 @@ pub(super) fn unsynced_from(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Of
     let Some(content) = read_file(fs, &path)? else {
         return Ok(None);
     };
-    let base = roll_marker::parse(&content).map_err(|e| e.in_file(&path))?;
+    let base = roll_marker::parse(&content).map_err(|e| e.context(dir.display()).in_file(&path))?;
     Ok(Some(base.unwrap_or(Offset::MAX)))
 }
 

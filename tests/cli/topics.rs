@@ -115,6 +115,19 @@ fn properties_may_come_from_a_pipe() {
 }
 
 #[test]
+fn an_oversized_properties_file_is_named() {
+    let shell = Shell::on("klog-0.1.0");
+    shell.run("head -c 16777217 /dev/zero > big.properties");
+    for command in ["config data orders", "du data", "verify data"] {
+        assert_prints(
+            &shell,
+            &format!("klog {command} --properties big.properties || true"),
+            "big.properties has 16777217 bytes, more than the 16777216",
+        );
+    }
+}
+
+#[test]
 fn the_help_groups_every_command_by_task() {
     let help = Shell::on("klog-0.1.0").run("klog --help");
     let group = |title: &str| {
