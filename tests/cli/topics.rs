@@ -128,6 +128,18 @@ fn an_oversized_properties_file_is_named() {
 }
 
 #[test]
+fn append_explains_a_rejected_timestamp() {
+    let shell = Shell::on("klog-0.1.0");
+    let line = "echo 1700000000000000 v | klog append own t-0 --create --template '%T %v' || true";
+    for part in [
+        "1700000000000000 is outside the allowed range",
+        "message.timestamp.after.max.ms=3600000",
+    ] {
+        assert_prints(&shell, line, part);
+    }
+}
+
+#[test]
 fn the_help_groups_every_command_by_task() {
     let help = Shell::on("klog-0.1.0").run("klog --help");
     let group = |title: &str| {

@@ -177,7 +177,9 @@ fn an_add_that_the_topic_rejects_fails_alone() {
     let first = a.flush(&Patience::ENDLESS).unwrap_err();
     assert_eq!(first.record_errors()[0].index, 1, "counted within its add");
     assert_eq!(got(&a, keyless.unwrap()), Err(ErrorKind::InvalidRecord));
-    assert_eq!(got(&a, ahead), Err(ErrorKind::InvalidTimestamp));
+    let late = a.wait(ahead, &Patience::ENDLESS).unwrap_err();
+    assert_eq!(late.kind(), ErrorKind::InvalidTimestamp);
+    assert!(late.message().contains("after.max.ms=3600000"), "{late}");
     for (ticket, record) in valid.into_iter().zip(scan(&t, 0)) {
         let (offset, key, _) = record.unwrap();
         assert_eq!(
