@@ -85,9 +85,10 @@ fn check_options(options: &klog_clean_options, is_named: bool) -> Result<()> {
         )));
     }
     if options.timeout_ms < 0 {
-        return Err(Error::invalid_argument(
-            "opts.timeout_ms is negative; use 0 for no limit",
-        ));
+        return Err(Error::invalid_argument(format!(
+            "opts.timeout_ms is {}; it must not be negative, and 0 means no limit",
+            options.timeout_ms
+        )));
     }
     Ok(())
 }

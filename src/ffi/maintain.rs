@@ -125,18 +125,18 @@ pub extern "C" fn klog_tick(
             check_output(out, "out")?;
         }
         if budget_us != 0 {
-            return Err(Error::invalid_argument(
-                "budget_us must be 0: a tick does all that is due",
-            ));
+            return Err(Error::invalid_argument(format!(
+                "budget_us must be 0, not {budget_us}: a tick does all that is due"
+            )));
         }
         let done = handles::with_manager(call, manager, Access::Change, |open| {
             match (&open.clock, now_ms) {
                 (_, -1) => {}
                 (Some(clock), now_ms) => clock.set(TimestampMs(now_ms)),
                 (None, _) => {
-                    return Err(Error::invalid_argument(
-                        "now_ms must be -1: the manager uses the system clock",
-                    ));
+                    return Err(Error::invalid_argument(format!(
+                        "now_ms must be -1, not {now_ms}: without KLOG_OPEN_MANUAL_CLOCK the manager uses the system clock"
+                    )));
                 }
             }
             open.manager.tick()

@@ -113,9 +113,10 @@ fn condition(options: &klog_wait_options) -> Result<Option<Condition>> {
             KLOG_WAIT_DURABLE => WaitKind::Durable,
             KLOG_WAIT_SPACE if options.offset == 0 => return Ok(None),
             KLOG_WAIT_SPACE => {
-                return Err(Error::invalid_argument(
-                    "opts.offset must be 0 with KLOG_WAIT_SPACE",
-                ));
+                return Err(Error::invalid_argument(format!(
+                    "opts.offset must be 0 with KLOG_WAIT_SPACE, not {}",
+                    options.offset
+                )));
             }
             other => {
                 return Err(Error::invalid_argument(format!(

@@ -42,7 +42,10 @@ pub(super) fn write_batch(
         write_header(out, scanned, is_valid, None);
         let problem = || {
             let bytes = header.size_bytes;
-            Error::new(ErrorKind::TooLarge, format!("it has {bytes} bytes"))
+            Error::new(
+                ErrorKind::TooLarge,
+                format!("it has {bytes} bytes, above the limit of {HELD_BYTES_MAX}"),
+            )
         };
         return Ok(is_valid.then(problem));
     }

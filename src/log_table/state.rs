@@ -253,7 +253,7 @@ impl State {
         let open = self.partitions.iter().flat_map(|p| p.open.values());
         let keys = self.index.len() + open.map(|txn| txn.entries.len()).sum::<usize>();
         let text = format!(
-            "the table of {} has reached its memory limit of {} bytes at {keys} keys; open it with a higher limit, and allow 40 \
+            "the table of {} has reached its memory limit of {} bytes at {keys} keys; open it with a higher max_bytes, and allow 40 \
              bytes per key",
             settings.source, settings.bytes_max
         );

@@ -87,15 +87,18 @@ fn expired_segments_go_when_they_are_asked_to_or_by_ticks() {
     assert!(retired() > 0);
     ok(|e| klog_tick(owner, NOW + 36_000, 0, &raw mut ticked, e));
     assert_eq!(retired(), 0);
-    refused(KLOG_ERR_INVALID_ARGUMENT, "budget_us", |e| {
-        klog_tick(owner, -1, 5, null_mut(), e)
-    });
+    refused(
+        KLOG_ERR_INVALID_ARGUMENT,
+        "budget_us must be 0, not 5",
+        |e| klog_tick(owner, -1, 5, null_mut(), e),
+    );
     refused(KLOG_ERR_INVALID_ARGUMENT, "flags", |e| {
         klog_retain(owner, all, 8, null_mut(), e)
     });
     close(owner);
     let owner = manager(root.path());
-    refused(KLOG_ERR_INVALID_ARGUMENT, "system clock", |e| {
+    let why = "not 5: without KLOG_OPEN_MANUAL_CLOCK the manager uses the system clock";
+    refused(KLOG_ERR_INVALID_ARGUMENT, why, |e| {
         klog_tick(owner, 5, 0, null_mut(), e)
     });
     ok(|e| klog_tick(owner, -1, 0, null_mut(), e));

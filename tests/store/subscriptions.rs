@@ -207,7 +207,7 @@ fn a_skip_leaves_the_later_jobs_as_they_are_even_if_it_is_repeated() {
     fails(
         admin::skip(&queue, "w", below(6)),
         ErrorKind::OffsetOutOfRange,
-        "no offset 6",
+        "no offset 6: it ends at ",
     );
     let restarted = sim.with_disk(sim.fs.after_power_cut(1)).start();
     let again = worker(&restarted.store().named("q"), &retries(3, 0));

@@ -591,7 +591,11 @@ pub(super) fn check_range(stamped: &Stamped<'_>, end: Offset) -> Result<()> {
     }
     Err(Error::new(
         ErrorKind::SegmentOverflow,
-        format!("an append of the offsets {first}..{last} does not fit in one segment"),
+        format!(
+            "an append of the offsets {first}..{last} does not fit in one segment: the last offset must be 0 to \
+             {MAX_RELATIVE_OFFSET} above the first, and below {}",
+            Offset::MAX
+        ),
     )
     .at_offset(last))
 }

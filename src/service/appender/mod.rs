@@ -204,9 +204,9 @@ impl Appender {
             ErrorKind::TimedOut if patience.is_none() => Error::new(
                 ErrorKind::QueueFull,
                 format!(
-                    "at least {} bytes are queued for {}",
-                    self.core.options.queue_bytes,
-                    self.core.log.partition()
+                    "the appender of {} has reached its limit of queue_bytes={}; wait and retry, or raise that option",
+                    self.core.log.partition(),
+                    self.core.options.queue_bytes
                 ),
             ),
             _ => e,

@@ -179,8 +179,12 @@ impl<'a> LockedGroup<'a> {
                 .iter()
                 .position(|log| log.partition().partition == partition);
             let Some(index) = index.filter(|index| offset <= logs[*index].end_offset()) else {
+                let why = match index {
+                    Some(index) => format!("it ends at {}", logs[index].end_offset()),
+                    None => "the topic has no such partition".to_owned(),
+                };
                 let text = format!(
-                    "{}-{partition} has no offset {offset}",
+                    "{}-{partition} has no offset {offset}: {why}",
                     stored.topic().name()
                 );
                 return Err(Error::new(ErrorKind::OffsetOutOfRange, text));

@@ -49,8 +49,10 @@ pub(super) fn load(
     noted.push(group.read_in(dead_letters)?);
     if logs.len() > SOURCES_MAX {
         let text = format!(
-            "topic {} has too many partitions for workers; subscribe in order",
-            group.topic().name()
+            "topic {} has {} partitions, and workers support at most {}; subscribe in order",
+            group.topic().name(),
+            group.topic().logs().len(),
+            SOURCES_MAX - 1
         );
         return Err(Error::new(ErrorKind::InvalidPartitions, text));
     }

@@ -160,7 +160,9 @@ fn check(reader: &Reader) -> Result<()> {
         (Some(group), None) => check_group(&reader.topic, group),
         (_, Some(policy)) if policy.attempts == 0 || policy.delays.len() > DELAYS_MAX => {
             Err(Error::invalid_argument(format!(
-                "workers need at least 1 attempt, and at most {DELAYS_MAX} delays"
+                "workers need at least 1 attempt, and at most {DELAYS_MAX} delays; the options have {} attempts and {} delays",
+                policy.attempts,
+                policy.delays.len()
             )))
         }
         (Some(group), Some(_)) => {

@@ -377,7 +377,10 @@ impl<'a> Writer<'a> {
             if size as usize > self.args.max_batch_bytes {
                 return Err(at(Error::new(
                     ErrorKind::TooLarge,
-                    format!("a batch of {size} bytes exceeds the limit; raise --max-batch-bytes"),
+                    format!(
+                        "a batch of {size} bytes exceeds the limit of {}; raise --max-batch-bytes",
+                        self.args.max_batch_bytes
+                    ),
                 )));
             }
             input

@@ -396,7 +396,10 @@ impl<W: Write> Printer<W> {
                     if needed > args.max_batch_bytes {
                         let error = Error::new(
                             ErrorKind::TooLarge,
-                            format!("the batch at offset {next} has {needed} bytes"),
+                            format!(
+                                "the batch at offset {next} has {needed} bytes, more than the {} that may be read at once",
+                                args.max_batch_bytes
+                            ),
                         );
                         return Err(with_advice(error, log));
                     }
