@@ -1,6 +1,7 @@
 //! Checks single records against a topic's rules for keys and timestamps, and builds the error that lists the invalid records.
 //!
-//! The messages are Kafka's. That of an append adds the first invalid timestamp and its limit. Implements tests/spec/state.md 3.4 (checks 1, 3 and 4) and 3.5.
+//! The messages are Kafka's. That of an append adds the first invalid timestamp and its limit.
+//! Implements tests/spec/state.md 3.4 (checks 1, 3 and 4) and 3.5.
 
 #![allow(clippy::inline_always)] // The check runs for every record.
 
