@@ -300,7 +300,7 @@ typedef struct {
      */
     uint64_t reserved1;
     /**
-     * One sentence in English, NUL-terminated UTF-8.
+     * One sentence in English, NUL-terminated UTF-8. Every status has one, also KLOG_ERR_END.
      */
     char message[448];
     /**
@@ -864,7 +864,7 @@ typedef struct {
     klog_config config;
     /**
      * Nonzero: library threads run the background tasks until the manager is closed. 0: the caller must call
-     * klog_tick.
+     * klog_tick, except with KLOG_OPEN_APPLICATION.
      */
     uint32_t background_threads;
     /**
@@ -954,6 +954,23 @@ klog_status klog_manager_open(const klog_manager_options *opts,
  * A cursor at the log end refreshes its log, even without a timeout.
  */
 #define KLOG_OPEN_CONSUMER 64
+
+/**
+ * klog_manager_open: set klog.defaults=application, unless the config states that key. Each log then keeps to the limits
+ * that are stated for it, and deletes nothing else. Unknown keys are refused, background threads run unless the clock is
+ * manual, and warnings are printed to standard error.
+ */
+#define KLOG_OPEN_APPLICATION 128
+
+/**
+ * klog_manager_open: start no background threads, even with klog.defaults=application. Call klog_tick instead.
+ */
+#define KLOG_OPEN_NO_BACKGROUND 256
+
+/**
+ * klog_manager_open: print no warnings, even with klog.defaults=application. Read them with klog_events_open instead.
+ */
+#define KLOG_OPEN_QUIET 512
 
 /**
  * Options of klog_log_open.
@@ -5646,7 +5663,7 @@ klog_status klog_abi_check(uint32_t abi,
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 7593671324997486937
+#define KLOG_LAYOUT_HASH 7147855898732832282
 
 /* ==============================================================================================================
  * 26. Statuses and error flags
