@@ -21,6 +21,7 @@ mod kafka;
 
 mod adoption;
 mod appends;
+mod application;
 mod broker;
 mod clean_close;
 mod cleaner;
