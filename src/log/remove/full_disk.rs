@@ -41,7 +41,7 @@ impl Remover {
     /// The new log start offset needs no checkpoint, because loading never sets it below the base offset of the first segment. Each removal
     /// is durable before the next one, so power loss leaves no gap.
     pub(crate) fn remove_oldest(&self, limit: Offset) -> Result<Option<Deleted>> {
-        let (_flush, mut writer) = self.lock_for_deletion(limit)?;
+        let (_flush, mut writer) = self.lock_for_retention(limit)?;
         let list = self.published.segments();
         let dir = self.local.dir();
         let [oldest, next, ..] = list.as_slice() else {

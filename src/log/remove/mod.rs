@@ -76,6 +76,27 @@ impl Remover {
     /// that had rolled before the call are durable. Otherwise power loss could take the newer, unsynced segments after the older, flushed
     /// ones have been deleted.
     fn lock_for_deletion(&self, upto: Offset) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
+        self.lock_after_syncs(upto, || self.published.end_offset())
+    }
+
+    /// As [`Self::lock_for_deletion`], for deleting the oldest segments. Under the rule `retains_on_roll`, the segment that has rolled last
+    /// may stay unsynced like the active one, unless it is deleted. That deletion follows the roll at once, so the writer would otherwise
+    /// wait for the disk after every segment.
+    fn lock_for_retention(&self, upto: Offset) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
+        self.lock_after_syncs(upto, || match self.published.segments().as_slice() {
+            [.., rolled_last, _active] if self.local.config().rules.retains_on_roll => {
+                rolled_last.base_offset()
+            }
+            _ => self.published.end_offset(),
+        })
+    }
+
+    /// Takes both locks once the rolled segments are durable up to `upto` and up to `synced_end()`.
+    fn lock_after_syncs(
+        &self,
+        upto: Offset,
+        synced_end: impl FnOnce() -> Offset,
+    ) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
         // This also completes a swap or truncation that has failed halfway.
         let flush = self.lock_and_resume()?;
         self.local.check_open()?;
@@ -84,7 +105,7 @@ impl Remover {
         flush.sync_new_or_inherited()?;
         // A roll may have left its old segment unsynced. `sync_rolled` syncs such segments up to the given offset, and returns with the
         // append lock held.
-        let mut writer = flush.sync_rolled(self.published.end_offset())?;
+        let mut writer = flush.sync_rolled(synced_end())?;
         // More segments may have rolled during those syncs, and are then in `unsynced()`. Of these, only the ones that end at or below
         // `upto` must be durable too.
         if upto <= writer.end() && !writer.sync_state().unsynced().is_empty() {

@@ -340,7 +340,7 @@ impl Remover {
         truncations: Option<u64>,
         prepare: impl FnOnce(&mut WriterGuard<'_>) -> Result<()>,
     ) -> Result<()> {
-        let (_flush, mut writer) = self.lock_for_deletion(start)?;
+        let (_flush, mut writer) = self.lock_for_retention(start)?;
         if truncations.is_some_and(|seen| seen != self.published.truncations()) {
             return Ok(());
         }
@@ -374,7 +374,7 @@ impl Remover {
         let first_kept = list.floor(start).map(|segment| segment.base_offset());
         // `unlist` returns a guard that keeps the segments from being listed again.
         let _early = self.unlist(&|base| Some(base) < first_kept)?;
-        let (_flush, mut writer) = self.lock_for_deletion(start)?;
+        let (_flush, mut writer) = self.lock_for_retention(start)?;
         // The log may have changed meanwhile.
         let start = self.published.start_offset();
         let list = self.published.segments();
