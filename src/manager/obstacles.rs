@@ -129,33 +129,28 @@ fn of_oldest_segment(log: &Log, config: &LogConfig) -> Option<Obstacle> {
 
 /// The first records of a segment stay until its last one has expired, and are not compacted before it has rolled.
 pub(super) fn of_active_segment(log: &Log, config: &LogConfig) -> Option<Obstacle> {
-    let lag_ms = config.max_compaction_lag_ms;
-    let has_lag = config.cleanup_policy.compact && lag_ms < i64::MAX;
-    let limit = config.stated_retention_ms();
-    if limit.is_none() && !has_lag {
-        return None;
-    }
-    let first = log.cached_rolling_timestamp()?;
     let last = log.segments().last()?.cached_max_timestamp()?;
-    let span_ms = last.0.saturating_sub(first.0);
-    if let Some(limit) = limit.filter(|limit| span_ms > slack_ms(*limit))
-        && !config.rules.rolls_by_clock
+    let lag_ms = config.max_compaction_lag_ms;
+    let quiet_ms = log.now().0.saturating_sub(last.0);
+    if config.cleanup_policy.compact
+        && !config.rules.has_prompt_upkeep
+        && quiet_ms > lag_ms.saturating_add(slack_ms(lag_ms))
     {
-        let problem = format!("records will outlive retention.ms={limit} by {span_ms} ms");
-        let reason = format!(
-            "retention deletes whole segments, and one may span segment.ms={}; lower that",
-            config.segment_ms
-        );
-        return Some(Obstacle::new(Cause::LongSegment, &problem, &reason));
-    }
-    let age_ms = log.now().0.saturating_sub(first.0);
-    let is_quiet = log.now().0.saturating_sub(last.0) > slack_ms(lag_ms);
-    if has_lag && is_quiet && age_ms > lag_ms && !config.rules.has_prompt_upkeep {
         let problem = format!("records are not compacted within max.compaction.lag.ms={lag_ms}");
         let reason = "the active segment rolls only at an append; set klog.defaults=application, or roll the log";
         return Some(Obstacle::new(Cause::QuietLog, &problem, reason));
     }
-    None
+    let limit = config.stated_retention_ms()?;
+    let span_ms = last.0.saturating_sub(log.cached_rolling_timestamp()?.0);
+    if span_ms <= slack_ms(limit) || config.rules.rolls_by_clock {
+        return None;
+    }
+    let problem = format!("records will outlive retention.ms={limit} by {span_ms} ms");
+    let reason = format!(
+        "retention deletes whole segments, and one may span segment.ms={}; lower that",
+        config.segment_ms
+    );
+    Some(Obstacle::new(Cause::LongSegment, &problem, &reason))
 }
 
 /// Compaction stops at the first record that is held. That matters once the held part outweighs the rest of the log.

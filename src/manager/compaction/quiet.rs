@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::{CleanOptions, Compaction, Roll, Store, was_stopped};
 use crate::cleaner::filter::Fate;
-use crate::cleaner::stats::Cleaned;
+use crate::cleaner::stats::{BatchFate, Cleaned};
 use crate::cleaner::watch::CancelCheck;
 use crate::config::COMPACTED_ROLL_BYTES_MIN;
 use crate::error::{Error, ErrorKind, Result};
@@ -99,10 +99,10 @@ impl Compaction {
 
     /// Measures the log that has waited longest, and compacts it if that is worthwhile. Returns whether it was compacted.
     pub(super) fn compact_by_measurement(&self, cancel: Option<CancelCheck<'_>>) -> bool {
-        let Some(log) = self.take_log_to_measure() else {
+        let Some((log, is_quiet)) = self.take_log_to_measure() else {
             return false;
         };
-        let compacted = self.measure_and_compact(&log, cancel);
+        let compacted = self.measure_and_compact(&log, is_quiet, cancel);
         if let Ok(true) = compacted {
             self.measurements.lock().paused_until_ms = 0;
         }
@@ -112,7 +112,8 @@ impl Compaction {
         })
     }
 
-    fn take_log_to_measure(&self) -> Option<Arc<Log>> {
+    /// Also returns whether the log has had no append since its last measurement.
+    fn take_log_to_measure(&self) -> Option<(Arc<Log>, bool)> {
         let mut logs = self.registry.logs();
         logs.retain(|log| {
             log.config().rules.measures_live_data
@@ -132,6 +133,7 @@ impl Compaction {
         let chosen = logs
             .into_iter()
             .min_by_key(|log| last_of(log).map(|last| last.at_ms))?;
+        let is_quiet = last_of(&chosen).is_some_and(|last| last.end == chosen.end_offset());
         // This stands if the dry run finds nothing to clean, or fails.
         let attempt = Measurement {
             at_ms: now_ms,
@@ -144,10 +146,15 @@ impl Compaction {
             .insert(chosen.partition().clone(), attempt);
         let backoff_ms = self.topics.config().broker.cleaner.backoff_ms;
         measurements.paused_until_ms = now_ms.saturating_add(backoff_ms);
-        Some(chosen)
+        Some((chosen, is_quiet))
     }
 
-    fn measure_and_compact(&self, log: &Arc<Log>, cancel: Option<CancelCheck<'_>>) -> Result<bool> {
+    fn measure_and_compact(
+        &self,
+        log: &Arc<Log>,
+        is_quiet: bool,
+        cancel: Option<CancelCheck<'_>>,
+    ) -> Result<bool> {
         // A pass skips a log without a dirty byte, although its tombstones may have expired. So the last closed segment counts as dirty.
         let segments = log.segments();
         let mut closed = segments.as_slice().iter().rev().skip(1);
@@ -176,7 +183,11 @@ impl Compaction {
             .read_bytes
             .saturating_sub(found.stats.written_bytes);
         let remaining = log.size_bytes().saturating_sub(freed);
-        if freed > remaining + COMPACTED_ROLL_BYTES_MIN {
+        // `delete.retention.ms` starts with the first pass over a tombstone, and a quiet log would never have that pass.
+        let starts_expiry = is_quiet
+            && found.stats.batches(BatchFate::RewrittenWithHorizon) > 0
+            && found.stats.records(Fate::KeepTombstone) > found.stats.records(Fate::KeepLatest);
+        if starts_expiry || freed > remaining + COMPACTED_ROLL_BYTES_MIN {
             options.pass = None;
             return Ok(self.clean(log, &options, Store::Now)?.is_some());
         }

@@ -1,5 +1,7 @@
 //! A topic keeps its configuration, and nothing is deleted under a rule that nobody chose.
 
+mod application;
+mod exceeded;
 mod first_turn;
 mod flush_ms;
 mod leaks;
@@ -7,6 +9,7 @@ mod model;
 mod rules;
 mod size_limit;
 mod stored;
+mod unknown_keys;
 mod warnings;
 
 use std::path::Path;
@@ -49,6 +52,10 @@ impl Machine {
                 .unwrap(),
             []
         );
+        self.open_with(&set)
+    }
+
+    fn open_with(&self, set: &ConfigSet) -> Manager {
         Manager::open(ManagerOptions {
             fs: Arc::new(self.disk.clone()),
             clock: self.clock.clone(),
@@ -144,4 +151,60 @@ fn warnings(manager: &Manager, text: &str) -> usize {
         .iter()
         .filter(|event| event.text.contains(text))
         .count()
+}
+
+const MINUTE: i64 = 60_000;
+const MIB: u64 = 1 << 20;
+const APPLICATION: &str = "klog.defaults=application";
+
+impl Machine {
+    /// Appends one record with the present time and a value of `bytes`.
+    fn add(&self, log: &Log, key: impl ToString, bytes: usize) {
+        let now = self.clock.now().0;
+        append(log, &[rec(now, &key.to_string(), &"v".repeat(bytes))]);
+    }
+
+    /// Gives background work a minute.
+    fn rest(&self, manager: &Manager) {
+        for _ in 0..6 {
+            self.clock.advance(MINUTE / 6);
+            manager.tick().unwrap();
+        }
+    }
+}
+
+/// The warnings of a manager, as a logger would see them.
+struct Logger {
+    stream: EventStream,
+    texts: Vec<String>,
+}
+
+impl Logger {
+    fn of(manager: &Manager) -> Self {
+        let warnings = EventKind::ALL.iter().filter(|kind| kind.is_warning());
+        let options = EventOptions {
+            kinds: warnings.map(|kind| kind.bit()).sum(),
+            ..EventOptions::default()
+        };
+        Self {
+            stream: EventStream::open(manager, options).unwrap(),
+            texts: Vec::new(),
+        }
+    }
+
+    fn all(&mut self) -> &[String] {
+        let events = self.stream.poll(1000, Some(std::time::Duration::ZERO));
+        let events = events.unwrap_or_default();
+        self.texts
+            .extend(events.iter().map(|event| event.text.clone()));
+        &self.texts
+    }
+
+    /// Checks that exactly one warning has all of `words`.
+    #[track_caller]
+    fn assert_once(&mut self, words: &[&str]) {
+        let all = self.all();
+        let has_words = |text: &&String| words.iter().all(|word| text.contains(word));
+        assert_eq!(all.iter().filter(has_words).count(), 1, "{all:#?}");
+    }
 }

@@ -1,0 +1,350 @@
+//! The bounds on size, age and compaction, for random programs that state one limit and nothing else.
+
+use std::collections::HashMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use klog::io::Clock;
+use klog::log::Log;
+use klog::manager::{CleanOptions, Manager, Roll, WriteBatch};
+use klog::service::Background;
+use klog::types::TimestampMs;
+
+use super::super::{APPLICATION, DAY, Logger, MIB, MINUTE, Machine, eventually, left};
+use crate::support::engine::{NOW, Rec, append, offsets, rec, segments, t0};
+use crate::support::random::Random;
+
+fn disk_bytes(machine: &Machine) -> u64 {
+    machine.disk.disk_usage(Path::new("/a/t-0"), 4096)
+}
+
+fn size_bound(limit: u64, append_bytes: u64) -> u64 {
+    limit + limit / 4 + MIB + append_bytes
+}
+
+fn tombstone(machine: &Machine, log: &Log, key: impl ToString) {
+    let record = rec(machine.clock.now().0, &key.to_string(), "");
+    let record = Rec {
+        value: None,
+        ..record
+    };
+    append(log, &[record]);
+}
+
+/// Closes or kills the manager. The next one is passed the setting again, or relies on the stored one.
+fn restart(machine: &Machine, manager: &Manager, random: &mut Random, config: &str) -> Manager {
+    if random.once_in(2) {
+        manager.close().unwrap();
+    } else {
+        manager.abandon();
+    }
+    let setting = random.pick(&[APPLICATION, ""]);
+    machine.open(&format!("{setting} {config}"))
+}
+
+#[test]
+fn retention_bytes_holds_on_the_disk_without_a_tick() {
+    let mut random = Random::from_env("retention_bytes_holds");
+    for limit in [0, 100_000, 1_000_000, 3 * MIB, 5_000_000, 12 * MIB] {
+        let policy = random.pick(&["delete", "compact,delete"]);
+        let config = format!("topic.t.retention.bytes={limit} topic.t.cleanup.policy={policy}");
+        let machine = Machine::new();
+        let mut manager = machine.open(&format!("{APPLICATION} {config}"));
+        let (mut log, mut written, mut largest) = (t0(&manager), 0, 0);
+        while written < 2 * limit + 4 * MIB {
+            // A batch may be larger than a segment.
+            let most = if random.once_in(60) {
+                1_000_000
+            } else {
+                30_000
+            };
+            let bytes = random.below(most);
+            machine.add(&log, written, bytes);
+            written += bytes as u64 + 1;
+            largest = largest.max(bytes as u64 + 100);
+            let used = disk_bytes(&machine);
+            assert!(used <= size_bound(limit, largest), "{config}: {used}");
+            assert!(log.start_offset().0 == 0 || log.size_bytes() >= limit);
+            if random.once_in(100) {
+                manager = restart(&machine, &manager, &mut random, &config);
+                log = t0(&manager);
+            }
+        }
+        assert!(log.start_offset().0 > 0, "{config}");
+    }
+}
+
+#[test]
+fn retention_bytes_holds_beside_the_background_threads_and_other_writers() {
+    const LIMIT: u64 = 2 * MIB;
+    for policy in ["delete", "compact,delete"] {
+        let machine = Machine::new();
+        let manager = Arc::new(machine.open(&format!(
+            "{APPLICATION} topic.t.retention.bytes={LIMIT} topic.t.cleanup.policy={policy}"
+        )));
+        let _background = Background::start(&manager, Arc::default()).unwrap();
+        let (log, mut logger) = (t0(&manager), Logger::of(&manager));
+        std::thread::scope(|scope| {
+            for writer in 0..3 {
+                let (machine, log) = (&machine, &log);
+                scope.spawn(move || {
+                    for n in 0..600 {
+                        machine.add(log, format!("{writer}-{n}"), 10_000);
+                        let bytes = log.size_bytes();
+                        assert!(bytes <= size_bound(LIMIT, 30_300), "{policy}: {bytes}");
+                    }
+                });
+            }
+        });
+        assert!(log.size_bytes() >= LIMIT);
+        assert_eq!(logger.all(), [""; 0]);
+    }
+}
+
+#[test]
+fn retention_bytes_holds_for_atomic_writes() {
+    let machine = Machine::new();
+    let manager = machine.open(&format!("{APPLICATION} topic.t.retention.bytes={MIB}"));
+    let log = t0(&manager);
+    for _ in 0..300 {
+        let mut write = WriteBatch::new();
+        rec(NOW, "k", &"v".repeat(20_000)).push_to(write.append(&log));
+        manager.write(&mut write).unwrap();
+        assert!(disk_bytes(&machine) <= size_bound(MIB, 20_100));
+    }
+}
+
+#[test]
+fn retention_ms_holds_in_busy_and_quiet_logs() {
+    let mut random = Random::from_env("retention_ms_holds");
+    for limit in [1000, 5 * MINUTE, 90 * MINUTE, DAY, 400 * DAY] {
+        for policy in ["delete", "compact,delete"] {
+            // The cleaner merges segments whenever it can.
+            let config = format!(
+                "topic.t.retention.ms={limit} topic.t.cleanup.policy={policy} topic.t.min.cleanable.dirty.ratio=0"
+            );
+            let machine = Machine::new();
+            let mut manager = machine.open(&format!("{APPLICATION} {config}"));
+            let mut times = Vec::new();
+            for _ in 0..80 {
+                let log = t0(&manager);
+                for _ in 0..random.below(4) {
+                    machine.add(&log, times.len(), 10);
+                    times.push(machine.clock.now().0);
+                    machine.clock.advance(random.between(0, limit / 30));
+                }
+                let quiet_ms = if random.once_in(25) { 2 * limit } else { 0 };
+                machine
+                    .clock
+                    .advance(random.between(0, limit / 20) + quiet_ms);
+                if random.once_in(3) {
+                    manager = restart(&machine, &manager, &mut random, &config);
+                }
+                let log = t0(&manager);
+                machine.rest(&manager);
+                let age_of = |at: usize| times.get(at).map(|time| machine.clock.now().0 - time);
+                let start = usize::try_from(log.start_offset().0).unwrap();
+                assert!(
+                    age_of(start) <= Some(limit + limit / 4 + MINUTE),
+                    "{config}"
+                );
+                assert!(start == 0 || age_of(start - 1) > Some(limit), "{config}");
+            }
+            assert!(t0(&manager).start_offset().0 > 0, "{config}");
+        }
+    }
+}
+
+#[test]
+fn brief_runs_apply_retention_ms_at_their_close() {
+    let config = format!("{APPLICATION} topic.t.retention.ms={DAY}");
+    let machine = Machine::new();
+    for _ in 0..50 {
+        let manager = machine.open(&config);
+        machine.add(&t0(&manager), "k", 10);
+        manager.close().unwrap();
+        machine.clock.advance(DAY / 10);
+    }
+    let manager = machine.open(&config);
+    assert!((11..=13).contains(&left(&t0(&manager))));
+    machine.advance(2);
+    manager.close().unwrap();
+    assert_eq!(left(&t0(&machine.open(&config))), 0);
+}
+
+#[test]
+fn neither_a_backfill_nor_late_events_roll_at_each_record() {
+    let config = format!("{APPLICATION} topic.t.retention.ms={}", 4000 * DAY);
+    let machine = Machine::new();
+    let manager = machine.open(&config);
+    let log = t0(&manager);
+    for days in (0..3000).rev().step_by(10) {
+        append(&log, &[rec(NOW - days * DAY, "k", "v")]);
+    }
+    assert_eq!(segments(&log).len(), 1);
+    manager.close().unwrap();
+    for _ in 0..30 {
+        machine.clock.advance(MINUTE);
+        let manager = machine.open(&config);
+        let late = machine.clock.now().0 - 1000 * DAY;
+        append(&t0(&manager), &[rec(late, "k", "v")]);
+        manager.close().unwrap();
+    }
+    assert_eq!(segments(&t0(&machine.open(&config))).len(), 2);
+}
+
+#[test]
+fn a_run_with_a_wrong_clock_does_not_stop_retention() {
+    let config = format!("{APPLICATION} topic.t.retention.ms={DAY}");
+    let machine = Machine::new();
+    machine.advance(3650);
+    let manager = machine.open(&config);
+    machine.add(&t0(&manager), "k", 10);
+    manager.close().unwrap();
+    let machine = Machine::on(machine.disk);
+    let manager = machine.open(&config);
+    let log = t0(&manager);
+    for _ in 0..10 {
+        machine.add(&log, "k", 100);
+        machine.advance(1);
+        machine.rest(&manager);
+    }
+    assert_eq!(left(&log), 0);
+}
+
+#[test]
+fn a_compacted_log_stays_near_its_live_data() {
+    let mut random = Random::from_env("a_compacted_log_stays");
+    let config = "topic.t.cleanup.policy=compact";
+    for keys in [3, 300, 1200] {
+        let machine = Machine::new();
+        let mut manager = machine.open(&format!("{APPLICATION} {config}"));
+        let mut live = HashMap::new();
+        for _ in 0..10 {
+            let log = t0(&manager);
+            // Small values and tombstones supersede large values without raising the dirty ratio.
+            let bytes = *random.pick(&[0, 10, 15_000, 15_000]);
+            let first = random.below(keys);
+            for n in 0..random.below(1500) {
+                let key = (first + n) % keys;
+                if bytes == 0 {
+                    tombstone(&machine, &log, key);
+                } else {
+                    machine.add(&log, key, bytes);
+                }
+                live.insert(key, (log.end_offset().0 - 1, bytes as u64 + 80));
+            }
+            if random.once_in(3) {
+                manager = restart(&machine, &manager, &mut random, config);
+            }
+            let log = t0(&manager);
+            machine.rest(&manager);
+            let live_bytes: u64 = live.values().map(|(_, bytes)| bytes).sum();
+            let used = disk_bytes(&machine);
+            assert!(used <= 3 * live_bytes + 8 * MIB, "{used} for {live_bytes}");
+            let kept = offsets(&log, 0);
+            assert!(
+                live.values()
+                    .all(|(offset, _)| kept.binary_search(offset).is_ok())
+            );
+        }
+    }
+}
+
+#[test]
+fn a_few_tombstones_shrink_a_log_of_mostly_small_values_and_then_expire() {
+    let machine = Machine::new();
+    let manager = machine.open(&format!("{APPLICATION} topic.t.cleanup.policy=compact"));
+    let log = t0(&manager);
+    let long_key = |n: usize| format!("{n:010000}");
+    (0..1000).for_each(|n| machine.add(&log, long_key(n), 1));
+    (0..50).for_each(|n| machine.add(&log, n, 1_000_000));
+    machine.rest(&manager);
+    (0..50).for_each(|n| tombstone(&machine, &log, n));
+    (0..20).for_each(|_| machine.rest(&manager));
+    assert!(log.size_bytes() < 10 * MIB, "{}", log.size_bytes());
+
+    (0..1000).for_each(|n| tombstone(&machine, &log, long_key(n)));
+    (0..20).for_each(|_| machine.rest(&manager));
+    assert!(log.size_bytes() > 8 * MIB);
+    machine.advance(2);
+    machine.rest(&manager);
+    assert!(log.size_bytes() < MIB, "{}", log.size_bytes());
+}
+
+#[test]
+fn an_unchanged_log_is_not_measured_again() {
+    let machine = Machine::new();
+    let manager = machine.open(&format!("{APPLICATION} topic.t.cleanup.policy=compact"));
+    let log = t0(&manager);
+    (0..150).for_each(|n| machine.add(&log, n, 100_000));
+    machine.rest(&manager);
+    machine.rest(&manager);
+    let read = machine.disk.counts().bytes_read;
+    for _ in 0..5 {
+        machine.advance(1);
+        machine.rest(&manager);
+    }
+    assert!(machine.disk.counts().bytes_read - read < MIB);
+}
+
+#[test]
+fn max_compaction_lag_ms_holds_in_a_quiet_log() {
+    let config = format!(
+        "topic.t.cleanup.policy=compact topic.t.max.compaction.lag.ms={}",
+        60 * MINUTE
+    );
+    let machine = Machine::new();
+    let manager = machine.open(&format!("{APPLICATION} {config}"));
+    let log = t0(&manager);
+    (0..3).for_each(|_| machine.add(&log, "k", 10));
+    machine.rest(&manager);
+    assert_eq!(offsets(&log, 0), [0, 1, 2]);
+    manager.close().unwrap();
+    machine.clock.set(TimestampMs(NOW + 60 * MINUTE));
+    let manager = machine.open("");
+    machine.rest(&manager);
+    assert_eq!(offsets(&t0(&manager), 0), [2]);
+}
+
+#[test]
+fn a_roll_wakes_the_cleaner_and_an_explicit_pass_waits_for_it() {
+    let machine = Machine::new();
+    let manager = Arc::new(machine.open(&format!("{APPLICATION} topic.t.cleanup.policy=compact")));
+    let _background = Background::start(&manager, Arc::default()).unwrap();
+    let log = t0(&manager);
+    (0..200).for_each(|_| machine.add(&log, "k", 100_000));
+    eventually(|| log.size_bytes() < 8 * MIB);
+    let options = CleanOptions {
+        roll: Roll::First,
+        ..CleanOptions::default()
+    };
+    for _ in 0..10 {
+        (0..45).for_each(|_| machine.add(&log, "k", 100_000));
+        manager.clean(&log, &options).unwrap();
+        assert!(log.size_bytes() < MIB);
+    }
+}
+
+#[test]
+fn a_stated_key_wins() {
+    let machine = Machine::new();
+    let manager = machine.open(&format!(
+        "{APPLICATION} topic.t.retention.bytes=1000 topic.t.segment.bytes={} topic.t.retention.ms={DAY} topic.t.segment.ms={DAY}",
+        10 * MIB
+    ));
+    let log = t0(&manager);
+    for _ in 0..20 {
+        machine.add(&log, "k", 300_000);
+        machine.clock.advance(60 * MINUTE);
+    }
+    assert_eq!(segments(&log).len(), 1);
+
+    let machine = Machine::new();
+    let manager = machine.open(&format!(
+        "{APPLICATION} topic.t.retention.bytes=1000 klog.retention.on.roll=false"
+    ));
+    let log = t0(&manager);
+    (0..20).for_each(|_| machine.add(&log, "k", 300_000));
+    assert_eq!(left(&log), 20);
+}

@@ -1,0 +1,5 @@
+//! `klog.defaults=application`: a log keeps to the limits that are stated, and deletes nothing else.
+
+mod bounds;
+mod stored;
+mod yielding;

@@ -1,0 +1,136 @@
+//! The bounds yield to whatever holds records, with a warning, and hold again once it has let go.
+
+use std::sync::Arc;
+
+use klog::ErrorKind;
+use klog::io::Clock;
+use klog::log::{AppendOptions, Log, ProducerStamp, TxnMarker, WriteDurability};
+use klog::manager::Manager;
+use klog::types::ProducerId;
+
+use super::super::{APPLICATION, DAY, Logger, MIB, Machine, left};
+use crate::support::engine::{builder, offsets, rec, t0};
+
+#[derive(Clone, Copy, Debug)]
+enum Holder {
+    HighWatermark,
+    Transaction,
+    Group,
+}
+
+impl Holder {
+    fn config(self) -> &'static str {
+        match self {
+            Self::Group => "topic.t.klog.retention.groups=mail",
+            Self::HighWatermark | Self::Transaction => "",
+        }
+    }
+
+    fn words(self) -> &'static str {
+        match self {
+            Self::HighWatermark => "high watermark is 0",
+            Self::Transaction => "transaction is open at offset 0",
+            Self::Group => "group mail",
+        }
+    }
+
+    /// Holds the log's first record, which this appends.
+    fn hold(self, machine: &Machine, log: &Log) {
+        let mut options = AppendOptions::default();
+        match self {
+            Self::HighWatermark => log.leave_high_watermark_to_caller().unwrap(),
+            Self::Transaction => {
+                options.producer = Some(ProducerStamp {
+                    id: ProducerId(1),
+                    epoch: 0,
+                    base_sequence: 0,
+                    is_transactional: true,
+                });
+            }
+            Self::Group => {}
+        }
+        let record = rec(machine.clock.now().0, "k", "v");
+        log.append(&mut builder(&[record]), &options).unwrap();
+    }
+
+    fn release(self, manager: &Manager, log: &Arc<Log>) {
+        let end = log.end_offset();
+        let marker = TxnMarker {
+            producer_id: ProducerId(1),
+            producer_epoch: 0,
+            commit: true,
+            coordinator_epoch: 0,
+        };
+        match self {
+            Self::HighWatermark => drop(log.set_high_watermark(end).unwrap()),
+            Self::Transaction => drop(
+                log.append_marker(&marker, &AppendOptions::default())
+                    .unwrap(),
+            ),
+            Self::Group => manager
+                .commit_offset(log, "mail", end, WriteDurability::Synced)
+                .unwrap(),
+        }
+    }
+}
+
+#[test]
+fn each_bound_yields_to_each_holder() {
+    for (limit, problem) in [
+        (format!("retention.bytes={MIB}"), "despite retention.bytes"),
+        (format!("retention.ms={DAY}"), "despite retention.ms"),
+        ("cleanup.policy=compact".to_owned(), "not compacted"),
+    ] {
+        for holder in [Holder::HighWatermark, Holder::Transaction, Holder::Group] {
+            let machine = Machine::new();
+            let manager = machine.open(&format!(
+                "{APPLICATION} topic.t.{limit} {}",
+                holder.config()
+            ));
+            let (log, mut logger) = (t0(&manager), Logger::of(&manager));
+            holder.hold(&machine, &log);
+            (0..140).for_each(|_| machine.add(&log, "k", 100_000));
+            machine.advance(2);
+            machine.rest(&manager);
+            assert!(log.size_bytes() > 14_000_000, "{limit} {holder:?}");
+            logger.assert_once(&[problem, holder.words()]);
+            assert_eq!(logger.all().len(), 1);
+            holder.release(&manager, &log);
+            machine.rest(&manager);
+            assert!(log.size_bytes() < 5 * MIB, "{limit} {holder:?}");
+        }
+    }
+}
+
+#[test]
+fn klog_on_full_decides_about_unconsumed_records() {
+    let config =
+        format!("{APPLICATION} topic.t.retention.bytes={MIB} topic.t.klog.retention.groups=mail");
+    let machine = Machine::new();
+    let manager = machine.open(&format!("{config} topic.t.klog.on.full=delete"));
+    let log = t0(&manager);
+    (0..50).for_each(|_| machine.add(&log, "k", 100_000));
+    assert!(left(&log) < 23);
+
+    let machine = Machine::new();
+    let manager = machine.open(&format!("{config} topic.t.klog.on.full=refuse"));
+    let log = t0(&manager);
+    let value = vec![0; 100_000];
+    let refusal = (0..50).find_map(|_| log.append_one(None, Some(&value)).err());
+    assert_eq!(refusal.unwrap().kind(), ErrorKind::LogFull);
+    assert_eq!(offsets(&log, 0)[0], 0);
+}
+
+#[test]
+fn the_size_bound_yields_to_paused_cleaning() {
+    let machine = Machine::new();
+    let manager = machine.open(&format!("{APPLICATION} topic.t.retention.bytes={MIB}"));
+    let (log, mut logger) = (t0(&manager), Logger::of(&manager));
+    manager.pause_cleaning(log.partition()).unwrap();
+    (0..50).for_each(|_| machine.add(&log, "k", 100_000));
+    assert_eq!(left(&log), 50);
+    logger.assert_once(&["despite retention.bytes", "paused"]);
+    manager.resume_cleaning(log.partition()).unwrap();
+    (0..4).for_each(|_| machine.add(&log, "k", 100_000));
+    assert!(left(&log) < 23);
+}
