@@ -81,8 +81,9 @@
  * recovery, scans). C4: waits if the caller asks for it. A C1 or C2 call can wait for a lock that another thread holds during
  * a sync, and a C2 call syncs a file if it must close one to stay within klog.max.open.files. docs/reference/c-abi.md lists the cases.
  *
- * Retention. Any topic config, even an empty one or a codec alone, turns on Kafka's default retention of 7 days for its topic.
- * To keep the records, set retention.ms=-1 in it. docs/reference/topic-configuration.md has the rules.
+ * Retention. With KLOG_OPEN_APPLICATION, a log keeps to the limits that are stated for it, and deletes nothing else. Without it,
+ * any topic config, even a codec alone, and klog_retain on a named log turn on Kafka's default retention of 7 days, unless
+ * retention.ms is set; -1 keeps the records. docs/reference/topic-configuration.md has the rules.
  *
  * Panics. A panic inside the library returns KLOG_ERR_PANIC and poisons the manager: writes return KLOG_ERR_POISONED, reads
  * continue, closing writes no clean-shutdown file, and the next open runs recovery.
@@ -989,8 +990,7 @@ typedef struct {
      */
     uint8_t topic_id[16];
     /**
-     * A topic config that replaces the topic's overrides; null leaves them. It is copied. Unless it sets retention.ms,
-     * Kafka's default of 7 days applies.
+     * A topic config that replaces the topic's overrides; null leaves them. It is copied.
      */
     klog_config config;
     /**
@@ -1023,7 +1023,9 @@ typedef struct {
  * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the log does not exist, or the error with which it failed to load. Creating
  * __cluster_metadata returns KLOG_ERR_INVALID_TOPIC_EXCEPTION.
  *
- * Passing opts->config turns on Kafka's default retention of 7 days, unless retention.ms is set; -1 keeps the records.
+ * Without KLOG_OPEN_APPLICATION, passing opts->config turns on Kafka's default retention of 7 days, unless retention.ms
+ * is set.
+ *
  * With klog.retention.on.roll, retention runs for this log once that config is applied, before the first append. Logs
  * that the program does not open get their turn at the first roll, tick, full disk or close.
  *
@@ -1679,7 +1681,7 @@ typedef struct {
  * on the log; KLOG_ERR_CLEAN_PAUSED; KLOG_ERR_CLEAN_ABORTED if the log was truncated, deleted or paused during the
  * pass; KLOG_ERR_CORRUPT_MESSAGE for a corrupt batch, which leaves the log unchanged. With several logs, the first
  * error is returned after the others are compacted. After KLOG_ERR_TIMED_OUT or KLOG_ERR_CANCELLED, completed work is
- * kept.
+ * kept. With KLOG_OPEN_APPLICATION, the call waits for another pass over a named log instead of failing.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). opts, out and err are nullable.
  */
@@ -2875,8 +2877,7 @@ klog_status klog_txn_send_unique_packed(klog_txn txn,
 #define KLOG_CONFIG_BROKER 0
 
 /**
- * A config of topic keys, for klog_log_open. Unless it sets retention.ms, Kafka's default of 7 days applies; -1 keeps
- * the records.
+ * A config of topic keys, for klog_log_open.
  */
 #define KLOG_CONFIG_TOPIC 1
 
@@ -2907,8 +2908,7 @@ klog_status klog_config_set(klog_config config,
 
 /**
  * Sets a topic override in a broker config. A null key of length 0 gives the topic an empty set of overrides, so that
- * it is managed with the defaults. Either way Kafka's default retention of 7 days then applies, unless retention.ms or
- * a broker key such as log.retention.ms is set; -1 keeps the records.
+ * it is managed with the defaults. Either way it is a topic config, as for klog_log_open.
  *
  * Thread class T1 (one thread at a time), cost class C1 (no I/O). topic is required, key and value unless key_len is
  * 0; err is nullable.
@@ -2925,8 +2925,8 @@ klog_status klog_config_set_topic(klog_config config,
 
 /**
  * Parses text in the server.properties format (ISO-8859-1 with \uXXXX escapes). topic.NAME.KEY lines set topic
- * overrides, and turn on the 7-day default as klog_config_set_topic does. An invalid value changes nothing and returns
- * an error with the line in err->record_index. Unknown keys are listed by klog_manager_report when the config is used.
+ * overrides. An invalid value changes nothing and returns an error with the line in err->record_index. An unknown key is
+ * a warning when the config is used. With KLOG_OPEN_APPLICATION, that use fails with KLOG_ERR_UNKNOWN_CONFIG instead.
  *
  * Thread class T1 (one thread at a time), cost class C1 (no I/O). properties is required unless len is 0; err is
  * nullable.
@@ -3004,9 +3004,8 @@ klog_status klog_log_set_config(klog_log log,
  * Sets and deletes single overrides of the log's topic and keeps the others, like Kafka's incremental alter. set is a
  * topic config, possibly empty. delete_keys is a comma-separated list; a deleted key takes its inherited value.
  * delete_keys_len may be KLOG_NTS. On KLOG_OK the changes are durable and apply to all partitions; on failure none is
- * made. Like any topic config, the call turns on Kafka's default retention of 7 days unless retention.ms is set.
- * Returns KLOG_ERR_UNKNOWN_CONFIG for an unknown key, and KLOG_ERR_INVALID_CONFIG if the result is contradictory or
- * the topic is in a broker's metadata.
+ * made. Returns KLOG_ERR_UNKNOWN_CONFIG for an unknown key, and KLOG_ERR_INVALID_CONFIG if the result is contradictory
+ * or the topic is in a broker's metadata.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). delete_keys is required unless its length is
  * 0; err is nullable.
@@ -3022,7 +3021,8 @@ klog_status klog_log_alter_config(klog_log log,
  * Writes the log's effective configuration, one topic key a line: key TAB value TAB source TAB suspension LF.
  * The source is DYNAMIC_TOPIC_CONFIG, INTERNAL_TOPIC_CONFIG, DYNAMIC_BROKER_CONFIG, DYNAMIC_DEFAULT_BROKER_CONFIG,
  * STATIC_BROKER_CONFIG or DEFAULT_CONFIG. The suspension is "-", or says why background work does not apply a cleanup
- * policy or a retention limit: not-stated, protected, unmanaged, no-metadata, unreadable or tiered.
+ * policy or a retention limit: not-stated, protected, unmanaged, no-metadata, unreadable, tiered, application or
+ * awaits-retention-ms.
  *
  * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
  */
@@ -4658,8 +4658,7 @@ typedef struct {
  * immediately and removed after file.delete.delay.ms; reads in progress continue. KLOG_DRY_RUN deletes nothing.
  *
  * docs/reference/topic-configuration.md defines which logs are managed. Retention applies to a named log even if it is
- * unmanaged, and naming a log turns on Kafka's default of 7 days if nothing sets retention.ms. Set retention.ms=-1 to
- * delete only by size or log start offset.
+ * unmanaged. Without KLOG_OPEN_APPLICATION, naming a log turns on Kafka's default of 7 days if nothing sets retention.ms.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). out and err are nullable.
  */

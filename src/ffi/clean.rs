@@ -29,7 +29,7 @@ use crate::types::{Offset, TimestampMs};
 /// on the log; KLOG_ERR_CLEAN_PAUSED; KLOG_ERR_CLEAN_ABORTED if the log was truncated, deleted or paused during the
 /// pass; KLOG_ERR_CORRUPT_MESSAGE for a corrupt batch, which leaves the log unchanged. With several logs, the first
 /// error is returned after the others are compacted. After KLOG_ERR_TIMED_OUT or KLOG_ERR_CANCELLED, completed work is
-/// kept.
+/// kept. With KLOG_OPEN_APPLICATION, the call waits for another pass over a named log instead of failing.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). opts, out and err are nullable.
 #[unsafe(no_mangle)]

@@ -74,8 +74,7 @@ pub extern "C" fn klog_config_set(
 }
 
 /// Sets a topic override in a broker config. A null key of length 0 gives the topic an empty set of overrides, so that
-/// it is managed with the defaults. Either way Kafka's default retention of 7 days then applies, unless retention.ms or
-/// a broker key such as log.retention.ms is set; -1 keeps the records.
+/// it is managed with the defaults. Either way it is a topic config, as for klog_log_open.
 ///
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). topic is required, key and value unless key_len is
 /// 0; err is nullable.
@@ -102,8 +101,8 @@ pub extern "C" fn klog_config_set_topic(
 }
 
 /// Parses text in the server.properties format (ISO-8859-1 with \uXXXX escapes). topic.NAME.KEY lines set topic
-/// overrides, and turn on the 7-day default as klog_config_set_topic does. An invalid value changes nothing and returns
-/// an error with the line in err->record_index. Unknown keys are listed by klog_manager_report when the config is used.
+/// overrides. An invalid value changes nothing and returns an error with the line in err->record_index. An unknown key is
+/// a warning when the config is used. With KLOG_OPEN_APPLICATION, that use fails with KLOG_ERR_UNKNOWN_CONFIG instead.
 ///
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). properties is required unless len is 0; err is
 /// nullable.

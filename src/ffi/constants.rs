@@ -5,8 +5,7 @@ pub const KLOG_ABI: u32 = 0;
 
 /// A config of broker keys and topic overrides, for klog_manager_open.
 pub const KLOG_CONFIG_BROKER: u32 = 0;
-/// A config of topic keys, for klog_log_open. Unless it sets retention.ms, Kafka's default of 7 days applies; -1 keeps
-/// the records.
+/// A config of topic keys, for klog_log_open.
 pub const KLOG_CONFIG_TOPIC: u32 = 1;
 
 /// klog_manager_open: use a manual clock that starts at klog_manager_options.now_ms and is set by klog_tick.

@@ -28,7 +28,9 @@ use crate::types::{Offset, TopicPartition};
 /// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the log does not exist, or the error with which it failed to load. Creating
 /// __cluster_metadata returns KLOG_ERR_INVALID_TOPIC_EXCEPTION.
 ///
-/// Passing opts->config turns on Kafka's default retention of 7 days, unless retention.ms is set; -1 keeps the records.
+/// Without KLOG_OPEN_APPLICATION, passing opts->config turns on Kafka's default retention of 7 days, unless retention.ms
+/// is set.
+///
 /// With klog.retention.on.roll, retention runs for this log once that config is applied, before the first append. Logs
 /// that the program does not open get their turn at the first roll, tick, full disk or close.
 ///

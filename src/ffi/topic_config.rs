@@ -13,9 +13,8 @@ use crate::config::Suspension;
 /// Sets and deletes single overrides of the log's topic and keeps the others, like Kafka's incremental alter. set is a
 /// topic config, possibly empty. delete_keys is a comma-separated list; a deleted key takes its inherited value.
 /// delete_keys_len may be KLOG_NTS. On KLOG_OK the changes are durable and apply to all partitions; on failure none is
-/// made. Like any topic config, the call turns on Kafka's default retention of 7 days unless retention.ms is set.
-/// Returns KLOG_ERR_UNKNOWN_CONFIG for an unknown key, and KLOG_ERR_INVALID_CONFIG if the result is contradictory or
-/// the topic is in a broker's metadata.
+/// made. Returns KLOG_ERR_UNKNOWN_CONFIG for an unknown key, and KLOG_ERR_INVALID_CONFIG if the result is contradictory
+/// or the topic is in a broker's metadata.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). delete_keys is required unless its length is
 /// 0; err is nullable.
@@ -41,7 +40,8 @@ pub extern "C" fn klog_log_alter_config(
 /// Writes the log's effective configuration, one topic key a line: key TAB value TAB source TAB suspension LF.
 /// The source is DYNAMIC_TOPIC_CONFIG, INTERNAL_TOPIC_CONFIG, DYNAMIC_BROKER_CONFIG, DYNAMIC_DEFAULT_BROKER_CONFIG,
 /// STATIC_BROKER_CONFIG or DEFAULT_CONFIG. The suspension is "-", or says why background work does not apply a cleanup
-/// policy or a retention limit: not-stated, protected, unmanaged, no-metadata, unreadable or tiered.
+/// policy or a retention limit: not-stated, protected, unmanaged, no-metadata, unreadable, tiered, application or
+/// awaits-retention-ms.
 ///
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]

@@ -69,8 +69,7 @@ pub struct klog_log_options {
     pub flags: u32,
     /// The topic's id with KLOG_LOG_HAS_TOPIC_ID.
     pub topic_id: [u8; 16],
-    /// A topic config that replaces the topic's overrides; null leaves them. It is copied. Unless it sets retention.ms,
-    /// Kafka's default of 7 days applies.
+    /// A topic config that replaces the topic's overrides; null leaves them. It is copied.
     pub config: klog_config,
     /// The directory in which to create the log. Default: the one with the fewest logs.
     pub dir: *const c_char,
