@@ -22,8 +22,7 @@ type Log struct {
 type LogOptions struct {
 	// Create creates the log if it does not exist.
 	Create bool
-	// Config, if not nil, replaces the topic's overrides. See TopicConfig. Any config, even a codec alone, turns on
-	// Kafka's default retention of 7 days; "retention.ms": "-1" turns it off.
+	// Config, if not nil, replaces the topic's overrides. See TopicConfig.
 	Config Config
 	// TopicID is the topic's id. A log with a different id returns ErrInconsistentTopicID.
 	TopicID *[16]byte

@@ -72,8 +72,8 @@ func (m *Manager) Retain(opts *RetainOptions) (RetainResult, error) {
 	return result, newError(status, &err)
 }
 
-// Retain applies retention to this log, even if its topic is unmanaged. Unless retention.ms is set, Kafka's default
-// of 7 days applies; "retention.ms": "-1" turns it off.
+// Retain applies retention to this log, even if its topic is unmanaged. See Options.Application for the default
+// retention.
 func (l *Log) Retain(opts *RetainOptions) (RetainResult, error) {
 	defer runtime.KeepAlive(l)
 	result, status, err := retain(l.manager, l.c, opts)

@@ -43,12 +43,17 @@ type Options struct {
 	BrokerEpoch *int64
 	// Config is the configuration of the broker.
 	Config Config
-	// Topics holds overrides by topic name. A topic listed here is managed: retention and compaction apply to it,
-	// including Kafka's default retention of 7 days. "retention.ms": "-1" turns that off.
+	// Topics holds overrides by topic name. A topic listed here is managed: retention and compaction apply to it.
 	Topics map[string]Config
 	// Properties is text in the server.properties format, which may have topic.NAME.KEY lines. It is applied after
 	// Config.
 	Properties string
+	// Application sets klog.defaults=application, unless Config or Properties state that key. Each log then keeps to
+	// the limits that are stated for it, and deletes nothing else. An unknown key in Properties returns ErrUnknownConfig.
+	//
+	// Without it Kafka's defaults apply: any topic config, even a codec alone, deletes records after 7 days, unless it
+	// sets retention.ms.
+	Application bool
 }
 
 // Manager is a set of open log directories. It is safe for concurrent use, including Close.
@@ -105,6 +110,7 @@ func Open(ctx context.Context, dirs []string, opts *Options) (*Manager, error) {
 	}
 	with := C.klog_manager_options{
 		struct_size:      C.sizeof_klog_manager_options,
+		flags:            C.KLOG_OPEN_QUIET, // warnings go to slog instead
 		dirs:             &paths[0],
 		dir_count:        C.uint64_t(len(dirs)),
 		config:           config,
@@ -116,6 +122,8 @@ func Open(ctx context.Context, dirs []string, opts *Options) (*Manager, error) {
 		}
 	}
 	flag(opts.CreateDirs, C.KLOG_OPEN_CREATE_DIRS)
+	flag(opts.Application, C.KLOG_OPEN_APPLICATION)
+	flag(opts.NoBackground, C.KLOG_OPEN_NO_BACKGROUND)
 	flag(opts.ReadOnly, C.KLOG_OPEN_READ_ONLY)
 	flag(opts.Consumer, C.KLOG_OPEN_CONSUMER)
 	flag(opts.NoMmap, C.KLOG_OPEN_NO_MMAP)

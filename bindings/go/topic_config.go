@@ -29,7 +29,7 @@ type ConfigEntry struct {
 	// Source is where the value comes from, such as "DYNAMIC_TOPIC_CONFIG" or "DEFAULT_CONFIG".
 	Source string
 	// Suspended is empty, or says why background work does not apply a cleanup policy or a retention limit:
-	// "not-stated", "protected", "unmanaged", "no-metadata", "unreadable" or "tiered".
+	// "application", "awaits-retention-ms", "not-stated", "protected", "unmanaged", "no-metadata", "unreadable" or "tiered".
 	Suspended string
 }
 
