@@ -13,8 +13,6 @@ import java.util.StringJoiner;
  * Configuration, under Kafka's names: broker keys for a manager ({@link #broker()}), topic keys for a log ({@link #topic()}).
  * A key or value that Kafka or klog refuses throws at once, and changes nothing.
  *
- * <p>Any topic config, even a codec alone, turns on Kafka's default retention of 7 days. {@code retention.ms=-1} turns it off.
- *
  * <p>Holds no native memory, and is copied where it is used. Not thread-safe.
  */
 public final class KlogConfig {
@@ -48,8 +46,8 @@ public final class KlogConfig {
     }
 
     /**
-     * Creates an empty topic configuration, for keys such as {@code cleanup.policy}. Any topic config, even a codec alone,
-     * turns on Kafka's default retention of 7 days. {@code retention.ms=-1} turns it off.
+     * Creates an empty topic configuration, for keys such as {@code cleanup.policy}. See {@link KlogManagerOptions#application} for
+     * the default retention of a topic with a config.
      *
      * @return all defaults
      */
@@ -134,7 +132,7 @@ public final class KlogConfig {
     }
 
     /**
-     * Sets a key for one topic, in a broker's configuration. This turns on the default retention of 7 days; see {@link #topic()}.
+     * Sets a key for one topic, in a broker's configuration; see {@link #topic()}.
      *
      * @param topic the topic
      * @param key Kafka's name of the topic key
@@ -146,7 +144,7 @@ public final class KlogConfig {
     }
 
     /**
-     * In a broker configuration, makes a topic managed: the default retention (7 days) and compaction settings apply to it.
+     * In a broker configuration, makes a topic managed: retention and compaction apply to it, as with an empty {@link #topic()}.
      *
      * @param topic the topic
      * @return this
@@ -157,7 +155,7 @@ public final class KlogConfig {
 
     /**
      * Parses text in the server.properties format; {@code topic.NAME.KEY} lines set topic overrides. {@link
-     * KlogManager#report()} lists unknown keys.
+     * KlogManager#report()} lists unknown keys. With {@link KlogManagerOptions#application}, the call that uses the text refuses them.
      *
      * @param properties the text
      * @return this

@@ -547,7 +547,7 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Applies retention to this log. Unless {@code retention.ms} is set, Kafka's default of 7 days applies; -1 turns it off.
+     * Applies retention to this log. See {@link KlogManagerOptions#application} for the default retention.
      *
      * @return what was deleted
      */

@@ -42,8 +42,7 @@ public final class KlogLogOptions {
     }
 
     /**
-     * Replaces the topic's overrides. Any topic config, even a codec alone, turns on Kafka's default retention of 7 days.
-     * {@code retention.ms=-1} turns it off.
+     * Replaces the topic's overrides.
      *
      * @param config a configuration from {@link KlogConfig#topic()}
      * @return this

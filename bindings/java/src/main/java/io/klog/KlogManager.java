@@ -66,7 +66,8 @@ public final class KlogManager implements AutoCloseable {
             }
             long list = dirs.length == 0 ? 0 : frame.putAddresses(dirs);
             long in = frame.in(Layout.MANAGER_OPTIONS_SIZE);
-            frame.inInt(Layout.MANAGER_OPTIONS_FLAGS, options.flags);
+            // Warnings go to the logger instead of standard error.
+            frame.inInt(Layout.MANAGER_OPTIONS_FLAGS, options.flags | Layout.OPEN_QUIET);
             frame.inLong(Layout.MANAGER_OPTIONS_DIRS, list);
             frame.inLong(Layout.MANAGER_OPTIONS_DIR_COUNT, dirs.length);
             frame.inLong(Layout.MANAGER_OPTIONS_CONFIG, config);
@@ -96,8 +97,8 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Opens directories with the default options, creating them if necessary. Background work is off; see {@link
-     * KlogManagerOptions#background}.
+     * Opens directories with Kafka's defaults, creating them if necessary. Background work is off; see {@link
+     * KlogManagerOptions#application}.
      *
      * @param dirs log directories
      * @return the new object, which the caller must close
@@ -310,8 +311,7 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Applies retention now. Naming a log applies Kafka's default of 7 days to it, unless {@code retention.ms} is set; -1 is
-     * no limit.
+     * Applies retention now. A named log gets the default retention; see {@link KlogManagerOptions#application}.
      *
      * @param only this log; null for all that are managed and not compacted
      * @param dryRun true to only report what would be deleted

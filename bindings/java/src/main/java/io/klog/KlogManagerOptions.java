@@ -45,6 +45,20 @@ public final class KlogManagerOptions {
     }
 
     /**
+     * Sets {@code klog.defaults=application}, unless the configuration states that key. Each log then keeps to the limits that are
+     * stated for it, and deletes nothing else. Unknown keys are refused, and {@link #background} is on by default.
+     *
+     * <p>Without it Kafka's defaults apply: any topic config, even a codec alone, deletes records after 7 days, unless it sets
+     * {@code retention.ms}.
+     *
+     * @param on true to enable
+     * @return this
+     */
+    public KlogManagerOptions application(boolean on) {
+        return flag(Layout.OPEN_APPLICATION, on);
+    }
+
+    /**
      * Creates missing directories. By default they are an error.
      *
      * @param on true to enable
@@ -89,15 +103,15 @@ public final class KlogManagerOptions {
     }
 
     /**
-     * Runs background tasks in library threads. It is off by default: retention, compaction and {@code flush.ms} then
-     * apply only when the caller calls {@link KlogManager#tick()}.
+     * Runs background tasks in library threads. Without them, periodic retention, compaction and {@code flush.ms} apply only
+     * when the caller calls {@link KlogManager#tick()}. It is off by default, except with {@link #application} and the system clock.
      *
-     * @param on true to enable
+     * @param on true to enable, false to disable
      * @return this
      */
     public KlogManagerOptions background(boolean on) {
         backgroundThreads = on ? 1 : 0;
-        return this;
+        return flag(Layout.OPEN_NO_BACKGROUND, !on);
     }
 
     /**
