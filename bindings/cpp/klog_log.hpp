@@ -14,10 +14,7 @@ public:
 
     /** Broker keys, with overrides of single topics. */
     static Result<Config> broker() { return create(KLOG_CONFIG_BROKER); }
-    /**
-     * Topic keys. Any topic config, even a codec alone, turns on Kafka's default retention of 7 days.
-     * retention.ms=-1 turns it off.
-     */
+    /** Topic keys. See ManagerOptions::flags for the default retention of a topic with a config. */
     static Result<Config> topic() { return create(KLOG_CONFIG_TOPIC); }
 
     Result<void> set(std::string_view key, std::string_view value) {
@@ -25,7 +22,7 @@ public:
             return klog_config_set(raw(), key.data(), key.size(), value.data(), value.size(), err);
         });
     }
-    /** Sets a topic key in a broker config. This turns on the default retention of 7 days; see topic(). */
+    /** Sets a topic key in a broker config; see topic(). */
     Result<void> set_topic(std::string_view topic, std::string_view key, std::string_view value) {
         return detail::call([&](klog_error *err) {
             return klog_config_set_topic(raw(), topic.data(), topic.size(), key.data(), key.size(), value.data(),
@@ -67,7 +64,7 @@ struct LogOptions {
      * stores the choice, so that retention and compaction keep to the checkpoint until it is opened again.
      */
     std::uint32_t flags = 0;
-    /** Replaces the topic's overrides. This turns on the default retention of 7 days; see Config::topic(). */
+    /** Replaces the topic's overrides; see Config::topic(). */
     const Config *config = nullptr;
     /** The directory in which to create the log. Default: the one with the fewest logs. */
     std::string dir = {};

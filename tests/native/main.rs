@@ -8,6 +8,7 @@
 
 use klog_test_support::{native, skip};
 
+mod application;
 mod c_matrix;
 mod c_programs;
 mod c_samples;
