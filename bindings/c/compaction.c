@@ -65,7 +65,8 @@ int main(int argc, char **argv) {
     klog_manager_options options = KLOG_INIT(klog_manager_options);
     options.dirs = (const char **)&argv[1];
     options.dir_count = 1;
-    options.flags = KLOG_OPEN_CREATE_DIRS;
+    /* Background work is declined, because it could compact the log before the calls below do. */
+    options.flags = KLOG_OPEN_APPLICATION | KLOG_OPEN_CREATE_DIRS | KLOG_OPEN_NO_BACKGROUND;
     klog_log_options create = KLOG_INIT(klog_log_options);
     create.flags = KLOG_LOG_CREATE;
     klog_manager manager;

@@ -30,12 +30,16 @@ int main(int argc, char **argv) {
     klog_manager_options options = KLOG_INIT(klog_manager_options);
     options.dirs = (const char **)&argv[1];
     options.dir_count = 1;
-    options.flags = KLOG_OPEN_CREATE_DIRS;
+    /* Background work and retention at rolls are turned off, because they could delete the segments before the calls below do. */
+    options.flags = KLOG_OPEN_APPLICATION | KLOG_OPEN_CREATE_DIRS | KLOG_OPEN_NO_BACKGROUND;
+    must(klog_config_create(KLOG_CONFIG_BROKER, &options.config, &err), "config");
+    must(klog_config_load(options.config, "klog.retention.on.roll=false", KLOG_NTS, &err), "config");
     klog_log_options create = KLOG_INIT(klog_log_options);
     create.flags = KLOG_LOG_CREATE;
     klog_manager manager;
     klog_log log;
     must(klog_manager_open(&options, &manager, &err), "open");
+    klog_config_close(options.config);
 
     /* The config replaces the topic's stored overrides. It keeps records for an hour; retention.bytes would limit the size. */
     must(klog_config_create(KLOG_CONFIG_TOPIC, &create.config, &err), "config");
@@ -46,7 +50,7 @@ int main(int argc, char **argv) {
     /* Retention stops at the first unexpired segment, so discard the records of earlier runs. -1 means all. */
     must(klog_delete_records(log, -1, NULL, &err), "delete records");
 
-    /* Write three segments that are 4, 2 and 0 hours old. A log normally rolls at segment.bytes or segment.ms. */
+    /* Write three segments that are 4, 2 and 0 hours old. A log normally rolls by itself, as its limits require. */
     for (int64_t hours = 4; hours >= 0; hours -= 2) {
         int64_t timestamp_ms = (time(NULL) - hours * 3600) * 1000;
         for (int n = 0; n < 100; n++) {

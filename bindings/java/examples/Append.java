@@ -7,6 +7,7 @@ import io.klog.Header;
 import io.klog.KlogException;
 import io.klog.KlogLog;
 import io.klog.KlogManager;
+import io.klog.KlogManagerOptions;
 import io.klog.LogInfo;
 import io.klog.RecordBatchBuilder;
 import io.klog.errors.LogEndMismatchException;
@@ -24,7 +25,8 @@ public final class Append {
             System.err.println("Usage: Append DIR\nAppends five records to the partition orders-0 in DIR.");
             System.exit(2);
         }
-        try (KlogManager manager = KlogManager.open(Paths.get(args[0]));
+        // With application(true), a log keeps to the limits that are stated, and deletes nothing else.
+        try (KlogManager manager = KlogManager.open(new KlogManagerOptions(Paths.get(args[0])).application(true).createDirs(true));
                 KlogLog log = manager.logOrCreate("orders", 0)) {
             run(log);
         } catch (KlogException e) {

@@ -8,6 +8,7 @@ import io.klog.KlogException;
 import io.klog.KlogLog;
 import io.klog.KlogLogOptions;
 import io.klog.KlogManager;
+import io.klog.KlogManagerOptions;
 import io.klog.RecordView;
 import io.klog.TopicPartition;
 import java.nio.file.Paths;
@@ -26,7 +27,9 @@ public final class Compaction {
             System.exit(2);
         }
         KlogConfig config = KlogConfig.topic().set("cleanup.policy", "compact");
-        try (KlogManager manager = KlogManager.open(Paths.get(args[0]));
+        // Background work is declined, because it could compact the log before the calls below do.
+        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).application(true).createDirs(true).background(false);
+        try (KlogManager manager = KlogManager.open(options);
                 KlogLog log = manager.log(new TopicPartition("sample-prices", 0), new KlogLogOptions().create(true).config(config))) {
             run(log);
         } catch (KlogException e) {

@@ -5,6 +5,7 @@ import io.klog.KlogException;
 import io.klog.KlogLog;
 import io.klog.KlogLogOptions;
 import io.klog.KlogManager;
+import io.klog.KlogManagerOptions;
 import io.klog.LogInfo;
 import io.klog.RetainResult;
 import io.klog.TopicPartition;
@@ -23,7 +24,10 @@ public final class Retention {
         }
         // The config replaces the topic's stored overrides. It keeps records for an hour; retention.bytes would limit the size.
         KlogConfig config = KlogConfig.topic().set("retention.ms", "3600000");
-        try (KlogManager manager = KlogManager.open(Paths.get(args[0]));
+        // Background work and retention at rolls are turned off, because they could delete the segments before the calls below do.
+        KlogManagerOptions options = new KlogManagerOptions(Paths.get(args[0])).application(true).createDirs(true).background(false)
+                .config(KlogConfig.broker().set("klog.retention.on.roll", false));
+        try (KlogManager manager = KlogManager.open(options);
                 KlogLog log = manager.log(new TopicPartition("sample-readings", 0), new KlogLogOptions().create(true).config(config))) {
             run(manager, log);
         } catch (KlogException e) {
@@ -36,7 +40,7 @@ public final class Retention {
         // Retention stops at the first unexpired segment, so discard the records of earlier runs. -1 means all.
         log.deleteRecords(-1);
 
-        // Write three segments that are 4, 2 and 0 hours old. A log normally rolls at segment.bytes or segment.ms.
+        // Write three segments that are 4, 2 and 0 hours old. A log normally rolls by itself, as its limits require.
         for (int hours = 4; hours >= 0; hours -= 2) {
             long timestamp = System.currentTimeMillis() - hours * 3_600_000L;
             for (int n = 0; n < 100; n++) {

@@ -26,8 +26,8 @@ func main() {
 }
 
 func run(ctx context.Context, dir string) (err error) {
-	// Without NoBackground, klog runs retention and compaction on its own threads.
-	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{CreateDirs: true, NoBackground: true})
+	// With Application, a log keeps to the limits that are stated, and deletes nothing else.
+	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{Application: true, CreateDirs: true})
 	if err != nil {
 		return err
 	}

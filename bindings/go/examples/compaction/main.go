@@ -27,8 +27,8 @@ func main() {
 }
 
 func run(ctx context.Context, dir string) (err error) {
-	// Without NoBackground, klog runs retention and compaction on its own threads.
-	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{CreateDirs: true, NoBackground: true})
+	// Background work is declined, because it could compact the log before the calls below do.
+	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{Application: true, CreateDirs: true, NoBackground: true})
 	if err != nil {
 		return err
 	}

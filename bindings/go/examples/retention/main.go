@@ -27,8 +27,10 @@ func main() {
 }
 
 func run(ctx context.Context, dir string) (err error) {
-	// Without NoBackground, klog runs retention and compaction on its own threads.
-	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{CreateDirs: true, NoBackground: true})
+	// Background work and retention at rolls are turned off, because they could delete the segments before the calls below do.
+	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{
+		Application: true, CreateDirs: true, NoBackground: true, Config: klog.Config{"klog.retention.on.roll": "false"},
+	})
 	if err != nil {
 		return err
 	}
@@ -46,7 +48,7 @@ func run(ctx context.Context, dir string) (err error) {
 		return err
 	}
 
-	// Write three segments that are 4, 2 and 0 hours old. A log normally rolls at segment.bytes or segment.ms.
+	// Write three segments that are 4, 2 and 0 hours old. A log normally rolls by itself, as its limits require.
 	for _, age := range []time.Duration{4 * time.Hour, 2 * time.Hour, 0} {
 		for range 100 {
 			if _, err := log.AppendOne([]byte("sensor"), []byte("21.5"), time.Now().Add(-age)); err != nil {
