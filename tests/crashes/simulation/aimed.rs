@@ -7,7 +7,8 @@ use klog::io::FileOperation;
 
 use super::coverage::Feature;
 use super::generate::Generator;
-use super::script::{Act, LOGS, Mode, Op, Records, Script, Step, Target, Via};
+use super::script::{Act, Defaults, LOGS, Mode, Op, Records, Script, Step, Target, Via};
+use super::switches::{self, EIGHT_DAYS, FIRST_SEED};
 use super::world::calls_of_last;
 
 /// A crash stands for the recovery after it.
@@ -73,12 +74,56 @@ struct Aim {
 }
 
 pub(super) fn generate(seed: u64) -> Script {
+    generate_from(Aim::new(seed), seed)
+}
+
+/// The same with `klog.defaults=application`, under which the operations also maintain a manifest and run retention.
+pub(super) fn generate_for_application(seed: u64) -> Script {
+    let mut aim = Aim::stating(seed, Defaults::Application);
+    aim.fill();
+    // The close lists the segments in the manifest.
+    let next = *aim
+        .generator
+        .random
+        .pick(&[Defaults::Application, Defaults::Unstated]);
+    aim.run(&[Op::Switch(next, false)]);
+    generate_from(aim, seed)
+}
+
+/// A script with a fault inside the start that switches to `application` or undoes that. Its records then become 8 days old.
+pub(super) fn generate_switch(seed: u64) -> Script {
+    let (from, to) = if seed.is_multiple_of(2) {
+        (Defaults::Unstated, Defaults::Application)
+    } else {
+        (Defaults::Application, Defaults::Kafka)
+    };
+    let mut aim = Aim::stating(seed, from);
+    for log in 0..aim.generator.logs {
+        let append = Op::Append(log, aim.records(), Via::Builder, aim.generator.flag());
+        aim.run(&[append]);
+    }
+    aim.fill();
+    let is_once = aim.generator.flag();
+    aim.run(&[Op::Switch(to, is_once)]);
+    aim.inside(&[], FAULTS[usize::try_from(seed).unwrap() % FAULTS.len()]);
+    let count = 2 * usize::from(aim.generator.flag());
+    aim.history(count);
+    let crash = aim.generator.op_of(Feature::PowerCut);
+    aim.run(&[Op::Free, Op::Descriptors(true)]);
+    if aim.generator.flag() {
+        aim.run(&[Op::Switch(to, true)]);
+    }
+    aim.run(&[crash, Op::Switch(Defaults::Unstated, false)]);
+    aim.run(&[EIGHT_DAYS, Op::Tick, Op::Retain(0)]);
+    aim.script
+}
+
+fn generate_from(mut aim: Aim, seed: u64) -> Script {
     let turn = usize::try_from(seed).unwrap();
     let (operation, fault) = (
         OPERATIONS[turn % OPERATIONS.len()],
         FAULTS[turn % FAULTS.len()],
     );
-    let mut aim = Aim::new(seed);
     aim.history(8);
     let op = aim.prepare(operation);
     aim.run(&[op]);
@@ -151,6 +196,12 @@ impl Aim {
             .features
             .retain(|feature| HISTORY.contains(feature));
         Self { generator, script }
+    }
+
+    fn stating(seed: u64, key: Defaults) -> Self {
+        let mut aim = Self::new(FIRST_SEED + seed);
+        switches::state(&mut aim.script, key, &mut aim.generator.random);
+        aim
     }
 
     fn run(&mut self, ops: &[Op]) {

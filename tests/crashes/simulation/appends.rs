@@ -9,6 +9,7 @@ use klog::{
     WriteDurability,
 };
 
+use super::coverage::Milestone;
 use super::guarantees::Request;
 use super::machine::VOLUMES;
 use super::model::{Entry, IDEMPOTENT_PRODUCER, LogModel, Producer, key_name};
@@ -119,6 +120,9 @@ impl World {
         let topic = topic_of(log);
         let is_first = (0..self.logs.len()).all(|i| topic_of(i) != topic || self.logs[i].is_none());
         let overrides = is_first.then(|| self.overrides(topic));
+        if is_first {
+            self.choices.begin_topic(topic);
+        }
         let dir = if self.has(Mode::OneDir) { 0 } else { log % 2 };
         let options = CreateOptions {
             dir: Some(VOLUMES[dir].into()),
@@ -289,6 +293,8 @@ impl World {
         let handle = self.log(log)?;
         let is_expected = |world: &Self, e: &klog::Error| world.explains_corruption(Some(log), e);
         let inner_count = self.running.inner_count;
+        let active_base = || handle.segments().last().map(|active| active.base_offset());
+        let earlier_base = active_base();
         let outcome = self.owner_write(
             self.request(&[(log, entries)]),
             |_| append(&handle),
@@ -298,6 +304,9 @@ impl World {
         let entries = &self.place(entries.to_vec(), base);
         match outcome {
             Outcome::Done(done) => {
+                if self.has_derived_rolls(log) && active_base() != earlier_base {
+                    self.reach(Milestone::DerivedRoll);
+                }
                 let model = self.model(log);
                 model.append(entries);
                 if (done.first_offset.0, done.last_offset.0 + 1) != (base, model.end) {

@@ -12,12 +12,14 @@ use klog::{
 
 use super::appends::resend;
 use super::corruption::{OFFSETS_LOG, describe};
+use super::defaults::check_no_loss_is_reported;
 use super::machine::{BACKUP, Process, VOLUMES, clear};
 use super::model::{Ids, LogModel, Seen};
 use super::reads::{check_position, scan};
+use super::restarts::KEEPS_PRODUCERS;
 use super::rules::{Checked, Rule};
 use super::script::{GROUPS, Op};
-use super::world::{Outcome, TOPICS, World, partition};
+use super::world::{Outcome, TOPICS, World, partition, topic_of};
 
 const INCOMPLETE: &str = "klog.incomplete";
 
@@ -349,8 +351,13 @@ impl World {
     /// Opens a copy of the backup, so that the checks do not change it.
     fn open_backup(&self, disk: SimFs) -> Checked<Manager> {
         let mut options = self.options(Arc::new(disk), &VOLUMES[BACKUP..], Access::Own);
-        options.config = Arc::new(klog::ConfigSet::broker().resolve().unwrap());
-        Manager::open(options).or_else(|e| Rule::Backup.broken(format!("it does not open: {e:?}")))
+        let mut config = klog::ConfigSet::broker();
+        config.set(KEEPS_PRODUCERS.0, KEEPS_PRODUCERS.1).unwrap();
+        options.config = Arc::new(config.resolve().unwrap());
+        let manager = Manager::open(options)
+            .or_else(|e| Rule::Backup.broken(format!("it does not open: {e:?}")))?;
+        check_no_loss_is_reported(manager.report()).map_err(|v| v.context("the backup"))?;
+        Ok(manager)
     }
 
     fn cuts_power(&self) -> bool {
@@ -367,6 +374,9 @@ impl World {
             .iter_mut()
             .map(std::mem::take)
             .collect();
+        for findings in runs.iter().filter_map(|run| run.findings.as_ref()) {
+            check_no_loss_is_reported(findings).map_err(|v| v.context("the update"))?;
+        }
         if runs.is_empty() && !(self.cuts_power() && self.backups.has(None)) {
             return Ok(());
         }
@@ -588,7 +598,8 @@ impl World {
             Ok(_) if is_incomplete || only.is_none() && self.exists(BACKUP, INCOMPLETE) => {
                 return Rule::Backup.broken("the restore of an incomplete backup succeeds");
             }
-            _ => {}
+            Ok(findings) => check_no_loss_is_reported(&findings)?,
+            Err(_) => {}
         }
         if is_incomplete {
             // The operator accepts what the backup has.
@@ -598,6 +609,7 @@ impl World {
         }
         for log in (0..self.logs.len()).filter(|&log| only.is_none_or(|only| only == log)) {
             self.forget(log);
+            self.choices.go_back(topic_of(log));
             self.logs[log] = self.backups.logs[log].clone().map(|model| LogModel {
                 durable_below: Some(model.end),
                 commits: Default::default(),

@@ -7,6 +7,7 @@ use klog::{
     TopicOverrides,
 };
 
+use super::coverage::Milestone;
 use super::guarantees::Request;
 use super::machine::{VOLUMES, clear};
 use super::model::{Entry, key_name};
@@ -40,6 +41,8 @@ impl World {
     }
 
     pub(super) fn maintain_all(&mut self, op: Op) -> Checked {
+        let size = |world: &Self| world.log(0).map_or(0, |log| log.size_bytes());
+        let earlier_bytes = size(self);
         self.owner_call(
             |manager| match op {
                 Op::Tick => manager.tick().map(drop),
@@ -47,7 +50,9 @@ impl World {
             },
             |world, e| world.explains_upkeep(None, e),
         )?;
-
+        if earlier_bytes > 8 << 20 && size(self) < earlier_bytes / 2 {
+            self.reach(Milestone::LargeTable);
+        }
         Ok(())
     }
 
@@ -73,6 +78,10 @@ impl World {
                     || world.explains_upkeep(Some(log), e)
             },
         )?;
+        if matches!((op, &outcome), (Op::Retain(_), Outcome::Done(()))) && self.logs[log].is_some()
+        {
+            self.note_retention(log);
+        }
         if matches!((op, outcome), (Op::Flush(_), Outcome::Done(())))
             && self.readers.removal_count(log) == removals
         {
@@ -146,6 +155,7 @@ impl World {
         model.lower_commits(0);
         model.producers.clear();
         (model.lowest_start, model.awaits_config) = (0, true);
+        self.choices.go_back(topic_of(log));
         let mut loss = self.start()?;
         self.running.waiting = faults;
         while self.has_future(log) {

@@ -19,7 +19,32 @@ macro_rules! features {
 features! {
     Append, Atomic, Idempotence, Transaction, Cursor, Fetch, Follower, Group, Retention, OnRoll, Compaction, DeleteRecords, Configuration,
     Truncation, Move, Deletion, Backup, Restore, Verify, Restart, Kill, PowerCut, FullDisk, Descriptors, IoError, Corruption,
-    Tick, Overlap, SizeLimit, Table, Consumer, Writers, Erase, Prune, Promote,
+    Tick, Overlap, SizeLimit, Table, Consumer, Writers, Erase, Prune, Promote, Switch,
+}
+
+/// What a run with `klog.defaults` has reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Milestone {
+    /// A start has stored `application` in an existing topic.
+    Switched,
+    /// A start has undone that, and suspended the 7 days.
+    Undone,
+    /// A start without the key has followed a stored `application`.
+    Followed,
+    /// A fault has ended a start between its first and its last write of a `klog.properties`.
+    HalfSwitched,
+    /// A start has reported that it could not store the switch.
+    NotStoredYet,
+    /// Retention has kept a record that the 7 days would have deleted.
+    Outlived,
+    /// An append has rolled at a derived size or age.
+    DerivedRoll,
+    /// A log has a manifest.
+    Manifest,
+    /// A tick has more than halved a table of over 8 MiB.
+    LargeTable,
+    /// The size bound was checked.
+    SizeBound,
 }
 
 impl Feature {
@@ -62,6 +87,7 @@ impl Feature {
             Op::SecondWriter(..) => Self::Writers,
             Op::Erase(..) => Self::Erase,
             Op::Prune => Self::Prune,
+            Op::Switch(..) => Self::Switch,
             Op::Promote(_) => Self::Promote,
             Op::Flip(..) | Op::Corrupt(..) => Self::Corruption,
         }
@@ -74,18 +100,26 @@ pub(super) struct Used {
     pub(super) features: BTreeSet<Feature>,
     /// The pairs of which one ran inside the other.
     pub(super) overlaps: BTreeSet<(Feature, Feature)>,
+    pub(super) milestones: BTreeSet<Milestone>,
 }
 
-/// For each pair of features, the runs that used both and the runs in which they overlapped.
 #[derive(Default)]
-pub(super) struct Coverage(BTreeMap<(Feature, Feature), (u64, u64)>);
+pub(super) struct Coverage {
+    /// For each pair of features, the runs that used both and the runs in which they overlapped.
+    pairs: BTreeMap<(Feature, Feature), (u64, u64)>,
+    /// The runs that reached each milestone.
+    milestones: BTreeMap<Milestone, u64>,
+}
 
 impl Coverage {
     pub(super) fn add(&mut self, used: &Used) {
+        for &milestone in &used.milestones {
+            *self.milestones.entry(milestone).or_default() += 1;
+        }
         for &one in &used.features {
             for &other in used.features.range(one..) {
                 let overlaps = |pair| used.overlaps.contains(&pair);
-                let counts = self.0.entry((one, other)).or_default();
+                let counts = self.pairs.entry((one, other)).or_default();
                 counts.0 += 1;
                 counts.1 += u64::from(overlaps((one, other)) || overlaps((other, one)));
             }
@@ -94,7 +128,7 @@ impl Coverage {
 
     fn counts(&self, one: Feature, other: Feature) -> (u64, u64) {
         let pair = (one.min(other), one.max(other));
-        self.0.get(&pair).copied().unwrap_or_default()
+        self.pairs.get(&pair).copied().unwrap_or_default()
     }
 
     /// The runs in which one of these features ran inside the other.
@@ -102,13 +136,22 @@ impl Coverage {
         self.counts(one, other).1
     }
 
+    /// Checks that each milestone was reached in at least so many runs.
+    pub(super) fn assert_reached(&self, floors: &[(Milestone, u64)]) {
+        println!("runs that reached each milestone: {:?}", self.milestones);
+        for (milestone, floor) in floors {
+            let runs = self.milestones.get(milestone).copied().unwrap_or(0);
+            assert!(runs >= *floor, "too little is covered: {milestone:?}");
+        }
+    }
+
     /// The pair that met least often, and in how many runs.
     pub(super) fn rarest(&self) -> (u64, Feature, Feature) {
-        // A promotion needs a crash inside a move, which `aimed` arranges.
+        // A promotion needs a crash inside a move, which `aimed` arranges. Switches have tests of their own.
         let common = || {
             Feature::ALL
                 .iter()
-                .filter(|feature| **feature != Feature::Promote)
+                .filter(|feature| !matches!(feature, Feature::Promote | Feature::Switch))
         };
         let with_all = |&one| {
             let count = move |&other| (self.counts(one, other).0, one, other);

@@ -4,8 +4,8 @@ use klog::Codec;
 
 use super::coverage::Feature;
 use super::script::{
-    Act, CURSORS, Class, Fetch, GROUPS, KEYS, LOGS, Load, Lookup, Mode, NULL_KEY, Op, Query,
-    Records, Script, Step, Target, Via,
+    Act, CURSORS, Class, Defaults, Fetch, GROUPS, KEYS, LOGS, Load, Lookup, Mode, NULL_KEY, Op,
+    Query, Records, Script, Step, Target, Via,
 };
 use crate::crash::Random;
 
@@ -50,7 +50,7 @@ pub(super) struct Generator {
     pub(super) logs: usize,
     keys: usize,
     producers: usize,
-    has_defaults: bool,
+    pub(super) has_defaults: bool,
     has_null_keys: bool,
     pub(super) random: Random,
     pub(super) features: Vec<Feature>,
@@ -71,6 +71,8 @@ impl Generator {
         let mut random = Random::new(seed ^ 0x7369_6d75_6c61_7465);
         let share = *random.pick(&[3, 5, 7, 9]);
         let mut features = Feature::ALL.to_vec();
+        // Only the scripts of `switches` add it.
+        features.retain(|&feature| feature != Feature::Switch);
         features.retain(|&feature| feature == Feature::Append || random.below(10) < share);
         Self {
             logs: match random.below(40) {
@@ -139,7 +141,7 @@ impl Generator {
         steps
     }
 
-    fn steps(&mut self) -> Vec<Step> {
+    pub(super) fn steps(&mut self) -> Vec<Step> {
         let mut steps = self.configuration();
         if self.logs > LOGS {
             let load = Load {
@@ -166,6 +168,7 @@ impl Generator {
         let (calls, odds) = match outer {
             Op::Move(..) | Op::Prune | Op::Backup(..) => (160, 1),
             Op::Compact(..) | Op::Verify(_) | Op::Restart | Op::Kill | Op::PowerCut(_) => (90, 2),
+            Op::Switch(..) => (140, 1),
             Op::Follow(..) | Op::FollowTable(..) | Op::Retain(_) | Op::Tick | Op::Truncate(..) => {
                 (40, 2)
             }
@@ -214,6 +217,15 @@ impl Generator {
         self.random.one_in(2)
     }
 
+    pub(super) fn defaults(&mut self) -> Defaults {
+        *self.random.pick(&[
+            Defaults::Application,
+            Defaults::Application,
+            Defaults::Kafka,
+            Defaults::Unstated,
+        ])
+    }
+
     fn percent(&mut self) -> i64 {
         *self.random.pick(&[0, 20, 40, 50, 60, 80, 90, 100])
     }
@@ -227,6 +239,7 @@ impl Generator {
             Feature::Retention | Feature::Compaction | Feature::Tick | Feature::Backup => 5,
             Feature::Truncation | Feature::DeleteRecords | Feature::FullDisk | Feature::Fetch => 4,
             Feature::Move | Feature::Idempotence | Feature::Descriptors => 3,
+            Feature::Switch => 6,
             Feature::Deletion | Feature::Restore | Feature::Corruption | Feature::SizeLimit => 1,
             Feature::OnRoll | Feature::Overlap | Feature::IoError => 0,
             _ => 2,
@@ -326,6 +339,7 @@ impl Generator {
             Feature::Writers => Op::SecondWriter(log, self.records(), flag),
             Feature::Erase => Op::Erase(log, self.random.below(self.keys)),
             Feature::Prune => Op::Prune,
+            Feature::Switch => Op::Switch(self.defaults(), flag),
             Feature::Promote => Op::Promote(log),
             Feature::Corruption if !self.random.one_in(3) => {
                 Op::Flip(log, self.target(), self.random.below(101), flag)

@@ -11,6 +11,7 @@ mod changes;
 mod consumers;
 mod corruption;
 mod coverage;
+mod defaults;
 mod fetches;
 mod gate;
 mod generate;
@@ -27,6 +28,7 @@ mod restarts;
 mod rules;
 mod script;
 mod shrink;
+mod switches;
 mod tables;
 mod trace;
 mod workloads;
@@ -38,12 +40,15 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 
 use crate::crash::run::Seeds;
-use coverage::{Coverage, Feature};
+use coverage::{Coverage, Feature, Milestone};
 
 const SEEDS: u64 = 600;
 const AIMED_SEEDS: u64 = 1729;
 const CORRUPTION_SEEDS: u64 = 400;
 const LIMIT_SEEDS: u64 = 40;
+const DEFAULTS_SEEDS: u64 = 80;
+const APPLICATION_SEEDS: u64 = 266;
+const SWITCH_SEEDS: u64 = 140;
 
 /// Runs the script of each seed. Returns what they covered, unless the environment has chosen other seeds.
 fn run_seeds(test: &str, count: u64, generate: fn(u64) -> script::Script) -> Option<Coverage> {
@@ -120,4 +125,48 @@ fn every_rule_holds_after_corruption() {
         CORRUPTION_SEEDS,
         aimed::generate_corruption,
     );
+}
+
+#[test]
+fn every_rule_holds_under_both_defaults() {
+    let Some(coverage) = run_seeds("under_both_defaults", DEFAULTS_SEEDS, switches::generate)
+    else {
+        return;
+    };
+    coverage.assert_reached(&[
+        (Milestone::Switched, 15),
+        (Milestone::Undone, 8),
+        (Milestone::Followed, 15),
+        (Milestone::Outlived, 8),
+        (Milestone::DerivedRoll, 5),
+        (Milestone::Manifest, 40),
+        (Milestone::LargeTable, 2),
+        (Milestone::SizeBound, 8),
+    ]);
+}
+
+#[test]
+fn every_rule_holds_with_faults_inside_an_application() {
+    let generate = aimed::generate_for_application;
+    if let Some(coverage) = run_seeds("inside_an_application", APPLICATION_SEEDS, generate) {
+        coverage.assert_reached(&[(Milestone::Manifest, 200), (Milestone::Followed, 80)]);
+    }
+}
+
+#[test]
+fn every_rule_holds_with_faults_inside_a_switch() {
+    let Some(coverage) = run_seeds("inside_a_switch", SWITCH_SEEDS, aimed::generate_switch) else {
+        return;
+    };
+    coverage.assert_reached(&[
+        (Milestone::Switched, 30),
+        (Milestone::Undone, 30),
+        (Milestone::HalfSwitched, 20),
+        (Milestone::NotStoredYet, 8),
+        (Milestone::Outlived, 30),
+    ]);
+    for fault in aimed::FAULTS {
+        let runs = coverage.overlaps(Feature::Switch, fault);
+        assert!(runs >= 15, "too little is covered: {fault:?}");
+    }
 }

@@ -132,7 +132,7 @@ impl Config {
 
     /// The value of a retention limit, if it applies.
     pub(super) fn limit(&self, key: &str) -> Option<i64> {
-        let limit = self.0[key].parse().ok();
+        let limit = self.0.get(key)?.parse().ok();
         limit.filter(|&limit| limit >= 0 && self.has_policy("delete"))
     }
 
@@ -364,32 +364,42 @@ impl LogModel {
         }
     }
 
-    /// Marks the records that retention may delete under `config`, by raising `expired_below`.
+    /// Marks the records that retention may delete under `config`, by raising `expired_below`. If the log `is_application`, its
+    /// limits keep open transactions, and `retention.bytes` keeps unconsumed records unless `klog.on.full` is stated.
     pub(super) fn allow_retention(
         &mut self,
         config: &Config,
         consumed: &[Ids],
         now: i64,
         dir_limit: Limit,
+        is_application: bool,
     ) {
         let deletes = config.has_policy("delete");
         let gives_way = dir_limit == Limit::Near && config.is_ring();
         let frees_consumed = deletes
             && (dir_limit > Limit::None || config.refuses())
             && !config.0["klog.retention.groups"].is_empty();
+        let keeps_unconsumed = is_application && !config.0.contains_key("klog.on.full");
+        // A corrupt batch hides its transaction.
+        let keeps_open = is_application && !self.has_corruption();
         let mut bytes_after: u64 = self.entries.range(self.start..).map(|(_, e)| e.bytes).sum();
         let mut below = self.end;
         for (&offset, entry) in self.entries.range(self.start..) {
             bytes_after -= entry.bytes;
-            let is_beyond_size =
-                |limit: i64| !config.refuses() && bytes_after >= limit.unsigned_abs();
+            let is_beyond_size = |limit: i64| {
+                let is_kept = config.refuses() || keeps_unconsumed && config.holds(entry, consumed);
+                !is_kept && bytes_after >= limit.unsigned_abs()
+            };
             let is_old = |limit| now - entry.timestamp > limit && !config.holds(entry, consumed);
+            let is_open = keeps_open && entry.state == State::Open && !entry.was_aborted;
+            let is_expired = !is_open
+                && (config.limit("retention.bytes").is_some_and(is_beyond_size)
+                    || config.limit("retention.ms").is_some_and(is_old));
             if offset >= self.deletable_below.max(self.expired_below)
                 && entry.is_due(Isolation::LogEnd)
                 && !gives_way
                 && (!frees_consumed || config.holds(entry, consumed))
-                && !config.limit("retention.bytes").is_some_and(is_beyond_size)
-                && !config.limit("retention.ms").is_some_and(is_old)
+                && !is_expired
             {
                 below = offset;
                 break;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use klog::{ErrorKind, Isolation, Log, Offset};
 
+use super::defaults::BUILT_IN_AGE_MS;
 use super::machine::VOLUMES;
 use super::model::{Config, Entry, Limit, LogModel};
 use super::reads::scan;
@@ -40,6 +41,7 @@ pub(super) fn has_config(log: &Log, config: &Config) -> bool {
     let overrides = &log.config().overrides;
     let mut keys = config.0.iter();
     keys.all(|(key, value)| overrides.get(key).as_deref() == Some(value))
+        && overrides.get("retention.ms").is_some() == config.0.contains_key("retention.ms")
 }
 
 impl World {
@@ -62,7 +64,12 @@ impl World {
                 if compacts || limit == Limit::Near {
                     model.allow_compaction(config, &self.consumed, now);
                 }
-                model.allow_retention(config, &self.consumed, now, limit);
+                let mut config = config.clone();
+                if self.choices.may_apply_built_in_age(topic_of(log)) {
+                    config.0.entry("retention.ms").or_insert(BUILT_IN_AGE_MS);
+                }
+                let is_application = self.choices.is_application(topic_of(log));
+                model.allow_retention(&config, &self.consumed, now, limit, is_application);
             }
         }
         self.backups.note_versions(&self.running.ops, &self.logs);
@@ -86,11 +93,13 @@ impl World {
                 partition(log)
             ));
         }
+        self.doubt_choices(loss);
         self.allow_deletions();
         for (log, end) in stored_ends.into_iter().enumerate() {
             self.observe_log(log, end, loss)
                 .map_err(|v| v.context(partition(log)))?;
         }
+        self.observe_choices(loss)?;
         self.backups.note_versions(&self.running.ops, &self.logs);
         Ok(())
     }
@@ -113,6 +122,14 @@ impl World {
             f.partition.as_ref() == Some(log.partition()) && f.text.contains("not stored yet")
         }) && klog::FileSystem::stat(&self.machine.disk, &log.dir().join("klog.properties"))
             .is_err()
+    }
+
+    /// Whether a log may have lost its configuration, which was never durable.
+    pub(super) fn may_lack_config(&self, log: usize, loss: Loss) -> bool {
+        self.logs[log].as_ref().is_none_or(|model| {
+            loss == Loss::Unsynced && model.durable_below.is_none()
+                || model.awaits_config && loss > Loss::Nothing
+        })
     }
 
     /// Forgets a log that no longer exists.
@@ -142,9 +159,7 @@ impl World {
     fn observe_log(&mut self, log: usize, acknowledged: i64, loss: Loss) -> Checked {
         let may_be_deleted = std::mem::take(&mut self.doubts[log].is_deleted);
         let is_new = |model: &LogModel| loss == Loss::Unsynced && model.durable_below.is_none();
-        let may_lack_config = self.logs[log]
-            .as_ref()
-            .is_none_or(|model| is_new(model) || model.awaits_config && loss > Loss::Nothing);
+        let may_lack_config = self.may_lack_config(log, loss);
         let found = match (self.manager().log(&partition(log)), &self.logs[log]) {
             (Ok(found), Some(_)) => found,
             (Ok(found), None) if self.doubts[log].is_created => {
@@ -362,6 +377,7 @@ impl World {
         {
             self.with_descriptors(Self::check_contents)?;
         }
+        self.check_manifests()?;
         let copied = self.backups.copied_dirs();
         self.check_backup()?;
         self.check_writes(&copied)?;

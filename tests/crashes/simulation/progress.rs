@@ -83,6 +83,7 @@ impl World {
             self.catch_up(log)?;
             self.insist(Op::DeleteRecords(log, 100))?;
         }
+        self.check_size_bound(0)?;
         self.commit_until_compacted()?;
         self.run_upkeep()?;
         self.run_upkeep()?;
@@ -173,7 +174,7 @@ impl World {
     }
 
     /// Repeats an operation until it succeeds.
-    fn insist(&mut self, op: Op) -> Checked {
+    pub(super) fn insist(&mut self, op: Op) -> Checked {
         let mut errors = Vec::new();
         while errors.len() < ATTEMPTS {
             self.step(op)?;

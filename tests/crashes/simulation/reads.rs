@@ -9,6 +9,7 @@ use klog::{
 };
 
 use super::appends::durability;
+use super::defaults::check_no_loss_is_reported;
 use super::guarantees::Request;
 use super::machine::{Process, VOLUMES};
 use super::model::{Entry, Ids, LogModel, Seen, State};
@@ -269,6 +270,7 @@ impl World {
             return Ok(false);
         }
         let (_, manager) = self.readers.follower.clone().unwrap();
+        check_no_loss_is_reported(manager.report()).map_err(|v| v.context("the follower"))?;
         if manager.dirs().iter().any(|dir| dir.failure.is_some()) {
             // A directory that failed at the open stays offline until the next one.
             self.readers.stop_follower();

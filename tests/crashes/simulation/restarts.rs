@@ -6,13 +6,17 @@ use std::sync::Arc;
 use klog::{Access, ConfigSet, FileSystem, Manager, ManagerOptions, Resolved};
 
 use super::corruption::describe;
+use super::defaults::check_no_loss_is_reported;
 use super::machine::VOLUMES;
 use super::model::TOMBSTONE_MS;
 use super::observe::Loss;
 use super::rules::{Checked, Rule};
-use super::script::Mode;
+use super::script::{Defaults, Mode};
 use super::trace;
 use super::world::{Outcome, Program, World};
+
+/// No producer expires during a run.
+pub(super) const KEEPS_PRODUCERS: (&str, &str) = ("producer.id.expiration.ms", "2000000000");
 
 const MODE_KEYS: [(Mode, &str, &str); 8] = [
     (Mode::MappedAppends, "klog.append.mmap", "true"),
@@ -37,7 +41,7 @@ impl World {
         for (key, value) in modes.map(|&(_, key, value)| (key, value)).chain([
             ("log.cleaner.delete.retention.ms", tombstone_ms.as_str()),
             ("num.recovery.threads.per.data.dir", "1"),
-            ("producer.id.expiration.ms", "2000000000"),
+            KEEPS_PRODUCERS,
         ]) {
             config.set(key, value).unwrap();
         }
@@ -46,6 +50,11 @@ impl World {
                 .set("log.cleaner.dedupe.buffer.size", "1048577")
                 .unwrap();
             config.set("log.cleaner.io.buffer.size", "16384").unwrap();
+        }
+        match self.choices.key {
+            Defaults::Unstated => {}
+            Defaults::Kafka => config.set("klog.defaults", "kafka").unwrap(),
+            Defaults::Application => config.set("klog.defaults", "application").unwrap(),
         }
         if let Some(limit) = limit {
             config
@@ -125,6 +134,7 @@ impl World {
                 process: Arc::clone(&process),
                 ..Program::default()
             };
+            self.choices.begin_start();
             let mut options = self.options(fs, &VOLUMES[..2], Access::Own);
             // The operator lifts the limit for one start, so that the quarantine fits.
             let is_lifted = std::mem::take(&mut needs_higher_limit);
@@ -176,11 +186,13 @@ impl World {
                 }
                 _ => process.kill(),
             }
+            self.note_failed_start();
         }
     }
 
     /// A crash can tear only the bytes that were not flushed.
     fn check_report(&self, manager: &Manager) -> Checked {
+        check_no_loss_is_reported(manager.report())?;
         let alarms = manager
             .report()
             .iter()

@@ -18,7 +18,7 @@ pub(super) enum Rule {
     OnlyCommitted,
     /// Every deleted record has a rule.
     DeletionIsAllowed,
-    /// Acknowledged commits and configuration changes stay.
+    /// Acknowledged commits, configuration changes and switches of the defaults stay.
     StateIsKept,
     /// The owner, a refreshed reader and a new backup agree.
     Agreement,
@@ -26,6 +26,8 @@ pub(super) enum Rule {
     LatestRecord,
     /// Every error has a cause.
     NoFalseAlarm,
+    /// No manifest reports a segment as lost that klog has deleted itself, or that was never durable.
+    NoFalseLoss,
     /// `verify` passes a healthy directory and fails a corrupt one.
     Verify,
     /// A backup restores to a state that its source had.
@@ -93,4 +95,6 @@ const fn known(name: &'static str, rule: Rule, words: &'static [&'static str]) -
 
 #[rustfmt::skip]
 const KNOWN: &[Known] = &[
+    known("a backup takes the index of a segment that is being removed for a loss", Rule::NoFalseLoss, &["the update: "]),
+    known("a backup takes the index that a failed removal has left for a loss", Rule::NoFalseLoss, &["the backup: "]),
 ];

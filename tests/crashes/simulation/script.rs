@@ -54,6 +54,18 @@ pub(super) enum Mode {
     Repeats,
     /// The run ends once all readers have caught up, without the checks of progress and bounds.
     ShortEnd,
+    /// `klog.defaults`, until an [`Op::Switch`].
+    Starts(Defaults),
+    /// The topics state neither `retention.ms` nor `klog.on.full`, until an [`Op::Configure`].
+    Unstated,
+}
+
+/// The value of `klog.defaults`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Defaults {
+    Unstated,
+    Kafka,
+    Application,
 }
 
 /// How records are appended.
@@ -168,6 +180,8 @@ pub(super) enum Op {
     CommitAll,
     /// Restarts the owner with this `klog.dir.max.bytes`, in MiB.
     Limit(u64),
+    /// Restarts the owner with this `klog.defaults`. With the flag, only the first attempt to start states it.
+    Switch(Defaults, bool),
     Roll(usize),
     Flush(usize),
     Checkpoint,
@@ -288,6 +302,18 @@ impl Script {
         };
         self.modes.iter().find_map(count).unwrap_or(KEYS)
     }
+
+    pub(super) fn defaults(&self) -> Defaults {
+        let key = |mode: &Mode| {
+            if let Mode::Starts(key) = mode {
+                Some(*key)
+            } else {
+                None
+            }
+        };
+        let stated = self.modes.iter().find_map(key);
+        stated.unwrap_or(Defaults::Unstated)
+    }
 }
 
 impl Via {
@@ -348,6 +374,7 @@ impl Op {
             | Self::Restore(_)
             | Self::Restart
             | Self::Limit(_)
+            | Self::Switch(..)
             | Self::Flip(..)
             | Self::Promote(_)
             | Self::Corrupt(..) => Class::Alone,

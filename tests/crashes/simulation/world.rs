@@ -12,6 +12,7 @@ use klog::{
 use super::backups::Backups;
 use super::consumers::Consumers;
 use super::coverage::{Feature, Used};
+use super::defaults::Choices;
 use super::gate::{FinishOnDrop, Gate};
 use super::generate::{POLICY_KEYS, TOPIC_KEYS};
 use super::guarantees::{DirState, Request};
@@ -123,6 +124,7 @@ pub(super) struct World {
     pub(super) dirs: [DirState; 2],
     /// The configurations that each topic may have during this step. The last one is current.
     pub(super) configs: [Vec<Config>; TOPICS.len()],
+    pub(super) choices: Choices,
     /// Every record that was ever sent, by id, with its log and offset.
     pub(super) sent: BTreeMap<u64, (usize, i64, Entry)>,
     /// What each group has passed.
@@ -145,10 +147,11 @@ pub(super) fn simulate(script: &Script) -> Checked<Summary> {
     let mut checked = world
         .restart()
         .and_then(|()| world.run_steps(&script.steps));
-    let used = std::mem::take(&mut world.summary.used);
+    let mut used = std::mem::take(&mut world.summary.used);
     if checked.is_ok() {
         checked = world.check_progress().map_err(|v| v.context("at the end"));
     }
+    used.milestones.append(&mut world.summary.used.milestones);
     world.machine.trace_files();
     world.tolerate(checked)?;
     Ok(Summary {
@@ -180,7 +183,11 @@ impl World {
         } else {
             usize::MAX
         });
-        let config = Config(keys.map(|(key, values)| (*key, values[0])).collect());
+        let mut config = Config(keys.map(|(key, values)| (*key, values[0])).collect());
+        if has(Mode::Unstated) {
+            config.0.remove("retention.ms");
+            config.0.remove("klog.on.full");
+        }
         let mut summary = Summary::default();
         let features = &mut summary.used.features;
         features.extend(has(Mode::OnRoll).then_some(Feature::OnRoll));
@@ -205,6 +212,7 @@ impl World {
             limit: has(Mode::DirLimit).then_some(DIR_LIMIT_BYTES),
             dirs: Default::default(),
             configs: TOPICS.map(|_| vec![config.clone()]),
+            choices: Choices::new(script.defaults()),
             sent: BTreeMap::new(),
             consumed: Default::default(),
             has_corrupt_offsets: false,
@@ -562,6 +570,7 @@ impl World {
             Op::SecondWriter(log, records, is_atomic) => self.write_beside(log, records, is_atomic),
             Op::Erase(log, key) => self.erase(log, key),
             Op::Prune => self.prune(),
+            Op::Switch(key, is_once) => self.switch(key, is_once),
             Op::Promote(log) => self.promote(log),
             Op::Restart => self.close().map(drop),
             Op::Corrupt(log, percent, kill) => self.corrupt(log, None, percent, kill),

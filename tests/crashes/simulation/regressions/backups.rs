@@ -227,3 +227,26 @@ fn compaction_does_not_hide_a_truncation_from_a_backup() {
     ];
     check(&[Mode::ShortEnd], &ops.map(Run));
 }
+
+/// Retention at a roll removes the `.log` of a segment before its index. A backup in between must not take that index for a lost segment.
+#[test]
+fn a_backup_reports_no_loss_while_retention_removes_a_segment() {
+    let append = Run(Append(0, keyed(1, 0, 350), Builder, false));
+    for mode in [Mode::OnRoll, Mode::Starts(Defaults::Application)] {
+        for calls in 0..40 {
+            check(
+                &[mode, Mode::ShortEnd],
+                &[
+                    Run(Configure(0, "retention.bytes", "800")),
+                    append,
+                    append,
+                    Run(Roll(0)),
+                    append,
+                    append,
+                    Run(Roll(0)),
+                    At(calls, Backup(0, false)),
+                ],
+            );
+        }
+    }
+}

@@ -20,7 +20,7 @@ use super::script::Via::{
     Appender, Builder, Compressed, Conditional, Encoded, Idempotent, IfKey, Many, Replica,
     Transaction,
 };
-use super::script::{Act, Mode, Op, Records, Script, Step, Target};
+use super::script::{Act, Defaults, Mode, Op, Records, Script, Step, Target};
 use super::shrink::{print, run};
 
 const RECORDS: Records = Records {
