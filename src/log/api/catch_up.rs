@@ -79,6 +79,15 @@ impl Log {
         if batches.is_empty() {
             return Ok(CopyStep::CaughtUp);
         }
+        // The clock does not advance during a copy, so it would not roll by age. It rolls where the source has, to expire as that would.
+        if config.rules.rolls_by_clock && config.stated_retention_ms().is_some() {
+            let segments = source.segments();
+            let holder = segments.floor(header.map_or(from, |header| header.base_offset));
+            let starts_segment = holder.is_some_and(|segment| own_end <= segment.base_offset());
+            if starts_segment && self.ends().0.position > 0 {
+                self.roll_for_upkeep()?;
+            }
+        }
         // The source has accepted these batches, so limits that were lowered since must not reject them. `make_mut` changes the limits for
         // this append only.
         if found > config.segment_bytes as usize {

@@ -156,6 +156,24 @@ fn retention_ms_holds_in_busy_and_quiet_logs() {
 }
 
 #[test]
+fn retention_ms_holds_after_a_move() {
+    let machine = Machine::new();
+    let manager = machine.open(&format!("{APPLICATION} topic.t.retention.ms={}", 40 * DAY));
+    let log = t0(&manager);
+    for day in 0..90 {
+        machine.add(&log, "k", 10);
+        machine.advance(1);
+        if day == 37 {
+            let before = segments(&log);
+            manager.move_log(&log, Path::new("/b"), || Ok(())).unwrap();
+            assert_eq!(segments(&log), before);
+        }
+        machine.rest(&manager);
+        assert!(left(&log) <= 46, "{day}");
+    }
+}
+
+#[test]
 fn brief_runs_apply_retention_ms_at_their_close() {
     let config = format!("{APPLICATION} topic.t.retention.ms={DAY}");
     let machine = Machine::new();
