@@ -87,8 +87,8 @@ fn open_at(dir: Option<&File>, path: &Path, flags: libc::c_int) -> io::Result<Ow
     }
 }
 
-/// Writes a short text to standard error, unless that is closed or full. A warning must neither stall its caller nor raise SIGPIPE.
-pub(crate) fn print_if_ready(text: &str) {
+/// Writes a line to standard error, unless that is closed or full. A warning must neither stall its caller nor raise SIGPIPE.
+pub(crate) fn print_if_ready(line: &str) {
     let mut stream = libc::pollfd {
         fd: libc::STDERR_FILENO,
         events: libc::POLLOUT,
@@ -98,8 +98,11 @@ pub(crate) fn print_if_ready(text: &str) {
     unsafe { libc::poll(&raw mut stream, 1, 0) };
     if stream.revents == libc::POLLOUT {
         // A pipe that is ready has space for this much.
-        let len = text.len().min(libc::PIPE_BUF);
-        // SAFETY: `text` has at least `len` bytes.
-        unsafe { libc::write(libc::STDERR_FILENO, text.as_ptr().cast(), len) };
+        let text = format!(
+            "{}\n",
+            &line[..line.floor_char_boundary(libc::PIPE_BUF - 1)]
+        );
+        // SAFETY: the pointer and the length are those of `text`.
+        unsafe { libc::write(libc::STDERR_FILENO, text.as_ptr().cast(), text.len()) };
     }
 }

@@ -105,7 +105,7 @@ impl EventListener for Listener {
             (None, None) => String::new(),
         };
         let kind = event.kind.name();
-        print_if_ready(&format!("klog: {kind}: {subject}{}\n", event.text));
+        print_if_ready(&format!("klog: {kind}: {subject}{}", event.text));
     }
 
     fn end(&self) {}

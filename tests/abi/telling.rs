@@ -30,7 +30,7 @@ fn described() -> Vec<(&'static str, u32, &'static str)> {
         let mut metric = init!(klog_metric);
         let (status, message, _) = call(|e| klog_metric_describe(index, &raw mut metric, e));
         if status == KLOG_ERR_END {
-            assert_eq!(message, "", "the end is no failure");
+            assert_eq!(message, format!("there is no metric number {index}"));
             return all;
         }
         assert_eq!(status, KLOG_OK, "{message}");

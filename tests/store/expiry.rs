@@ -154,3 +154,26 @@ fn a_time_is_found_after_a_segment_whose_newest_record_is_gone() {
     assert_eq!(drain(&jobs), []);
     assert_eq!(group_status(process.store()).delayed, 1);
 }
+
+#[test]
+fn compaction_does_not_keep_an_expired_value_on_the_disk() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let table = expiring(process.store(), "t", Table);
+    let is_stored = || {
+        let files = sim.fs.files_below("/data/t-0".as_ref());
+        let has_value = |content: &[u8]| content.windows(6).any(|bytes| bytes == b"secret");
+        files.iter().any(|(_, content)| has_value(content))
+    };
+    table.send("cold", "secret").unwrap();
+    // Each round starts a segment, and makes the table dirty enough for a pass.
+    for round in 0..12 {
+        assert!(round > 3 || is_stored());
+        for _ in 0..30 {
+            table.send("hot", [0; 1000]).unwrap();
+        }
+        process.tick();
+        sim.clock.advance(MAX_AGE_MS / 4);
+    }
+    assert!(!is_stored());
+}

@@ -98,6 +98,7 @@ const BROKER: &str = "
     transaction.partition.verification.enable BOOLEAN true - - dyn
     unclean.leader.election.enable BOOLEAN false - - dyn
     klog.max.open.files INT 0 0 -
+    klog.defaults STRING kafka - -
     klog.unmanaged.topics STRING ignore - -
     klog.verify.on.open BOOLEAN false - -
     klog.on.corruption STRING truncate - -

@@ -85,7 +85,12 @@ fn cleaning_state(
         } else {
             Cleaning::TooYoung
         };
-        let text = if state == Cleaning::ActiveOnly {
+        let text = if state == Cleaning::ActiveOnly && config.rules.derives_roll_size {
+            format!(
+                "nothing is dirty below the active segment at {active}, which is never cleaned: with klog.defaults=application it rolls as the log grows, or after {} ms; `klog clean --roll` compacts it now",
+                config.max_segment_ms()
+            )
+        } else if state == Cleaning::ActiveOnly {
             let (key, age_ms) = if config.max_compaction_lag_ms < config.segment_ms {
                 ("max.compaction.lag.ms", config.max_compaction_lag_ms)
             } else {

@@ -187,9 +187,9 @@ impl Log {
         Ok(is_overdue)
     }
 
-    /// The timestamp of the active segment's first batch, if it has one and it is known without I/O.
+    /// The timestamp of the active segment's first batch, if it has one and it is known without I/O or waiting.
     pub(crate) fn cached_rolling_timestamp(&self) -> Option<crate::types::TimestampMs> {
-        self.writer.lock().cached_rolling_timestamp()
+        self.writer.try_lock()?.cached_rolling_timestamp()
     }
 
     /// Shuts the log down cleanly: its records, indexes and a producer snapshot become durable. Later calls on the log fail with

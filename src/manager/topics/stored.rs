@@ -313,9 +313,15 @@ impl StoredTopics {
     pub(super) fn with_defaults(
         &self,
         name: &str,
-        mut settings: TopicSettings,
+        settings: TopicSettings,
         config: &Resolved,
     ) -> TopicSettings {
+        let mut chosen = settings.clone();
+        config.choose_defaults(name, &mut chosen);
+        // This runs for each new partition, so it must not usually visit the others.
+        if chosen == settings {
+            return settings;
+        }
         let mut is_klogs = settings != TopicSettings::default();
         let topic = self.by_name.get(name);
         for member in topic.iter().flat_map(|topic| topic.members.values()) {
@@ -326,21 +332,20 @@ impl StoredTopics {
             }
             is_klogs |= is_created;
         }
-        if is_klogs {
-            config.choose_defaults(name, &mut settings);
-        }
-        settings
+        if is_klogs { chosen } else { settings }
     }
 
     /// Adds `klog.defaults` of this run to a topic's settings, in memory. Settings that are not fully known stay as they are, because
     /// only a stated configuration may replace those.
     pub(crate) fn store_defaults(&mut self, name: &str, config: &Resolved) -> Result<()> {
-        let Some(topic) = self.by_name.get(name).filter(|topic| topic.is_known()) else {
+        let Some(before) = self.by_name.get(name).map(Topic::settings) else {
             return Ok(());
         };
-        let settings = self.with_defaults(name, topic.settings(), config);
-        self.get_mut(name)
-            .map_or(Ok(()), |topic| topic.restate(settings))
+        let settings = self.with_defaults(name, before.clone(), config);
+        match self.get_mut(name) {
+            Some(topic) if settings != before && topic.is_known() => topic.restate(settings),
+            _ => Ok(()),
+        }
     }
 
     pub(super) fn is_replica(&self, partition: &TopicPartition) -> bool {
