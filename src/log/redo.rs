@@ -72,6 +72,8 @@ enum Presence {
 struct LogState {
     identity: LogIdentity,
     segments: SortedSet<Offset>,
+    /// The segments whose `.log` is renamed to `.deleted`.
+    retired: SortedSet<Offset>,
     snapshots: SortedSet<Offset>,
     /// The first offset that the journal has for this log.
     first: Offset,
@@ -243,11 +245,9 @@ impl LogState {
             Err(e) if e.is_not_found() => return check_not_dangling(fs, dir).map(|()| None),
             files => files?,
         };
-        let offsets = |kind| {
-            let live = files
-                .iter()
-                .filter(|f| f.state == FileState::Live && f.kind == kind);
-            live.map(|file| file.offset).collect()
+        let offsets = |kind, state| {
+            let found = files.iter().filter(|f| f.state == state && f.kind == kind);
+            found.map(|file| file.offset).collect()
         };
         let metadata = dir.join(partition_metadata::FILE);
         let topic_id = read_parsed(
@@ -258,8 +258,9 @@ impl LogState {
         )?;
         Ok(Some(Self {
             identity: identity::read_in(fs, dir, topic_id.and_then(Result::ok))?,
-            segments: offsets(SegmentFileKind::Log),
-            snapshots: offsets(SegmentFileKind::Snapshot),
+            segments: offsets(SegmentFileKind::Log, FileState::Live),
+            retired: offsets(SegmentFileKind::Log, FileState::Deleted),
+            snapshots: offsets(SegmentFileKind::Snapshot, FileState::Live),
             first,
             accepted: (Offset::NONE, 0),
             intact: SortedMap::new(),
@@ -284,6 +285,15 @@ impl LogState {
         match self.segments.range(..end).next_back() {
             // All remaining segments start after the part, so its segment was deleted.
             None => return Ok(Presence::Deleted),
+            // Retention renames several segments before one sync, so power loss can bring back an earlier one without this one. A
+            // truncation by another program leaves the same files, but no later segment.
+            Some(base)
+                if *base < part.segment
+                    && self.retired.contains(&part.segment)
+                    && self.segments.last() >= Some(&end) =>
+            {
+                return Ok(Presence::Deleted);
+            }
             Some(base) if *base != part.segment => return Ok(Presence::Conflict),
             Some(_) => {}
         }

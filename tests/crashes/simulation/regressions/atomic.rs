@@ -92,7 +92,6 @@ fn a_backup_that_fails_to_read_a_start_offset_revives_no_record() {
 /// Retention renames several segments without a sync in between. A power cut may bring back the first, but not the one that holds a part
 /// of an atomic write. That part was deleted, and must not keep the other logs from getting theirs.
 #[test]
-#[ignore = "known fault: the replay takes the deleted segment for a conflict"]
 fn a_half_undone_retention_keeps_atomic_writes_in_other_logs() {
     for key in [Defaults::Unstated, Defaults::Application] {
         for seed in 0..120 {
