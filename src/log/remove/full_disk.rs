@@ -59,7 +59,10 @@ impl Remover {
             // The next segment may be new and empty. Its file name is then the only remaining record of the log end offset, so that name
             // must be durable first.
             self.local.sync_dir()?;
-            remove_file_if_exists(self.local.fs(), &oldest.path(SegmentFileKind::Log))?;
+            // A backup would take an offset index without its `.log` for a lost segment, whereas a missing index is rebuilt.
+            for kind in [SegmentFileKind::OffsetIndex, SegmentFileKind::Log] {
+                remove_file_if_exists(self.local.fs(), &oldest.path(kind))?;
+            }
             // This second sync makes the removal durable. Other processes no longer find the segment, so this process drops it too, even
             // if the sync fails.
             let synced = self.local.sync_dir();

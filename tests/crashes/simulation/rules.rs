@@ -95,6 +95,4 @@ const fn known(name: &'static str, rule: Rule, words: &'static [&'static str]) -
 
 #[rustfmt::skip]
 const KNOWN: &[Known] = &[
-    known("a backup takes the index of a segment that is being removed for a loss", Rule::NoFalseLoss, &["the update: "]),
-    known("a backup takes the index that a failed removal has left for a loss", Rule::NoFalseLoss, &["the backup: "]),
 ];

@@ -228,7 +228,7 @@ fn compaction_does_not_hide_a_truncation_from_a_backup() {
     check(&[Mode::ShortEnd], &ops.map(Run));
 }
 
-/// Retention at a roll removes the `.log` of a segment before its index. A backup in between must not take that index for a lost segment.
+/// Retention at a roll removes the files of a segment one by one. A backup in between must not take the rest for a lost segment.
 #[test]
 fn a_backup_reports_no_loss_while_retention_removes_a_segment() {
     let append = Run(Append(0, keyed(1, 0, 350), Builder, false));
