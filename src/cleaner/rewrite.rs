@@ -149,6 +149,7 @@ impl Rewriter {
         } else {
             self.judge(batch, decision, map, stats)?
         };
+        let kept_records = kept.records;
         let outcome = filter::outcome(
             &header,
             decision.retention,
@@ -163,7 +164,7 @@ impl Rewriter {
             Outcome::Empty => self.build_empty(&header, None)?,
             Outcome::Rewritten(horizon) => self.rewrite(batch, horizon, None)?,
         };
-        stats.written_bytes += bytes.len() as u64;
+        stats.count_written(bytes.len() as u64, kept_records);
         Ok(Some(bytes))
     }
 

@@ -79,6 +79,8 @@ pub struct Stats {
     records: [u64; Fate::ALL.len()],
     /// One counter for each [`BatchFate`], indexed by its discriminant.
     batches: [u64; BatchFate::ALL.len()],
+    /// The written bytes by the mean size of their batch's records. Entry `n` is for sizes from `2^n` on, and below `2^(n + 1)`.
+    bytes_by_record_size: [u64; 32],
 }
 
 impl Stats {
@@ -109,6 +111,26 @@ impl Stats {
         }
     }
 
+    /// Counts a batch that the pass has produced.
+    pub(super) fn count_written(&mut self, bytes: u64, records: u64) {
+        self.written_bytes += bytes;
+        let class = (bytes / records.max(1)).max(1).ilog2();
+        if let Some(counter) = self.bytes_by_record_size.get_mut(class as usize) {
+            *counter += bytes;
+        }
+    }
+
+    /// Returns about the fewest written records that have `bytes` together. The result is never too high for uniform batches.
+    pub(crate) fn fewest_records_with(&self, bytes: u64) -> u64 {
+        let (mut records, mut missing) = (0, bytes);
+        for (class, class_bytes) in self.bytes_by_record_size.iter().enumerate().rev() {
+            let taken = missing.min(*class_bytes);
+            records += taken >> (class + 1);
+            missing -= taken;
+        }
+        records
+    }
+
     /// Counts one batch with this fate.
     pub(super) fn count_batch(&mut self, fate: BatchFate) {
         if let Some(counter) = self.batches.get_mut(fate as usize) {
@@ -129,6 +151,13 @@ impl AddAssign for Stats {
         self.map_keys = self.map_keys.max(other.map_keys);
         self.throttled_ms += other.throttled_ms;
         for (own, more) in self.records.iter_mut().zip(other.records) {
+            *own += more;
+        }
+        for (own, more) in self
+            .bytes_by_record_size
+            .iter_mut()
+            .zip(other.bytes_by_record_size)
+        {
             *own += more;
         }
         for (own, more) in self.batches.iter_mut().zip(other.batches) {

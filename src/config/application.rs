@@ -59,6 +59,7 @@ impl LogConfig {
             && !self.states_segment_bytes()
         {
             let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+            self.grown_roll_bytes_max = self.roll_bytes();
             self.segment_bytes_max = self.segment_bytes_max.min(bytes);
         }
         if let Some(age_ms) = self.retention_ms
@@ -84,6 +85,24 @@ impl LogConfig {
             .filter(|_| self.cleanup_policy.delete)?;
         let segments = if self.cleanup_policy.compact { 4 } else { 3 };
         Some((limit / 5 + (768 << 10)) / segments)
+    }
+
+    /// The roll size of a log with these segments, if its size limit has had to yield, and otherwise 0. It grows with the excess, so that
+    /// a stalled consumer does not leave countless small segments.
+    pub(crate) fn grown_roll_bytes(&self, segments: usize, bytes: u64) -> u64 {
+        // A log within its bound has about twenty.
+        let Some(limit) = self.retention_bytes.filter(|_| segments > 64) else {
+            return 0;
+        };
+        (bytes.saturating_sub(limit) / 16).min(self.grown_roll_bytes_max.into())
+    }
+
+    /// The bytes of producer snapshots for which the bound of `retention.bytes` has space beside the indexes.
+    pub(crate) fn snapshot_bytes_max(&self) -> Option<u64> {
+        let limit = self
+            .retention_bytes
+            .filter(|_| self.cleanup_policy.delete)?;
+        Some(limit / 50 + (64 << 10))
     }
 
     /// Whether a log of `size_bytes` needs retention before it fills another segment. See [`Self::derived_roll_bytes`].

@@ -108,6 +108,8 @@ pub struct LogConfig {
     pub(crate) refuses_above: Option<u64>,
     /// The largest segment that the size limits allow. A larger batch gets a segment of its own.
     pub(crate) segment_bytes_max: u32,
+    /// The size up to which a derived `segment_bytes_max` may grow; 0 if it is not derived.
+    pub(super) grown_roll_bytes_max: u32,
     /// Whether a log that is synced often is filled with zeros ahead: unless `preallocate=false` is stated.
     pub(crate) fills_for_syncs: bool,
     /// `klog.append.mmap`.
@@ -248,6 +250,7 @@ impl LogConfig {
                 .and_then(OnFull::from_name),
             refuses_above: None,
             segment_bytes_max: u32::MAX,
+            grown_roll_bytes_max: 0,
             fills_for_syncs: values.read(&keys::PREALLOCATE) || !values.has(&keys::PREALLOCATE),
             maps_appends: false,
             declared: None,

@@ -240,6 +240,7 @@ impl Manager {
             self.reclaim.on_roll().retain_unopened(None);
             let logs = self.logs();
             self.retain_promptly(logs.clone());
+            self.compaction.compact_at_close(&logs);
             self.unattended.check_at_close(&logs);
             for log in &logs {
                 let first_dirty = || self.first_dirty_offset(log);

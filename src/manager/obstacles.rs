@@ -20,6 +20,7 @@ pub(super) enum Cause {
     Pause,
     LargeSegment,
     LongSegment,
+    Producers,
     FutureTimestamp,
     QuietLog,
     ShortRuns,
@@ -42,6 +43,7 @@ pub(super) fn after_retention(log: &Log) -> Vec<Obstacle> {
     let config = log.config();
     let found = [
         of_size(log, &config),
+        of_producers(log, &config),
         of_oldest_segment(log, &config),
         of_active_segment(log, &config),
         of_compaction(log, &config),
@@ -106,6 +108,22 @@ fn of_size(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     Some(Obstacle::new(Cause::LargeSegment, &problem, &reason))
 }
 
+/// Recovery needs up to two producer snapshots, however small the log is.
+fn of_producers(log: &Log, config: &LogConfig) -> Option<Obstacle> {
+    let allowed = config
+        .snapshot_bytes_max()
+        .filter(|_| config.rules.retains_on_roll)?;
+    let bytes = log.snapshot_bytes().filter(|bytes| *bytes > allowed)?;
+    let problem = format!(
+        "the log's files may exceed retention.bytes={}",
+        config.retention_bytes?
+    );
+    let reason = format!(
+        "each producer snapshot has {bytes} bytes; reuse producer ids, or lower producer.id.expiration.ms"
+    );
+    Some(Obstacle::new(Cause::Producers, &problem, &reason))
+}
+
 /// Retention by age stops at the first segment that it cannot delete.
 fn of_oldest_segment(log: &Log, config: &LogConfig) -> Option<Obstacle> {
     let limit = config.stated_retention_ms()?;
@@ -140,10 +158,29 @@ pub(super) fn of_active_segment(log: &Log, config: &LogConfig) -> Option<Obstacl
         let reason = "the active segment rolls only at an append; set klog.defaults=application, or roll the log";
         return Some(Obstacle::new(Cause::QuietLog, &problem, reason));
     }
-    let limit = config.stated_retention_ms()?;
-    let span_ms = last.0.saturating_sub(log.cached_rolling_timestamp()?.0);
-    if span_ms <= slack_ms(limit) || config.rules.rolls_by_clock {
+    let has_lag = config.cleanup_policy.compact && lag_ms < i64::MAX;
+    if !has_lag && config.stated_retention_ms().is_none() {
         return None;
+    }
+    let first = log.cached_rolling_timestamp()?;
+    if has_lag && first.0.saturating_sub(log.now().0) > slack_ms(lag_ms) {
+        let problem = format!("records are not compacted within max.compaction.lag.ms={lag_ms}");
+        let reason = format!(
+            "that counts from the future timestamp {first} of their segment's first batch; lower message.timestamp.after.max.ms"
+        );
+        return Some(Obstacle::new(Cause::FutureTimestamp, &problem, &reason));
+    }
+    let limit = config.stated_retention_ms()?;
+    let span_ms = last.0.saturating_sub(first.0);
+    if span_ms <= slack_ms(limit) {
+        return None;
+    }
+    if config.rules.rolls_by_clock {
+        let problem = format!("records will outlive retention.ms={limit} by {span_ms} ms");
+        let reason = "they were appended with old timestamps beside newer ones; state segment.ms to roll by the timestamps";
+        // A timestamp that is a little ahead also widens the segment, but delays no record for long.
+        let is_late = log.now().0.saturating_sub(first.0) > slack_ms(limit);
+        return is_late.then(|| Obstacle::new(Cause::LongSegment, &problem, reason));
     }
     let problem = format!("records will outlive retention.ms={limit} by {span_ms} ms");
     let reason = format!(

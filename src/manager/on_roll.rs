@@ -31,6 +31,9 @@ use crate::types::{TimestampMs, TopicPartition};
 pub(super) trait FreeSpace: Send + Sync {
     /// Frees space after `error`. Returns the rank for the next attempt, or the final error.
     fn free_space(&self, error: Error, need: Need<'_>) -> Result<Rank>;
+
+    /// Removes the producer snapshots that only make a truncation faster.
+    fn free_snapshots(&self, log: &Log) -> Result<()>;
 }
 
 /// What a manager does when its logs are opened and rolled.
@@ -152,7 +155,7 @@ impl OnRoll {
         // Deleted files count against the limit on the disk, and the background thread may not have removed them yet.
         let removed = log.remove_due(TimestampMs(i64::MAX)).map(drop);
         let retained = if log.config().needs_retention_at(log.size_bytes()) {
-            log.delaying_appends(|| self.remove_excess(log))
+            self.remove_excess(log)
         } else if self.cleaning.has_threads() {
             self.requested.lock().insert(log.partition().clone());
             self.context.syncs().wake().ring();
@@ -162,6 +165,18 @@ impl OnRoll {
             work.map_or(Ok(()), |work| self.remove_expired(log, &work))
         };
         if let Err(error) = removed.and(retained) {
+            self.report_failure(log, &error);
+        }
+    }
+
+    /// Each segment has a snapshot of all producers. With thousands of those, the snapshots would outweigh small segments.
+    fn limit_snapshots(&self, log: &Log) {
+        if self.follows_rule_of(log)
+            && let Some(allowed) = log.config().snapshot_bytes_max()
+            && log.slack().snapshots > allowed
+            && let Some(reclaim) = self.reclaim.get().and_then(Weak::upgrade)
+            && let Err(error) = reclaim.free_snapshots(log)
+        {
             self.report_failure(log, &error);
         }
     }
@@ -236,12 +251,16 @@ impl OnRoll {
 impl LogListener for OnRoll {
     fn before_first_append(&self, log: &Log) {
         self.opened(log);
+    }
+
+    fn before_appends(&self, log: &Log) {
         self.keep_limits(log);
     }
 
     fn rolled(&self, log: &Log) {
         self.retain(log);
         self.keep_limits(log);
+        self.limit_snapshots(log);
         let config = log.config();
         if config.rules.has_prompt_upkeep && config.cleanup_policy.compact {
             self.cleaning.request_turn();

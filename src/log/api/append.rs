@@ -285,6 +285,11 @@ impl Log {
                 break (result, 0);
             }
             let mut writer = self.writer.lock();
+            if self.needs_preparation() {
+                drop(writer);
+                self.prepare_append()?;
+                continue;
+            }
             if let Some(condition) = &mut context.precondition {
                 condition.check(writer.end(), &[])?;
             }
@@ -297,6 +302,9 @@ impl Log {
                 Blocking::Allowed,
             );
             let unflushed = writer.end() - self.recovery_point();
+            if let Ok(Attempt::Again { is_roll: true, .. }) = attempt {
+                self.check_size_at_roll(config);
+            }
             drop(writer);
             let error = match attempt {
                 Ok(Attempt::Appended(result)) => break (result, unflushed),

@@ -14,6 +14,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use super::space::{Need, Refused};
+use crate::config::LogConfig;
 use crate::error::{Error, Result};
 use crate::format::commit_identity::LogIdentity;
 use crate::io::{Rank, Request};
@@ -52,6 +53,9 @@ pub(crate) trait LogListener: Debug + Send + Sync {
     /// The first append since the log was loaded is about to start.
     fn before_first_append(&self, log: &Log);
 
+    /// All appends wait for this call. It follows `before_first_append`, and a roll after which the log needs retention at once.
+    fn before_appends(&self, log: &Log);
+
     /// An append or the application has rolled the log.
     fn rolled(&self, log: &Log);
 
@@ -71,9 +75,9 @@ pub(crate) struct Link {
     /// Whether a position may be beyond the log end, because a crash or a repair shortened the log. The first append rewinds such
     /// positions.
     needs_rewind: AtomicBool,
-    /// Whether an append must call [`Log::prepare_append`] first: `needs_rewind` is set, or `gate` is held. It may be set needlessly.
+    /// Whether [`Log::prepare_append`] has work to do: before the first append, and after a roll that needs retention at once.
     needs_preparation: AtomicBool,
-    /// Appends wait while a thread holds this to delete the log's excess. Other threads could otherwise append without bound meanwhile.
+    /// One thread holds this while it runs that retention, and the other appends wait for it.
     gate: Mutex<()>,
     /// Set only for a log of a read-only manager.
     owner: OnceLock<Arc<dyn OwnerDirs>>,
@@ -164,22 +168,22 @@ impl Log {
     pub(super) fn prepare_append(&self) -> Result<()> {
         if self.needs_preparation() {
             self.prepare_first_append()?;
-            let _open = self.link.gate.lock();
-            self.link.needs_preparation.store(false, Ordering::SeqCst);
+            let _one_at_a_time = self.link.gate.lock();
+            if self.needs_preparation() {
+                self.notify_listener(|listener| listener.before_appends(self));
+                self.link.needs_preparation.store(false, Ordering::SeqCst);
+            }
         }
         Ok(())
     }
 
-    /// Makes the appends that start from now on wait until `work` has returned.
-    pub(crate) fn delaying_appends<T>(&self, work: impl FnOnce() -> T) -> T {
-        let _closed = self.link.gate.lock();
-        self.link.needs_preparation.store(true, Ordering::SeqCst);
-        let outcome = work();
-        let needs_rewind = self.link.needs_rewind.load(Ordering::SeqCst);
-        self.link
-            .needs_preparation
-            .store(needs_rewind, Ordering::SeqCst);
-        outcome
+    /// Makes all appends wait for retention if the log has no space for another segment within its bound. A roll calls this under the
+    /// append lock, or other threads would fill the new segment first.
+    #[cold]
+    pub(super) fn check_size_at_roll(&self, config: &LogConfig) {
+        if config.rules.retains_on_roll && config.needs_retention_at(self.size_bytes()) {
+            self.link.needs_preparation.store(true, Ordering::SeqCst);
+        }
     }
 
     /// Before the first append since the log was loaded, lowers the positions that are beyond the log end. Their groups would otherwise

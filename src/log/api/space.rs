@@ -230,6 +230,12 @@ impl Log {
         writer.slack()
     }
 
+    /// The size of a producer snapshot, if that is known without waiting.
+    pub(crate) fn snapshot_bytes(&self) -> Option<u64> {
+        let producers = self.writer.try_lock()?.producers().len();
+        Some(crate::format::snapshot::size_bytes(producers))
+    }
+
     /// Whether compaction will merge the last two segments, so that the directory need not keep space for another one. See
     /// [`Demand::merging`](crate::io::Demand::merging).
     pub(crate) fn merges_when_compacted(&self, budget: Budget) -> bool {

@@ -16,28 +16,42 @@ use crate::types::{Offset, TimestampMs};
 pub(super) struct DerivedRoll {
     /// A segment that starts below this offset had records when the log was loaded.
     loaded_below: Offset,
-    /// The size at which the active segment of a compacted log rolls; 0 until an append needs it.
-    compacted_bytes: u64,
+    /// `None` after a roll, until an append needs it.
+    closed: Option<ClosedSegments>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct ClosedSegments {
+    /// The log start offset when they were counted. They are counted again once retention has raised it.
+    log_start: Offset,
+    count: usize,
+    bytes: u64,
+}
+
+impl ClosedSegments {
+    fn of(published: &Published) -> Self {
+        let (log_start, segments) = (published.start_offset(), published.segments());
+        let closed = segments.from_floor(log_start).iter().rev().skip(1);
+        Self {
+            log_start,
+            count: closed.len(),
+            bytes: closed.map(|segment| segment.size_bytes()).sum(),
+        }
+    }
 }
 
 impl DerivedRoll {
     pub(super) fn new(end: Offset) -> Self {
         Self {
             loaded_below: end,
-            compacted_bytes: 0,
+            closed: None,
         }
     }
 
     pub(super) fn segment_started(&mut self, base: Offset) {
         self.loaded_below = self.loaded_below.min(base);
-        self.compacted_bytes = 0;
+        self.closed = None;
     }
-}
-
-fn roll_bytes_of_compacted(published: &Published) -> u64 {
-    let segments = published.segments();
-    let closed = segments.as_slice().iter().rev().skip(1);
-    compacted_roll_bytes(closed.map(|segment| segment.size_bytes()).sum())
 }
 
 impl State {
@@ -50,12 +64,20 @@ impl State {
         local: &LocalLog,
         published: &Published,
     ) -> bool {
-        if config.rules.derives_roll_size && config.cleanup_policy.compact {
-            if self.derived.compacted_bytes == 0 {
-                self.derived.compacted_bytes = roll_bytes_of_compacted(published);
+        if config.rules.derives_roll_size {
+            let closed = match self.derived.closed {
+                Some(closed) if closed.log_start == published.start_offset() => closed,
+                _ => *self.derived.closed.insert(ClosedSegments::of(published)),
+            };
+            let grown = config.grown_roll_bytes(closed.count, closed.bytes);
+            if grown > input.max_size_bytes {
+                let allowed = self.limits.space().roll_bytes(config.deletes_when_full());
+                input.max_size_bytes = grown.min(allowed).max(input.max_size_bytes);
             }
-            let derived = self.derived.compacted_bytes.max(input.incoming_bytes);
-            input.max_size_bytes = input.max_size_bytes.min(derived);
+            if config.cleanup_policy.compact {
+                let derived = compacted_roll_bytes(closed.bytes).max(input.incoming_bytes);
+                input.max_size_bytes = input.max_size_bytes.min(derived);
+            }
         }
         // Without a timestamp, Kafka's rule goes by the clock too.
         if let Some(first) = input.rolling_timestamp.filter(|first| first.is_some())
@@ -97,7 +119,9 @@ impl WriterGuard<'_> {
         if bytes == 0 {
             return Ok(false);
         }
-        if config.rules.derives_roll_size && bytes > roll_bytes_of_compacted(self.published) {
+        if config.rules.derives_roll_size
+            && bytes > compacted_roll_bytes(ClosedSegments::of(self.published).bytes)
+        {
             return Ok(true);
         }
         let first = self.state.active.rolling_timestamp();

@@ -96,7 +96,7 @@ impl Compaction {
         self.ranking.lock().is_spent(now)
     }
 
-    fn clean_if_dirty(
+    pub(super) fn clean_if_dirty(
         &self,
         log: &Arc<Log>,
         options: &CleanOptions<'_>,

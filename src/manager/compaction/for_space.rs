@@ -14,7 +14,7 @@ use crate::manager::cleaning::Work;
 use crate::manager::{Pass, Task};
 use crate::types::{Offset, TimestampMs};
 
-fn unthrottled() -> CleanOptions<'static> {
+pub(super) fn unthrottled() -> CleanOptions<'static> {
     CleanOptions {
         io_bytes_per_second: Some(f64::INFINITY),
         ..CleanOptions::default()

@@ -131,10 +131,14 @@ impl Compaction {
         topics: &Arc<Topics>,
         retention: &Arc<Retention>,
     ) -> Self {
+        let now = lower.context.clock().monotonic();
+        let first_task_ms = now
+            .0
+            .saturating_add(topics.config().broker.initial_task_delay_ms);
         Self {
             ranking: Mutex::default(),
             last_runs: Mutex::default(),
-            measurements: Mutex::default(),
+            measurements: Mutex::new(Measurements::starting_at(first_task_ms)),
             context: Arc::clone(&lower.context),
             registry: Arc::clone(&lower.registry),
             dirs: Arc::clone(&lower.dirs),

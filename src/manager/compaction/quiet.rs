@@ -3,11 +3,14 @@
 //! - The active segment is never cleaned, and Kafka rolls only at an append. So the cleaner rolls a quiet log itself.
 //! - The dirty ratio counts the bytes of new records, not the bytes that they supersede. A few tombstones can leave a large log without
 //!   live data. So the cleaner sometimes *measures* a log with a dry run, and compacts it if that frees half.
+//! - A brief run ends before its pass does. So the close compacts a small log.
 //!
 //! A measurement reads the whole log. It is therefore repeated only after enough new records to make a difference, or after a long time.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::for_space::unthrottled;
 use super::{CleanOptions, Compaction, Roll, Store, was_stopped};
 use crate::cleaner::filter::Fate;
 use crate::cleaner::stats::{BatchFate, Cleaned};
@@ -24,15 +27,26 @@ use crate::types::{Offset, TopicPartition};
 
 /// The most bytes per millisecond that measurements read from one log, on average.
 const BYTES_PER_MS_MAX: u64 = 4 << 10;
-/// The same, for a log with few new records. Those matter only if they supersede unusually large values.
+/// The same, for a log with few new records. Its tombstones expire meanwhile, and held records are released.
 const BYTES_PER_MS_WITH_FEW_RECORDS: u64 = 64;
 
+/// The close compacts a log of up to this size, which takes well under a second.
+const BYTES_AT_CLOSE_MAX: u64 = 64 << 20;
+
 /// What the last pass or measurement has found in each log. Times are monotonic.
-#[derive(Default)]
 pub(super) struct Measurements {
     by_log: SortedMap<TopicPartition, Measurement>,
-    /// After a measurement that led to nothing, no log is measured before this time.
+    /// No log is measured before this time: at the start, so that a brief run reads nothing, and after a measurement that led to nothing.
     paused_until_ms: i64,
+}
+
+impl Measurements {
+    pub(super) fn starting_at(time_ms: i64) -> Self {
+        Self {
+            by_log: SortedMap::new(),
+            paused_until_ms: time_ms,
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -40,7 +54,8 @@ struct Measurement {
     at_ms: i64,
     /// The records below this offset were measured.
     end: Offset,
-    live_records: u64,
+    /// Fewer new records than this cannot supersede a fifth of the live data.
+    harmless_records: u64,
     /// Whether the log can shrink without a new record, for example when its tombstones expire.
     may_shrink: bool,
 }
@@ -50,7 +65,9 @@ impl Measurement {
         Self {
             at_ms,
             end: cleaned.end,
-            live_records: cleaned.stats.kept_records(),
+            harmless_records: cleaned
+                .stats
+                .fewest_records_with(cleaned.stats.written_bytes / 5),
             may_shrink: cleaned.stats.records(Fate::KeepTombstone) > 0,
         }
     }
@@ -60,7 +77,7 @@ impl Measurement {
         let waited_ms = u64::try_from(now_ms.saturating_sub(self.at_ms)).unwrap_or(0);
         let new_records = end.0.abs_diff(self.end.0);
         // At least half of the log was live. If a fifth of that is deleted, more than a third still is.
-        if new_records > self.live_records / 5 {
+        if new_records > self.harmless_records {
             return waited_ms >= bytes / BYTES_PER_MS_MAX;
         }
         (new_records > 0 || self.may_shrink) && waited_ms >= bytes / BYTES_PER_MS_WITH_FEW_RECORDS
@@ -95,6 +112,23 @@ impl Compaction {
             }
         }
         has_rolled
+    }
+
+    /// Compacts the small logs that this run has made dirty enough. A program that exits at once would never give the cleaner time.
+    pub(in crate::manager) fn compact_at_close(&self, logs: &[Arc<Log>]) {
+        if !self.topics.config().broker.cleaner.enable {
+            return;
+        }
+        for log in logs {
+            if self.may_compact_unasked(log)
+                && log.counts().bytes_in > 0
+                && (COMPACTED_SLACK_BYTES..=BYTES_AT_CLOSE_MAX).contains(&log.size_bytes())
+                && let Some(pass) = self.clean_if_dirty(log, &unthrottled(), &BTreeSet::new())
+                && let Err(error) = pass.outcome
+            {
+                self.report_unasked(log, &error);
+            }
+        }
     }
 
     /// Measures the log that has waited longest, and compacts it if that is worthwhile. Returns whether it was compacted.
@@ -138,7 +172,7 @@ impl Compaction {
         let attempt = Measurement {
             at_ms: now_ms,
             end: chosen.end_offset(),
-            live_records: u64::MAX,
+            harmless_records: u64::MAX,
             may_shrink: true,
         };
         measurements

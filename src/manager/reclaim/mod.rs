@@ -479,6 +479,10 @@ fn set_segment_sizes(dir: &LogDir, budget: Budget, logs: &[Arc<Log>], memory: &m
 }
 
 impl FreeSpace for Reclaim {
+    fn free_snapshots(&self, log: &Log) -> Result<()> {
+        self.drop_snapshots(log)
+    }
+
     fn free_space(&self, error: Error, mut need: Need<'_>) -> Result<Rank> {
         // A consumer in another process cannot free anything.
         if self.context.check_owned().is_err() {

@@ -5,13 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use klog::io::Clock;
-use klog::log::Log;
+use klog::log::{AppendOptions, Log, ProducerStamp};
 use klog::manager::{CleanOptions, Manager, Roll, WriteBatch};
 use klog::service::Background;
-use klog::types::TimestampMs;
+use klog::types::{ProducerId, TimestampMs};
 
 use super::super::{APPLICATION, DAY, Logger, MIB, MINUTE, Machine, eventually, left};
-use crate::support::engine::{NOW, Rec, append, offsets, rec, segments, t0};
+use crate::support::engine::{NOW, Rec, append, builder, offsets, rec, segments, t0};
 use crate::support::random::Random;
 
 fn disk_bytes(machine: &Machine) -> u64 {
@@ -85,19 +85,53 @@ fn retention_bytes_holds_beside_the_background_threads_and_other_writers() {
         let _background = Background::start(&manager, Arc::default()).unwrap();
         let (log, mut logger) = (t0(&manager), Logger::of(&manager));
         std::thread::scope(|scope| {
-            for writer in 0..3 {
+            for writer in 0..12 {
                 let (machine, log) = (&machine, &log);
                 scope.spawn(move || {
-                    for n in 0..600 {
+                    for n in 0..200 {
                         machine.add(log, format!("{writer}-{n}"), 10_000);
                         let bytes = log.size_bytes();
-                        assert!(bytes <= size_bound(LIMIT, 30_300), "{policy}: {bytes}");
+                        assert!(bytes <= size_bound(LIMIT, 10_100), "{policy}: {bytes}");
                     }
                 });
             }
         });
         assert!(log.size_bytes() >= LIMIT);
         assert_eq!(logger.all(), [""; 0]);
+    }
+}
+
+#[test]
+fn producer_snapshots_do_not_pile_up_beside_small_segments() {
+    let machine = Machine::new();
+    let manager = machine.open(&format!("{APPLICATION} topic.t.retention.bytes=5000000"));
+    let (log, mut logger) = (t0(&manager), Logger::of(&manager));
+    for id in 0..6000 {
+        let options = AppendOptions {
+            producer: Some(ProducerStamp {
+                id: ProducerId(id),
+                epoch: 0,
+                base_sequence: 0,
+                is_transactional: false,
+            }),
+            ..AppendOptions::default()
+        };
+        let mut batch = builder(&[rec(NOW, "k", &"v".repeat(3000))]);
+        log.append(&mut batch, &options).unwrap();
+        assert!(id % 20 > 0 || disk_bytes(&machine) <= size_bound(5_000_000, 3100));
+    }
+    logger.assert_once(&["each producer snapshot has", "producer.id.expiration.ms"]);
+}
+
+#[test]
+fn brief_runs_compact_at_their_close() {
+    let machine = Machine::new();
+    for _ in 0..8 {
+        let manager = machine.open(&format!("{APPLICATION} topic.t.cleanup.policy=compact"));
+        let log = t0(&manager);
+        (0..50).for_each(|n| machine.add(&log, n % 3, 100_000));
+        manager.close().unwrap();
+        assert!(disk_bytes(&machine) <= 3 * 300_000 + 8 * MIB);
     }
 }
 
@@ -200,6 +234,8 @@ fn neither_a_backfill_nor_late_events_roll_at_each_record() {
         append(&log, &[rec(NOW - days * DAY, "k", "v")]);
     }
     assert_eq!(segments(&log).len(), 1);
+    machine.rest(&manager);
+    Logger::of(&manager).assert_once(&["old timestamps", "segment.ms"]);
     manager.close().unwrap();
     for _ in 0..30 {
         machine.clock.advance(MINUTE);
@@ -279,7 +315,7 @@ fn a_few_tombstones_shrink_a_log_of_mostly_small_values_and_then_expire() {
     (0..50).for_each(|n| machine.add(&log, n, 1_000_000));
     machine.rest(&manager);
     (0..50).for_each(|n| tombstone(&machine, &log, n));
-    (0..20).for_each(|_| machine.rest(&manager));
+    machine.rest(&manager);
     assert!(log.size_bytes() < 10 * MIB, "{}", log.size_bytes());
 
     (0..1000).for_each(|n| tombstone(&machine, &log, long_key(n)));
@@ -323,6 +359,17 @@ fn max_compaction_lag_ms_holds_in_a_quiet_log() {
     let manager = machine.open("");
     machine.rest(&manager);
     assert_eq!(offsets(&t0(&manager), 0), [2]);
+}
+
+#[test]
+fn a_future_timestamp_that_delays_compaction_is_named() {
+    let machine = Machine::new();
+    let manager = machine.open(&format!(
+        "{APPLICATION} topic.t.cleanup.policy=compact topic.t.max.compaction.lag.ms={MINUTE}"
+    ));
+    append(&t0(&manager), &[rec(NOW + 50 * MINUTE, "k", "v")]);
+    machine.rest(&manager);
+    Logger::of(&manager).assert_once(&["max.compaction.lag.ms", "future timestamp"]);
 }
 
 #[test]

@@ -103,6 +103,24 @@ fn each_bound_yields_to_each_holder() {
 }
 
 #[test]
+fn a_held_log_has_few_segments_and_then_returns_to_its_bound() {
+    let machine = Machine::new();
+    let manager = machine.open(&format!("{APPLICATION} topic.t.retention.bytes=0"));
+    let log = t0(&manager);
+    Holder::HighWatermark.hold(&machine, &log);
+    (0..800).for_each(|_| machine.add(&log, "k", 100_000));
+    // At the derived size there would be 400.
+    assert!(log.segments().len() < 110, "{}", log.segments().len());
+    Holder::HighWatermark.release(&manager, &log);
+    machine.rest(&manager);
+    for _ in 0..30 {
+        machine.add(&log, "k", 100_000);
+        Holder::HighWatermark.release(&manager, &log);
+        assert!(log.size_bytes() < MIB + 100_100);
+    }
+}
+
+#[test]
 fn klog_on_full_decides_about_unconsumed_records() {
     let config =
         format!("{APPLICATION} topic.t.retention.bytes={MIB} topic.t.klog.retention.groups=mail");
