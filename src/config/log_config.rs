@@ -109,7 +109,7 @@ pub struct LogConfig {
     /// The largest segment that the size limits allow. A larger batch gets a segment of its own.
     pub(crate) segment_bytes_max: u32,
     /// The size up to which a derived `segment_bytes_max` may grow; 0 if it is not derived.
-    pub(super) grown_roll_bytes_max: u32,
+    pub(crate) grown_roll_bytes_max: u32,
     /// Whether a log that is synced often is filled with zeros ahead: unless `preallocate=false` is stated.
     pub(crate) fills_for_syncs: bool,
     /// `klog.append.mmap`.

@@ -159,7 +159,7 @@ const APPLICATION: &str = "klog.defaults=application";
 
 impl Machine {
     /// Appends one record with the present time and a value of `bytes`.
-    fn add(&self, log: &Log, key: impl ToString, bytes: usize) {
+    fn add(&self, log: &Log, key: impl std::fmt::Display, bytes: usize) {
         let now = self.clock.now().0;
         append(log, &[rec(now, &key.to_string(), &"v".repeat(bytes))]);
     }

@@ -22,7 +22,7 @@ fn size_bound(limit: u64, append_bytes: u64) -> u64 {
     limit + limit / 4 + MIB + append_bytes
 }
 
-fn tombstone(machine: &Machine, log: &Log, key: impl ToString) {
+fn tombstone(machine: &Machine, log: &Log, key: impl std::fmt::Display) {
     let record = rec(machine.clock.now().0, &key.to_string(), "");
     let record = Rec {
         value: None,
