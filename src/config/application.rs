@@ -105,6 +105,14 @@ impl LogConfig {
         Some(limit / 50 + (64 << 10))
     }
 
+    /// How many bytes of concurrent writes the bound of `retention.bytes` allows in one append.
+    pub(crate) fn group_bytes_max(&self) -> Option<u64> {
+        if !self.rules.retains_on_roll {
+            return None;
+        }
+        self.derived_roll_bytes().map(|roll_bytes| roll_bytes / 4)
+    }
+
     /// Whether a log of `size_bytes` needs retention before it fills another segment. See [`Self::derived_roll_bytes`].
     pub(crate) fn needs_retention_at(&self, size_bytes: u64) -> bool {
         match (self.retention_bytes, self.derived_roll_bytes()) {

@@ -253,8 +253,20 @@ impl Manager {
         })
     }
 
-    /// Stores writes together. One that is refused may owe that to the others, so it is then tried alone.
+    /// Stores the waiting writes in as few groups as the size limits of their logs allow.
     fn lead(&self, dir: &LogDir, mut all: Vec<QueuedItems>) {
+        while !all.is_empty() {
+            let later = all.split_off(group_len(&all));
+            for item in all.iter().flat_map(|queued| &queued.write) {
+                // The previous group may have rolled the log after this write was prepared.
+                item.part.log.retain_if_urgent();
+            }
+            self.store_group(dir, std::mem::replace(&mut all, later));
+        }
+    }
+
+    /// Stores writes together. One that is refused may owe that to the others, so it is then tried alone.
+    fn store_group(&self, dir: &LogDir, mut all: Vec<QueuedItems>) {
         let mut alone = Vec::new();
         while all.len() > 1 {
             match self.store_writes(dir, &mut all) {
@@ -305,6 +317,23 @@ impl Manager {
             })
         })
     }
+}
+
+/// How many of `all` can be stored together; at least one. No retention runs within a group, so it must be small beside a size limit.
+fn group_len(all: &[QueuedItems]) -> usize {
+    let (mut bytes, mut bytes_max) = (0, u64::MAX);
+    for (index, queued) in all.iter().enumerate() {
+        for item in appends(&queued.write) {
+            if let Some(allowed) = item.part.log.config().group_bytes_max() {
+                bytes += item.part.encoded().len() as u64;
+                bytes_max = bytes_max.min(allowed);
+            }
+        }
+        if bytes > bytes_max {
+            return index.max(1);
+        }
+    }
+    all.len()
 }
 
 fn appends(items: &[Item]) -> impl Iterator<Item = &Item> {

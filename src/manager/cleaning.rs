@@ -20,7 +20,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::io::Bell;
 use crate::io::thread::ThreadId;
 use crate::log::{Event, EventKind};
-use crate::sorted::SortedMap;
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::TopicPartition;
 
 /// The longest that a waiting thread sleeps before it checks its condition again.
@@ -45,6 +45,8 @@ pub(super) struct Cleaning {
     changed: Condvar,
     /// The threads that have a [`Work`] or a [`Paused`] of each log. Unlike the program's own pause, these end by themselves.
     users: Mutex<SortedMap<TopicPartition, Vec<ThreadId>>>,
+    /// The logs that a move has paused.
+    moving: Mutex<SortedSet<TopicPartition>>,
     /// The work that uses the headroom of each directory with a size limit.
     rewrites: Mutex<SortedMap<PathBuf, (ThreadId, Arc<Watch>)>>,
     /// The logs on which a pass failed, and why. The cleaner skips them until they are compacted explicitly.
@@ -64,6 +66,7 @@ impl Cleaning {
             states: Mutex::default(),
             changed: Condvar::new(),
             users: Mutex::default(),
+            moving: Mutex::default(),
             rewrites: Mutex::default(),
             uncleanable: Mutex::default(),
             throttle: ArcSwapOption::empty(),
@@ -196,16 +199,35 @@ impl Cleaning {
         Work::begin(self, &mut self.states.lock(), partition)
     }
 
-    /// As [`Self::begin_if_free`], but first aborts the work of another thread and waits for its end. Returns `None` if the log is
-    /// paused, for example by a move, because that may last for any time.
+    /// As [`Self::begin_if_free`], but first aborts the work of another thread, and waits for that and for brief pauses. Returns `None` if
+    /// the program or a move has paused the log, because that may last for any time.
     pub(super) fn begin_urgently<'a>(&'a self, partition: &'a TopicPartition) -> Option<Work<'a>> {
         let may_wait = !self.is_held_by_caller();
         let mut states = self.states.lock();
-        while may_wait && let Some(running) = states.running(partition) {
-            running.abort();
+        while may_wait && !states.is_free(partition) {
+            if let Some(running) = states.running(partition) {
+                running.abort();
+            } else if self.moving.lock().contains(partition)
+                || !self.users.lock().contains_key(partition)
+            {
+                return None;
+            }
             self.changed.wait_for(&mut states, WAIT);
         }
         Work::begin(self, &mut states, partition)
+    }
+
+    /// Runs the `work` of a move while the log's cleaning is paused.
+    pub(super) fn hold_for_move<T>(
+        &self,
+        partition: &TopicPartition,
+        work: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        let _paused = self.hold(partition)?;
+        self.moving.lock().insert(partition.clone());
+        let outcome = work();
+        self.moving.lock().remove(partition);
+        outcome
     }
 
     pub(super) fn pause(&self, partition: &TopicPartition) -> Result<()> {

@@ -168,13 +168,20 @@ impl Log {
     pub(super) fn prepare_append(&self) -> Result<()> {
         if self.needs_preparation() {
             self.prepare_first_append()?;
+            self.retain_if_urgent();
+        }
+        Ok(())
+    }
+
+    /// Runs the retention for which appends are waiting, or waits for the thread that does. The caller holds no lock of a log.
+    pub(crate) fn retain_if_urgent(&self) {
+        if self.needs_preparation() && !self.link.needs_rewind.load(Ordering::SeqCst) {
             let _one_at_a_time = self.link.gate.lock();
             if self.needs_preparation() {
                 self.notify_listener(|listener| listener.before_appends(self));
                 self.link.needs_preparation.store(false, Ordering::SeqCst);
             }
         }
-        Ok(())
     }
 
     /// Makes all appends wait for retention if the log has no space for another segment within its bound. A roll calls this under the

@@ -180,6 +180,9 @@ impl Log {
             let _ = self.remove_due(TimestampMs(i64::MAX));
             // The free space that the directory keeps for this log depends on its largest segment, which the swap may have changed.
             self.writer.lock().update_demand();
+        } else if self.config().rules.has_prompt_upkeep {
+            // The bound of `retention.bytes` likewise has space for the copy of only one group.
+            let _ = self.remove_due(self.local.clock().monotonic());
         }
         Ok(())
     }

@@ -59,8 +59,12 @@ impl Remover {
             // The next segment may be new and empty. Its file name is then the only remaining record of the log end offset, so that name
             // must be durable first.
             self.local.sync_dir()?;
-            // A backup would take an offset index without its `.log` for a lost segment, whereas a missing index is rebuilt.
-            for kind in [SegmentFileKind::OffsetIndex, SegmentFileKind::Log] {
+            // A backup would take an index without its `.log` for a lost segment, whereas a missing index is rebuilt.
+            for kind in [
+                SegmentFileKind::OffsetIndex,
+                SegmentFileKind::TimeIndex,
+                SegmentFileKind::Log,
+            ] {
                 remove_file_if_exists(self.local.fs(), &oldest.path(kind))?;
             }
             // This second sync makes the removal durable. Other processes no longer find the segment, so this process drops it too, even

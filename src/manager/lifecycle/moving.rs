@@ -90,7 +90,7 @@ impl Lifecycle {
         let mut proceed = || proceed().inspect_err(|_| was_interrupted.set(true));
         let mut moving = Move::new(log, &future);
         // Cleaning only one of the two logs would make them differ.
-        let moved = self.cleaning.hold(partition).and_then(|_paused| {
+        let moved = self.cleaning.hold_for_move(partition, || {
             copy_quarantine(self.context.fs(), &log.dir(), &future.dir())?;
             loop {
                 let caught_up = self.catch_up(&mut moving, &mut proceed);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use klog::io::Clock;
 use klog::log::{AppendOptions, Log, ProducerStamp};
-use klog::manager::{CleanOptions, Manager, Roll, WriteBatch};
+use klog::manager::{CleanOptions, Manager, Pass, Roll, WriteBatch};
 use klog::service::Background;
 use klog::types::{ProducerId, TimestampMs};
 
@@ -136,16 +136,57 @@ fn brief_runs_compact_at_their_close() {
 }
 
 #[test]
-fn retention_bytes_holds_for_atomic_writes() {
-    let machine = Machine::new();
-    let manager = machine.open(&format!("{APPLICATION} topic.t.retention.bytes={MIB}"));
-    let log = t0(&manager);
-    for _ in 0..300 {
-        let mut write = WriteBatch::new();
-        rec(NOW, "k", &"v".repeat(20_000)).push_to(write.append(&log));
-        manager.write(&mut write).unwrap();
-        assert!(disk_bytes(&machine) <= size_bound(MIB, 20_100));
+fn retention_bytes_holds_for_concurrent_atomic_writes_and_beside_explicit_retention() {
+    for is_atomic in [true, false] {
+        let machine = Machine::new();
+        let manager = machine.open(&format!("{APPLICATION} topic.t.retention.bytes={MIB}"));
+        let (log, mut logger) = (t0(&manager), Logger::of(&manager));
+        let write = || {
+            let record = rec(NOW, "k", &"v".repeat(200_000));
+            if is_atomic {
+                let mut write = WriteBatch::new();
+                record.push_to(write.append(&log));
+                manager.write(&mut write).unwrap();
+            } else {
+                append(&log, &[record]);
+            }
+            assert!(log.size_bytes() <= size_bound(MIB, 200_100));
+        };
+        std::thread::scope(|scope| {
+            let writers: Vec<_> = (0..16)
+                .map(|_| scope.spawn(|| (0..15).for_each(|_| write())))
+                .collect();
+            while !writers
+                .iter()
+                .all(std::thread::ScopedJoinHandle::is_finished)
+            {
+                manager.retain(&log, Pass::Apply).unwrap();
+                std::thread::sleep(std::time::Duration::from_micros(200));
+            }
+        });
+        assert_eq!(logger.all(), [""; 0]);
     }
+}
+
+#[test]
+fn retention_bytes_holds_on_the_disk_during_a_pass() {
+    const LIMIT: u64 = 5 * MIB;
+    let machine = Machine::new();
+    let manager = machine.open(&format!(
+        "{APPLICATION} topic.t.retention.bytes={LIMIT} topic.t.cleanup.policy=compact,delete"
+    ));
+    let log = t0(&manager);
+    (0..80).for_each(|n| machine.add(&log, n, 100_000));
+    machine.disk.record_moments();
+    manager
+        .clean(&log, &CleanOptions::default())
+        .unwrap()
+        .unwrap();
+    let moments = machine.disk.take_moments();
+    let used = moments
+        .iter()
+        .map(|disk| disk.disk_usage(Path::new("/a/t-0"), 4096));
+    assert!((LIMIT..=size_bound(LIMIT, 0)).contains(&used.max().unwrap()));
 }
 
 #[test]
