@@ -168,7 +168,10 @@ impl Manager {
         to: &Path,
         go_on: impl FnMut() -> Result<()>,
     ) -> Result<()> {
-        self.sweep().after(self.lifecycle.move_log(log, to, go_on))
+        let moved = self.lifecycle.move_log(log, to, go_on);
+        // Retention has skipped the log meanwhile.
+        log.check_size(&log.config());
+        self.sweep().after(moved)
     }
 
     /// Takes a partition over from another manager, for the broker that has its topic. The broker's empty log is replaced by
@@ -515,7 +518,12 @@ impl Manager {
 
     /// Ends one pause. INVALID_ARGUMENT if there is none.
     pub fn resume_cleaning(&self, partition: &TopicPartition) -> Result<()> {
-        self.cleaning.resume(partition)
+        self.cleaning.resume(partition)?;
+        // Retention has skipped the log meanwhile.
+        if let Ok(log) = self.log(partition) {
+            log.check_size(&log.config());
+        }
+        Ok(())
     }
 
     /// The progress of the pass that is running on a log.

@@ -303,7 +303,7 @@ impl Log {
             );
             let unflushed = writer.end() - self.recovery_point();
             if let Ok(Attempt::Again { is_roll: true, .. }) = attempt {
-                self.check_size_at_roll(config);
+                self.check_size(config);
             }
             drop(writer);
             let error = match attempt {

@@ -276,7 +276,7 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
             if let Some(Attempt::Again { step, is_roll }) = step.map_err(|e| share.refusal(e))? {
                 writes[share.last.0][share.last.1].has_rolled |= is_roll;
                 if is_roll {
-                    share.log.check_size_at_roll(&share.log.local.config());
+                    share.log.check_size(&share.log.local.config());
                 }
                 steps.push((share.log, share.last, step));
             }

@@ -187,7 +187,7 @@ impl Log {
     /// Makes all appends wait for retention if the log has no space for another segment within its bound. A roll calls this under the
     /// append lock, or other threads would fill the new segment first.
     #[cold]
-    pub(super) fn check_size_at_roll(&self, config: &LogConfig) {
+    pub(crate) fn check_size(&self, config: &LogConfig) {
         if config.rules.retains_on_roll && config.needs_retention_at(self.size_bytes()) {
             self.link.needs_preparation.store(true, Ordering::SeqCst);
         }

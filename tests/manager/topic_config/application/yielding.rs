@@ -149,6 +149,6 @@ fn the_size_bound_yields_to_paused_cleaning() {
     assert_eq!(left(&log), 50);
     logger.assert_once(&["despite retention.bytes", "paused"]);
     manager.resume_cleaning(log.partition()).unwrap();
-    (0..4).for_each(|_| machine.add(&log, "k", 100_000));
+    machine.add(&log, "k", 1);
     assert!(left(&log) < 23);
 }
