@@ -179,6 +179,22 @@ impl Topics {
         }
         self.warn_about_limits(log);
         self.warn_about_losses(log);
+        self.warn_about_copy(log);
+    }
+
+    /// The copy of an interrupted move stays so that the move can resume, and no retention reaches it.
+    fn warn_about_copy(&self, log: &Log) {
+        if let Some(future) = self.registry.future(log.partition())
+            && log.config().rules.has_prompt_upkeep
+        {
+            let text = format!(
+                "an interrupted move has left {} bytes in {}, to which no limit applies; move the log again, or to its own directory to \
+                 delete them",
+                future.size_bytes(),
+                future.dir().display()
+            );
+            self.warn_once(log.partition(), &text);
+        }
     }
 
     /// The load report lists lost segments too, but not as a warning.

@@ -121,6 +121,18 @@ fn a_held_log_has_few_segments_and_then_returns_to_its_bound() {
 }
 
 #[test]
+fn the_copy_of_an_interrupted_move_is_named() {
+    let machine = Machine::with_topic(APPLICATION);
+    let manager = machine.open("");
+    let stop = || Err(klog::Error::new(ErrorKind::Cancelled, "stop"));
+    manager
+        .move_log(&t0(&manager), "/b".as_ref(), stop)
+        .unwrap_err();
+    manager.close().unwrap();
+    Logger::of(&machine.open("")).assert_once(&["interrupted move", "/b/t-0."]);
+}
+
+#[test]
 fn klog_on_full_decides_about_unconsumed_records() {
     let config =
         format!("{APPLICATION} topic.t.retention.bytes={MIB} topic.t.klog.retention.groups=mail");
