@@ -54,6 +54,9 @@ impl TopicOverrides {
         values.set(&SEGMENT_BYTES.def, Value::Int(104_857_600));
         // Commits roll the log when they compact it. Rolling by time would give each rare commit a segment.
         values.set(&SEGMENT_MS.def, Value::Long(i64::MAX));
-        Self { values, text: None }
+        Self {
+            values,
+            ..Self::default()
+        }
     }
 }

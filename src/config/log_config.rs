@@ -22,16 +22,22 @@ pub struct TopicDefaults(pub(super) Values);
 
 /// The overrides of one topic, each checked on its own. [`Default`] is the empty set, which still says that the topic
 /// was given a configuration (manager.md 2.2).
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct TopicOverrides {
     pub(super) values: Values,
-    /// The set that they came from, if it has warnings. The manager reports those, or refuses the overrides.
-    pub(super) text: Option<Arc<ConfigSet>>,
+    pub(super) origin: Origin,
 }
 
-impl PartialEq for TopicOverrides {
-    fn eq(&self, other: &Self) -> bool {
-        self.values == other.values
+/// The set that overrides came from, if it has warnings. The manager reports those, or refuses the overrides.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Origin {
+    pub(super) set: Option<Arc<ConfigSet>>,
+}
+
+/// Overrides with the same values are equal, whatever their origin.
+impl PartialEq for Origin {
+    fn eq(&self, _: &Self) -> bool {
+        true
     }
 }
 
@@ -130,13 +136,13 @@ impl Default for LogConfig {
 
 impl TopicOverrides {
     pub(crate) fn warnings(&self) -> &[ConfigWarning] {
-        self.text.as_ref().map_or(&[], |text| text.warnings())
+        self.origin.set.as_ref().map_or(&[], |set| set.warnings())
     }
 
     /// Whether their text had a line that was not applied.
     pub(crate) fn has_skipped_lines(&self) -> bool {
-        let text = self.text.as_ref();
-        text.is_some_and(|text| !text.skipped.is_empty())
+        let set = self.origin.set.as_ref();
+        set.is_some_and(|set| !set.skipped.is_empty())
     }
 
     /// The keys that the topic overrides, by name.

@@ -104,9 +104,9 @@ impl Resolved {
 
     /// The overrides that a program has passed for `topic`, as this manager reads them. See `text_faults.rs`.
     pub(crate) fn accept(&self, topic: &str, passed: &TopicOverrides) -> Result<TopicOverrides> {
-        match &passed.text {
-            Some(text) if self.broker.is_application() => {
-                let strict = text.strict();
+        match &passed.origin.set {
+            Some(set) if self.broker.is_application() => {
+                let strict = set.strict();
                 strict
                     .map_err(|e| e.context(format_args!("topic {topic}")))?
                     .topic_overrides()

@@ -13,7 +13,7 @@ use super::broker_keys::DEFAULTS;
 use super::choices::Defaults;
 use super::effective::Purpose;
 use super::key::{KeyDef, Scope};
-use super::log_config::TopicOverrides;
+use super::log_config::{Origin, TopicOverrides};
 use super::other_keys::{OldKey, find_old_key, is_cluster_key};
 use super::properties::{Property, parse_properties};
 use super::suggest::advice;
@@ -269,7 +269,9 @@ impl ConfigSet {
         self.expect_scope(Scope::Topic)?;
         Ok(TopicOverrides {
             values: self.values.clone(),
-            text: (!self.warnings.is_empty()).then(|| Arc::new(self.clone())),
+            origin: Origin {
+                set: (!self.warnings.is_empty()).then(|| Arc::new(self.clone())),
+            },
         })
     }
 
