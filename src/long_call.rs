@@ -9,13 +9,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
-use parking_lot::Mutex;
-
 use crate::backup::BackupOptions;
 use crate::config::ConfigSet;
 use crate::error::{Error, ErrorKind, Result};
 use crate::inspect::verify::{Severity, verify};
 use crate::inspect::{Selection, check_level, ensure_is_dir};
+use crate::io::sync::Mutex;
 use crate::io::{
     Bell, Deadline, EntryKind, FileOperation, FileSystem, FileWatch, WatchedFs, thread,
 };

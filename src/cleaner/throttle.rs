@@ -7,9 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use crate::error::Result;
+use crate::io::sync::Mutex;
 use crate::io::{Clock, Stopwatch, thread};
 
 /// A pass that was slower than the rate gets credit for at most this much of the unused time. It is Kafka's check interval.

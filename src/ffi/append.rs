@@ -2,8 +2,6 @@
 
 use std::ffi::c_void;
 
-use parking_lot::Mutex;
-
 use super::args::{
     array, array_mut, bytes, check_flags, check_int_len, check_output, check_required,
     check_reserved, copy_growable, read_input, size,
@@ -21,6 +19,7 @@ use crate::format::codec::Codec;
 use crate::format::packed::PackedReader;
 use crate::format::record::Header;
 use crate::io::fork::PerProcess;
+use crate::io::sync::Mutex;
 use crate::log::{
     AppendContext, AppendOptions, AppendResult, Blocking, LeaderEpochRule, Origin, ProducerStamp,
     TxnMarker, WriteDurability,

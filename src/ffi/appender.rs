@@ -4,8 +4,6 @@ use std::ffi::c_void;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use super::append::{give_result, push_packed, push_records};
 use super::args::{
     array, bytes, check_flags, check_output, check_required, check_reserved, read_input, size,
@@ -23,6 +21,7 @@ use super::types::{
 use crate::error::{Error, Result};
 use crate::format::packed::PackedReader;
 use crate::io::Deadline;
+use crate::io::sync::Mutex;
 use crate::service::{Appender, AppenderOptions, AppenderThread, Leftover, Ticket, WeakAppender};
 
 /// The appenders of a manager, and their thread, which the first one starts if the program wants library threads.

@@ -5,13 +5,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use parking_lot::Mutex;
-
 use super::constants::KLOG_CLOSE_ABANDON;
 use super::guard::Call;
 use super::handles::{self, Kind, OpenManager, Removed};
 use super::types::klog_manager;
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::io::{Bell, Deadline, thread};
 
 /// A close that runs, or has ended.

@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use arc_swap::{ArcSwapOption, Guard};
 use once_cell::race::OnceBox;
 use once_cell::sync::OnceCell;
-use parking_lot::Mutex;
 
 use super::appender::Appending;
 use super::guard::Call;
@@ -24,6 +23,7 @@ use super::write::OpenWriteBatch;
 use crate::config::ConfigSet;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::fork::{PerProcess, forks};
+use crate::io::sync::Mutex;
 use crate::log::{Cursor, Log, View};
 use crate::log_table::Table;
 use crate::long_call::Job;
@@ -95,7 +95,7 @@ pub(crate) struct OpenManager {
     /// The clock with KLOG_OPEN_MANUAL_CLOCK. klog_tick sets it.
     pub(crate) clock: Option<Arc<crate::io::ManualClock>>,
     /// The thread that runs tasks, if one was wanted; gone once the manager is closed.
-    pub(crate) background: parking_lot::Mutex<Option<crate::service::Background>>,
+    pub(crate) background: crate::io::sync::Mutex<Option<crate::service::Background>>,
     pub(crate) _printer: Option<crate::service::WarningPrinter>,
     /// What appends for appenders that nobody waits for.
     pub(crate) appending: Arc<Appending>,

@@ -152,7 +152,7 @@ fn open(options: &klog_manager_options) -> Result<OpenManager> {
         appending: Appending::new(has_thread, Arc::clone(&poison)),
         poison,
         clock,
-        background: parking_lot::Mutex::new(background.transpose()?),
+        background: crate::io::sync::Mutex::new(background.transpose()?),
         closing: OnceCell::new(),
     })
 }

@@ -4,8 +4,6 @@ use std::ffi::c_char;
 use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::args::{check_output, check_required, copy_growable, give_array, give_text, path};
 use super::constants::*;
 use super::guard::{Call, guard};
@@ -16,6 +14,7 @@ use super::types::{
 };
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::fork::PerProcess;
+use crate::io::sync::Mutex;
 use crate::log::{Log, escape};
 use crate::manager::{DirOpening, LogOpening, OpenProgress};
 use crate::service::metrics::{self, METRICS, MetricKind};

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use once_cell::race::OnceBox;
-use parking_lot::{Condvar, Mutex};
 
 use super::args::text;
 use super::guard::guard;
 use super::handles::{self, Access};
 use super::types::{klog_log, klog_status};
 use crate::error::{Error, Result};
+use crate::io::sync::{Condvar, Mutex};
 use crate::io::{FileOperation, FileSystem, FileWatch, WatchedFs};
 
 /// What is to happen to operations on files.

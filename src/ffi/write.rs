@@ -4,8 +4,6 @@ use std::ffi::{c_char, c_void};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
-
 use super::append::{give_result, push_packed, push_records};
 use super::args::{array, bytes, check_output, check_required, text};
 use super::config::put_handle;
@@ -18,6 +16,7 @@ use super::types::{
 };
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::packed::PackedReader;
+use crate::io::sync::Mutex;
 use crate::log::Log;
 use crate::manager::{Manager, WriteBatch};
 use crate::types::Offset;

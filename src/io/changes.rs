@@ -9,11 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
-
 use super::fork::{PerProcess, forks};
 use super::platform::{Notice, Notifier};
 use super::{Bell, Deadline, FileIdentity, FileSystem, Heard, RealFs};
+use crate::io::sync::{Mutex, MutexGuard};
 use crate::sorted::{SortedMap, SortedSet};
 
 /// How long the absence of notices is trusted. There is none when a higher directory is renamed, for example.

@@ -10,10 +10,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use parking_lot::Mutex;
-
 use super::fork::PerProcess;
 use super::platform::{O_LARGEFILE, O_PATH, is_standard_closed};
+use crate::io::sync::Mutex;
 
 /// Held while placeholders occupy the standard descriptors.
 static PLACEHOLDERS: PerProcess<Mutex<()>> = PerProcess::new();

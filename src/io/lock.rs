@@ -11,14 +11,13 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use parking_lot::Mutex;
-
 use super::descriptor::{self, Counted};
 use super::fork::{ParentOnlyFile, PerProcess};
 use super::platform::LOCKS_CARRY_PID;
 use super::real::identity_of;
 use super::{FileIdentity, FileLock, owner, parent_of, space};
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 
 /// The lock file of a log directory.
 const GUARDED: &str = ".lock";

@@ -38,6 +38,7 @@ pub mod sim;
 pub(crate) mod socket;
 mod space;
 mod stream;
+pub(crate) mod sync;
 pub mod thread;
 mod unmapped;
 mod wait_fd;

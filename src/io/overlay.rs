@@ -10,13 +10,12 @@ use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::{Mutex, RwLock};
-
 use super::{
     Clock, DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, OpenMode, PinMemory,
     PinnedBytes, Stat, SystemClock,
 };
 use crate::error::{Error, Result};
+use crate::io::sync::{Mutex, RwLock};
 use crate::sorted::SortedMap;
 use crate::types::{TimestampMs, to_usize};
 

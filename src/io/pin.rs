@@ -8,11 +8,10 @@ use std::fmt;
 use std::ops::{Deref, Range};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
-use parking_lot::Mutex;
-
 use super::fork::PerProcess;
 use super::{File, FileIdentity};
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::sorted::SortedMap;
 use crate::types::to_usize;
 

@@ -19,10 +19,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use parking_lot::{Mutex, MutexGuard};
 
 use super::{DirEntry, File, FileIdentity, FileLock, FileSystem, OpenMode, Stat};
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::{Mutex, MutexGuard};
 use crate::types::TimestampMs;
 
 pub(crate) use evict::BorrowingWrites;

@@ -11,8 +11,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use parking_lot::Mutex;
-
 use super::mapping::Permit;
 use super::pin::{self, Pin, PinMemory, PinnedBytes};
 use super::revoked::RevokedInChild;
@@ -22,6 +20,7 @@ use super::{
     Stat, Volume, allocate_by_writing, descriptor, lock, owner, platform,
 };
 use crate::error::{Error, Result};
+use crate::io::sync::Mutex;
 use crate::types::{TimestampMs, to_usize};
 
 /// The operating system's file system.

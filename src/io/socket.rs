@@ -10,13 +10,12 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use super::descriptor::{self, Counted};
 use super::fork::ParentOnlyFile;
 use super::platform::{POLL_REPORTS_HANG_UP, SHUTDOWN_DISCARDS, checked};
 use super::{Deadline, parent_of};
 use crate::error::{Error, Result};
+use crate::io::sync::Mutex;
 
 /// The longest path that the address of a socket holds on every platform.
 const PATH_BYTES_MAX: usize = 103;

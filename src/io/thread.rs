@@ -2,12 +2,11 @@
 //! reach its own threads only. Implements c-abi.md.
 
 use std::sync::PoisonError;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{Builder, JoinHandle, ScopedJoinHandle};
 
-use parking_lot::Mutex;
-
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::sorted::OrderBy;
 
 const STACK_BYTES: usize = 512 * 1024;
@@ -57,33 +56,32 @@ pub fn with_signals_blocked<T>(work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// What one idle thread sleeps on for long. A [`Bell`](super::Bell) would hold two descriptors on macOS, and `parking_lot` lists its
-/// sleepers in a global table, which a forked child inherits.
+/// What one thread sleeps on. A [`Bell`](super::Bell) would hold two descriptors on macOS.
 #[derive(Debug, Default)]
 pub(crate) struct Permit {
-    is_given: std::sync::Mutex<bool>,
+    /// Atomic, because the thread sanitizer does not see a contended standard mutex.
+    is_given: AtomicBool,
+    /// Held by the sleeper from its check of `is_given` until it sleeps.
+    checking: std::sync::Mutex<()>,
     given: std::sync::Condvar,
 }
 
 impl Permit {
     pub(crate) fn give(&self) {
-        *self.is_given.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        self.is_given.store(true, Ordering::SeqCst);
+        drop(self.checking.lock());
         self.given.notify_one();
     }
 
-    /// Waits until it has been given, or the deadline passes.
-    pub(crate) fn take(&self, deadline: super::Deadline) {
-        let is_given = self.is_given.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_missing = |is_given: &mut bool| !*is_given;
-        let mut is_given = match deadline.left() {
-            Some(left) => {
-                let woken = self.given.wait_timeout_while(is_given, left, is_missing);
-                woken.unwrap_or_else(PoisonError::into_inner).0
-            }
-            None => (self.given.wait_while(is_given, is_missing))
-                .unwrap_or_else(PoisonError::into_inner),
-        };
-        *is_given = false;
+    /// Waits until it has been given. Returns false if the deadline passes first.
+    pub(crate) fn take(&self, deadline: super::Deadline) -> bool {
+        let checking = self.checking.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_missing = |(): &mut ()| !self.is_given.load(Ordering::SeqCst);
+        match deadline.left() {
+            Some(left) => drop(self.given.wait_timeout_while(checking, left, is_missing)),
+            None => drop(self.given.wait_while(checking, is_missing)),
+        }
+        self.is_given.swap(false, Ordering::SeqCst)
     }
 }
 

@@ -3,8 +3,6 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::follow::{Follower, Lane};
 use super::gaps::{self, GAP_ENTRIES_MIN, Gaps, STORED_GAPS_MAX};
 use super::merge::Merged;
@@ -15,6 +13,7 @@ use super::write::RunWriter;
 use super::{Direction, Fault, Outcome, has_all_records, proof};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::key_index::{Footer, Gap, Locator, Proof, offset_of, stem_of};
+use crate::io::sync::Mutex;
 use crate::log_table::SpareCursors;
 use crate::sorted::SortedSet;
 use crate::types::{Offset, to_usize};

@@ -6,8 +6,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
 
-use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
-
 use super::build::Builder;
 use super::follow::Lane;
 use super::gaps::STORED_GAPS_MAX;
@@ -16,6 +14,7 @@ use super::state::State;
 use super::{Fault, Outcome};
 use crate::error::Result;
 use crate::format::key_index::{Gap, RunId};
+use crate::io::sync::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use crate::log::Version;
 use crate::log_table::SpareCursors;
 use crate::sorted::SortedSet;

@@ -8,12 +8,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
 
-use parking_lot::Mutex;
-
 use super::local::LocalLog;
 use super::published::Version;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::key_index::{DIR, RunId};
+use crate::io::sync::Mutex;
 use crate::io::{DirEntry, EntryKind, File, FileSystem, OpenMode, remove_file_if_exists};
 use crate::sorted::OrderBy;
 use crate::types::TimestampMs;

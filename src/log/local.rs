@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
-use parking_lot::Mutex;
 
 use super::dir::spill::{self, SpillFs};
 use super::dir::{DirHealth, Event, EventKind, Shared};
@@ -17,6 +16,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::commit_identity::LogIdentity;
 use crate::format::partition_metadata;
 use crate::format::uuid::Uuid;
+use crate::io::sync::Mutex;
 use crate::io::{Clock, FileSystem, replace_file};
 use crate::types::{Offset, TopicPartition};
 

@@ -6,11 +6,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use crate::config::LogConfig;
 use crate::error::Result;
 use crate::io::FileSystem;
+use crate::io::sync::Mutex;
 use crate::segment::{Segment, SegmentOptions, SegmentWriter};
 use crate::sorted::SortedMap;
 use crate::types::{Offset, TimestampMs};

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
+use crate::io::sync::Mutex;
 use crate::log::{ControlRecords, Cursor, CursorOptions, Log};
 use crate::types::Offset;
 

@@ -5,11 +5,10 @@
 
 use std::sync::{Arc, Weak};
 
-use parking_lot::RwLock;
-
 use super::TableRecord;
 use crate::format::batch::{Batch, BatchHeader};
 use crate::format::pieces::{self, Piece};
+use crate::io::sync::RwLock;
 use crate::log::{Log, Version};
 use crate::segment::Segment;
 use crate::sorted::SortedMap;

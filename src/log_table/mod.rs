@@ -20,9 +20,8 @@ mod state;
 use std::fmt;
 use std::sync::Arc;
 
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
-
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use crate::log::{Cursor, Log, Version};
 
 pub(crate) use condition::{Expected, KeyCondition, KeyLookup, KeyState, LatestRecord};

@@ -6,14 +6,13 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::cursors::SpareCursors;
 use super::index::{Entry, Hash, Hasher, Index};
 use super::large::LargeBatches;
 use super::source::Source;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::control;
+use crate::io::sync::Mutex;
 use crate::log::{Cursor, Log, RecordSlice, Version};
 use crate::sorted::{OrderBy, SortedMap};
 use crate::types::{Offset, ProducerId};

@@ -9,7 +9,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use parking_lot::{Condvar, Mutex};
 
 use super::context::Context;
 use crate::cleaner::state::States;
@@ -18,6 +17,7 @@ use crate::cleaner::watch::{Progress, Watch};
 use crate::config::BrokerConfig;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Bell;
+use crate::io::sync::{Condvar, Mutex};
 use crate::io::thread::ThreadId;
 use crate::log::{Event, EventKind};
 use crate::sorted::{SortedMap, SortedSet};
@@ -64,7 +64,7 @@ impl Cleaning {
         let cleaning = Self {
             context: Arc::clone(context),
             states: Mutex::default(),
-            changed: Condvar::new(),
+            changed: Condvar::default(),
             users: Mutex::default(),
             moving: Mutex::default(),
             rewrites: Mutex::default(),

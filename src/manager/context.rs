@@ -4,11 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
-
 use super::for_store::rules::strict_recovery;
 use super::{HighWatermarks, ManagerOptions, Task};
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::io::{Clock, FileSystem, PooledFs, ReadOnlyFs, SpaceFs, UnlinkWatch, default_max_open};
 use crate::log::{
     CorruptionRules, Custody, Event, EventKind, LoadNotes, LoadOptions, Log, LogPlace, Monitor,

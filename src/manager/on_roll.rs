@@ -12,8 +12,6 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use parking_lot::Mutex;
-
 use super::Task;
 use super::cleaning::{Cleaning, Work};
 use super::context::Context;
@@ -23,6 +21,7 @@ use super::unattended::Unattended;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::io::Rank;
+use crate::io::sync::Mutex;
 use crate::log::{Event, EventKind, Log, LogListener, Need};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{TimestampMs, TopicPartition};

@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
-
+use crate::io::sync::Mutex;
 use crate::sorted::SortedMap;
 use crate::types::TopicPartition;
 

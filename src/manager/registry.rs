@@ -8,11 +8,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
-
 use super::context::Context;
 use super::{FailedLog, Role};
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::{Mutex, RwLock, RwLockWriteGuard};
 use crate::log::{Log, LogCounts};
 use crate::log_table::Catalog;
 use crate::sorted::{SortedMap, SortedSet};

@@ -2,9 +2,8 @@
 
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
-use parking_lot::Mutex;
-
 use crate::config::BrokerConfig;
+use crate::io::sync::Mutex;
 use crate::types::TimestampMs;
 
 /// Something that is done from time to time.

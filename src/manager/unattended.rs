@@ -5,11 +5,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use parking_lot::Mutex;
-
 use super::context::Context;
 use super::obstacles::{self, COMPACTED_SLACK_BYTES, Cause, Obstacle};
 use crate::config::{Purpose, Resolved};
+use crate::io::sync::Mutex;
 use crate::log::{Event, EventKind, Log};
 use crate::sorted::SortedSet;
 use crate::types::{Offset, TimestampMs, TopicPartition};

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::log::FlushGroup;
 
 /// The write, and its outcome unless the leader has panicked.

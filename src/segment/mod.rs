@@ -41,11 +41,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use parking_lot::Mutex;
 
 use crate::error::Result;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::txn_index::AbortedTxn;
+use crate::io::sync::Mutex;
 use crate::io::{File, FileSystem, remove_file_if_exists};
 use crate::types::{Offset, TimestampMs};
 

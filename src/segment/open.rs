@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64};
 
 use arc_swap::ArcSwap;
 use once_cell::sync::OnceCell;
-use parking_lot::Mutex;
 
 use super::index::{ClosedIndexes, GrowingIndexes, IndexView, Indexes, TimeSlot};
 use super::index_file::IndexFile;
@@ -25,6 +24,7 @@ use crate::format::batch::BatchHeader;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::offset_index::{self, OffsetEntry};
 use crate::format::time_index::{self, TimeEntry};
+use crate::io::sync::Mutex;
 use crate::io::{BorrowingWrites, File, FileSystem, OpenMode};
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, to_usize};
 

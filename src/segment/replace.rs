@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use parking_lot::Mutex;
 
 use super::Segment;
 use crate::error::{Error, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
+use crate::io::sync::Mutex;
 use crate::io::{File, OpenMode};
 
 /// The number of bytes that are copied at a time.

@@ -6,9 +6,8 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::io::{Bell, Deadline, Heard, thread};
 use crate::log::Log;
 use crate::manager::Manager;

@@ -9,11 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use super::patience::{Look, Patience, wait_for};
 use super::sleepers::Sleepers;
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::io::{Deadline, EventFd};
 use crate::log::{Event, EventKind, EventListener, Monitor};
 use crate::manager::Manager;

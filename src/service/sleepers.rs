@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use parking_lot::Mutex;
-
+use crate::io::sync::Mutex;
 use crate::log::Wake;
 use crate::sorted::SortedMap;
 

@@ -3,10 +3,9 @@
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use super::patience::{Look, Patience, wait_for};
 use crate::error::Result;
+use crate::io::sync::Mutex;
 use crate::io::{Bell, Deadline, Stopwatch, thread};
 use crate::log::{Condition, Log, WaitKind, Wake};
 use crate::sorted::OrderBy;

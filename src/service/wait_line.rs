@@ -6,11 +6,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-use parking_lot::Mutex;
-
 use super::Patience;
 use crate::error::Result;
 use crate::io::Bell;
+use crate::io::sync::Mutex;
 use crate::log::Wake;
 
 #[derive(Debug, Default)]

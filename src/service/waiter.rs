@@ -13,13 +13,12 @@ use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use super::patience::{Ending, Look, Patience, wait_for};
 use super::sleepers::Sleepers;
 use super::space::{NEVER, SpaceWait, SpaceWaits};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::changes::{self, AsOf};
+use crate::io::sync::Mutex;
 use crate::io::{Bell, Deadline, Stopwatch, WaitFd, thread};
 use crate::log::{Condition, Enlisted, Event, EventListener, Log, Monitor, Wake, Watch};
 use crate::manager::Manager;

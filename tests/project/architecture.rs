@@ -278,6 +278,24 @@ fn unsafe_is_only_where_the_system_and_c_begin() {
     }
 }
 
+/// A forked child can hang on a lock of that crate. The command does not fork.
+#[test]
+fn the_library_uses_parking_lot_only_through_its_own_locks() {
+    let locks = source_root().join("io/sync");
+    for source in sources() {
+        if source.layer == "bin" || source.path.starts_with(&locks) {
+            continue;
+        }
+        for (number, line) in source.code() {
+            assert!(
+                !line.contains("parking_lot"),
+                "{}: use io::sync",
+                source.at(number)
+            );
+        }
+    }
+}
+
 #[test]
 fn formats_and_state_machines_do_no_io_and_hold_no_lock() {
     let words = [

@@ -2,8 +2,6 @@
 
 use std::ffi::{c_char, c_void};
 
-use parking_lot::Mutex;
-
 use super::{records, waiting, with_store};
 use crate::error::Result;
 use crate::ffi::args;
@@ -12,6 +10,7 @@ use crate::ffi::constants::*;
 use crate::ffi::guard::guard;
 use crate::ffi::handles::{self, Kind};
 use crate::ffi::types::*;
+use crate::io::sync::Mutex;
 use crate::store::Transaction;
 
 pub(super) fn with_txn<T>(

@@ -8,12 +8,11 @@ use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::changed;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::roll_marker;
+use crate::io::sync::Mutex;
 use crate::io::{
     DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, OpenMode, Permissions, Stat,
     default_max_open,

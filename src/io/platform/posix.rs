@@ -8,12 +8,11 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 
-use parking_lot::Mutex;
-
 use super::creation_error;
 use crate::error::Result;
 use crate::io::descriptor::{Counted, above_standard};
 use crate::io::fork::{forks, watch_forks};
+use crate::io::sync::Mutex;
 use crate::io::{Deadline, thread};
 
 pub(crate) use super::posix_futex::Futex;

@@ -10,14 +10,13 @@ use std::sync::atomic::{AtomicI32, AtomicPtr, AtomicU32, AtomicUsize, Ordering::
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use super::os::errno_location;
 use super::posix::socket_pair;
 use crate::io::Deadline;
 use crate::io::descriptor::Counted;
 use crate::io::fork::PerProcess;
 use crate::io::real::descriptor_limit;
+use crate::io::sync::Mutex;
 
 /// The resolution of poll's timeout.
 const TICK: Duration = Duration::from_millis(1);

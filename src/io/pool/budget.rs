@@ -5,12 +5,11 @@
 
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
-
 use super::Pool;
 use super::evict::{self, Closable};
 use crate::io::descriptor::open_file_count;
 use crate::io::fork::PerProcess;
+use crate::io::sync::Mutex;
 
 /// The pools whose files are descriptors.
 static POOLS: PerProcess<Mutex<Vec<Weak<Pool>>>> = PerProcess::new();

@@ -13,9 +13,8 @@ use std::fmt;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use parking_lot::MutexGuard;
-
 use super::{Slot, State};
+use crate::io::sync::MutexGuard;
 
 /// One eviction in this many considers the oldest dirty file, so that idle partitions give up their descriptors.
 const AGING_PERIOD: u64 = 4;

@@ -2,9 +2,8 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use parking_lot::RwLock;
-
 use crate::error::Result;
+use crate::io::sync::RwLock;
 use crate::io::{File, Mapping};
 use crate::types::to_usize;
 

@@ -21,12 +21,11 @@ use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::{
     DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, Stat,
 };
 use crate::error::{Error, Result};
+use crate::io::sync::Mutex;
 use crate::types::{TimestampMs, to_usize};
 use disk::{Disk, Ino};
 

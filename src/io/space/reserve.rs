@@ -6,10 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::SeqCst};
 
-use parking_lot::{Mutex, MutexGuard};
-
 use super::{Volume, inodes, is_on_xfs};
 use crate::error::{Error, Result};
+use crate::io::sync::{Mutex, MutexGuard};
 use crate::io::{FileSystem, OpenMode};
 
 /// Its name in the log directory.

@@ -4,9 +4,8 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
-
 use crate::io::Bell;
+use crate::io::sync::Mutex;
 
 thread_local! {
     static IS_MUTED: Cell<bool> = const { Cell::new(false) };

@@ -28,7 +28,7 @@ pub struct Frozen<'l> {
     _flush: FlushGuard<'l>,
     /// The lock of the log's *manifest*, the file that lists its segments. It keeps other threads from writing that file while the
     /// directory is renamed. The value inside the lock is not used here.
-    _manifest: parking_lot::MutexGuard<'l, Option<Offset>>,
+    _manifest: crate::io::sync::MutexGuard<'l, Option<Offset>>,
 }
 
 impl Log {

@@ -11,12 +11,11 @@ use std::fmt::Debug;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::Mutex;
-
 use super::space::{Need, Refused};
 use crate::config::LogConfig;
 use crate::error::{Error, Result};
 use crate::format::commit_identity::LogIdentity;
+use crate::io::sync::Mutex;
 use crate::io::{Rank, Request};
 use crate::log::{Event, EventKind, Log, LogPlace, Stored, identity};
 use crate::types::Offset;

@@ -7,11 +7,10 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
-
 use super::DirHealth;
 use crate::error::{ErrorKind, Result};
 use crate::format::checkpoint::{self, Offsets};
+use crate::io::sync::Mutex;
 use crate::io::{FileSystem, read_file, replace_file, replace_file_unnamed};
 use crate::sorted::SortedMap;
 

@@ -15,9 +15,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
-
 use crate::error::{Error, ErrorKind};
+use crate::io::sync::Mutex;
 use crate::log::report::{Finding, FindingKind, escape};
 use crate::types::{Offset, TimestampMs, TopicPartition};
 

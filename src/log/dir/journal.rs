@@ -14,12 +14,11 @@
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
-use parking_lot::MutexGuard;
-
 use super::DirHealth;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::journal::{self, ALIGNMENT, ENTRIES_AT, FILE};
 use crate::format::uuid::Uuid;
+use crate::io::sync::MutexGuard;
 use crate::io::{
     File, FileLock, FileSystem, OpenMode, Pages, Request, exists, remove_file_if_exists,
     write_zeros,

@@ -17,11 +17,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use once_cell::race::OnceBox;
-use parking_lot::Mutex;
 
 use super::corruption_rules::{CorruptionRules, Custody};
 use crate::config::{BrokerConfig, DirRules};
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::io::{Bell, Clock, FileLock, FileSystem, Space, Spaces, SystemClock};
 use crate::types::TimestampMs;
 

@@ -1,8 +1,7 @@
 //! Schedules the removal of `.deleted` files for all logs of a manager. The manager asks here which logs have files due, so that it
 //! need not visit every log.
 
-use parking_lot::Mutex;
-
+use crate::io::sync::Mutex;
 use crate::sorted::SortedSet;
 use crate::types::{TimestampMs, TopicPartition};
 

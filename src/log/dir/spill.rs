@@ -16,12 +16,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
-
 use super::DirHealth;
 use crate::error::Result;
 use crate::format::epoch_checkpoint;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
+use crate::io::sync::Mutex;
 use crate::io::{
     DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, OpenMode, Spaces, Stat,
     remove_file_if_exists, replace_file,

@@ -10,10 +10,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
-
 use crate::config::BrokerConfig;
 use crate::io::Bell;
+use crate::io::sync::Mutex;
 use crate::sorted::SortedSet;
 use crate::types::{TimestampMs, TopicPartition};
 

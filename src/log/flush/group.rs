@@ -6,8 +6,7 @@
 
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
-
+use crate::io::sync::{Mutex, MutexGuard};
 use crate::io::{Bell, Deadline, Stopwatch};
 
 /// The longest time to wait for other threads. After a slow sync, they may never come back.

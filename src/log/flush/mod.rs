@@ -19,8 +19,6 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
-use parking_lot::{Mutex, MutexGuard};
-
 use super::dir::spill;
 use super::local::LocalLog;
 use super::lock_order::{Held, Level};
@@ -29,6 +27,7 @@ use super::published::Published;
 use super::writer::Writer;
 use crate::error::{Error, Result};
 use crate::format::names::SegmentFileKind;
+use crate::io::sync::{Mutex, MutexGuard};
 use crate::segment::{FileChanges, Segment, sync_if_exists};
 use crate::types::{Offset, TimestampMs};
 

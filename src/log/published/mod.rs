@@ -22,12 +22,12 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
 use arc_swap::{ArcSwap, Guard};
-use parking_lot::Mutex;
 
 use super::load::{LoadOptions, Loaded};
 use super::local::LocalLog;
 use super::segments::SegmentList;
 use crate::error::{Error, Result};
+use crate::io::sync::Mutex;
 use crate::segment::Segment;
 use crate::types::Offset;
 

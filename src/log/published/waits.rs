@@ -11,10 +11,9 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
-use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
-
 use super::Published;
 use super::watch::{WaitKind, Watch};
+use crate::io::sync::{MappedMutexGuard, Mutex, MutexGuard};
 use crate::log::dir::{DirHealth, Wake};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Offset;

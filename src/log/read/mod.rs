@@ -15,13 +15,12 @@ mod view;
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::local::LocalLog;
 use super::published::{LogEnd, Published};
 use super::segments::SegmentList;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::txn_index::AbortedTxn;
+use crate::io::sync::Mutex;
 use crate::segment::{BatchPosition, BatchScan, Consumer, Extent, Run, Segment, Step};
 use crate::types::{Offset, to_usize};
 

@@ -31,8 +31,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
-
 use super::load::{HighWatermark, LoadOptions, Loaded, Source};
 use super::local::{LocalLog, LogPlace};
 use super::lock_order::{Held, Level};
@@ -43,6 +41,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::uuid::Uuid;
 use crate::format::{checkpoint, epoch_checkpoint, log_properties};
 use crate::io::changes::Versions;
+use crate::io::sync::Mutex;
 use crate::io::{
     Clock, FileIdentity, FileSystem, OverlayFs, SMALL_FILE_BYTES_MAX, Stat, SystemClock,
     read_parsed,

@@ -9,11 +9,11 @@
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::SeqCst};
 
 use once_cell::race::OnceBox;
-use parking_lot::{Mutex, MutexGuard};
 
 use super::Remover;
 use crate::error::Result;
 use crate::format::manifest::{FILE, Manifest};
+use crate::io::sync::{Mutex, MutexGuard};
 use crate::io::{Request, remove_file_if_exists, replace_file_loosely, replace_file_unnamed};
 use crate::log::manifest_file;
 use crate::types::Offset;

@@ -15,8 +15,6 @@ mod truncate;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::dir::{Event, EventKind};
 use super::flush::{FlushGuard, Flusher};
 use super::local::LocalLog;
@@ -25,6 +23,7 @@ use super::writer::{Writer, WriterGuard};
 use crate::error::Result;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::io::remove_file_if_exists;
+use crate::io::sync::Mutex;
 use crate::segment::Segment;
 use crate::sorted::SortedSet;
 use crate::types::{Offset, TimestampMs};

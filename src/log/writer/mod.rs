@@ -33,8 +33,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
-
 use super::dir::{Event, EventKind};
 use super::epoch_file::EpochFile;
 use super::load::{HighWatermark, LoadOptions, Loaded, LoadedFiles};
@@ -43,6 +41,7 @@ use super::lock_order::{Held, Level};
 use super::producer_log::{ProducerLog, RebuildRange};
 use super::published::{LogEnd, Published, Watermarks};
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::{Condvar, Mutex, MutexGuard};
 use crate::segment::{Segment, SegmentWriter};
 use crate::state::epochs::EpochCache;
 use crate::state::producers::Producers;
@@ -200,7 +199,7 @@ impl Writer {
             local: Arc::clone(local),
             published: Arc::clone(published),
             state: Mutex::new(State::new(local, loaded, options)),
-            thawed: Condvar::new(),
+            thawed: Condvar::default(),
             is_suspended: AtomicBool::new(false),
         };
         // The log is not frozen. `lock_frozen` is the way to take the lock without the check of the lock order.

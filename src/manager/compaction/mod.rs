@@ -12,8 +12,6 @@ mod quiet;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::cleaning::{Availability, Cleaning, Work};
 use super::context::Context;
 use super::dirs::Dirs;
@@ -31,6 +29,7 @@ use crate::cleaner::throttle::Throttle;
 use crate::cleaner::watch::CancelCheck;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::io::sync::Mutex;
 use crate::io::{Borrower, Stopwatch};
 use crate::log::{EventKind, Log};
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TopicPartition};

@@ -3,13 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
-
 use super::{Dirs, LogDir};
 use crate::error::Result;
 use crate::format::names::marked_dir_name;
 use crate::format::uuid::Uuid;
 use crate::io::FileSystem;
+use crate::io::sync::Mutex;
 use crate::log::{Deleted, DirHealth, Log, group_files};
 use crate::manager::context::Context;
 use crate::types::{Offset, TimestampMs, TopicPartition};

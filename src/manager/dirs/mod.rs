@@ -14,8 +14,6 @@ mod outdated;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::{Mutex, RwLock};
-
 use super::DirInfo;
 use super::context::Context;
 use super::for_store::store_file::StoreFiles;
@@ -29,6 +27,7 @@ use crate::format::marker;
 use crate::format::meta_properties::MetaProperties;
 use crate::format::store_file::FILE as STORE_FILE;
 use crate::format::uuid::Uuid;
+use crate::io::sync::{Mutex, RwLock};
 use crate::io::{
     DirEntry, EntryKind, File, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, exists,
     read_parsed, remove_file_if_exists,

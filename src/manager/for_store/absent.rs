@@ -5,9 +5,8 @@
 
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use crate::error::Result;
+use crate::io::sync::Mutex;
 use crate::io::{Deadline, FileSystem, thread};
 use crate::types::TopicPartition;
 

@@ -15,11 +15,10 @@
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
-
 use super::needed;
 use crate::cleaner::queue::{Head, Needed, QueueCleaner};
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::log::{Log, note_atomic_writes, with_limits};
 use crate::manager::LowerParts;
 use crate::manager::cleaning::{Cleaning, Work};

@@ -3,10 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use crate::error::Result;
 use crate::format::store_file::{FILE, Identity, StoreFile};
+use crate::io::sync::Mutex;
 use crate::io::{
     FileSystem, SMALL_FILE_BYTES_MAX, exists, read_parsed, replace_file, replace_file_unnamed,
 };

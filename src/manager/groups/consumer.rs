@@ -11,14 +11,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use super::locked::{LockedFile, in_use};
 use super::{Groups, is_offsets, out_of_range};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_file::{FILE_BYTES, MOVE_LOCK, NAME_BYTES_MAX};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::io::changes::AsOf;
+use crate::io::sync::Mutex;
 use crate::io::{FileSystem, OpenMode, borrowing_reserve, exists};
 use crate::log::{Cursor, Log, SharedTruncations, WriteDurability, group_files};
 use crate::manager::dirs::has_moved;

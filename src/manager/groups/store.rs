@@ -6,8 +6,6 @@ use std::fmt;
 use std::ops::DerefMut;
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
-
 use super::GroupOffset;
 use super::files::Files;
 use super::position::Consumed;
@@ -18,6 +16,7 @@ use crate::format::group_notes::first_set_aside;
 use crate::format::offset_commit::{Metadata, OFFSETS_TOPIC};
 use crate::format::partitioner::partition_for_group;
 use crate::io::FileSystem;
+use crate::io::sync::Mutex;
 use crate::log::{Consumers, Log};
 use crate::manager::for_store::keeper::has_dead_letters;
 use crate::manager::for_store::notes::Noted;

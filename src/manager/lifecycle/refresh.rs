@@ -7,13 +7,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
-
 use super::Lifecycle;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::LOG_START_FILE;
 use crate::format::names::{DirKind, classify_dir};
 use crate::io::changes;
+use crate::io::sync::Mutex;
 use crate::io::{Clock, Deadline, EntryKind, FileSystem, exists};
 use crate::log::{DirHealth, FileVersion, Log, LogPlace, OwnerDirs, Refreshed, Stored};
 use crate::log_table::Catalog;

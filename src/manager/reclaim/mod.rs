@@ -17,8 +17,6 @@ mod too_large;
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::LowerParts;
 use super::cleaning::{Availability, Cleaning};
 use super::compaction::Compaction;
@@ -32,6 +30,7 @@ use crate::error::{Error, ErrorKind, Result, SpaceBound};
 use crate::format::key_index;
 use crate::format::names::QUARANTINE_DIR;
 use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::io::sync::Mutex;
 use crate::io::{Bound, Budget, Rank, Request, Usage, Waiters};
 use crate::log::{Log, Need, key_files};
 use crate::types::TopicPartition;

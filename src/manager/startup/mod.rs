@@ -8,8 +8,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use parking_lot::Mutex;
-
 use super::context::Context;
 use super::dirs::{Deletions, Dirs, MissingDir, ensure_any_online, open_dirs};
 use super::registry::Registry;
@@ -17,6 +15,7 @@ use super::report::Report;
 use super::topics::StoredTopics;
 use super::{Access, ManagerOptions, Role};
 use crate::error::{Error, Result};
+use crate::io::sync::Mutex;
 use crate::io::{FileSystem, OverlayFs, exists, thread};
 use crate::log::{FindingKind, LoadNotes, Log, SpareThreads, check_link};
 

@@ -4,10 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
-
 use crate::error::Result;
 use crate::format::checkpoint::{Buffered, RECOVERY_POINT_FILE};
+use crate::io::sync::Mutex;
 use crate::io::{FileSystem, replace_file};
 use crate::log::{RecoveryProgress, has_spilled};
 use crate::manager::dirs::Checkpoints;

@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use parking_lot::Mutex;
 
 use super::cleaning::Cleaning;
 use super::context::Context;
@@ -24,6 +23,7 @@ use crate::config::{
 };
 use crate::error::Result;
 use crate::format::uuid::Uuid;
+use crate::io::sync::Mutex;
 use crate::log::{Event, EventKind, FindingKind, Log};
 use crate::sorted::SortedSet;
 use crate::types::TopicPartition;

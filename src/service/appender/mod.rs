@@ -19,13 +19,12 @@ use std::sync::Arc;
 use std::sync::Weak;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
-
 use super::patience::{Look, Patience, wait_for};
 use super::sleepers::Sleepers;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::builder::BatchBuilder;
 use crate::io::Deadline;
+use crate::io::sync::{Mutex, MutexGuard};
 use crate::log::{AppendOptions, AppendResult, Log, Origin, ProducerStamp, Wake, WriteDurability};
 use crate::types::TimestampMs;
 

@@ -6,10 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
-use parking_lot::Mutex;
-
 use super::Core;
 use crate::error::Result;
+use crate::io::sync::Mutex;
 use crate::io::{Bell, Deadline, thread};
 use crate::sorted::SortedMap;
 

@@ -9,10 +9,9 @@ use std::sync::Arc;
 use std::thread::{Scope, ScopedJoinHandle};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use super::{Store, Subscription};
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::io::thread::{Permit, join_all};
 use crate::io::{Deadline, Stopwatch};
 use crate::service::{Ending, Patience, TokenWatch};

@@ -6,10 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use crate::error::Result;
 use crate::io::Deadline;
+use crate::io::sync::Mutex;
 use crate::io::thread::Permit;
 use crate::store::{Delivery, Token};
 

@@ -6,10 +6,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use crate::format::group_notes::MemberId;
 use crate::io::Stopwatch;
+use crate::io::sync::Mutex;
 use crate::sorted::SortedMap;
 use crate::store::{Delivery, Retries, Token};
 use crate::types::Offset;

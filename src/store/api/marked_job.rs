@@ -4,11 +4,10 @@
 
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
-
 use super::subscription::Member;
 use crate::error::{ErrorKind, Result};
 use crate::io::fork::PerProcess;
+use crate::io::sync::Mutex;
 use crate::service::Patience;
 use crate::store::Token;
 use crate::store::node::Node;

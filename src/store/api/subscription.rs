@@ -5,13 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use super::exchange::{self, Exchanged, Exchanges};
 use super::holdings::{Answering, Holdings};
 use super::unanswered::{Memory, Unanswered};
 use super::{Store, Topic};
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::service::{Patience, TokenWatch, WaitLine};
 use crate::store::node::{Attempt, Node};
 use crate::store::owner::{MaxAge, Peer};

@@ -6,8 +6,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
+use crate::io::sync::Mutex;
 use crate::sorted::SortedMap;
 use crate::store::Token;
 

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
-
 use super::link::{Limit, Link, Outcome};
 use super::presence::Reservation;
 use super::{Node, PAUSE_MAX, Relinked, pause};
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::{Mutex, MutexGuard};
 use crate::io::{Stopwatch, thread};
 use crate::service::Patience;
 use crate::store::api::Member;

@@ -7,14 +7,13 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
-use parking_lot::Mutex;
-
 use super::Inbox;
 use super::connection::{CHUNK_BYTES, Incoming};
 use super::link::{INSPECTION, Limit, Link, Outcome, negotiate};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::socket::{EagerPoll, Interest, Socket, poll};
+use crate::io::sync::Mutex;
 use crate::io::{Bell, Deadline, EventFd, Holder, thread};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::store::owner::{Host, Peer};

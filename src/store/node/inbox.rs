@@ -7,11 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use super::key_waits::OpenWaits;
 use super::throttle::Throttle;
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::io::{Bell, Deadline, EventFd, Heard};
 use crate::log::escape;
 use crate::service::{Ending, Look, Patience, Sleepers, WaitLine, wait_for};

@@ -6,12 +6,11 @@
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::Mutex;
-
 use super::Node;
 use super::link::{Limit, Outcome};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Bell;
+use crate::io::sync::Mutex;
 use crate::service::{Look, Patience, Sleepers, wait_for};
 use crate::sorted::SortedMap;
 use crate::store::Delivery;

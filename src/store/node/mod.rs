@@ -22,8 +22,6 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
-
 use super::api::Member;
 use super::owner::{Host, Warnings, is_brokers};
 use super::protocol::{Hello, Reply, Request, VERSION};
@@ -32,6 +30,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
 use crate::format::store_file::OWNER_LOCK;
 use crate::io::fork::{forks, watch_forks};
+use crate::io::sync::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
 use crate::io::{
     Deadline, FileSystem, Holder, Stopwatch, WatchedFs, changes, create_dir_unnamed, thread,
 };

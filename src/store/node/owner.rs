@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use super::Node;
 use super::link::{INSPECTION, Limit, Link, Listener, Outcome};
 use super::presence::Presence;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
+use crate::io::sync::Mutex;
 use crate::io::{Deadline, FileIdentity, FileLock, borrowing_reserve, remove_file_if_exists};
 use crate::store::owner::{Engine, Session};
 use crate::store::protocol::{Call, REVISION};

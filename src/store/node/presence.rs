@@ -6,10 +6,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{FILE, session_lock};
+use crate::io::sync::Mutex;
 use crate::io::{
     Clock, FileIdentity, FileLock, FileOperation, FileSystem, FileWatch, borrowing_reserve,
 };

@@ -5,8 +5,7 @@
 use std::os::fd::RawFd;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
+use crate::io::sync::Mutex;
 use crate::io::{Bell, Deadline};
 
 /// How often the second thread looks while requests are executed in this way. The connections wait at most twice as long.

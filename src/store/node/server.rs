@@ -15,14 +15,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use super::connection::{CHUNK_BYTES, Incoming, Outgoing};
 use super::link::Listener;
 use super::relay::{Relay, Streak};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::socket::{EagerPoll, Interest, Socket, poll};
+use crate::io::sync::Mutex;
 use crate::io::thread::Permit;
 use crate::io::{Deadline, EventFd, FileIdentity, FileSystem, default_max_open, thread};
 use crate::store::owner::{Engine, Host, Peer, Session};

@@ -4,8 +4,7 @@
 //! So a timer cannot fire and be cancelled at once, for example. One lock for all would do that too, but writes of different names could
 //! not share a sync.
 
-use parking_lot::Mutex;
-
+use crate::io::sync::Mutex;
 use crate::io::{Bell, Deadline};
 use crate::log::lock_order::{Held, Level};
 use crate::sorted::SortedSet;

@@ -9,9 +9,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-use parking_lot::RwLock;
-
 use crate::error::{Error, Result};
+use crate::io::sync::RwLock;
 use crate::log::lock_order::{Held, Level};
 use crate::service::Background;
 use crate::store::owner::context::Context;

@@ -76,10 +76,9 @@ mod write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::protocol::{Call, Hello, REPLACED, Reply, outcome_unknown};
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::io::{Deadline, Stopwatch};
 use crate::service::Background;
 

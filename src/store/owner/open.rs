@@ -3,8 +3,6 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::Engine;
 use super::admin::{Administration, store_limit};
 use super::commits::Commits;
@@ -31,6 +29,7 @@ use crate::config::{ConfigSet, ManagerRules, Resolved};
 use crate::error::Result;
 use crate::format::names::CLUSTER_METADATA_TOPIC;
 use crate::format::{meta_properties, store_file};
+use crate::io::sync::Mutex;
 use crate::io::{FileSystem, Stopwatch};
 use crate::log::FindingKind;
 use crate::manager::{Access, Manager, ManagerOptions, read_store_file};

@@ -8,9 +8,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-use parking_lot::Mutex;
-
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::manager::FailedLog;
 use crate::store::StoreOptions;
 use crate::store::backoff::Backoff;

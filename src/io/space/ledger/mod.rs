@@ -11,11 +11,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
-use parking_lot::Mutex;
-
 use super::budget::{Bound, Budget, Demand, Rank, Request, Usage};
 use super::is_essential;
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::io::{EntryKind, FileSystem};
 use crate::sorted::SortedMap;
 

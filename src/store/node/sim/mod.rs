@@ -6,12 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock, Weak};
 
-use parking_lot::Mutex;
-
 use super::Node;
 use super::link::Limit;
 use crate::error::{Error, Result};
 use crate::format::store_file::session_lock;
+use crate::io::sync::Mutex;
 use crate::io::{Clock, FileOperation, FileSystem, FileWatch, OpenMode, WatchedFs};
 use crate::service::Patience;
 use crate::store::owner::Host;

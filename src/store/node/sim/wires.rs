@@ -3,10 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
-
 use super::Life;
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::store::node::Inbox;
 use crate::store::node::link::{Limit, Link, Listener, Outcome, Transport, negotiate};
 use crate::store::owner::{Engine, Host, Peer, Session};

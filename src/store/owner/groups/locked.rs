@@ -9,11 +9,10 @@
 
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
-
 use super::{Assignment, Group, GroupSlot, Groups, Mode, group_of};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{Marks, MemberId};
+use crate::io::sync::{Mutex, MutexGuard};
 use crate::log::Log;
 use crate::log::lock_order::{Held, Level};
 use crate::manager::Noted;

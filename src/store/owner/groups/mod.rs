@@ -14,10 +14,9 @@ mod transactions;
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
+use crate::io::sync::Mutex;
 use crate::log::lock_order::{Held, Level};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::store::owner::commits::{Commits, StoredGroup};

@@ -15,9 +15,8 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use crate::io::Deadline;
+use crate::io::sync::Mutex;
 use crate::sorted::SortedMap;
 use crate::store::owner::sessions::Session;
 use crate::store::protocol::{Condition, Contender, TURN, Write, turn_channel};

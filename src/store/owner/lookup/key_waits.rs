@@ -4,11 +4,10 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::latest;
 use super::visibility::Caller;
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::sorted::SortedMap;
 use crate::store::owner::read::MaxAge;
 use crate::store::owner::sessions::Session;

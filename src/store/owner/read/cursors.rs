@@ -9,10 +9,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::{MaxAge, distance};
 use crate::error::{ErrorKind, Result};
+use crate::io::sync::Mutex;
 use crate::log::{Cursor, CursorOptions, Isolation, Log};
 use crate::store::protocol::Place;
 use crate::store::{Delivery, SubscribeOptions};

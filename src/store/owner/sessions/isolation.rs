@@ -10,9 +10,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-use parking_lot::Mutex;
-
 use crate::format::group_notes::ProcessId;
+use crate::io::sync::Mutex;
 use crate::sorted::SortedMap;
 use crate::types::Offset;
 

@@ -11,10 +11,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
-use parking_lot::Mutex;
-
 use crate::format::group_notes::MemberId;
 use crate::format::store_file::{session_lock, session_of_lock};
+use crate::io::sync::Mutex;
 use crate::io::{FileSystem, Holder};
 use crate::sorted::SortedMap;
 use crate::store::owner::context::Host;

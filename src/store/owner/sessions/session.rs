@@ -6,11 +6,10 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
 use crate::format::store_file::session_lock;
+use crate::io::sync::Mutex;
 use crate::io::{File, FileSystem, OpenMode};
 use crate::sorted::SortedSet;
 use crate::store::protocol::{Hello, WARNING};

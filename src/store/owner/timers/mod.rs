@@ -38,12 +38,12 @@ mod timing;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-use parking_lot::{Mutex, MutexGuard};
 use siphasher::sip128::SipHasher13;
 
 use crate::error::Result;
 use crate::format::timer::TOPIC;
 use crate::format::uuid::Uuid;
+use crate::io::sync::{Mutex, MutexGuard};
 use crate::log::lock_order::{Held, Level};
 use crate::store::calendar::Calendar;
 use crate::store::owner::claims::Claims;

@@ -11,11 +11,10 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use super::Timers;
 use super::fire::Round;
 use crate::error::Result;
+use crate::io::sync::Mutex;
 use crate::io::{Deadline, thread};
 use crate::store::backoff::Backoff;
 use crate::store::owner::gate::Gate;

@@ -4,8 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use parking_lot::Mutex;
-
+use crate::io::sync::Mutex;
 use crate::sorted::SortedMap;
 use crate::store::GroupStatus;
 

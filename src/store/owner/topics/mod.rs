@@ -16,11 +16,10 @@ mod topic;
 
 use std::sync::Arc;
 
-use parking_lot::{ReentrantMutex, RwLock};
-
 use crate::config::{Declared, TopicKind, TopicOverrides};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::check_topic;
+use crate::io::sync::{ReentrantMutex, RwLock};
 use crate::log::Log;
 use crate::log::lock_order::{Held, Level};
 use crate::sorted::{SortedMap, SortedSet};

@@ -6,9 +6,8 @@
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
-use parking_lot::Mutex;
-
 use super::Topic;
+use crate::io::sync::Mutex;
 use crate::sorted::SortedMap;
 use crate::types::Offset;
 

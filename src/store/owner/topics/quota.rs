@@ -5,11 +5,10 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use crate::config::{LogConfig, TopicKind};
 use crate::error::{Error, ErrorKind, Result, SpaceBound};
 use crate::io::Request;
+use crate::io::sync::Mutex;
 use crate::log::Log;
 use crate::log::lock_order::{Held, Level};
 use crate::manager::{Manager, SEGMENT_OVERHEAD, TopicNeed};

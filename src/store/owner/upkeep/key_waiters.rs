@@ -9,8 +9,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst, fence};
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
-
+use crate::io::sync::Mutex;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::store::owner::sessions::Session;
 use crate::store::protocol::key_channel;

@@ -13,8 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
+use crate::io::sync::Mutex;
 use crate::io::{Bell, Deadline, changes};
 use crate::log::Log;
 use crate::sorted::SortedMap;

@@ -5,10 +5,9 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
-
 use super::idle_workers::IdleWorkers;
 use super::key_waiters::KeyWaiters;
+use crate::io::sync::Mutex;
 use crate::store::owner::sessions::Session;
 
 pub(crate) struct Signal {

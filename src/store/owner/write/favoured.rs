@@ -3,9 +3,8 @@
 //! The first writes of many handlers can take all the space above their line. No second write then fits, so no job finishes. One
 //! *favoured* job therefore gets a slightly lower line, and keeps it until it has ended.
 
-use parking_lot::Mutex;
-
 use crate::error::Result;
+use crate::io::sync::Mutex;
 use crate::manager::{Manager, Standing};
 use crate::sorted::SortedMap;
 use crate::store::Token;

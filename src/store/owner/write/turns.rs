@@ -6,10 +6,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-use parking_lot::Mutex;
-
 use crate::error::{Error, SpaceBound};
 use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::io::sync::Mutex;
 use crate::manager::Manager;
 use crate::store::owner::admission::Proposal;
 use crate::store::owner::space::{Author, WriteKind};
