@@ -84,6 +84,8 @@ pub struct BrokerConfig {
     pub roll_max_unsynced_segments: u32,
     /// `klog.roll.defer.min.bytes`.
     pub roll_defer_min_bytes: u32,
+    /// `klog.index.cache.bytes`.
+    pub index_cache_bytes: u32,
     /// `klog.read.mmap`.
     pub read_mmap: bool,
     /// `klog.append.mmap`.
@@ -178,6 +180,7 @@ impl BrokerConfig {
                 .read(&keys::ROLL_MAX_UNSYNCED_SEGMENTS)
                 .unsigned_abs(),
             roll_defer_min_bytes: values.read(&keys::ROLL_DEFER_MIN_BYTES).unsigned_abs(),
+            index_cache_bytes: unsigned(values.read(&keys::INDEX_CACHE_BYTES)),
             read_mmap: values.read(&keys::READ_MMAP),
             append_mmap: values.read(&keys::APPEND_MMAP),
             states_on_corruption: values.has(&keys::ON_CORRUPTION),

@@ -291,7 +291,7 @@ pub const KLOG_FEATURE_SNAPPY: u64 = 2;
 pub const KLOG_FEATURE_LZ4: u64 = 4;
 /// klog_features: zstd is built in.
 pub const KLOG_FEATURE_ZSTD: u64 = 8;
-/// klog_features: indexes are mapped into memory.
+/// klog_features: views, klog.read.mmap and klog.append.mmap can map segments into memory.
 pub const KLOG_FEATURE_MMAP: u64 = 16;
 
 /// klog_metric.type: a gauge.

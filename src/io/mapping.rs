@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use super::revoked::RevokedInChild;
 
-/// The most indexes and segments that a process maps: a sixteenth of the default `vm.max_map_count`. Others use pread.
+/// The most segments that a process maps: a sixteenth of the default `vm.max_map_count`. Others use pread.
 const MAPPINGS_MAX: usize = 4096;
 
 static MAPPINGS: AtomicUsize = AtomicUsize::new(0);

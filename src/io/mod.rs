@@ -26,6 +26,7 @@ mod lock;
 mod mapping;
 mod overlay;
 mod owner;
+mod page_cache;
 mod patched;
 mod pin;
 mod platform;
@@ -68,6 +69,7 @@ pub use eventfd::EventFd;
 pub use host::{Holder, free_bytes};
 pub use mapping::Mapping;
 pub use overlay::OverlayFs;
+pub(crate) use page_cache::{CachedPages, PAGE_BYTES, PageCache};
 pub(crate) use patched::{Patch, Patches};
 pub use pin::{PinMemory, PinnedBytes};
 pub(crate) use pool::{BorrowingWrites, UnlinkWatch};
@@ -156,9 +158,14 @@ pub trait File: Send + Sync + Debug {
     fn read_mapped(&self, buf: &mut [u8], position: u64) -> Result<usize> {
         self.read_at(buf, position)
     }
-    /// Whether the user has accepted that, so that mappings need no check of the file's length.
+    /// Whether the user has accepted that.
     fn trusts_mappings(&self) -> bool {
         false
+    }
+    /// The cache for this file's pages, if it is an index. A wrapper above the pool should forward this.
+    #[doc(hidden)]
+    fn page_cache(&self) -> Option<Arc<PageCache>> {
+        None
     }
     /// Writes all of `buf` at `position`. On an error any prefix of it may have been stored.
     fn write_at(&self, buf: &[u8], position: u64) -> Result<()>;

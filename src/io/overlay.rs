@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{
-    Clock, DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, OpenMode, PinMemory,
-    PinnedBytes, Stat, SystemClock,
+    Clock, DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, OpenMode, PageCache,
+    PinMemory, PinnedBytes, Stat, SystemClock,
 };
 use crate::error::{Error, Result};
 use crate::io::sync::{Mutex, RwLock};
@@ -502,6 +502,10 @@ impl File for OverlayFile {
             Some(base) => base.identity(),
             None => Ok(own_identity(std::ptr::from_ref(self) as u64)),
         }
+    }
+
+    fn page_cache(&self) -> Option<Arc<PageCache>> {
+        self.base.as_ref()?.page_cache()
     }
 
     fn take_in_growth(&self) -> Result<u64> {

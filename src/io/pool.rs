@@ -20,7 +20,7 @@ use std::sync::{Arc, Weak};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 
-use super::{DirEntry, File, FileIdentity, FileLock, FileSystem, OpenMode, Stat};
+use super::{DirEntry, File, FileIdentity, FileLock, FileSystem, OpenMode, PageCache, Stat};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::sync::{Mutex, MutexGuard};
 use crate::types::TimestampMs;
@@ -50,6 +50,8 @@ pub struct PooledFs {
     pool: Arc<Pool>,
     /// `klog.read.mmap`.
     pub(crate) maps_reads: bool,
+    /// `klog.index.cache.bytes`.
+    pub(crate) page_cache: Option<Arc<PageCache>>,
 }
 
 #[derive(Debug)]
@@ -147,6 +149,7 @@ impl PooledFs {
         Self {
             inner,
             maps_reads: false,
+            page_cache: None,
             pool,
         }
     }
@@ -480,6 +483,7 @@ impl FileSystem for PooledFs {
                     pool: Arc::clone(&self.pool),
                     fs: Arc::clone(&self.inner),
                     maps_reads: self.maps_reads,
+                    page_cache: self.page_cache.clone(),
                 }))
             }
             Err(e) => {

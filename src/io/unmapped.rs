@@ -1,4 +1,4 @@
-//! A file system whose files are not mapped: indexes are read page by page, a view is a copy. For network file systems, and
+//! A file system whose files are not mapped: a view is a copy. For network file systems, and
 //! for data that other processes may cut while it is looked at: touching a mapping behind the end of its file ends the
 //! process (hard-cases.md HC42 (b)).
 

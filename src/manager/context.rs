@@ -8,7 +8,9 @@ use super::for_store::rules::strict_recovery;
 use super::{HighWatermarks, ManagerOptions, Task};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::sync::Mutex;
-use crate::io::{Clock, FileSystem, PooledFs, ReadOnlyFs, SpaceFs, UnlinkWatch, default_max_open};
+use crate::io::{
+    Clock, FileSystem, PageCache, PooledFs, ReadOnlyFs, SpaceFs, UnlinkWatch, default_max_open,
+};
 use crate::log::{
     CorruptionRules, Custody, Event, EventKind, LoadNotes, LoadOptions, Log, LogPlace, Monitor,
     Shared, SyncRequests,
@@ -115,16 +117,10 @@ impl Context {
         }
     }
 
-    /// Closes all descriptors and mappings, even if the program still holds handles to these `logs`. Views have their own.
-    pub(super) fn release_files<'l>(&self, logs: impl Iterator<Item = &'l Arc<Log>>) {
+    /// Closes all descriptors and mappings, even if the program still holds handles to logs. Views have their own.
+    pub(super) fn release_files(&self) {
         drop(self.unlink_watch.lock().take());
-        // First, so that a running read cannot map an index again.
         self.pool.close();
-        for log in logs {
-            log.segments()
-                .iter()
-                .for_each(|segment| segment.unmap_indexes());
-        }
     }
 
     pub(super) fn clock(&self) -> &Arc<dyn Clock> {
@@ -204,6 +200,7 @@ fn descriptor_pool(options: &ManagerOptions, monitor: &Arc<Monitor>) -> Arc<Pool
     let mut pool = PooledFs::new(Arc::clone(&options.fs), limit);
     // The owner may truncate the files of a read-only manager at any time.
     pool.maps_reads = options.config.broker.read_mmap && options.access == Access::Own;
+    pool.page_cache = PageCache::new(options.config.broker.index_cache_bytes.into());
     let monitor = Arc::clone(monitor);
     pool.warn_of_limit(move || {
         monitor.events().publish_standing(Event {

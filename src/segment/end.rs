@@ -6,6 +6,7 @@
 use std::ops::Range;
 use std::path::Path;
 
+use super::index_access::is_unreadable;
 use super::{Segment, path_of};
 use crate::error::Result;
 use crate::format::marker;
@@ -46,7 +47,10 @@ pub(crate) fn proven_end(
         Ok(index) => {
             // Read the last complete entry. A full disk or a crash may have left a partial entry after it.
             if let Some(last) = (index.len()? / ENTRY_BYTES as u64).checked_sub(1) {
-                index.read_at(&mut stored, last * ENTRY_BYTES as u64)?;
+                match index.read_at(&mut stored, last * ENTRY_BYTES as u64) {
+                    Err(e) if is_unreadable(&e) => return Ok(Offset::NONE),
+                    read => read?,
+                };
             }
         }
         Err(e) if e.is_not_found() => {}

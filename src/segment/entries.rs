@@ -1,9 +1,11 @@
-//! The in-memory entries of an index, and the result of searching an index.
+//! The entries of one index, and the result of searching an index.
 //!
-//! [`Entries`] is append-only. It consists of the entries that it was created with, followed by those that were pushed later.
+//! [`Entries`] is append-only. It consists of the *loaded* entries, which come from a file, followed by those that were *added* since.
 
 use once_cell::race::OnceBox;
 
+use super::index_file::IndexFile;
+use crate::error::Result;
 use crate::format::offset_index::floor;
 
 /// The result of an index search: the entries around the partition point, which is the first entry that fails the predicate.
@@ -51,60 +53,83 @@ impl<T: Copy> Around<T> {
     }
 }
 
-/// The entries of one index, in order. One thread appends entries while any number of threads read them without a lock.
+/// The entries of one index, in order. One thread adds entries while any number of threads search them.
 #[derive(Debug)]
-pub(super) struct Entries<T> {
-    loaded: Box<[T]>,
-    /// The entries that were pushed after loading. The first push allocates this vector, because even an empty `boxcar::Vec` takes half
-    /// a kilobyte, and most logs of a directory are idle.
-    added: OnceBox<boxcar::Vec<T>>,
+pub(super) struct Entries<const N: usize> {
+    loaded: IndexFile<N>,
+    /// The first push allocates this vector, because even an empty `boxcar::Vec` takes half a kilobyte, and most logs of a directory
+    /// are idle.
+    added: OnceBox<boxcar::Vec<[u8; N]>>,
 }
 
-impl<T: Copy> Entries<T> {
-    pub(super) fn new(loaded: impl IntoIterator<Item = T>) -> Self {
+impl<const N: usize> Entries<N> {
+    pub(super) fn new(loaded: IndexFile<N>) -> Self {
         Self {
-            loaded: loaded.into_iter().collect(),
+            loaded,
             added: OnceBox::new(),
         }
     }
 
-    #[inline]
-    pub(super) fn count(&self) -> usize {
-        self.loaded.len() + self.added.get().map_or(0, boxcar::Vec::count)
+    pub(super) fn loaded(&self) -> &IndexFile<N> {
+        &self.loaded
     }
 
     #[inline]
-    pub(super) fn get(&self, i: usize) -> Option<T> {
-        match i.checked_sub(self.loaded.len()) {
-            None => self.loaded.get(i).copied(),
-            Some(i) => self.added.get()?.get(i).copied(),
-        }
+    pub(super) fn count(&self) -> usize {
+        self.loaded.count() + self.added_count()
+    }
+
+    #[inline]
+    pub(super) fn added_count(&self) -> usize {
+        self.added.get().map_or(0, boxcar::Vec::count)
+    }
+
+    #[inline]
+    fn added(&self, i: usize) -> Option<[u8; N]> {
+        self.added.get()?.get(i).copied()
+    }
+
+    /// Returns a copy of the added entries, without the first `skipped`.
+    pub(super) fn added_after(&self, skipped: usize) -> Vec<[u8; N]> {
+        let numbers = skipped..self.added_count();
+        let mut entries = Vec::with_capacity(numbers.len() + 1);
+        entries.extend(numbers.map_while(|i| self.added(i)));
+        entries
     }
 
     /// Searches the entries as [`Around::within`] does. Entries that are added during the search are ignored.
-    pub(super) fn around(&self, is_before: impl Fn(&T) -> bool) -> Around<T> {
-        let count = self.count();
-        // Nothing was pushed, so the slice can be searched directly.
-        if count == self.loaded.len() {
-            return Around::within(&self.loaded, is_before);
+    pub(super) fn around(&self, is_before: impl Fn(&[u8; N]) -> bool) -> Result<Around<[u8; N]>> {
+        let added = Around::among(self.added_count(), |i| self.added(i), &is_before);
+        if added.before.is_some() {
+            return Ok(added);
         }
-        Around::among(count, |i| self.get(i), is_before)
+        // If the result reaches the end of the loaded entries, the first added ones continue it.
+        let mut found = self.loaded.around(&is_before)?;
+        if found.at.is_none() {
+            (found.at, found.next) = (added.at, added.next);
+        } else if found.next.is_none() {
+            found.next = added.at;
+        }
+        Ok(found)
     }
 
-    pub(super) fn last(&self) -> Option<T> {
-        self.get(self.count().checked_sub(1)?)
+    pub(super) fn last(&self) -> Option<[u8; N]> {
+        match self.added_count().checked_sub(1) {
+            Some(last) => self.added(last),
+            None => self.loaded.last(),
+        }
     }
 
-    pub(super) fn push(&self, entry: T) {
+    pub(super) fn push(&self, entry: [u8; N]) {
         self.added.get_or_init(Box::default).push(entry);
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = T> {
-        let added = self.added.get().into_iter().flat_map(|added| added.iter());
-        self.loaded
-            .iter()
-            .copied()
-            .chain(added.map(|(_, entry)| *entry))
+    /// Returns a copy of all entries.
+    pub(super) fn to_vec(&self) -> Result<Vec<[u8; N]>> {
+        let mut all = self.loaded.to_vec()?;
+        all.reserve_exact(self.added_count() + 1);
+        all.extend((0..self.added_count()).map_while(|i| self.added(i)));
+        Ok(all)
     }
 }
 
@@ -114,21 +139,22 @@ mod tests {
 
     #[test]
     fn loaded_and_pushed_entries_form_one_sequence() {
-        for loaded in 0..3_usize {
-            let entries = Entries::new(0..loaded);
-            assert_eq!(entries.last(), loaded.checked_sub(1));
+        for loaded in 0..4_u8 {
+            let mut all: Vec<_> = (0..loaded).map(|n| [n]).collect();
+            let entries = Entries::new(IndexFile::in_memory(all.as_flattened()));
             for n in loaded..loaded + 100 {
-                entries.push(n);
-                assert_eq!((entries.last(), entries.count()), (Some(n), n + 1));
+                assert_eq!(entries.last(), all.last().copied());
+                assert_eq!(entries.count(), all.len());
+                assert_eq!(entries.to_vec().unwrap(), all);
+                for target in 0..n + 2 {
+                    let is_before = |entry: &[u8; 1]| entry[0] < target;
+                    let found = entries.around(is_before).unwrap();
+                    assert_eq!(found, Around::within(&all, is_before));
+                }
+                entries.push([n]);
+                all.push([n]);
             }
-            assert!(entries.iter().eq(0..loaded + 100));
-            assert!((0..loaded + 100).all(|n| entries.get(n) == Some(n)));
-            assert_eq!(entries.get(loaded + 100), None);
-            let all: Vec<_> = entries.iter().collect();
-            for target in 0..loaded + 102 {
-                let is_before = |n: &usize| *n < target;
-                assert_eq!(entries.around(is_before), Around::within(&all, is_before));
-            }
+            assert_eq!(entries.added_after(98), all[all.len() - 2..]);
         }
     }
 }

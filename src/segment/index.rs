@@ -1,7 +1,7 @@
 //! The offset index and the time index of a segment.
 //!
-//! While a segment is appended to, its entries are in memory, where readers search them without a lock while the writer adds more. The
-//! files are written when the segment is closed, and later searches use them ([`super::index_file`]).
+//! New entries are in memory, where readers search them without a lock while the writer adds more. They are written at the latest when
+//! the segment is closed. Entries from before a restart, and those of closed segments, stay in their files ([`super::index_file`]).
 //!
 //! Implements tests/spec/records.md 6.4-6.7, 7.2-7.5.
 
@@ -19,6 +19,8 @@ use crate::types::{Offset, TimestampMs, to_usize};
 /// Entries are held in their on-disk encoding, which takes the least memory.
 type StoredOffset = [u8; offset_index::ENTRY_BYTES];
 type StoredTime = [u8; time_index::ENTRY_BYTES];
+type OffsetEntries = Entries<{ offset_index::ENTRY_BYTES }>;
+type TimeEntries = Entries<{ time_index::ENTRY_BYTES }>;
 
 /// The maximum number of entries in each index of a segment (tests/spec/records.md 6.2, 7.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,19 +43,19 @@ impl IndexCapacity {
 /// The indexes of a segment.
 #[derive(Debug)]
 pub enum Indexes {
-    /// The in-memory indexes of a segment that is appended to.
+    /// The indexes of a segment that is appended to.
     Growing(Box<GrowingIndexes>),
     /// The index files of a closed segment. They are opened and checked on first use.
     Closed(OnceCell<ClosedIndexes>),
 }
 
-/// In-memory indexes. One writer adds entries while any number of readers search them.
+/// Indexes to which one writer adds entries while any number of readers search them.
 #[derive(Debug)]
 pub struct GrowingIndexes {
     base_offset: Offset,
     capacity: IndexCapacity,
-    offsets: Entries<StoredOffset>,
-    times: Entries<StoredTime>,
+    offsets: OffsetEntries,
+    times: TimeEntries,
 }
 
 impl GrowingIndexes {
@@ -61,27 +63,38 @@ impl GrowingIndexes {
         Self {
             base_offset,
             capacity,
-            offsets: Entries::new([]),
-            times: Entries::new([]),
+            offsets: Entries::new(IndexFile::in_memory(&[])),
+            times: Entries::new(IndexFile::in_memory(&[])),
         }
     }
 
-    /// Copies the entries of `view` whose offsets are below `target` (tests/spec/log.md 2.18).
+    /// Continues the indexes of a closed segment. Large files are not copied.
+    pub(super) fn continuing(capacity: IndexCapacity, closed: IndexView<'_>) -> Self {
+        debug_assert!(matches!(closed, IndexView::Closed(_)));
+        Self {
+            base_offset: closed.base_offset(),
+            capacity,
+            offsets: Entries::new(closed.offsets().loaded().clone()),
+            times: Entries::new(closed.times().loaded().clone()),
+        }
+    }
+
+    /// Copies into memory the entries of `view` whose offsets are below `target` (tests/spec/log.md 2.18).
     #[inline]
     pub(super) fn below(
         capacity: IndexCapacity,
         target: Offset,
         view: &IndexView<'_>,
     ) -> Result<Self> {
-        let mut offsets = view.stored_offsets()?;
-        let mut times = view.stored_times()?;
+        let mut offsets = view.offsets().to_vec()?;
+        let mut times = view.times().to_vec()?;
         offsets.retain(|stored| view.offset(stored).is_some_and(|e| e.offset < target));
         times.retain(|stored| view.time(stored).is_some_and(|e| e.offset < target));
         Ok(Self {
             base_offset: view.base_offset(),
             capacity,
-            offsets: Entries::new(offsets),
-            times: Entries::new(times),
+            offsets: Entries::new(IndexFile::InMemory(offsets.into())),
+            times: Entries::new(IndexFile::InMemory(times.into())),
         })
     }
 
@@ -121,7 +134,7 @@ impl GrowingIndexes {
     }
 
     /// Encodes `entry` if it may follow the last entry: the timestamp must increase, and the offset must not decrease.
-    fn encode_if_later(&self, entry: TimeEntry) -> Option<StoredTime> {
+    pub(super) fn encode_if_later(&self, entry: TimeEntry) -> Option<StoredTime> {
         let last = self.last_time();
         let increases = entry.timestamp > last.map_or(TimestampMs::NONE, |last| last.timestamp)
             && last.is_none_or(|last| entry.offset >= last.offset);
@@ -140,28 +153,16 @@ impl GrowingIndexes {
         TimeEntry::decode(&self.times.last()?, 0, self.base_offset)
     }
 
-    /// Returns the contents of the offset index file and the time index file.
+    /// Returns the contents of the offset index file and the time index file, for indexes that were derived from the whole segment.
     pub(super) fn encode(&self) -> (Vec<u8>, Vec<u8>) {
-        self.encode_finished(None)
-    }
-
-    /// As [`Self::encode`], for a segment that is being closed. `last_time` is appended in the reserved slot, if it may follow the last
-    /// entry.
-    pub(super) fn encode_finished(&self, last_time: Option<TimeEntry>) -> (Vec<u8>, Vec<u8>) {
-        let mut offsets = Vec::with_capacity(self.offsets.count());
-        offsets.extend(self.offsets.iter());
-        let mut times = Vec::with_capacity(self.times.count() + 1);
-        times.extend(self.times.iter());
-        times.extend(last_time.and_then(|entry| self.encode_if_later(entry)));
-        (offsets.into_flattened(), times.into_flattened())
-    }
-
-    /// Returns the sizes of the two buffers that [`Self::encode`] returns.
-    pub(super) fn encoded_bytes(&self) -> [usize; 2] {
-        [
-            self.offsets.count() * size_of::<StoredOffset>(),
-            self.times.count() * size_of::<StoredTime>(),
-        ]
+        debug_assert!(
+            self.offsets.loaded().count() + self.times.loaded().count() == 0,
+            "derived indexes have no loaded entries"
+        );
+        (
+            self.offsets.added_after(0).into_flattened(),
+            self.times.added_after(0).into_flattened(),
+        )
     }
 }
 
@@ -214,34 +215,52 @@ pub(super) enum TimeSlot {
 /// The index files of a closed segment.
 #[derive(Debug)]
 pub struct ClosedIndexes {
-    pub(super) base_offset: Offset,
-    pub(super) offsets: IndexFile<{ offset_index::ENTRY_BYTES }>,
-    pub(super) times: IndexFile<{ time_index::ENTRY_BYTES }>,
+    base_offset: Offset,
+    offsets: OffsetEntries,
+    times: TimeEntries,
 }
 
 impl ClosedIndexes {
-    /// Wraps encoded indexes that are held in memory.
-    pub(super) fn in_memory(base_offset: Offset, offsets: Vec<u8>, times: Vec<u8>) -> Self {
+    pub(super) fn new(
+        base_offset: Offset,
+        offsets: IndexFile<{ offset_index::ENTRY_BYTES }>,
+        times: IndexFile<{ time_index::ENTRY_BYTES }>,
+    ) -> Self {
         Self {
             base_offset,
-            offsets: IndexFile::InMemory(offsets),
-            times: IndexFile::InMemory(times),
+            offsets: Entries::new(offsets),
+            times: Entries::new(times),
         }
+    }
+
+    /// Copies encoded indexes.
+    pub(super) fn in_memory(base_offset: Offset, offsets: &[u8], times: &[u8]) -> Self {
+        let (offsets, times) = (IndexFile::in_memory(offsets), IndexFile::in_memory(times));
+        Self::new(base_offset, offsets, times)
     }
 }
 
 /// Read access to indexes in either state.
+#[derive(Clone, Copy)]
 pub enum IndexView<'a> {
-    /// The in-memory indexes of a segment that is appended to.
+    /// The indexes of a segment that is appended to.
     Growing(&'a GrowingIndexes),
     /// The indexes of a closed segment.
     Closed(&'a ClosedIndexes),
 }
 
-impl IndexView<'_> {
+impl<'a> IndexView<'a> {
     /// Returns the entry with the largest offset at or below `target`.
     pub fn floor_offset(&self, target: Offset) -> Result<Option<OffsetEntry>> {
         Ok(self.search_offsets(|e| e.offset <= target)?.before)
+    }
+
+    /// As [`Self::floor_offset`] among the loaded entries, but reads only a few of them. The caller must check the result against the log.
+    pub(super) fn unchecked_floor_offset(&self, target: Offset) -> Result<Option<OffsetEntry>> {
+        let is_before =
+            |stored: &StoredOffset| self.offset(stored).is_some_and(|e| e.offset <= target);
+        let found = self.offsets().loaded().unchecked_floor(is_before)?;
+        Ok(found.and_then(|stored| self.offset(&stored)))
     }
 
     /// Returns the offset index entries around `target`.
@@ -285,21 +304,18 @@ impl IndexView<'_> {
     /// Returns the number of entries in the offset index and in the time index.
     #[must_use]
     pub fn entry_counts(&self) -> (usize, usize) {
-        match self {
-            Self::Growing(g) => (g.offsets.count(), g.times.count()),
-            Self::Closed(c) => (c.offsets.count(), c.times.count()),
-        }
+        (self.offsets().count(), self.times().count())
     }
 
     /// All entries of the offset index.
     pub fn offset_entries(&self) -> Result<Vec<OffsetEntry>> {
-        let stored = self.stored_offsets()?;
+        let stored = self.offsets().to_vec()?;
         Ok(stored.iter().filter_map(|e| self.offset(e)).collect())
     }
 
     /// All entries of the time index.
     pub fn time_entries(&self) -> Result<Vec<TimeEntry>> {
-        let stored = self.stored_times()?;
+        let stored = self.times().to_vec()?;
         Ok(stored.iter().filter_map(|e| self.time(e)).collect())
     }
 
@@ -309,10 +325,7 @@ impl IndexView<'_> {
         is_before: impl Fn(OffsetEntry) -> bool,
     ) -> Result<Around<OffsetEntry>> {
         let is_before = |stored: &StoredOffset| self.offset(stored).is_some_and(&is_before);
-        let found = match self {
-            Self::Growing(g) => g.offsets.around(is_before),
-            Self::Closed(c) => c.offsets.around(is_before)?,
-        };
+        let found = self.offsets().around(is_before)?;
         Ok(found.decoded(|stored| self.offset(stored)))
     }
 
@@ -322,24 +335,35 @@ impl IndexView<'_> {
         is_before: impl Fn(TimeEntry) -> bool,
     ) -> Result<Around<TimeEntry>> {
         let is_before = |stored: &StoredTime| self.time(stored).is_some_and(&is_before);
-        let found = match self {
-            Self::Growing(g) => g.times.around(is_before),
-            Self::Closed(c) => c.times.around(is_before)?,
-        };
+        let found = self.times().around(is_before)?;
         Ok(found.decoded(|stored| self.time(stored)))
     }
 
-    fn stored_offsets(&self) -> Result<Vec<StoredOffset>> {
+    /// Returns whether a time entry was loaded from a file, and so may be corrupt.
+    pub(super) fn is_loaded(&self, entry: TimeEntry) -> bool {
+        let last = self.times().loaded().last();
+        let last = last.and_then(|stored| self.time(&stored));
+        last.is_some_and(|last| entry.timestamp <= last.timestamp)
+    }
+
+    /// Returns whether a search may read an index file.
+    pub(super) fn uses_files(&self) -> bool {
+        self.offsets().loaded().uses_file() || self.times().loaded().uses_file()
+    }
+
+    #[inline]
+    pub(super) fn offsets(&self) -> &'a OffsetEntries {
         match self {
-            Self::Growing(g) => Ok(g.offsets.iter().collect()),
-            Self::Closed(c) => c.offsets.to_vec(),
+            Self::Growing(g) => &g.offsets,
+            Self::Closed(c) => &c.offsets,
         }
     }
 
-    fn stored_times(&self) -> Result<Vec<StoredTime>> {
+    #[inline]
+    pub(super) fn times(&self) -> &'a TimeEntries {
         match self {
-            Self::Growing(g) => Ok(g.times.iter().collect()),
-            Self::Closed(c) => c.times.to_vec(),
+            Self::Growing(g) => &g.times,
+            Self::Closed(c) => &c.times,
         }
     }
 

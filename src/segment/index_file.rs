@@ -15,10 +15,11 @@ use crate::types::to_usize;
 /// A file up to this size is read into memory, which saves its descriptor.
 pub(super) const READ_WHOLE_BYTES: usize = 4096;
 
-#[derive(Debug)]
+/// A clone shares a large file with its original.
+#[derive(Clone, Debug)]
 pub(super) enum IndexFile<const N: usize> {
     InMemory(Box<[[u8; N]]>),
-    Large(Box<Large<N>>),
+    Large(Arc<Large<N>>),
 }
 
 #[derive(Debug)]
@@ -61,7 +62,7 @@ impl<const N: usize> IndexFile<N> {
             return Ok(None);
         }
         let pages = IndexPages::new(Arc::clone(file), count, tail[1], check);
-        Ok(Some(Self::Large(Box::new(Large {
+        Ok(Some(Self::Large(Arc::new(Large {
             count,
             tail,
             source: RwLock::new(Source::File(pages)),

@@ -18,7 +18,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::index::{ClosedIndexes, IndexView, Indexes, OffsetSurroundings};
+use super::index::OffsetSurroundings;
 use super::reader::DenseScan;
 use super::scan::{BatchScan, HEADERS_CHUNK_BYTES, Scanned};
 use super::{BatchReader, Consumer, Corruption, Segment, Step};
@@ -91,29 +91,6 @@ impl Run {
 }
 
 impl Segment {
-    /// Runs `search` on the indexes. The indexes of a closed segment are opened and checked on first use. `search` runs a second time if
-    /// another process has changed the files.
-    pub fn with_indexes<T>(&self, search: impl Fn(IndexView<'_>) -> Result<T>) -> Result<T> {
-        let indexes = self.indexes.load();
-        let closed = match &**indexes {
-            Indexes::Growing(growing) => return search(IndexView::Growing(growing)),
-            Indexes::Closed(cell) => cell.get_or_try_init(|| self.open_checked_indexes())?,
-        };
-        match search(IndexView::Closed(closed)) {
-            // Another process has deleted or rewritten the index files. Derive the same entries from the log.
-            Err(e) if e.is_changed_meanwhile() => {
-                let (offsets, times) = self.derive_indexes()?.encode();
-                let derived = ClosedIndexes::in_memory(self.base_offset, offsets, times);
-                let result = search(IndexView::Closed(&derived));
-                let derived = Arc::new(Indexes::Closed(derived.into()));
-                // Keep the derived entries for later searches, unless another thread has replaced the indexes meanwhile.
-                self.indexes.compare_and_swap(&indexes, derived);
-                result
-            }
-            result => result,
-        }
-    }
-
     /// Returns the first batch in the first `end` bytes whose last offset is at or above `target`, if there is one. This is Kafka's
     /// `translateOffset`.
     pub fn translate(self: &Arc<Self>, target: Offset, end: u64) -> Result<Option<BatchPosition>> {
@@ -215,6 +192,13 @@ impl Segment {
             Step::Corrupt(lost) => Some(edge(&lost)),
             Step::End => None,
         })
+    }
+
+    /// Returns the first batch or corrupt range that reaches `target`.
+    pub(super) fn step_at(&self, target: Offset, extent: Extent) -> Result<Step> {
+        let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
+        let (_, step) = self.find_below(&around, target, extent, Consumer::Lookup)?;
+        Ok(step)
     }
 
     /// Returns the error that reports a corrupt range of this segment.

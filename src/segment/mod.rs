@@ -8,8 +8,7 @@
 //! - The indexes have the same entries as Kafka's. A batch gets an offset entry once more than `index.interval.bytes` were appended
 //!   since the previous entry. A time entry is added with it if the largest timestamp has increased.
 //! - A file that can be rebuilt from the log is checked before it is trusted.
-//! - No index is memory-mapped for writing. The offset and time indexes are written with `pwrite`, at the latest when the segment is
-//!   closed.
+//! - No index is memory-mapped. The offset and time indexes are written at the latest when the segment is closed.
 //!
 //! Implements tests/spec/log.md 2 and 12, and tests/spec/records.md 6-8.
 
@@ -18,8 +17,11 @@ mod end;
 mod entries;
 mod follow;
 mod index;
+mod index_access;
 mod index_check;
 mod index_file;
+mod index_pages;
+mod index_write;
 mod lookup;
 mod open;
 mod point;
@@ -52,6 +54,7 @@ use crate::types::{Offset, TimestampMs};
 pub(crate) use corruption::Corruption;
 pub(crate) use end::proven_end;
 pub use index::{IndexCapacity, Indexes};
+pub(crate) use index_access::is_unusable_index;
 pub(crate) use index_check::IndexCheck;
 pub use lookup::BatchPosition;
 pub(crate) use lookup::{Extent, Run};
@@ -95,6 +98,8 @@ pub struct Segment {
     /// The largest timestamp so far, with its offset. It is read from the time index on first use.
     max_timestamp: Mutex<Option<MaxTimestamp>>,
     indexes: ArcSwap<Indexes>,
+    /// Whether a search that finds an open index file damaged may rewrite it. Locked while a search derives the entries again.
+    may_rewrite_indexes: Mutex<bool>,
     /// The entries of the transaction index. They are read on first use.
     aborted: Mutex<Option<Arc<Vec<AbortedTxn>>>>,
 }
@@ -170,23 +175,15 @@ impl Segment {
         self.fs.set_modified(&self.path(kind), time)
     }
 
-    /// Prepares the segment for its removal from the log. Loads the indexes before their files are renamed or deleted, so that a
+    /// Prepares the segment for its removal from the log. Opens the indexes before their files are renamed or deleted, so that a
     /// reader that still has a reference to the segment can continue.
     pub fn detach(&self) -> Result<()> {
         self.aborted_txns()?;
+        self.end_index_rewrites();
         match self.with_indexes(|_| Ok(())) {
             // A corrupt or missing index must not prevent the removal. Only a remaining reader's lookups can fail because of it.
             Err(e) if e.is_corrupt_data() || e.is_not_found() => Ok(()),
             other => other,
-        }
-    }
-
-    /// Unmaps the index files of a closed segment, if a lookup has opened them. The next lookup opens them again. The in-memory indexes
-    /// of a segment that is appended to stay as they are.
-    pub(crate) fn unmap_indexes(&self) {
-        if matches!(&**self.indexes.load(), Indexes::Closed(cell) if cell.get().is_some()) {
-            self.indexes
-                .store(Arc::new(Indexes::Closed(once_cell::sync::OnceCell::new())));
         }
     }
 

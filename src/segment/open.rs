@@ -1,8 +1,8 @@
 //! Creates and opens segments, and checks their indexes and their last batches.
 //!
 //! The offset and time indexes are derived from the log, so an invalid one is rebuilt and is never an error. A small index is checked
-//! completely when the log is loaded. Of a large one, only the first and last entries are checked then, and the rest before its first
-//! use.
+//! completely when the log is loaded. Of a large one, only the first and last entries are checked then, and the rest before they are
+//! first searched.
 //!
 //! Implements tests/spec/log.md 2.23, W8, 8.11 and tests/spec/hard-cases.md HC11, HC12.
 
@@ -14,10 +14,11 @@ use arc_swap::ArcSwap;
 use once_cell::sync::OnceCell;
 
 use super::index::{ClosedIndexes, GrowingIndexes, IndexView, Indexes, TimeSlot};
-use super::index_file::IndexFile;
+use super::index_access::is_unreadable;
+use super::index_pages::EntryCheck;
 use super::scan::BatchScan;
 use super::time::MaxTimestamp;
-use super::write::{SegmentWriter, overwrite};
+use super::write::SegmentWriter;
 use super::{BatchReader, Consumer, IndexCapacity, Segment, SegmentOptions, path_of, remove_files};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::BatchHeader;
@@ -25,7 +26,7 @@ use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::offset_index::{self, OffsetEntry};
 use crate::format::time_index::{self, TimeEntry};
 use crate::io::sync::Mutex;
-use crate::io::{BorrowingWrites, File, FileSystem, OpenMode};
+use crate::io::{File, FileSystem, OpenMode};
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, to_usize};
 
 /// Index files up to this size are checked completely when a log is loaded.
@@ -38,11 +39,11 @@ pub enum IndexFiles {
     Sane,
     /// The offset index is missing. Kafka then recovers the segment, regardless of the recovery point.
     OffsetIndexMissing,
-    /// The time index is missing, or an index is corrupt or contradicts the log. Both must be rebuilt.
+    /// The time index is missing, or an index is unreadable, is corrupt or contradicts the log. Both must be rebuilt.
     Wrong,
 }
 
-/// How much of the offset index was read for a check.
+/// How much of the offset index a check can use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Coverage {
     Whole,
@@ -147,6 +148,7 @@ impl Segment {
             created: AtomicI64::new(created.0),
             max_timestamp: Mutex::new(None),
             indexes: ArcSwap::from_pointee(Indexes::Closed(OnceCell::new())),
+            may_rewrite_indexes: Mutex::new(true),
             aborted: Mutex::new(None),
         }
     }
@@ -154,6 +156,13 @@ impl Segment {
     /// Runs the cheap checks of the index files. An invalid transaction index fails with CORRUPT_INDEX.
     pub fn check_index_files(self: &Arc<Self>) -> Result<IndexFiles> {
         self.check_txn_index()?;
+        match self.check_offset_and_time_index() {
+            Err(e) if is_unreadable(&e) => Ok(IndexFiles::Wrong),
+            checked => checked,
+        }
+    }
+
+    fn check_offset_and_time_index(&self) -> Result<IndexFiles> {
         let Some(offsets) = self.open_index_file(SegmentFileKind::OffsetIndex)? else {
             return Ok(IndexFiles::OffsetIndexMissing);
         };
@@ -168,10 +177,10 @@ impl Segment {
         } else {
             Coverage::Ends
         };
-        if !self.are_offsets_sane(&offset_bytes) || !self.are_times_sane(&time_bytes) {
+        if !self.offset_check().accepts(&offset_bytes) || !self.time_check().accepts(&time_bytes) {
             return Ok(IndexFiles::Wrong);
         }
-        let read = ClosedIndexes::in_memory(self.base_offset, offset_bytes, time_bytes);
+        let read = ClosedIndexes::in_memory(self.base_offset, &offset_bytes, &time_bytes);
         Ok(if self.agrees_with(&read, coverage)? {
             IndexFiles::Sane
         } else {
@@ -188,16 +197,26 @@ impl Segment {
         }
     }
 
-    /// Returns whether encoded offset index entries are in order and point into the segment.
-    pub(super) fn are_offsets_sane(&self, entries: &[u8]) -> bool {
-        offset_index::is_sane(entries, self.base_offset, self.size_bytes())
+    /// Returns the check that offset index entries are in order and point into the segment.
+    pub(super) fn offset_check(&self) -> EntryCheck {
+        EntryCheck {
+            is_sane: offset_index::is_sane,
+            base_offset: self.base_offset,
+            log_bytes: self.size_bytes(),
+        }
     }
 
-    /// Returns whether encoded time index entries are in order, and have offsets that a segment with this base offset can store.
-    pub(super) fn are_times_sane(&self, entries: &[u8]) -> bool {
-        let reach = i64::from(MAX_RELATIVE_OFFSET) + 1;
-        let end = Offset(self.base_offset.0.saturating_add(reach));
-        time_index::is_sane(entries, self.base_offset, end)
+    /// Returns the check that time index entries are in order, and have offsets that a segment with this base offset can store.
+    pub(super) fn time_check(&self) -> EntryCheck {
+        fn is_sane(entries: &[u8], base_offset: Offset, _log_bytes: u64) -> bool {
+            let reach = i64::from(MAX_RELATIVE_OFFSET) + 1;
+            let end = Offset(base_offset.0.saturating_add(reach));
+            time_index::is_sane(entries, base_offset, end)
+        }
+        EntryCheck {
+            is_sane,
+            ..self.offset_check()
+        }
     }
 
     /// Returns whether indexes that are internally consistent also agree with the log. The last entry of each index must match its
@@ -231,7 +250,7 @@ impl Segment {
 
     /// Uses `indexes` to find the header of the first batch that reaches `offset`. Returns `None` if the scan meets corruption.
     fn header_of(&self, indexes: &IndexView<'_>, offset: Offset) -> Result<Option<BatchHeader>> {
-        let floor = indexes.floor_offset(offset)?;
+        let floor = indexes.unchecked_floor_offset(offset)?;
         let from = floor.map_or(0, |e| u64::from(e.position));
         let mut scan = BatchScan::headers(Arc::clone(&self.file), from..self.size_bytes());
         loop {
@@ -273,56 +292,10 @@ impl Segment {
         }
     }
 
-    /// Opens the indexes of a closed segment. If they fail the checks, rebuilds them from the log and tries to rewrite the files.
-    pub(super) fn open_checked_indexes(&self) -> Result<ClosedIndexes> {
-        let offset_path = self.path(SegmentFileKind::OffsetIndex);
-        let time_path = self.path(SegmentFileKind::TimeIndex);
-        match self.open_sane_indexes(&offset_path, &time_path) {
-            Ok(Some(opened)) => return Ok(opened),
-            // The files are invalid. Rebuild the entries below.
-            Ok(None) => {}
-            // A file is missing, or another process changed it while it was read. Rebuild the entries in this case too.
-            Err(e) if e.is_changed_meanwhile() => {}
-            Err(e) => return Err(e),
-        }
-        let (offsets, times) = self.derive_indexes()?.encode();
-        // The writes below run inside a read, and a read must not sync. But if file descriptors are scarce, a write normally frees one by
-        // syncing and closing another file. This guard prevents that: until it is dropped, this thread's writes get their descriptors
-        // as reads do, without a sync.
-        let _borrowing = BorrowingWrites::begin();
-        // A failed write is no reason to fail the read, because the entries in memory serve as well.
-        let _ = overwrite(&*self.fs, &offset_path, &offsets)
-            .and_then(|()| overwrite(&*self.fs, &time_path, &times));
-        Ok(ClosedIndexes::in_memory(self.base_offset, offsets, times))
-    }
-
-    /// Opens both index files. Returns `None` unless they are internally consistent and agree with the log.
-    fn open_sane_indexes(&self, offsets: &Path, times: &Path) -> Result<Option<ClosedIndexes>> {
-        let open = |path| self.fs.open(path, OpenMode::Read);
-        let offsets = IndexFile::open(open(offsets)?, |entries| self.are_offsets_sane(entries))?;
-        let times = IndexFile::open(open(times)?, |entries| self.are_times_sane(entries))?;
-        let (Some(offsets), Some(times)) = (offsets, times) else {
-            return Ok(None);
-        };
-        let opened = ClosedIndexes {
-            base_offset: self.base_offset,
-            offsets,
-            times,
-        };
-        Ok(self
-            .agrees_with(&opened, Coverage::Whole)?
-            .then_some(opened))
-    }
-
     /// Rebuilds the offset and time index files from the `.log` file, which is not changed (tests/spec/log.md 8.4).
     pub fn rebuild_indexes(&self) -> Result<()> {
         let (offsets, times) = self.derive_indexes()?.encode();
-        overwrite(
-            &*self.fs,
-            &self.path(SegmentFileKind::OffsetIndex),
-            &offsets,
-        )?;
-        overwrite(&*self.fs, &self.path(SegmentFileKind::TimeIndex), &times)?;
+        self.rewrite_index_files(&offsets, &times)?;
         // Forget what was read from the old files. The next use reads the new ones.
         *self.max_timestamp.lock() = None;
         self.indexes
@@ -344,17 +317,13 @@ impl Segment {
         Ok(derived)
     }
 
-    /// Opens the segment for appending, and loads its indexes into memory. The caller must have checked them.
+    /// Opens the segment for appending. The caller must have checked its index files.
     pub fn into_writer(self: Arc<Self>) -> Result<SegmentWriter> {
         let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
-        let growing = match &*self.indexes() {
-            // The entries are already in memory.
-            Indexes::Growing(_) => None,
-            // Copy all entries from the files.
-            Indexes::Closed(_) => {
-                Some(self.with_indexes(|view| GrowingIndexes::below(capacity, Offset::MAX, &view))?)
-            }
-        };
+        let growing = self.with_indexes(|view| {
+            let is_closed = matches!(view, IndexView::Closed(_));
+            Ok(is_closed.then(|| GrowingIndexes::continuing(capacity, view)))
+        })?;
         // Entries that were just loaded from the index files need not be written back.
         let files_are_current = growing.is_some();
         if let Some(growing) = growing {
@@ -398,11 +367,14 @@ impl Segment {
     /// Returns the offset after the last batch, according to the headers from the last index entry on. Validates nothing, and does not
     /// load the indexes.
     pub(crate) fn estimate_next_offset(&self) -> Result<Offset> {
-        // If the index is missing or empty, `stored` stays zero, and the scan starts at position 0.
+        // If the index is missing, empty or unreadable, `stored` stays zero, and the scan starts at position 0.
         let mut stored = [0; offset_index::ENTRY_BYTES];
         if let Some(index) = self.open_index_file(SegmentFileKind::OffsetIndex)? {
             let last_entry_at = index.len()?.saturating_sub(stored.len() as u64);
-            index.read_at(&mut stored, last_entry_at)?;
+            match index.read_at(&mut stored, last_entry_at) {
+                Err(e) if !is_unreadable(&e) => return Err(e),
+                _ => {}
+            }
         }
         let entry = OffsetEntry::decode(&stored, 0, self.base_offset);
         let mut scan = BatchScan::headers(Arc::clone(&self.file), 0..self.size_bytes())

@@ -61,8 +61,9 @@ impl Segment {
         )?;
         // The entries must be in order and in range (`is_sane`), and the last one of each index must match its batch (`agrees_with`).
         // `Coverage::Whole` says that `stored` has every entry of the prefix, not only the first and the last.
-        let is_sane = self.are_offsets_sane(&offsets) && self.are_times_sane(&times);
-        let stored = ClosedIndexes::in_memory(base, offsets, times);
+        let is_sane = self.offset_check().accepts(&offsets) && self.time_check().accepts(&times);
+        let stored = ClosedIndexes::in_memory(base, &offsets, &times);
+        drop((offsets, times));
         if !is_sane || !self.agrees_with(&stored, Coverage::Whole)? {
             return Ok(None);
         }

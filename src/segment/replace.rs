@@ -86,6 +86,7 @@ impl Segment {
             created: AtomicI64::new(self.created.load(Ordering::SeqCst)),
             max_timestamp: Mutex::new(*self.max_timestamp.lock()),
             indexes: ArcSwap::new(self.indexes()),
+            may_rewrite_indexes: Mutex::new(true),
             aborted: Mutex::new(self.aborted.lock().clone()),
         }))
     }

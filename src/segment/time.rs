@@ -112,9 +112,8 @@ impl Segment {
         Extent { bytes: end, limit }: Extent,
         max_body_bytes: usize,
     ) -> Result<Option<RecordTime>> {
-        let around =
-            self.with_indexes(|indexes| indexes.search_times(|e| e.timestamp <= target))?;
-        // `around.before` is the last time entry at or below the target. `from` is the offset at which the scan starts.
+        let around = self.confirmed_time_entries(target)?;
+        // `around.before` is a time entry at or below the target. `from` is the offset at which the scan starts.
         let from = around.before.map_or(self.base_offset, |e| {
             // No record up to the entry's offset has a later timestamp than the entry. If that is below the target, skip them all.
             if e.timestamp < target {
@@ -177,6 +176,44 @@ impl Segment {
                 Step::End => return Ok(None),
             }
         }
+    }
+
+    /// Returns the time entries around `target`. The index file has no checksum, and a wrong entry would make a lookup skip records. So
+    /// the entry at which the lookup starts must match the log. Otherwise the entry before it is tried.
+    fn confirmed_time_entries(&self, target: TimestampMs) -> Result<Around<TimeEntry>> {
+        // The largest timestamp that the entry may have. It drops below each entry that is rejected.
+        let mut max = target;
+        loop {
+            let (around, loaded) = self.with_indexes(|indexes| {
+                let around = indexes.search_times(|e| e.timestamp <= max)?;
+                Ok((around, around.before.filter(|e| indexes.is_loaded(*e))))
+            })?;
+            match loaded {
+                Some(entry) if !self.may_start_at(entry, target)? => {
+                    max = TimestampMs(entry.timestamp.0 - 1);
+                }
+                _ => return Ok(around),
+            }
+        }
+    }
+
+    /// Returns whether the log confirms that a lookup of `target` may skip the batches before `entry`.
+    fn may_start_at(&self, entry: TimeEntry, target: TimestampMs) -> Result<bool> {
+        let extent = Extent::unlimited(self.size_bytes());
+        let header = match self.step_at(entry.offset, extent)? {
+            Step::Batch(batch) if batch.header.max_timestamp == entry.timestamp => batch.header,
+            // Corruption in the log is no evidence against the index.
+            Step::Corrupt(_) => return Ok(true),
+            Step::Batch(_) | Step::End => return Ok(false),
+        };
+        if entry.timestamp < target || header.base_offset <= self.base_offset {
+            return Ok(true);
+        }
+        // Many batches may have exactly this timestamp, and the entry must be for the first.
+        Ok(match self.step_at(header.base_offset + -1, extent)? {
+            Step::Batch(previous) => previous.header.max_timestamp < target,
+            Step::Corrupt(_) | Step::End => true,
+        })
     }
 
     /// Returns the first record with the largest timestamp (tests/spec/log.md 6.2). Only the first batch whose header states that

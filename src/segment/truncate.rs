@@ -67,6 +67,7 @@ impl Segment {
             .unwrap_or(self.size_bytes());
         let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
         let indexes = self.with_indexes(|view| GrowingIndexes::below(capacity, target, &view))?;
+        self.end_index_rewrites();
         let mut max_timestamp = self.max_timestamp()?;
         // The largest timestamp may be in a removed batch, so compute it again. A segment without timestamps has none afterwards either.
         if max_timestamp.timestamp.is_some() {

@@ -13,7 +13,8 @@ use std::sync::atomic::Ordering;
 
 use once_cell::sync::OnceCell;
 
-use super::index::{GrowingIndexes, Indexes, TimeSlot};
+use super::index::{GrowingIndexes, IndexView, Indexes, TimeSlot};
+use super::index_write::{IndexWrite, StoredIndex};
 use super::time::MaxTimestamp;
 use super::zero_fill::ZeroFill;
 use super::{IndexCapacity, Segment};
@@ -23,13 +24,13 @@ use crate::format::names::SegmentFileKind;
 use crate::format::offset_index::OffsetEntry;
 
 use crate::io::{File, FileSystem, OpenMode, Pages};
-use crate::types::{TimestampMs, to_usize};
+use crate::types::TimestampMs;
 
 /// The only writer of a segment. The append lock of its log protects it.
 #[derive(Debug)]
 pub struct SegmentWriter {
     segment: Arc<Segment>,
-    /// The segment's in-memory indexes. Always [`Indexes::Growing`].
+    /// The segment's indexes. Always [`Indexes::Growing`].
     growing: Arc<Indexes>,
     /// The number of bytes that were appended since the last offset index entry.
     bytes_since_entry: u64,
@@ -38,8 +39,8 @@ pub struct SegmentWriter {
     rolling_timestamp: Option<TimestampMs>,
     /// Whether the index files match the entries in memory.
     files_are_current: bool,
-    /// How many bytes of the offset index and of the time index are known to be in their files.
-    stored_index_bytes: [usize; 2],
+    stored_offsets: StoredIndex,
+    stored_times: StoredIndex,
     changes: FileChanges,
     /// A copy of the bytes that remain after a truncation. [`Self::cut_back`] renames it over a `.log` file that cannot be truncated in
     /// place.
@@ -74,11 +75,19 @@ impl SegmentWriter {
     pub(super) fn new(segment: Arc<Segment>, files_are_current: bool) -> Result<Self> {
         let max_timestamp = segment.max_timestamp()?;
         let growing = segment.indexes();
+        let (stored_offsets, stored_times) = match &*growing {
+            Indexes::Growing(loaded) if files_are_current => {
+                let view = IndexView::Growing(loaded);
+                (
+                    StoredIndex::of(view.offsets()),
+                    StoredIndex::of(view.times()),
+                )
+            }
+            _ => Default::default(),
+        };
         Ok(Self {
-            stored_index_bytes: match &*growing {
-                Indexes::Growing(loaded) if files_are_current => loaded.encoded_bytes(),
-                _ => [0; 2],
-            },
+            stored_offsets,
+            stored_times,
             changes: FileChanges::default(),
             growing,
             segment,
@@ -286,41 +295,45 @@ impl SegmentWriter {
 
     /// Writes the offset and time index files, including the final time entry of a closed segment.
     pub fn finish_indexes(&mut self) -> Result<()> {
-        if let Some(growing) = self.indexes()
-            && !self.files_are_current
-        {
-            let max = self.max_timestamp;
-            let last_time = max.timestamp.is_some().then_some(max.to_entry());
-            let (offsets, times) = growing.encode_finished(last_time);
-            // Only the entries in memory count as stored. The entry for `last_time` is written to the file alone. If appends continue,
-            // another entry takes its place, and the next call must overwrite it.
-            let stable_bytes = growing.encoded_bytes();
-            for (at, content) in [offsets, times].iter().enumerate() {
-                self.write_index(at, content)?;
-            }
-            self.stored_index_bytes = stable_bytes;
-            self.files_are_current = true;
+        let Indexes::Growing(growing) = &*self.growing else {
+            return Ok(());
+        };
+        let view = IndexView::Growing(growing);
+        let needs_repair = self.stored_offsets.needs_repair(view.offsets())
+            || self.stored_times.needs_repair(view.times());
+        if self.files_are_current && !needs_repair {
+            return Ok(());
         }
+        let [has_written_offsets, has_written_times] = &mut self.changes.has_written_index;
+        let offsets = IndexWrite {
+            kind: SegmentFileKind::OffsetIndex,
+            entries: view.offsets(),
+            final_entry: None,
+        };
+        offsets.run(&self.segment, &mut self.stored_offsets, has_written_offsets)?;
+        let times = IndexWrite {
+            kind: SegmentFileKind::TimeIndex,
+            entries: view.times(),
+            final_entry: growing.encode_if_later(self.max_timestamp.to_entry()),
+        };
+        times.run(&self.segment, &mut self.stored_times, has_written_times)?;
+        self.files_are_current = true;
         Ok(())
     }
 
-    /// Makes the file `INDEX_FILES[at]` equal to `content`. Writes only the part that is not stored yet.
-    fn write_index(&mut self, at: usize, content: &[u8]) -> Result<()> {
-        let path = self.segment.path(INDEX_FILES[at]);
-        let file = self.segment.fs.open(&path, OpenMode::Create)?;
-        let len = to_usize(file.len()?);
-        // Write the whole file if it is shorter than expected. It may have been deleted to free space on a full disk.
-        let stored = self.stored_index_bytes[at];
-        let from = if stored <= len { stored } else { 0 };
-        // The file counts as written if it or `content` has bytes after `from`. One of the two steps below then changes it.
-        self.changes.has_written_index[at] |= from < content.len().max(len);
-        if from < content.len() {
-            file.write_at(&content[from..], from as u64)?;
+    /// Frees the memory of large indexes that recovery has built and written. They are then read from their files, as after a clean
+    /// shutdown. No other thread may use the segment yet.
+    pub(crate) fn unload_indexes(self) -> Result<Self> {
+        let is_large = self.stored_offsets.is_large() || self.stored_times.is_large();
+        if !is_large || !self.files_are_current {
+            return Ok(self);
         }
-        if len > content.len() {
-            file.set_len(content.len() as u64)?;
-        }
-        Ok(())
+        let changes = self.changes;
+        let reopened = self.close().into_writer()?;
+        Ok(Self {
+            changes,
+            ..reopened
+        })
     }
 
     /// Closes the segment for writing, after [`Self::finish`]. From now on its indexes are read from their files.

@@ -26,8 +26,7 @@ pub struct Background {
 #[derive(Debug, Default)]
 struct Shared {
     is_stopped: AtomicBool,
-    /// Wakes the cleaner's threads. Not a condition variable: parking_lot lists sleeping threads in a global table, which a forked
-    /// child inherits.
+    /// Wakes the cleaner's threads.
     wake: Arc<Bell>,
     /// Wakes only the thread that ticks. A roll rings it too.
     wake_tasks: Arc<Bell>,

@@ -107,6 +107,7 @@ const BROKER: &str = "
     klog.on.full STRING null - - dyn
     klog.roll.max.unsynced.segments INT 16 0 -
     klog.roll.defer.min.bytes INT 262144 0 -
+    klog.index.cache.bytes INT 16777216 0 -
     klog.read.mmap BOOLEAN false - -
     klog.append.mmap BOOLEAN false - -
 ";

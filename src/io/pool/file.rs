@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 
 use super::{Closable, Handle, LEAST_OPEN, Pool, Slot, evict};
 use crate::error::Result;
-use crate::io::{File, FileIdentity, FileSystem, Mapping, PinMemory, PinnedBytes};
+use crate::io::{File, FileIdentity, FileSystem, Mapping, PageCache, PinMemory, PinnedBytes};
 
 #[derive(Debug)]
 pub(super) struct PooledFile {
@@ -15,6 +15,7 @@ pub(super) struct PooledFile {
     pub(super) pool: Arc<Pool>,
     pub(super) fs: Arc<dyn FileSystem>,
     pub(super) maps_reads: bool,
+    pub(super) page_cache: Option<Arc<PageCache>>,
 }
 
 impl PooledFile {
@@ -134,6 +135,10 @@ impl File for PooledFile {
             return self.read_at(buf, position);
         }
         self.with_handle(|handle| handle.mapped.read_at(&*handle.file, buf, position))
+    }
+
+    fn page_cache(&self) -> Option<Arc<PageCache>> {
+        self.page_cache.clone()
     }
 
     fn trusts_mappings(&self) -> bool {

@@ -10,8 +10,8 @@ use super::ledger::{Entry, Ledger};
 use super::{Space, Spaces};
 use crate::error::Result;
 use crate::io::{
-    DirEntry, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, Permissions, PinMemory,
-    PinnedBytes, Stat,
+    DirEntry, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, PageCache, Permissions,
+    PinMemory, PinnedBytes, Stat,
 };
 use crate::types::TimestampMs;
 
@@ -270,6 +270,10 @@ impl File for SpaceFile {
 
     fn read_mapped(&self, buf: &mut [u8], position: u64) -> Result<usize> {
         self.base.read_mapped(buf, position)
+    }
+
+    fn page_cache(&self) -> Option<Arc<PageCache>> {
+        self.base.page_cache()
     }
 
     fn trusts_mappings(&self) -> bool {

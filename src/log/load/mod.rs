@@ -575,7 +575,7 @@ impl Loader<'_> {
         self.had_segments = !self.segments.is_empty();
         let mut writer = match (writer, self.segments.last()) {
             // Recovery has opened the last segment for writing already.
-            (Some(writer), _) => writer,
+            (Some(writer), _) => writer.unload_indexes()?,
             (None, Some(last)) => Arc::clone(last).into_writer()?,
             (None, None) => {
                 *changed = true;

@@ -12,12 +12,12 @@
 //! a checkpoint after every 12 MiB.
 
 use super::Loader;
-use crate::error::{ErrorKind, Result};
+use crate::error::Result;
 use crate::format::txn_index::AbortedTxn;
 use crate::log::corruption_rules::{ActiveScan, StrictRecovery};
 use crate::log::producer_log::ProducerLog;
 use crate::log::{Custody, Shutdown};
-use crate::segment::{Prefix, Segment};
+use crate::segment::{Prefix, Segment, is_unusable_index};
 use crate::types::Offset;
 
 /// While the owner is running, another process scans a segment in full if it is smaller than this.
@@ -90,8 +90,8 @@ impl Loader<'_> {
             }))
         });
         match synced {
-            // If the owner has just changed the files, or an index is corrupt, the whole segment is scanned.
-            Err(e) if e.is_changed_meanwhile() || e.kind() == ErrorKind::CorruptIndex => Ok(None),
+            // If the owner has just changed the files, or an index is corrupt or unreadable, the whole segment is scanned.
+            Err(e) if is_unusable_index(&e) => Ok(None),
             synced => synced,
         }
     }

@@ -73,7 +73,9 @@ impl Reader {
             let read_upto = found.position + found.bytes as u64;
             let Place { segments, end, .. } = &place;
             // As in Kafka, the aborted transactions are listed up to an upper bound of the offsets read, not up to the exact end.
-            found.aborted_upto = committed::upper_bound(segments, &place.segment, read_upto, *end)?;
+            let bound = committed::upper_bound(segments, &place.segment, read_upto, *end)?;
+            // A corrupt index entry must not hide an aborted transaction.
+            found.aborted_upto = bound.max(found.next_offset);
             if let Some(aborted) = aborted {
                 *aborted = committed::overlapping(segments, start, found.aborted_upto)?;
                 // Add the aborts that the transaction indexes lack. That may scan segments, so it is done only for transactional batches.

@@ -30,6 +30,12 @@ impl Remover {
         let Some(file) = files.into_iter().find(is_spare) else {
             return Ok(false);
         };
+        if file.kind != SegmentFileKind::Snapshot
+            && let Some(segment) = self.published.segments().floor(file.offset)
+        {
+            // After a failure the file stays open and frees no space, so the caller borrows the next one.
+            let _ = segment.close_index_files();
+        }
         fs.spill(&dir.join(file.name()))
             .map_err(|e| self.local.record_error(e))?;
         Ok(true)

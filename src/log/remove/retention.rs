@@ -391,7 +391,7 @@ impl Remover {
         }
         debug_assert!(count < list.len(), "the active segment is never deleted");
         let _unlisted = self.unlist(&|base| base < first_kept)?;
-        // `detach` loads the indexes, so that running reads can continue after the renames. It is first, so that a failure changes nothing.
+        // `detach` opens the indexes, so that running reads can continue after the renames. It is first, so that a failure changes nothing.
         for segment in expired {
             segment.detach().map_err(|e| self.local.record_error(e))?;
         }

@@ -73,12 +73,6 @@ impl Deletions {
         Ok(self.0.lock().iter().map(due).min())
     }
 
-    /// The deleted logs to which the program still holds a handle.
-    pub(crate) fn held_logs(&self) -> Vec<Arc<Log>> {
-        let all = self.0.lock();
-        all.iter().filter_map(|one| one.log.upgrade()).collect()
-    }
-
     fn remove_if(&self, context: &Context, is_due: impl Fn(&Deletion) -> bool) -> Result<()> {
         let due: Vec<_> = self.0.lock().extract_if(.., |one| is_due(one)).collect();
         let mut outcome = Ok(());

@@ -138,7 +138,7 @@ impl Lifecycle {
             let closed = closed.and_then(|()| self.dirs.shut_down(dir, &logs, self.broker_epoch));
             first = first.and(closed);
         }
-        self.release(&logs);
+        self.release();
         first
     }
 
@@ -151,14 +151,13 @@ impl Lifecycle {
         for log in &logs {
             log.abandon();
         }
-        self.release(&logs);
+        self.release();
     }
 
     /// Closes all files before the directories are unlocked, because a mapping would keep the next owner's recovery from
     /// dropping cached pages.
-    fn release(&self, logs: &[Arc<Log>]) {
-        let deleted = self.dirs.deletions().held_logs();
-        self.context.release_files(logs.iter().chain(&deleted));
+    fn release(&self) {
+        self.context.release_files();
         self.dirs.all().iter().for_each(LogDir::unlock);
         self.groups.release_claims();
     }

@@ -1,0 +1,159 @@
+//! Gives searches the indexes of a segment: opens their files on first use, and replaces files that turn out to be unusable.
+//!
+//! The offset and time indexes are derived from the `.log` file. So if one is invalid, missing or unreadable, its entries are derived
+//! again and kept in memory, and the search succeeds.
+
+use std::sync::Arc;
+
+use super::index::{ClosedIndexes, IndexView, Indexes};
+use super::index_file::IndexFile;
+use super::open::Coverage;
+use super::write::overwrite;
+use super::{BatchScan, Segment};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::names::{SegmentFile, SegmentFileKind};
+use crate::io::{BorrowingWrites, OpenMode};
+use crate::types::TimestampMs;
+
+impl Segment {
+    /// Runs `search` on the indexes. It runs a second time if their files turn out to be unusable.
+    pub fn with_indexes<T>(&self, search: impl Fn(IndexView<'_>) -> Result<T>) -> Result<T> {
+        let indexes = self.indexes.load();
+        let view = match &**indexes {
+            Indexes::Growing(growing) => IndexView::Growing(growing),
+            Indexes::Closed(cell) => {
+                IndexView::Closed(cell.get_or_try_init(|| self.open_checked_indexes())?)
+            }
+        };
+        match search(view) {
+            Err(cause) if is_unusable_index(&cause) => {
+                self.replace_index_files(view, &cause)?;
+                search(view)
+            }
+            result => result,
+        }
+    }
+
+    /// Opens the indexes of a closed segment, or derives them if the files are unusable.
+    fn open_checked_indexes(&self) -> Result<ClosedIndexes> {
+        match self.open_sane_indexes() {
+            Ok(Some(opened)) => return Ok(opened),
+            Ok(None) => {}
+            Err(e) if is_unusable_index(&e) => {}
+            Err(e) => return Err(e),
+        }
+        let (offsets, times) = self.derive_indexes()?.encode();
+        self.try_rewrite_index_files(&offsets, &times);
+        Ok(ClosedIndexes::in_memory(self.base_offset, &offsets, &times))
+    }
+
+    /// Opens both index files. Returns `None` unless what is read of them is in order and agrees with the log.
+    fn open_sane_indexes(&self) -> Result<Option<ClosedIndexes>> {
+        let open = |kind| self.fs.open(&self.path(kind), OpenMode::Read);
+        let offset_file = open(SegmentFileKind::OffsetIndex)?;
+        let time_file = open(SegmentFileKind::TimeIndex)?;
+        let offsets = IndexFile::open(&offset_file, self.offset_check())?;
+        let times = IndexFile::open(&time_file, self.time_check())?;
+        let (Some(offsets), Some(times)) = (offsets, times) else {
+            return Ok(None);
+        };
+        let opened = ClosedIndexes::new(self.base_offset, offsets, times);
+        if !self.agrees_with(&opened, Coverage::Whole)? || self.lacks_time_entries(&opened)? {
+            return Ok(None);
+        }
+        // Most indexes are opened only for their last entries, so they keep no descriptor until they are searched.
+        if IndexView::Closed(&opened).uses_files() {
+            time_file.rest();
+            offset_file.rest();
+        }
+        Ok(Some(opened))
+    }
+
+    /// Returns whether one of the last batches is later than the last time entry. The time index has then lost its end, and would make
+    /// retention and lookups take the segment for older than it is.
+    fn lacks_time_entries(&self, indexes: &ClosedIndexes) -> Result<bool> {
+        let indexes = IndexView::Closed(indexes);
+        let largest = indexes.last_time()?;
+        let largest = largest.map_or(TimestampMs::NONE, |entry| entry.timestamp);
+        // Without an offset entry, the time index has had only its final entry, and `agrees_with` has checked that.
+        let Some(last) = indexes.last_offset()? else {
+            return Ok(false);
+        };
+        let positions = u64::from(last.position)..self.size_bytes();
+        let mut scan = BatchScan::headers(Arc::clone(&self.file), positions);
+        while let Ok(batch) = scan.frame_at(scan.position())? {
+            if batch.header.max_timestamp > largest && scan.has_valid_crc(&batch)? {
+                return Ok(true);
+            }
+            scan.move_to(batch.end());
+        }
+        Ok(false)
+    }
+
+    /// Replaces the entries that `view` reads from files by derived ones.
+    #[cold]
+    fn replace_index_files(&self, view: IndexView<'_>, cause: &Error) -> Result<()> {
+        let may_rewrite = self.may_rewrite_indexes.lock();
+        // Another thread has done it meanwhile.
+        if !view.uses_files() {
+            return Ok(());
+        }
+        let derived = self.derive_indexes()?;
+        self.replace_entries(view, IndexView::Growing(&derived))?;
+        // The files of a growing segment are left to its writer, and files that another process has changed to that process.
+        if *may_rewrite && matches!(view, IndexView::Closed(_)) && !cause.is_changed_meanwhile() {
+            let (offsets, times) = derived.encode();
+            self.try_rewrite_index_files(&offsets, &times);
+        }
+        Ok(())
+    }
+
+    fn replace_entries(&self, old: IndexView<'_>, new: IndexView<'_>) -> Result<()> {
+        let (offsets, times) = (new.offsets().to_vec()?, new.times().to_vec()?);
+        old.offsets().loaded().replace(offsets, self.offset_check());
+        old.times().loaded().replace(times, self.time_check());
+        Ok(())
+    }
+
+    /// A failed write is no reason to fail a search, because the entries in memory serve as well.
+    fn try_rewrite_index_files(&self, offsets: &[u8], times: &[u8]) {
+        // This runs inside a read, and a read must not sync. Without the guard, a write may sync another file to get its descriptor.
+        let _borrowing = BorrowingWrites::begin();
+        let _ = self.rewrite_index_files(offsets, times);
+    }
+
+    pub(super) fn rewrite_index_files(&self, offsets: &[u8], times: &[u8]) -> Result<()> {
+        overwrite(&*self.fs, &self.path(SegmentFileKind::OffsetIndex), offsets)?;
+        overwrite(&*self.fs, &self.path(SegmentFileKind::TimeIndex), times)
+    }
+
+    /// Stops searches from rewriting the open index files, whose names are about to be removed or given to other content.
+    pub(super) fn end_index_rewrites(&self) {
+        *self.may_rewrite_indexes.lock() = false;
+    }
+
+    /// Copies the open index files into memory and closes them, so that removing them frees their space.
+    pub(crate) fn close_index_files(&self) -> Result<()> {
+        if matches!(&*self.indexes(), Indexes::Closed(cell) if cell.get().is_none()) {
+            return Ok(());
+        }
+        self.with_indexes(|view| self.replace_entries(view, view))
+    }
+}
+
+/// Returns whether an index file is invalid, has changed, or has an unreadable block.
+pub(crate) fn is_unusable_index(error: &Error) -> bool {
+    error.kind() == ErrorKind::CorruptIndex || error.is_changed_meanwhile() || is_unreadable(error)
+}
+
+/// Returns whether an error is for an unreadable block of an offset or time index.
+pub(super) fn is_unreadable(error: &Error) -> bool {
+    let name = error.path().and_then(|path| path.file_name());
+    let kind = name.and_then(SegmentFile::parse).map(|file| file.kind);
+    let is_index = matches!(
+        kind,
+        Some(SegmentFileKind::OffsetIndex | SegmentFileKind::TimeIndex)
+    );
+    // Of all calls that return EIO, only a read does not count as a failure of the disk.
+    is_index && error.os_errno() == Some(libc::EIO) && !error.is_disk_failure()
+}

@@ -1,0 +1,89 @@
+//! Brings an index file of a growing segment up to date. Normally that only appends the new entries.
+
+use super::Segment;
+use super::entries::Entries;
+use super::index_file::READ_WHOLE_BYTES;
+use crate::error::Result;
+use crate::format::names::SegmentFileKind;
+use crate::io::OpenMode;
+use crate::types::to_usize;
+
+/// What an index file is known to hold. The default is nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct StoredIndex {
+    /// The length of the valid start of the file. Unless it is 0, these bytes are all loaded entries and then `added` others.
+    bytes: usize,
+    added: usize,
+    /// Whether the file was rewritten after a search had found it unusable.
+    is_repaired: bool,
+}
+
+impl StoredIndex {
+    /// Describes the file from which `entries` were just loaded.
+    pub(super) fn of<const N: usize>(entries: &Entries<N>) -> Self {
+        Self {
+            bytes: entries.loaded().count() * N,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn needs_repair<const N: usize>(&self, entries: &Entries<N>) -> bool {
+        !self.is_repaired && entries.loaded().is_replaced()
+    }
+
+    pub(super) fn is_large(&self) -> bool {
+        self.bytes > READ_WHOLE_BYTES
+    }
+}
+
+/// What an index file must hold.
+pub(super) struct IndexWrite<'e, const N: usize> {
+    pub(super) kind: SegmentFileKind,
+    pub(super) entries: &'e Entries<N>,
+    /// The entry that ends the time index of a closed segment. It does not count as stored: if appends continue, another entry takes
+    /// its place.
+    pub(super) final_entry: Option<[u8; N]>,
+}
+
+impl<const N: usize> IndexWrite<'_, N> {
+    /// Writes what `stored` lacks, and updates it. Sets `has_written` before it changes the file.
+    pub(super) fn run(
+        self,
+        segment: &Segment,
+        stored: &mut StoredIndex,
+        has_written: &mut bool,
+    ) -> Result<()> {
+        let file = segment
+            .fs
+            .open(&segment.path(self.kind), OpenMode::Create)?;
+        let len = to_usize(file.len()?);
+        let needs_repair = stored.needs_repair(self.entries);
+        // A file that is too short may have been deleted to free space on a full disk.
+        if needs_repair || len < stored.bytes {
+            stored.bytes = 0;
+        }
+        let mut missing = if stored.bytes == 0 {
+            // If the loaded entries cannot be read, `with_indexes` derives them.
+            segment.with_indexes(|_| self.entries.to_vec())?
+        } else {
+            self.entries.added_after(stored.added)
+        };
+        let valid_bytes = stored.bytes + missing.len() * N;
+        missing.extend(self.final_entry);
+        let end = stored.bytes + missing.len() * N;
+        if !missing.is_empty() {
+            *has_written = true;
+            file.write_at(missing.as_flattened(), stored.bytes as u64)?;
+        }
+        if len > end {
+            *has_written = true;
+            file.set_len(end as u64)?;
+        }
+        *stored = StoredIndex {
+            bytes: valid_bytes,
+            added: self.entries.added_count(),
+            is_repaired: stored.is_repaired || needs_repair,
+        };
+        Ok(())
+    }
+}
