@@ -256,10 +256,11 @@ impl fmt::Display for ErrorKind {
 }
 
 /// Error numbers with which a working file system rejects one operation on one name.
-const REFUSALS: [i32; 9] = [
+const REFUSALS: [i32; 10] = [
     libc::EACCES,
     libc::EAGAIN,
     libc::EBUSY,
+    libc::EINTR,
     libc::EMLINK,
     libc::ENAMETOOLONG,
     libc::ENOTEMPTY,

@@ -6,8 +6,8 @@
 
 use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
 
-use super::Deadline;
 use super::platform::{Futex, Notifier};
+use super::{Deadline, restart};
 
 /// What a ring adds to the counter. A nudge adds 1.
 const RING: u32 = 16;
@@ -60,8 +60,9 @@ impl Bell {
     fn interrupt(&self) {
         self.interrupting.fetch_add(1, Ordering::SeqCst);
         if let fd @ 1.. = self.interrupt.load(Ordering::SeqCst) {
+            let one = 1u64.to_ne_bytes();
             // SAFETY: `sleep_on` keeps the descriptor open until the count has fallen.
-            unsafe { libc::write(fd, 1u64.to_ne_bytes().as_ptr().cast(), 8) };
+            let _ = restart::raw(|| unsafe { libc::write(fd, one.as_ptr().cast(), 8) });
         }
         self.interrupting.fetch_sub(1, Ordering::SeqCst);
     }

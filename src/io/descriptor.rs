@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::fork::PerProcess;
 use super::platform::{O_LARGEFILE, O_PATH, is_standard_closed};
+use super::restart;
 use crate::io::sync::Mutex;
 
 /// Held while placeholders occupy the standard descriptors.
@@ -72,18 +73,10 @@ fn open_at(dir: Option<&File>, path: &Path, flags: libc::c_int) -> io::Result<Ow
     let name = CString::new(path.as_os_str().as_bytes())?;
     let dir = dir.map_or(libc::AT_FDCWD, AsRawFd::as_raw_fd);
     let flags = flags | libc::O_CLOEXEC | O_LARGEFILE;
-    loop {
-        // SAFETY: `name` is NUL-terminated, and both it and `dir` outlive the call.
-        let fd = unsafe { libc::openat(dir, name.as_ptr(), flags, 0o666) };
-        if fd >= 0 {
-            // SAFETY: the descriptor is new and has no other owner.
-            return Ok(unsafe { OwnedFd::from_raw_fd(fd) });
-        }
-        let error = io::Error::last_os_error();
-        if error.kind() != io::ErrorKind::Interrupted {
-            return Err(error);
-        }
-    }
+    // SAFETY: `name` is NUL-terminated, and both it and `dir` outlive the call.
+    let fd = restart::raw(|| unsafe { libc::openat(dir, name.as_ptr(), flags, 0o666) })?;
+    // SAFETY: the descriptor is new and has no other owner.
+    Ok(unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
 /// Writes a line to standard error, unless that is closed or full. A warning must neither stall its caller nor raise SIGPIPE.

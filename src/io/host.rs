@@ -1,12 +1,12 @@
 //! Diagnostics that only the real file system has: the process that holds a lock, and the free space of a disk.
 
-use std::ffi::CString;
+use std::ffi::{CString, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::{fmt, fs};
 
-use super::{lock, platform};
+use super::{listing, lock, platform, restart};
 
 /// The process that holds a lock.
 #[derive(Clone, Debug)]
@@ -46,21 +46,25 @@ impl Holder {
 
 /// The process that locks a file. The kernel reports no process id for the kind of lock that klog takes.
 fn search_proc(path: &Path) -> Option<u32> {
-    let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
+    let identity = |path: &Path| {
+        restart::stat(path)
+            .ok()
+            .map(|file| (file.dev(), file.ino()))
+    };
     let wanted = identity(path)?;
-    fs::read_dir("/proc").ok()?.flatten().find_map(|entry| {
-        let (pid, process) = (entry.file_name().to_str()?.parse().ok()?, entry.path());
-        // The name comes first, because another file may be on a mount that does not respond.
-        fs::read_dir(process.join("fd"))
-            .ok()?
-            .flatten()
-            .any(|fd| {
-                fs::read_link(fd.path()).is_ok_and(|target| target.file_name() == path.file_name())
-                    && identity(&fd.path()) == Some(wanted)
-                    && fs::read_to_string(process.join("fdinfo").join(fd.file_name()))
-                        .is_ok_and(|info| info.contains("lock:"))
-            })
-            .then_some(pid)
+    let names_in = |dir: &Path| listing::collect(dir, |name, _| Ok(name.to_owned())).ok();
+    names_in(Path::new("/proc"))?.iter().find_map(|name| {
+        let (pid, process) = (name.to_str()?.parse().ok()?, Path::new("/proc").join(name));
+        let holds_lock = |fd: &OsString| {
+            let link = process.join("fd").join(fd);
+            // The name comes first, because another file may be on a mount that does not respond.
+            fs::read_link(&link).is_ok_and(|target| target.file_name() == path.file_name())
+                && identity(&link) == Some(wanted)
+                && fs::read_to_string(process.join("fdinfo").join(fd))
+                    .is_ok_and(|info| info.contains("lock:"))
+        };
+        let descriptors = names_in(&process.join("fd"))?;
+        descriptors.iter().any(holds_lock).then_some(pid)
     })
 }
 
@@ -69,8 +73,8 @@ pub(super) fn statvfs(dir: &Path) -> Option<libc::statvfs> {
     // SAFETY: integers, for which zero is a value.
     let mut found: libc::statvfs = unsafe { std::mem::zeroed() };
     // SAFETY: the name is NUL-terminated, and the kernel writes into a struct of its own type.
-    let status = unsafe { libc::statvfs(name.as_ptr(), &raw mut found) };
-    (status == 0).then_some(found)
+    restart::raw(|| unsafe { libc::statvfs(name.as_ptr(), &raw mut found) }).ok()?;
+    Some(found)
 }
 
 /// The space that an unprivileged process can still use on the disk of `dir`, or `None` if the file system has no size.

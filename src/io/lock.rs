@@ -4,7 +4,7 @@
 //! A `.lock` file can be removed while it is locked. Its holder therefore also has a *guard*: a shared lock on the directory.
 
 use std::ffi::CString;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
@@ -15,7 +15,7 @@ use super::descriptor::{self, Counted};
 use super::fork::{ParentOnlyFile, PerProcess};
 use super::platform::LOCKS_CARRY_PID;
 use super::real::identity_of;
-use super::{FileIdentity, FileLock, owner, parent_of, space};
+use super::{FileIdentity, FileLock, owner, parent_of, restart, space};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::sync::Mutex;
 
@@ -55,8 +55,8 @@ impl Held {
     }
 
     fn has_name(&self, path: &Path) -> io::Result<bool> {
-        let held = self.file.metadata()?;
-        match fs::metadata(path) {
+        let held = restart::fstat(&self.file)?;
+        match restart::stat(path) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
             named => named.map(|named| (named.dev(), named.ino()) == (held.dev(), held.ino())),
         }
@@ -89,15 +89,11 @@ impl FileLock for Named {
                 "{} was removed or renamed by another process while it was in use",
                 written.display()
             )
-        } else if self
-            .held
-            .file
-            .metadata()
-            .is_ok_and(|held| held.nlink() == 0)
+        } else if restart::fstat(&self.held.file).is_ok_and(|held| held.nlink() == 0)
             && matches!(self.held.has_name(&self.path), Ok(false))
             && TRACES
                 .iter()
-                .any(|name| self.path.with_file_name(name).exists())
+                .any(|name| restart::stat(&self.path.with_file_name(name)).is_ok())
         {
             format!(
                 "{} was removed, and another owner has opened the directory; stop that owner",
@@ -116,7 +112,7 @@ impl Drop for Named {
         if self.held.file.is_open() && self.held.has_name(&self.path).unwrap_or(false) {
             let is_kept = self.path.ends_with(GUARDED) && space::return_inode(&self.path);
             if !is_kept {
-                let _ = fs::remove_file(&self.path);
+                let _ = restart::remove_file(&self.path);
             }
         }
     }
@@ -174,7 +170,7 @@ pub(super) fn holder_pid(path: &Path) -> Option<u32> {
 fn lock_on(path: &Path) -> io::Result<Option<libc::flock>> {
     /// Files on which a JVM in this process has had its lock, which closing any descriptor of the file would release.
     static KEPT: PerProcess<Mutex<Vec<(FileIdentity, File)>>> = PerProcess::new();
-    let identity = match fs::metadata(path) {
+    let identity = match restart::stat(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
             return Ok(open_guard(path)?.and_then(|dir| holder(&dir.file)));
         }
@@ -198,8 +194,8 @@ fn is_missing(path: &Path) -> bool {
         return false;
     };
     // SAFETY: the name is NUL-terminated.
-    let status = unsafe { libc::access(name.as_ptr(), libc::F_OK) };
-    status != 0 && io::Error::last_os_error().kind() == io::ErrorKind::NotFound
+    let found = restart::raw(|| unsafe { libc::access(name.as_ptr(), libc::F_OK) });
+    found.is_err_and(|e| e.kind() == io::ErrorKind::NotFound)
 }
 
 fn open_guard(path: &Path) -> io::Result<Option<Held>> {
@@ -237,8 +233,6 @@ fn request_first(
     range.l_len = len;
     range.l_whence = libc::SEEK_SET as libc::c_short;
     // SAFETY: the descriptor is open, and `range` outlives the call.
-    match unsafe { libc::fcntl(file.as_raw_fd(), command, &raw mut range) } {
-        0 => Ok(range),
-        _ => Err(io::Error::last_os_error()),
-    }
+    restart::raw(|| unsafe { libc::fcntl(file.as_raw_fd(), command, &raw mut range) })?;
+    Ok(range)
 }

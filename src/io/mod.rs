@@ -22,6 +22,7 @@ mod descriptor;
 mod eventfd;
 pub(crate) mod fork;
 pub(crate) mod host;
+mod listing;
 mod lock;
 mod mapping;
 mod overlay;
@@ -33,6 +34,7 @@ mod platform;
 mod pool;
 mod read_only;
 mod real;
+mod restart;
 mod revoked;
 #[cfg(any(test, feature = "sim"))]
 pub mod sim;

@@ -12,8 +12,8 @@ use std::path::Path;
 
 use libc::{O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_RDWR, O_TRUNC};
 
-use super::descriptor;
 use super::platform::O_PATH;
+use super::{descriptor, restart};
 
 const STICKY: u32 = 0o1000;
 const GROUP_WRITE: u32 = 0o020;
@@ -35,7 +35,7 @@ pub(super) fn open_writable(path: &Path, flags: libc::c_int) -> io::Result<File>
             Ok(file) => {
                 entry
                     .give(&file)
-                    .inspect_err(|_| drop(fs::remove_file(path)))?;
+                    .inspect_err(|_| drop(restart::remove_file(path)))?;
                 return Ok(file);
             }
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {}
@@ -46,8 +46,8 @@ pub(super) fn open_writable(path: &Path, flags: libc::c_int) -> io::Result<File>
     if flags & O_TRUNC != 0 {
         file.set_len(0)?;
     }
-    // A killed process may have left this file between creating it and changing its owner.
-    let found = file.metadata()?;
+    // An interrupted call may have created this file, or a process that was killed before it could change the owner.
+    let found = restart::fstat(&file)?;
     if found.is_file() && (found.uid(), found.len(), found.nlink()) == (0, 0, 1) {
         entry.give(&file)?;
     }
@@ -57,18 +57,18 @@ pub(super) fn open_writable(path: &Path, flags: libc::c_int) -> io::Result<File>
 /// Creates one directory.
 pub(super) fn create_dir(path: &Path) -> io::Result<()> {
     let entry = ForeignEntry::of(path)?;
-    fs::create_dir(path)?;
+    restart::create_dir(path)?;
     let Some(entry) = entry else { return Ok(()) };
     entry
         .open(O_DIRECTORY | O_NOFOLLOW)
         .and_then(|created| entry.give(&created))
-        .inspect_err(|_| drop(fs::remove_dir(path)))
+        .inspect_err(|_| drop(restart::remove_dir(path)))
 }
 
 /// Gives the users of a directory the same access to its `file`, whatever the umask is.
 pub(super) fn share_like_directory(file: &File, path: &Path) -> io::Result<()> {
-    let dir = fs::metadata(super::parent_of(path).unwrap_or(path))?;
-    let (named, found) = (fs::symlink_metadata(path)?, file.metadata()?);
+    let dir = restart::stat(super::parent_of(path).unwrap_or(path))?;
+    let (named, found) = (restart::lstat(path)?, restart::fstat(file)?);
     // A link may lead to any file of this user.
     if (named.dev(), named.ino(), 1) != (found.dev(), found.ino(), found.nlink()) {
         return Ok(());
@@ -78,7 +78,7 @@ pub(super) fn share_like_directory(file: &File, path: &Path) -> io::Result<()> {
 
 /// Sets the group and adds the permission bits `access`. If the group cannot be set, it gains nothing.
 fn share(file: &File, gid: u32, access: u32) -> io::Result<()> {
-    let found = file.metadata()?;
+    let found = restart::fstat(file)?;
     let has_group = found.gid() == gid || fchown(file, None, Some(gid)).is_ok();
     let mode = found.mode() | if has_group { access } else { access & 0o007 };
     if mode == found.mode() {
@@ -110,12 +110,12 @@ impl<'p> ForeignEntry<'p> {
             return Ok(None);
         };
         let parent = Path::new(".").join(parent);
-        let found = fs::metadata(&parent)?;
+        let found = restart::stat(&parent)?;
         if found.uid() == 0 && !is_shared(&found) {
             return Ok(None);
         }
         let dir = descriptor::open(None, &parent, O_PATH | O_DIRECTORY)?;
-        let owner = dir.metadata()?;
+        let owner = restart::fstat(&dir)?;
         Ok(Some(Self {
             dir,
             name: name.as_ref(),
@@ -135,7 +135,7 @@ impl<'p> ForeignEntry<'p> {
             opened => return opened,
         }
         let target = self.open(O_RDWR)?;
-        if target.metadata()?.uid() == self.uid {
+        if restart::fstat(&target)?.uid() == self.uid {
             return Ok(target);
         }
         Err(io::Error::other(format!(
@@ -147,7 +147,7 @@ impl<'p> ForeignEntry<'p> {
     fn give(&self, file: &File) -> io::Result<()> {
         // The mode comes first: without CAP_FOWNER, root can change it only while it owns the file.
         if self.is_shared {
-            let access = if file.metadata()?.is_dir() {
+            let access = if restart::fstat(file)?.is_dir() {
                 0o070
             } else {
                 0o060
@@ -160,7 +160,7 @@ impl<'p> ForeignEntry<'p> {
         }
         match fchown(file, Some(self.uid), Some(self.gid)) {
             // Some file systems reject the call and assign the right owner themselves.
-            Err(_) if file.metadata()?.uid() == self.uid => Ok(()),
+            Err(_) if restart::fstat(file)?.uid() == self.uid => Ok(()),
             Err(e) if matches!(e.raw_os_error(), Some(libc::EPERM | libc::EINVAL)) => {
                 Err(io::Error::other(format!(
                     "cannot give it to the directory's owner (uid {}): {e}; run as that user",

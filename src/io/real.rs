@@ -17,7 +17,7 @@ use super::revoked::RevokedInChild;
 use super::window::Window;
 use super::{
     DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, Permissions,
-    Stat, Volume, allocate_by_writing, descriptor, lock, owner, platform,
+    Stat, Volume, allocate_by_writing, descriptor, listing, lock, owner, platform, restart,
 };
 use crate::error::{Error, Result};
 use crate::io::sync::Mutex;
@@ -36,7 +36,7 @@ struct RealFile {
     _counted: descriptor::Counted,
 }
 
-fn kind_of(metadata: &fs::Metadata) -> EntryKind {
+pub(super) fn kind_of(metadata: &fs::Metadata) -> EntryKind {
     if metadata.is_file() {
         EntryKind::File
     } else if metadata.is_dir() {
@@ -70,10 +70,9 @@ impl File for RealFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> Result<usize> {
         let mut done = 0;
         while let Some(rest) = buf.get_mut(done..).filter(|rest| !rest.is_empty()) {
-            match self.file.read_at(rest, position + done as u64) {
+            match restart::call(|| self.file.read_at(rest, position + done as u64)) {
                 Ok(0) => break,
                 Ok(n) => done += n,
-                Err(e) if e.kind() == std::io::ErrorKind::Interrupted => {}
                 Err(e) => return Err(Error::from_io("read", &self.path, &e).at_position(position)),
             }
         }
@@ -98,10 +97,8 @@ impl File for RealFile {
     }
 
     fn len(&self) -> Result<u64> {
-        let metadata = self
-            .file
-            .metadata()
-            .map_err(|e| Error::from_io("stat", &self.path, &e))?;
+        let metadata =
+            restart::fstat(&self.file).map_err(|e| Error::from_io("stat", &self.path, &e))?;
         if kind_of(&metadata) == EntryKind::Other {
             // A pipe has no length, and neither a position to read at.
             let error = std::io::Error::from_raw_os_error(libc::ESPIPE);
@@ -118,12 +115,12 @@ impl File for RealFile {
     }
 
     fn written_from(&self, position: u64) -> Result<Option<u64>> {
-        platform::next_data(&self.file, position)
+        restart::call(|| platform::next_data(&self.file, position))
             .map_err(|e| Error::from_io("seek in", &self.path, &e).at_position(position))
     }
 
     fn identity(&self) -> Result<FileIdentity> {
-        let metadata = self.file.metadata();
+        let metadata = restart::fstat(&self.file);
         let metadata = metadata.map_err(|e| Error::from_io("stat", &self.path, &e))?;
         Ok(identity_of(&metadata))
     }
@@ -154,7 +151,7 @@ impl File for RealFile {
             }
         }
         self.sync()?;
-        platform::drop_pages(&self.file)
+        restart::call(|| platform::drop_pages(&self.file))
             .map_err(|e| Error::from_io("drop the cached pages of", &self.path, &e))
     }
 
@@ -216,7 +213,7 @@ impl File for RealFile {
     }
 
     fn is_unlinked(&self) -> bool {
-        self.file.metadata().is_ok_and(|found| found.nlink() == 0)
+        restart::fstat(&self.file).is_ok_and(|found| found.nlink() == 0)
     }
 
     fn raw_fd(&self) -> Option<RawFd> {
@@ -268,7 +265,7 @@ impl FileSystem for RealFs {
             return file.set_len(len);
         }
         // XFS wants free space for the whole range, even for the part that has its blocks.
-        let is_dense = file.file.metadata().map_err(fail)?.blocks() * 512 >= held;
+        let is_dense = restart::fstat(&file.file).map_err(fail)?.blocks() * 512 >= held;
         let start = if is_dense && held < len { held } else { 0 };
         match platform::allocate(&file.file, start..len) {
             Err(e) if e.raw_os_error() == Some(libc::EOPNOTSUPP) => allocate_by_writing(&file, len),
@@ -296,34 +293,24 @@ impl FileSystem for RealFs {
 
     fn create_dir(&self, path: &Path) -> Result<()> {
         match owner::create_dir(path) {
-            Err(e) if e.kind() == std::io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
+            Err(e)
+                if e.kind() == std::io::ErrorKind::AlreadyExists
+                    && self
+                        .stat(path)
+                        .is_ok_and(|found| found.kind == EntryKind::Dir) =>
+            {
+                Ok(())
+            }
             other => other.map_err(|e| Error::from_io("create directory", path, &e)),
         }
     }
 
     fn list(&self, dir: &Path) -> Result<Vec<DirEntry>> {
-        let fail = |e: std::io::Error| Error::from_io("list", dir, &e);
-        let mut entries = Vec::new();
-        for entry in fs::read_dir(dir).map_err(fail)? {
-            let entry = entry.map_err(fail)?;
-            let kind = match entry.file_type().map_err(fail)? {
-                t if t.is_file() => EntryKind::File,
-                t if t.is_dir() => EntryKind::Dir,
-                t if t.is_symlink() => {
-                    fs::metadata(entry.path()).map_or(EntryKind::Other, |m| kind_of(&m))
-                }
-                _ => EntryKind::Other,
-            };
-            entries.push(DirEntry {
-                name: entry.file_name(),
-                kind,
-            });
-        }
-        Ok(entries)
+        listing::entries(dir).map_err(|e| Error::from_io("list", dir, &e))
     }
 
     fn stat(&self, path: &Path) -> Result<Stat> {
-        let metadata = fs::metadata(path).map_err(|e| Error::from_io("stat", path, &e))?;
+        let metadata = restart::stat(path).map_err(|e| Error::from_io("stat", path, &e))?;
         Ok(Stat {
             kind: kind_of(&metadata),
             len: metadata.len(),
@@ -335,11 +322,11 @@ impl FileSystem for RealFs {
     }
 
     fn canonicalize(&self, path: &Path) -> Result<PathBuf> {
-        fs::canonicalize(path).map_err(|e| Error::from_io("resolve", path, &e))
+        restart::call(|| fs::canonicalize(path)).map_err(|e| Error::from_io("resolve", path, &e))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
-        fs::rename(from, to).map_err(|e| {
+        restart::rename(from, to).map_err(|e| {
             Error::from_io("rename", from, &e).context(format_args!("renaming to {}", to.display()))
         })
     }
@@ -349,7 +336,7 @@ impl FileSystem for RealFs {
         let (Ok(first), Ok(second)) = (name(one), name(other)) else {
             return Ok(false);
         };
-        let Err(error) = platform::exchange(&first, &second) else {
+        let Err(error) = restart::exchange_by(|| platform::exchange(&first, &second), one) else {
             return Ok(true);
         };
         match error.raw_os_error() {
@@ -361,11 +348,11 @@ impl FileSystem for RealFs {
     }
 
     fn remove_file(&self, path: &Path) -> Result<()> {
-        fs::remove_file(path).map_err(|e| Error::from_io("remove", path, &e))
+        restart::remove_file(path).map_err(|e| Error::from_io("remove", path, &e))
     }
 
     fn remove_dir(&self, path: &Path) -> Result<()> {
-        fs::remove_dir(path).map_err(|e| Error::from_io("remove directory", path, &e))
+        restart::remove_dir(path).map_err(|e| Error::from_io("remove directory", path, &e))
     }
 
     fn sync_dir(&self, dir: &Path) -> Result<()> {
@@ -378,7 +365,7 @@ impl FileSystem for RealFs {
         let file =
             RevokedInChild::new(|| descriptor::open(None, path, libc::O_RDONLY)).map_err(fail)?;
         let time = UNIX_EPOCH + Duration::from_millis(u64::try_from(time.0).unwrap_or(0));
-        file.set_modified(time).map_err(fail)
+        restart::call(|| file.set_modified(time)).map_err(fail)
     }
 
     fn lock_existing(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
@@ -395,7 +382,7 @@ impl FileSystem for RealFs {
     }
 
     fn permissions(&self, path: &Path) -> Result<Option<Permissions>> {
-        let metadata = fs::metadata(path).map_err(|e| Error::from_io("stat", path, &e))?;
+        let metadata = restart::stat(path).map_err(|e| Error::from_io("stat", path, &e))?;
         Ok(Some(Permissions {
             mode: metadata.mode() & 0o7777,
             group: metadata.gid(),

@@ -13,7 +13,7 @@ use std::time::Duration;
 use super::descriptor::{self, Counted};
 use super::fork::ParentOnlyFile;
 use super::platform::{POLL_REPORTS_HANG_UP, SHUTDOWN_DISCARDS, checked};
-use super::{Deadline, parent_of};
+use super::{Deadline, parent_of, restart};
 use crate::error::{Error, Result};
 use crate::io::sync::Mutex;
 
@@ -40,7 +40,7 @@ impl Socket {
     fn open(listener: Option<RawFd>) -> io::Result<Self> {
         let file = ParentOnlyFile::open(|| {
             // SAFETY: the descriptor is new and has no other owner.
-            let fd = unsafe { OwnedFd::from_raw_fd(checked(new_descriptor(listener))?) };
+            let fd = unsafe { OwnedFd::from_raw_fd(restart::raw(|| new_descriptor(listener))?) };
             for (command, flag) in [
                 (libc::F_SETFD, libc::FD_CLOEXEC),
                 (libc::F_SETFL, libc::O_NONBLOCK),
@@ -66,8 +66,8 @@ impl Socket {
         let listen = || {
             let (socket, like, dir) = (
                 Self::open(None)?,
-                fs::metadata(like)?,
-                fs::metadata(parent_of(path).unwrap_or(path))?,
+                restart::stat(like)?,
+                restart::stat(parent_of(path).unwrap_or(path))?,
             );
             let in_dir = if like.gid() == dir.gid() || dir.mode() & 0o002 != 0 {
                 dir.mode()
@@ -82,7 +82,7 @@ impl Socket {
             socket.call_at(path, libc::bind)?;
             let _ = lchown(path, Some(like.uid()), Some(like.gid()))
                 .or_else(|_| lchown(path, None, Some(like.gid())));
-            let created = fs::symlink_metadata(path)?;
+            let created = restart::lstat(path)?;
             if created.gid() != like.gid() {
                 mode &= !0o020;
             }
@@ -124,12 +124,12 @@ impl Socket {
         };
         let opened = descriptor::open(None, dir, libc::O_RDONLY)?;
         let alias = Path::new("/proc/self/fd").join(opened.as_raw_fd().to_string());
-        if alias.is_dir() {
+        if restart::stat(&alias).is_ok() {
             return self.call_at_short(&alias.join(name), call);
         }
         let alias = link_to(dir, name, &[&std::env::temp_dir(), Path::new("/tmp")])?;
         let outcome = self.call_at_short(&alias.join(name), call);
-        fs::remove_file(alias).and(outcome)
+        restart::remove_file(&alias).and(outcome)
     }
 
     #[allow(clippy::cast_possible_truncation, reason = "the constants are small")]
@@ -143,15 +143,11 @@ impl Socket {
         for (place, byte) in address.sun_path.iter_mut().zip(path.as_os_str().as_bytes()) {
             *place = libc::c_char::from_ne_bytes([*byte]);
         }
+        let len = size_of_val(&address) as libc::socklen_t;
         // SAFETY: the descriptor is open, and the address has the given size and a final NUL.
-        checked(unsafe {
-            call(
-                self.raw_fd(),
-                (&raw const address).cast(),
-                size_of_val(&address) as libc::socklen_t,
-            )
-        })
-        .map(drop)
+        let attempt = || unsafe { call(self.raw_fd(), (&raw const address).cast(), len) };
+        let is_connected = |e: &io::Error| e.raw_os_error() == Some(libc::EISCONN);
+        restart::once(|| checked(attempt()).map(drop), is_connected)
     }
 
     /// Returns how many bytes were read, which may be 0, or `None` once the connection has ended.
@@ -278,7 +274,7 @@ fn new_descriptor(listener: Option<RawFd>) -> RawFd {
 fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
     let name = CString::new(path.as_os_str().as_bytes())?;
     // SAFETY: the name is NUL-terminated.
-    checked(unsafe {
+    restart::raw(|| unsafe {
         libc::fchmodat(
             libc::AT_FDCWD,
             name.as_ptr(),
@@ -356,7 +352,13 @@ fn link_to(dir: &Path, name: &OsStr, places: &[&Path]) -> io::Result<PathBuf> {
         .map(|place| place.join(format!("klog-{random:x}")));
     let mut short = links.filter(|link| link.join(name).as_os_str().len() <= PATH_BYTES_MAX);
     short
-        .find(|link| symlink(dir, link).is_ok())
+        .find(|link| {
+            restart::once(
+                || symlink(dir, link),
+                |e| e.kind() == io::ErrorKind::AlreadyExists,
+            )
+            .is_ok()
+        })
         .ok_or_else(|| io::Error::from_raw_os_error(libc::ENAMETOOLONG))
 }
 

@@ -3,6 +3,7 @@
 use std::io::Read;
 use std::path::Path;
 
+use super::restart;
 use crate::error::{Error, ErrorKind, Result};
 
 /// Reads a pipe or a device to its end. Returns `None` for any other path. TOO_LARGE beyond `bytes_max`.
@@ -12,7 +13,7 @@ use crate::error::{Error, ErrorKind, Result};
     reason = "a stream has no positions, which `FileSystem` needs"
 )]
 pub fn read_stream(path: &Path, bytes_max: u64) -> Result<Option<Vec<u8>>> {
-    if !std::fs::metadata(path).is_ok_and(|found| !found.is_file() && !found.is_dir()) {
+    if !restart::stat(path).is_ok_and(|found| !found.is_file() && !found.is_dir()) {
         return Ok(None);
     }
     let mut content = Vec::new();

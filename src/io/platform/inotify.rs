@@ -9,6 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::linux_fast::{Event, owned, timespec};
+use super::os::file_system_type;
 use super::{Notice, checked};
 
 /// The file systems that only this kernel can change: ext4, XFS, Btrfs, tmpfs, F2FS, ZFS, overlayfs and UBIFS.
@@ -51,13 +52,7 @@ impl Notifier {
     /// the watches are exhausted or changes could go unreported.
     pub(crate) fn add(&self, path: &Path, is_dir: bool) -> Option<i32> {
         let name = CString::new(path.as_os_str().as_bytes()).ok()?;
-        // SAFETY: the struct has only integers, for which zero is valid.
-        let mut volume: libc::statfs = unsafe { std::mem::zeroed() };
-        // SAFETY: the name is NUL-terminated, and the struct has the kernel's type.
-        checked(unsafe { libc::statfs(name.as_ptr(), &raw mut volume) }).ok()?;
-        u32::try_from(volume.f_type)
-            .ok()
-            .filter(|kind| LOCAL.contains(kind))?;
+        file_system_type(path).filter(|kind| LOCAL.contains(kind))?;
         let mask = if is_dir { ENTRIES } else { libc::IN_MODIFY };
         // SAFETY: the descriptor is open, and the name is NUL-terminated.
         checked(unsafe { libc::inotify_add_watch(self.queue.as_raw_fd(), name.as_ptr(), mask) })

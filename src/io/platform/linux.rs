@@ -13,9 +13,9 @@ use std::path::Path;
 use once_cell::race::OnceNonZeroUsize;
 
 use super::checked;
+use crate::io::restart;
 
-#[cfg(feature = "portable")]
-pub(super) use libc::__errno_location as errno_location;
+pub(crate) use libc::__errno_location as errno_location;
 pub(crate) use libc::O_LARGEFILE;
 
 /// Makes the content and the length durable.
@@ -55,25 +55,22 @@ pub(crate) fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
     let too_large = |_| io::Error::from_raw_os_error(libc::EFBIG);
     let start = range.start.try_into().map_err(too_large)?;
     let len = (range.end - range.start).try_into().map_err(too_large)?;
-    loop {
-        // SAFETY: the descriptor is open.
-        match checked(unsafe { libc::fallocate(file.as_raw_fd(), 0, start, len) }) {
-            Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-            outcome => return outcome.map(drop),
-        }
-    }
+    // SAFETY: the descriptor is open.
+    restart::raw(|| unsafe { libc::fallocate(file.as_raw_fd(), 0, start, len) }).map(drop)
 }
 
-pub(crate) fn is_xfs(dir: &Path) -> bool {
-    const MAGIC: i128 = 0x5846_5342;
-    let Ok(name) = CString::new(dir.as_os_str().as_bytes()) else {
-        return false;
-    };
+/// The magic number of the file system that holds `path`; see statfs(2).
+pub(super) fn file_system_type(path: &Path) -> Option<u32> {
+    let name = CString::new(path.as_os_str().as_bytes()).ok()?;
     // SAFETY: all fields are integers, for which zero is valid.
     let mut found: libc::statfs = unsafe { std::mem::zeroed() };
     // SAFETY: the name is NUL-terminated, and the kernel writes into a struct of its own type.
-    let status = unsafe { libc::statfs(name.as_ptr(), &raw mut found) };
-    status == 0 && i128::from(found.f_type) == MAGIC
+    restart::raw(|| unsafe { libc::statfs(name.as_ptr(), &raw mut found) }).ok()?;
+    u32::try_from(found.f_type).ok()
+}
+
+pub(crate) fn is_xfs(dir: &Path) -> bool {
+    file_system_type(dir) == Some(0x5846_5342)
 }
 
 /// Renames a file, but fails if `to` exists.

@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime};
 
 use super::{checked, creation_error};
 use crate::error::Result;
-use crate::io::Deadline;
 use crate::io::descriptor::above_standard;
+use crate::io::{Deadline, restart};
 
 pub(crate) use super::inotify::Notifier;
 pub(crate) use super::os::{sync_all, sync_data};
@@ -118,12 +118,12 @@ impl Event {
 
     pub(crate) fn set(&self) {
         // Fails only if the counter is full, and so already readable.
-        let _ = (&self.0).write(&1u64.to_ne_bytes());
+        let _ = restart::call(|| (&self.0).write(&1u64.to_ne_bytes()));
     }
 
     pub(crate) fn clear(&self) {
         // Fails only if it was not readable.
-        let _ = (&self.0).read(&mut [0; 8]);
+        let _ = restart::call(|| (&self.0).read(&mut [0; 8]));
     }
 }
 

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use super::checked;
 
-pub(super) use libc::__error as errno_location;
+pub(crate) use libc::__error as errno_location;
 pub(crate) use sync_all as sync_data;
 
 /// File offsets always have 64 bits.

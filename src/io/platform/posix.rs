@@ -12,6 +12,7 @@ use super::creation_error;
 use crate::error::Result;
 use crate::io::descriptor::{Counted, above_standard};
 use crate::io::fork::{forks, watch_forks};
+use crate::io::restart;
 use crate::io::sync::Mutex;
 use crate::io::{Deadline, thread};
 
@@ -118,11 +119,11 @@ impl Event {
 
     pub(crate) fn set(&self) {
         // Fails only if the buffer is full, and so already readable.
-        let _ = (&self.writer).write(&[1]);
+        let _ = restart::call(|| (&self.writer).write(&[1]));
     }
 
     pub(crate) fn clear(&self) {
-        while let Ok(1..) = (&self.reader).read(&mut [0; 256]) {}
+        while let Ok(1..) = restart::call(|| (&self.reader).read(&mut [0; 256])) {}
     }
 }
 

@@ -6,7 +6,8 @@ use std::os::fd::AsRawFd;
 
 use once_cell::race::OnceBool;
 
-use super::{checked, os};
+use super::os;
+use crate::io::restart;
 
 /// Whether `KLOG_PLAIN_FSYNC=1` was set at the first sync. It is a variable because it describes a machine, not a program or
 /// its data: the same code must get full syncs in production. Any other value keeps them.
@@ -31,11 +32,6 @@ fn sync(file: &File, full: fn(&File) -> io::Result<()>) -> io::Result<()> {
             outcome => return outcome,
         }
     }
-    loop {
-        // SAFETY: the descriptor is open.
-        match checked(unsafe { libc::fsync(file.as_raw_fd()) }) {
-            Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-            outcome => return outcome.map(drop),
-        }
-    }
+    // SAFETY: the descriptor is open.
+    restart::raw(|| unsafe { libc::fsync(file.as_raw_fd()) }).map(drop)
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use super::RESERVE_FILE;
 use crate::io::platform::rename_new;
-use crate::io::{FileSystem, free_bytes, parent_of};
+use crate::io::{FileSystem, free_bytes, parent_of, restart};
 
 /// The start of their names in the log directory.
 pub(crate) const PREFIX: &str = ".klog.reserve.";
@@ -28,16 +28,20 @@ pub(super) fn hand_over(fs: &dyn FileSystem, dir: &Path, path: &Path) -> bool {
     super::is_on_xfs(fs, dir)
         && paths(dir)
             .iter()
-            .any(|spare| rename_new(spare, path).is_ok())
+            .any(|spare| restart::rename_by(|| rename_new(spare, path), path).is_ok())
 }
 
 /// On a full disk, turns an empty file in a log directory into one that the reserve lacks. Returns whether it did.
 pub(in crate::io) fn return_inode(path: &Path) -> bool {
     parent_of(path)
         .filter(|dir| free_bytes(dir).is_some_and(|free| free < CREATE_BYTES))
-        .filter(|dir| dir.join(RESERVE_FILE).exists())
-        .and_then(|dir| paths(dir).into_iter().find(|spare| !spare.exists()))
-        .is_some_and(|spare| std::fs::rename(path, spare).is_ok())
+        .filter(|dir| restart::stat(&dir.join(RESERVE_FILE)).is_ok())
+        .and_then(|dir| {
+            paths(dir)
+                .into_iter()
+                .find(|spare| restart::stat(spare).is_err())
+        })
+        .is_some_and(|spare| restart::rename(path, &spare).is_ok())
 }
 
 #[derive(Debug)]
