@@ -12,7 +12,7 @@ use std::path::Path;
 
 use libc::{O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_RDWR, O_TRUNC};
 
-use super::platform::O_PATH;
+use super::platform::{O_PATH, may_change_any_owner};
 use super::{descriptor, restart};
 
 const STICKY: u32 = 0o1000;
@@ -79,12 +79,49 @@ pub(super) fn share_like_directory(file: &File, path: &Path) -> io::Result<()> {
 /// Sets the group and adds the permission bits `access`. If the group cannot be set, it gains nothing.
 fn share(file: &File, gid: u32, access: u32) -> io::Result<()> {
     let found = restart::fstat(file)?;
-    let has_group = found.gid() == gid || fchown(file, None, Some(gid)).is_ok();
+    let has_group = change_owner(&found, found.uid(), gid, |u, g| fchown(file, u, g)).is_ok();
     let mode = found.mode() | if has_group { access } else { access & 0o007 };
     if mode == found.mode() {
         return Ok(());
     }
     file.set_permissions(fs::Permissions::from_mode(mode & 0o7777))
+}
+
+/// Gives the file that `found` describes this owner and group, by calling `chown` with the ids that differ.
+///
+/// The call is not made if it would change nothing or is certain to be refused. A service's system call filter may kill the process
+/// for any `chown`, as systemd's `~@privileged` does.
+pub(super) fn change_owner(
+    found: &fs::Metadata,
+    uid: u32,
+    gid: u32,
+    chown: impl Fn(Option<u32>, Option<u32>) -> io::Result<()>,
+) -> io::Result<()> {
+    let new_uid = (uid != found.uid()).then_some(uid);
+    let new_gid = (gid != found.gid()).then_some(gid);
+    if new_uid.is_none() && new_gid.is_none() {
+        return Ok(());
+    }
+    let needs_no_privilege = new_uid.is_none() && uid == effective_user() && is_in_group(gid);
+    if !needs_no_privilege && !may_change_any_owner() {
+        return Err(io::Error::from_raw_os_error(libc::EPERM));
+    }
+    restart::call(|| chown(new_uid, new_gid))
+}
+
+fn effective_user() -> u32 {
+    // SAFETY: the call has no arguments and cannot fail.
+    unsafe { libc::geteuid() }
+}
+
+fn is_in_group(gid: u32) -> bool {
+    // SAFETY: with a size of 0, the call only counts.
+    let count = unsafe { libc::getgroups(0, std::ptr::null_mut()) }.max(0);
+    // SAFETY: the call has no arguments and cannot fail.
+    let mut groups = vec![unsafe { libc::getegid() }; count.unsigned_abs() as usize + 1];
+    // SAFETY: the vector has more than `count` entries.
+    unsafe { libc::getgroups(count, groups.as_mut_ptr()) };
+    groups.contains(&gid)
 }
 
 fn is_shared(dir: &fs::Metadata) -> bool {
@@ -104,8 +141,7 @@ struct ForeignEntry<'p> {
 impl<'p> ForeignEntry<'p> {
     /// Returns `None` if this process is not root, or if root owns the directory and does not share it.
     fn of(path: &'p Path) -> io::Result<Option<Self>> {
-        // SAFETY: the call has no arguments and cannot fail.
-        let is_root = unsafe { libc::geteuid() } == 0;
+        let is_root = effective_user() == 0;
         let (true, Some(parent), Some(name)) = (is_root, path.parent(), path.file_name()) else {
             return Ok(None);
         };
@@ -158,7 +194,8 @@ impl<'p> ForeignEntry<'p> {
         if self.uid == 0 {
             return Ok(());
         }
-        match fchown(file, Some(self.uid), Some(self.gid)) {
+        let found = restart::fstat(file)?;
+        match change_owner(&found, self.uid, self.gid, |u, g| fchown(file, u, g)) {
             // Some file systems reject the call and assign the right owner themselves.
             Err(_) if restart::fstat(file)?.uid() == self.uid => Ok(()),
             Err(e) if matches!(e.raw_os_error(), Some(libc::EPERM | libc::EINVAL)) => {

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use super::descriptor::{self, Counted};
 use super::fork::ParentOnlyFile;
+use super::owner::change_owner;
 use super::platform::{POLL_REPORTS_HANG_UP, SHUTDOWN_DISCARDS, checked};
 use super::{Deadline, parent_of, restart};
 use crate::error::{Error, Result};
@@ -80,8 +81,9 @@ impl Socket {
                 .file
                 .set_permissions(fs::Permissions::from_mode(mode));
             socket.call_at(path, libc::bind)?;
-            let _ = lchown(path, Some(like.uid()), Some(like.gid()))
-                .or_else(|_| lchown(path, None, Some(like.gid())));
+            let bound = restart::lstat(path)?;
+            let give_to = |uid| change_owner(&bound, uid, like.gid(), |u, g| lchown(path, u, g));
+            let _ = give_to(like.uid()).or_else(|_| give_to(bound.uid()));
             let created = restart::lstat(path)?;
             if created.gid() != like.gid() {
                 mode &= !0o020;

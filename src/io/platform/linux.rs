@@ -73,6 +73,17 @@ pub(crate) fn is_xfs(dir: &Path) -> bool {
     file_system_type(dir) == Some(0x5846_5342)
 }
 
+/// Whether this thread may have `CAP_CHOWN`.
+pub(crate) fn may_change_any_owner() -> bool {
+    const VERSION_3: u32 = 0x2008_0522;
+    const CAP_CHOWN_BIT: u32 = 1;
+    // The version and a thread id; then the effective, permitted and inheritable sets, in two halves. See capget(2).
+    let (mut header, mut sets) = ([VERSION_3, 0], [0_u32; 6]);
+    // SAFETY: both arrays have the layout of that version, and outlive the call.
+    let status = unsafe { libc::syscall(libc::SYS_capget, &raw mut header, &raw mut sets) };
+    status != 0 || sets[0] & CAP_CHOWN_BIT != 0
+}
+
 /// Renames a file, but fails if `to` exists.
 pub(crate) fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
     let name = |path: &Path| CString::new(path.as_os_str().as_bytes());

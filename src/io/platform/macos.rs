@@ -23,6 +23,11 @@ pub(crate) fn is_xfs(_dir: &Path) -> bool {
     false
 }
 
+/// A process can be in more groups than `getgroups` reports, so the kernel decides.
+pub(crate) fn may_change_any_owner() -> bool {
+    true
+}
+
 /// Only XFS needs it.
 pub(crate) fn rename_new(_from: &Path, _to: &Path) -> io::Result<()> {
     Err(io::Error::from_raw_os_error(libc::ENOTSUP))

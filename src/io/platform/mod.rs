@@ -32,7 +32,7 @@ pub(super) use chosen::{
 };
 pub(super) use os::{
     O_LARGEFILE, ResidentMemory, allocate, drop_pages, errno_location, exchange, is_xfs,
-    process_name, rename_new, stack_overhead, start_write_back,
+    may_change_any_owner, process_name, rename_new, stack_overhead, start_write_back,
 };
 
 use std::io;
