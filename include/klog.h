@@ -249,7 +249,7 @@ typedef struct {
  */
 typedef struct {
     /**
-     * In: size of the caller's struct; a multiple of 8, at least 64.
+     * In: size of the caller's struct; a multiple of 8, from 64 to 65536.
      */
     uint32_t struct_size;
     /**

@@ -12,7 +12,7 @@ use crate::log::Isolation;
 pub(crate) const NTS: usize = usize::MAX;
 
 /// A struct of a caller beyond this size is a mistake, most likely memory that was not set.
-const STRUCT_BYTES_MAX: u32 = 64 * 1024;
+pub(super) const STRUCT_BYTES_MAX: u32 = 64 * 1024;
 
 /// A struct that begins with its size, and may be older or newer than the library.
 ///

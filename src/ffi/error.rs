@@ -3,7 +3,7 @@
 use std::ffi::c_char;
 use std::os::unix::ffi::OsStrExt;
 
-use super::args::{copy_growable, growable_size};
+use super::args::{STRUCT_BYTES_MAX, copy_growable, growable_size};
 use super::constants::*;
 use super::types::{klog_error, klog_status};
 use crate::error::{Error, ErrorKind};
@@ -17,7 +17,7 @@ pub(crate) fn check(err: *const klog_error) -> Result<(), klog_status> {
         return Ok(());
     }
     let size = growable_size(err);
-    if size < HEAD_BYTES || !size.is_multiple_of(8) {
+    if !(HEAD_BYTES..=STRUCT_BYTES_MAX).contains(&size) || !size.is_multiple_of(8) {
         Err(KLOG_ERR_STRUCT_SIZE)
     } else {
         Ok(())

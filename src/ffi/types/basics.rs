@@ -90,7 +90,7 @@ pub struct klog_job {
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct klog_error {
-    /// In: size of the caller's struct; a multiple of 8, at least 64.
+    /// In: size of the caller's struct; a multiple of 8, from 64 to 65536.
     pub struct_size: u32,
     /// The status that the call returned.
     pub status: klog_status,
