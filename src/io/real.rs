@@ -66,6 +66,22 @@ pub(super) fn identity_of(metadata: &fs::Metadata) -> FileIdentity {
     }
 }
 
+impl RealFile {
+    /// Returns a descriptor with a file position of its own. If the file cannot be opened any more, for example because the process has
+    /// dropped its privileges, returns a duplicate, which shares the position.
+    fn open_again(&self, identity: FileIdentity) -> Result<OwnedFd> {
+        let open = |path: &Path| {
+            let file = descriptor::open(None, path, libc::O_RDONLY).ok()?;
+            (identity_of(&restart::fstat(&file).ok()?) == identity).then_some(file)
+        };
+        // The file may have been renamed, replaced or removed since it was opened.
+        let opened = open(&self.path).or_else(|| open(&platform::current_path(&self.file)?));
+        let file = opened.map_or_else(|| self.file.try_clone(), Ok);
+        file.map(OwnedFd::from)
+            .map_err(|e| Error::from_io("duplicate the descriptor of", &self.path, &e))
+    }
+}
+
 impl File for RealFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> Result<usize> {
         let mut done = 0;
@@ -180,13 +196,10 @@ impl File for RealFile {
             return Ok(PinnedBytes::copied(Vec::new()));
         }
         // A forked child keeps this descriptor and the mapping, because a view is valid until it is closed.
-        let fd = OwnedFd::from(
-            self.file
-                .try_clone()
-                .map_err(|e| Error::from_io("duplicate the descriptor of", &self.path, &e))?,
-        );
+        let identity = self.identity()?;
+        let fd = self.open_again(identity)?;
         // Before the length is looked at: from now on nobody here cuts the file below the end.
-        let pin = Pin::new(self.identity()?, range.end);
+        let pin = Pin::new(identity, range.end);
         if self.len()? < range.end {
             return Err(pin::cut_by_another(range.end).in_file(&self.path));
         }

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use once_cell::race::OnceNonZeroUsize;
 
@@ -82,6 +82,12 @@ pub(crate) fn may_change_any_owner() -> bool {
     // SAFETY: both arrays have the layout of that version, and outlive the call.
     let status = unsafe { libc::syscall(libc::SYS_capget, &raw mut header, &raw mut sets) };
     status != 0 || sets[0] & CAP_CHOWN_BIT != 0
+}
+
+/// A path that leads to an open file, whatever its name is now.
+#[expect(clippy::unnecessary_wraps, reason = "it can fail on macOS")]
+pub(crate) fn current_path(file: &File) -> Option<PathBuf> {
+    Some(format!("/proc/self/fd/{}", file.as_raw_fd()).into())
 }
 
 /// Renames a file, but fails if `to` exists.

@@ -1,10 +1,12 @@
 //! File and memory calls of macOS. Each has the contract of its namesake in `linux.rs`.
 
-use std::ffi::CStr;
+use std::ffi::{CStr, OsStr};
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::path::Path;
+use std::os::fd::AsRawFd;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
 
 use super::checked;
 
@@ -26,6 +28,14 @@ pub(crate) fn is_xfs(_dir: &Path) -> bool {
 /// A process can be in more groups than `getgroups` reports, so the kernel decides.
 pub(crate) fn may_change_any_owner() -> bool {
     true
+}
+
+pub(crate) fn current_path(file: &File) -> Option<PathBuf> {
+    let mut path = [0_u8; libc::PATH_MAX as usize];
+    // SAFETY: the descriptor is open, and the buffer has the size that the command requires.
+    checked(unsafe { libc::fcntl(file.as_raw_fd(), libc::F_GETPATH, path.as_mut_ptr()) }).ok()?;
+    let path = CStr::from_bytes_until_nul(&path).ok()?;
+    Some(OsStr::from_bytes(path.to_bytes()).into())
 }
 
 /// Only XFS needs it.
