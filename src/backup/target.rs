@@ -44,7 +44,7 @@ impl Target {
         create_dir_all(&**base, path)?;
         let lock = crate::inspect::lock(&**base, path)?;
         // The source has a pool of its own.
-        let fs: Arc<dyn FileSystem> = Arc::new(PooledFs::new(Arc::clone(base), 8));
+        let fs: Arc<dyn FileSystem> = Arc::new(PooledFs::new(Arc::clone(base), 8).owning_files());
         // A later replay would write to the logs that this copy replaces.
         crate::log::complete_writes(&*fs, path, false)?;
         let has_marker = exists(&*fs, &path.join(marker::FILE))?;

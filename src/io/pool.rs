@@ -20,7 +20,9 @@ use std::sync::{Arc, Weak};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 
-use super::{DirEntry, File, FileIdentity, FileLock, FileSystem, OpenMode, PageCache, Stat};
+use super::{
+    DirEntry, File, FileIdentity, FileLock, FileSystem, OpenMode, PageCache, Stat, platform,
+};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::sync::{Mutex, MutexGuard};
 use crate::types::TimestampMs;
@@ -48,6 +50,7 @@ pub fn default_max_open() -> usize {
 pub struct PooledFs {
     inner: Arc<dyn FileSystem>,
     pool: Arc<Pool>,
+    owns_files: bool,
     /// `klog.read.mmap`.
     pub(crate) maps_reads: bool,
     /// `klog.index.cache.bytes`.
@@ -86,6 +89,8 @@ struct Slot {
     /// Changed under the pool's lock only.
     path: ArcSwap<PathBuf>,
     mode: OpenMode,
+    /// See [`PooledFs::owning_files`].
+    is_owned: bool,
     handle: ArcSwapOption<Handle>,
     /// Whether it was used since the ring last came by.
     is_touched: AtomicBool,
@@ -148,10 +153,17 @@ impl PooledFs {
         }
         Self {
             inner,
+            owns_files: false,
             maps_reads: false,
             page_cache: None,
             pool,
         }
+    }
+
+    /// Declares that the caller has locked the directories, so that files are renamed and replaced only through this pool.
+    pub(crate) fn owning_files(mut self) -> Self {
+        self.owns_files = self.inner.uses_descriptors();
+        self
     }
 
     /// How many files are open that may be closed.
@@ -237,6 +249,10 @@ impl Slot {
             return Ok(());
         };
         if opened.identity()? == closed_as {
+            return Ok(());
+        }
+        // Where a new number proves nothing, the lock of the directory must do.
+        if self.is_owned && platform::renumbers_files(&self.path.load()) {
             return Ok(());
         }
         let gone = std::io::Error::from_raw_os_error(libc::ENOENT);
@@ -458,6 +474,7 @@ impl FileSystem for PooledFs {
                 OpenMode::Read => OpenMode::Read,
                 OpenMode::ReadWrite | OpenMode::Create | OpenMode::Truncate => OpenMode::ReadWrite,
             },
+            is_owned: self.owns_files,
             handle: ArcSwapOption::empty(),
             is_touched: AtomicBool::new(false),
             is_dirty: AtomicBool::new(false),

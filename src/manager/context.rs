@@ -198,8 +198,11 @@ fn descriptor_pool(options: &ManagerOptions, monitor: &Arc<Monitor>) -> Arc<Pool
         ),
     };
     let mut pool = PooledFs::new(Arc::clone(&options.fs), limit);
-    // The owner may truncate the files of a read-only manager at any time.
-    pool.maps_reads = options.config.broker.read_mmap && options.access == Access::Own;
+    // The owner may truncate or replace the files of a read-only manager at any time.
+    if options.access == Access::Own {
+        pool = pool.owning_files();
+        pool.maps_reads = options.config.broker.read_mmap;
+    }
     pool.page_cache = PageCache::new(options.config.broker.index_cache_bytes.into());
     let monitor = Arc::clone(monitor);
     pool.warn_of_limit(move || {

@@ -73,6 +73,19 @@ pub(crate) fn is_xfs(dir: &Path) -> bool {
     file_system_type(dir) == Some(0x5846_5342)
 }
 
+/// Whether a file at `path` may get another inode number while it is closed, because its file system stores none.
+pub(crate) fn renumbers_files(path: &Path) -> bool {
+    const FAT: u32 = 0x4d44;
+    const EXFAT: u32 = 0x2011_bab0;
+    const FUSE: u32 = 0x6573_5546;
+    const CIFS: u32 = 0xff53_4d42;
+    const SMB2: u32 = 0xfe53_4d42;
+    matches!(
+        file_system_type(path),
+        Some(FAT | EXFAT | FUSE | CIFS | SMB2)
+    )
+}
+
 /// Whether this thread may have `CAP_CHOWN`.
 pub(crate) fn may_change_any_owner() -> bool {
     const VERSION_3: u32 = 0x2008_0522;

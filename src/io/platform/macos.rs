@@ -1,6 +1,6 @@
 //! File and memory calls of macOS. Each has the contract of its namesake in `linux.rs`.
 
-use std::ffi::{CStr, OsStr};
+use std::ffi::{CStr, CString, OsStr};
 use std::fs::File;
 use std::io;
 use std::ops::Range;
@@ -9,6 +9,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use super::checked;
+use crate::io::restart;
 
 pub(crate) use libc::__error as errno_location;
 pub(crate) use sync_all as sync_data;
@@ -23,6 +24,19 @@ pub(crate) fn allocate(_file: &File, _range: Range<u64>) -> io::Result<()> {
 
 pub(crate) fn is_xfs(_dir: &Path) -> bool {
     false
+}
+
+pub(crate) fn renumbers_files(path: &Path) -> bool {
+    let Ok(name) = CString::new(path.as_os_str().as_bytes()) else {
+        return false;
+    };
+    // SAFETY: all fields are integers, for which zero is valid.
+    let mut found: libc::statfs = unsafe { std::mem::zeroed() };
+    // SAFETY: the name is NUL-terminated, and the kernel writes into a struct of its own type.
+    let _ = restart::raw(|| unsafe { libc::statfs(name.as_ptr(), &raw mut found) });
+    // SAFETY: the field is NUL-terminated, and empty if the call has failed.
+    let kind = unsafe { CStr::from_ptr(found.f_fstypename.as_ptr()) };
+    [c"msdos", c"exfat", c"macfuse", c"smbfs"].contains(&kind)
 }
 
 /// A process can be in more groups than `getgroups` reports, so the kernel decides.

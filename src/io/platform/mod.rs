@@ -32,7 +32,8 @@ pub(super) use chosen::{
 };
 pub(super) use os::{
     O_LARGEFILE, ResidentMemory, allocate, current_path, drop_pages, errno_location, exchange,
-    is_xfs, may_change_any_owner, process_name, rename_new, stack_overhead, start_write_back,
+    is_xfs, may_change_any_owner, process_name, rename_new, renumbers_files, stack_overhead,
+    start_write_back,
 };
 
 use std::io;
