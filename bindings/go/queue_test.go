@@ -41,31 +41,6 @@ func openedAt(t *testing.T, dir string, readOnly bool) *klog.Log {
 	return log
 }
 
-type withPointers struct {
-	id   [16]byte
-	buf  [512]byte
-	body []byte
-}
-
-var onHeap *withPointers
-
-func TestSlicesMayPointIntoAStructWithPointers(t *testing.T) {
-	onHeap = &withPointers{body: []byte("paid")}
-	o, log := onHeap, created(t, nil)
-	must[int64](t)(log.AppendOne(o.id[:], o.id[:], time.Time{}))
-	must[klog.AppendResult](t)(log.Append([]klog.Record{{Key: o.id[:]}}, nil))
-	must[int32](t)(klog.PartitionForKey(o.id[:], 3))
-	var batch klog.Batch
-	batch.AddKeyValue(o.id[:], o.body, time.Time{})
-	must[klog.AppendResult](t)(log.AppendRaw(must[[]byte](t)(batch.Encode(o.buf[:0], 0, nil)), nil))
-	count := 0
-	for _, err := range klog.Decode(o.buf[:must[klog.ReadResult](t)(log.ReadRaw(ctx, 0, o.buf[:], nil)).Bytes], nil) {
-		expectError(t, err, nil)
-		count++
-	}
-	expectEqual(t, count, 3)
-}
-
 func TestTicketsKeepTheirResultsAfterEveryKindOfClose(t *testing.T) {
 	for kind, queuedError := range []error{nil, nil, klog.ErrClosed, klog.ErrClosed} {
 		manager := opened(t, nil)

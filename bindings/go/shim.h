@@ -113,6 +113,12 @@ static inline klog_status klog_go_get(klog_store store, klog_txn txn, const char
                        : klog_store_get_packed(store, topic, topic_len, key, key_len, call, out, buf, cap, err);
 }
 
+static inline klog_status klog_go_wait_for_key(klog_store store, const char *topic, size_t topic_len, const char *key,
+                                               size_t key_len, int64_t after, uint64_t wait_id, const klog_call *call,
+                                               klog_delivery *out, char *buf, size_t cap, klog_error *err) {
+    return klog_store_wait_for_key_packed(store, topic, topic_len, key, key_len, after, wait_id, call, out, buf, cap, err);
+}
+
 /* Reads in txn, unless that is the null handle. */
 static inline klog_status klog_go_read_key(klog_store store, klog_txn txn, const char *topic, size_t topic_len,
                                            const char *key, size_t key_len, int64_t start, const klog_call *call,

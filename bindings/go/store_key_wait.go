@@ -6,7 +6,6 @@ import "C"
 import (
 	"context"
 	"strconv"
-	"unsafe"
 )
 
 // AnyOffset is the offset after which Topic.WaitForKey accepts any record.
@@ -35,8 +34,8 @@ func (t *Topic) WaitForKey(ctx context.Context, key []byte, after int64) (*Messa
 		// Only an attempt holds a buffer, because thousands of calls may wait.
 		r = messageReaders.Get().(*messageReader)
 		status := r.fitting(func(call *C.klog_call, err *C.klog_error) C.klog_status {
-			return C.klog_store_wait_for_key_packed(t.store.c, at, size, unsafe.Pointer(first(key)), C.size_t(len(key)), C.int64_t(after),
-				C.uint64_t(id), call, &r.delivery, unsafe.Pointer(&r.buf[0]), C.size_t(len(r.buf)), err)
+			return C.klog_go_wait_for_key(t.store.c, at, size, first(key), C.size_t(len(key)), C.int64_t(after),
+				C.uint64_t(id), call, &r.delivery, first(r.buf), C.size_t(len(r.buf)), err)
 		})(call, err)
 		if status != C.KLOG_OK {
 			messageReaders.Put(r)
