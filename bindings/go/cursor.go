@@ -46,6 +46,8 @@ type Cursor struct {
 	result C.klog_read_result
 	err    C.klog_error
 	record Record
+	// The reused storage of record.Headers, which the caller may have replaced with a slice of its own.
+	headers []Header
 	// Manager.truncations when the buffer was last known to be valid.
 	truncations uint64
 	skipped     int64
@@ -126,9 +128,11 @@ func (c *Cursor) Next(ctx context.Context) (*Record, error) {
 			return nil, err
 		}
 	}
+	c.record.Headers = c.headers
 	if err := c.packed.next(&c.record); err != nil {
 		return nil, c.log.named(err)
 	}
+	c.headers = c.record.Headers
 	c.next = c.record.Offset + 1
 	return &c.record, nil
 }

@@ -305,3 +305,15 @@ func TestReusedBuffersTakeNoMemoryForARecord(t *testing.T) {
 		t.Errorf("%v allocations for a scan of %d records", n, records)
 	}
 }
+
+func TestACursorDoesNotOverwriteHeadersThatTheCallerAssigned(t *testing.T) {
+	log := created(t, nil)
+	stored := klog.Record{Headers: []klog.Header{{Key: "stored"}}}
+	must[klog.AppendResult](t)(log.Append([]klog.Record{stored, stored}, nil))
+	cursor := must[*klog.Cursor](t)(log.Cursor(0, nil))
+	defer cursor.Close()
+	own := []klog.Header{{Key: "own"}}
+	must[*klog.Record](t)(cursor.Next(ctx)).Headers = own
+	expectEqual(t, must[*klog.Record](t)(cursor.Next(ctx)).Headers[0].Key, "stored")
+	expectEqual(t, own[0].Key, "own")
+}
