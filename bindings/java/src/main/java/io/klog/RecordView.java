@@ -1,6 +1,7 @@
 package io.klog;
 
 import java.nio.ByteBuffer;
+import java.nio.ByteOrder;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -139,7 +140,7 @@ public final class RecordView {
     /**
      * The key, in the cursor's memory: valid until the next call on the cursor or of this method.
      *
-     * @return read-only, the same buffer each time; null without a key
+     * @return read-only, the same buffer each time, reset to big-endian and without a mark; null without a key
      */
     public ByteBuffer key() {
         return hasKey() ? window(key, at + Packed.ENTRY, keyLength) : null;
@@ -148,13 +149,16 @@ public final class RecordView {
     /**
      * The value, in the cursor's memory: valid until the next call on the cursor or of this method.
      *
-     * @return read-only, the same buffer each time; null for a tombstone
+     * @return read-only, the same buffer each time, reset to big-endian and without a mark; null for a tombstone
      */
     public ByteBuffer value() {
         return hasValue() ? window(value, at + Packed.ENTRY + keyLength, valueLength) : null;
     }
 
+    /** Selects a range of a reused buffer, and discards the mark and byte order that the caller may have set. */
     private static ByteBuffer window(ByteBuffer of, int from, int length) {
+        of.clear();
+        of.order(ByteOrder.BIG_ENDIAN);
         of.limit(from + length);
         of.position(from);
         return of;

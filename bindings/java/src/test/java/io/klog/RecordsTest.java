@@ -6,9 +6,12 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.nio.ByteBuffer;
+import java.nio.ByteOrder;
+import java.nio.InvalidMarkException;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -174,6 +177,26 @@ class RecordsTest {
             assertEquals("ab", new String(record.valueBytes()));
             assertEquals(-1, record.timestamp());
             assertTrue(record.toString().contains("key=3 bytes"));
+        }
+    }
+
+    @Test
+    void theStateOfABufferDoesNotReachTheNextRecord() {
+        byte[] seven = {0, 0, 0, 7};
+        log.append(seven, seven);
+        log.append(seven, seven);
+        try (Cursor cursor = log.cursor(0)) {
+            RecordView first = cursor.next();
+            for (ByteBuffer buffer : List.of(first.key(), first.value())) {
+                buffer.order(ByteOrder.LITTLE_ENDIAN).mark().get();
+                buffer.limit(buffer.position());
+            }
+            RecordView second = cursor.next();
+            for (ByteBuffer buffer : List.of(second.key(), second.value())) {
+                assertEquals(4, buffer.remaining());
+                assertEquals(7, buffer.getInt());
+                assertThrows(InvalidMarkException.class, buffer::reset);
+            }
         }
     }
 }
