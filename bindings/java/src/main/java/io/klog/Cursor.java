@@ -59,8 +59,13 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
         handle = new Handle(this, id, manager.children, cursor -> Library.calls().cursorClose(cursor));
         endKind = options.end();
         minBytes = options.minBytes();
-        this.position = resolve(offset);
-        lend(new RecordBuffer(FIRST_BYTES));
+        try {
+            position = resolve(offset);
+            lend(new RecordBuffer(FIRST_BYTES));
+        } catch (RuntimeException | Error failure) {
+            handle.close();
+            throw failure;
+        }
     }
 
     /** The position after a move to an offset. Only the library knows what a negative one stands for. */

@@ -95,10 +95,12 @@ final class Tickets implements Runnable {
 
     private synchronized void begin() {
         if (thread == null) {
-            thread = new Completer(this);
-            thread.setDaemon(true);
-            thread.setContextClassLoader(null);
-            thread.start();
+            Thread completer = new Completer(this);
+            completer.setDaemon(true);
+            completer.setContextClassLoader(null);
+            completer.start();
+            // Set last, so that finish never waits for a thread that failed to start.
+            thread = completer;
         }
     }
 

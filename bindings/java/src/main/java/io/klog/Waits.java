@@ -121,10 +121,17 @@ final class Waits {
     private synchronized long waiter() {
         if (thread == null) {
             waiter = Call.number((calls, frame) -> calls.waiterOpen(manager, frame.number(), 0, frame.error()));
-            thread = new Thread(this::run, "klog-waiter");
-            thread.setDaemon(true);
-            thread.setContextClassLoader(null);
-            thread.start();
+            try {
+                Thread poller = new Thread(this::run, "klog-waiter");
+                poller.setDaemon(true);
+                poller.setContextClassLoader(null);
+                poller.start();
+                thread = poller;
+            } catch (RuntimeException | Error noThread) {
+                // The next wait tries again.
+                Library.directCalls().waiterClose(waiter);
+                throw noThread;
+            }
         }
         return waiter;
     }

@@ -7,6 +7,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
 import java.util.logging.Handler;
 import java.util.logging.LogRecord;
 import java.util.logging.Logger;
@@ -68,6 +70,43 @@ class LeaksTest {
             assertEquals(0, Klog.leaks());
             // The alarm closes nothing.
             ids.forEach(id -> assertEquals(0, Library.calls().cursorClose(id)));
+        }
+    }
+
+    @Test
+    void aCursorIsClosedIfItsLogIsDeletedWhileItOpens() {
+        try (KlogManager manager = KlogManager.open(dir); KlogLog log = manager.logOrCreate("a", 0)) {
+            // The two steps of KlogLog.cursor, with the deletion between them.
+            long id = Call.number((calls, frame) ->
+                    calls.cursorOpen(log.id(frame), Cursor.FROM_EARLIEST, 0, frame.number(), frame.error()));
+            log.delete();
+            long handles = manager.info().openHandles();
+            assertThrows(KlogException.class, () -> log.newCursor(id, null, Cursor.FROM_EARLIEST));
+            assertEquals(handles - 1, manager.info().openHandles());
+        }
+    }
+
+    @Test
+    void aWaitThatGetsNoThreadLeavesNoHandle() throws Exception {
+        // While this has a value, the current thread cannot create another.
+        ThreadLocal<Boolean> refusal = new InheritableThreadLocal<>() {
+            @Override
+            protected Boolean childValue(Boolean parent) {
+                throw new IllegalStateException("no thread");
+            }
+        };
+        try (KlogManager manager = KlogManager.open(dir); KlogLog log = manager.logOrCreate("a", 0)) {
+            long handles = manager.info().openHandles();
+            refusal.set(true);
+            try {
+                assertThrows(IllegalStateException.class, () -> log.whenReached(OffsetKind.LOG_END, 0));
+            } finally {
+                refusal.remove();
+            }
+            assertEquals(handles, manager.info().openHandles());
+            Future<Long> reached = log.whenReached(OffsetKind.LOG_END, 0);
+            log.append(null, new byte[1]);
+            assertEquals(1, reached.get(30, TimeUnit.SECONDS));
         }
     }
 
