@@ -1,6 +1,6 @@
 /*
  * The functions of klog.h for io.klog.JniBackend: handles arrive as their ids, pointers as numbers. Nothing is copied, kept
- * or translated; there are no callbacks into Java and no critical regions. klog checks what it is given.
+ * or translated; klog never calls back into Java, and there are no critical regions. klog checks what it is given.
  */
 #include <jni.h>
 #include <stdio.h>
@@ -18,7 +18,88 @@ static jstring JNICALL text(JNIEnv *env, jobject self, jlong at) {
     return (*env)->NewStringUTF(env, (const char *)(intptr_t)at);
 }
 
+/*
+ * GetDirectBufferAddress neither checks a buffer's arena nor keeps it open, and JNI has no function that does. The JDK's own
+ * channels use the following members for that. They are not public API, so each is NULL if this JVM lacks it. JniBackend then
+ * has the affected buffers copied.
+ */
+static jfieldID buffer_segment;
+static jmethodID buffer_session;
+static jmethodID session_acquire;
+static jmethodID session_release;
+
+/* The result of GetVersion on Java 19, the first release with java.lang.foreign. */
+#define JNI_VERSION_OF_JAVA_19 0x00130000
+
+static jclass optional_class(JNIEnv *env, const char *name) {
+    jclass found = (*env)->FindClass(env, name);
+    (*env)->ExceptionClear(env);
+    return found;
+}
+
+static jfieldID optional_field(JNIEnv *env, jclass owner, const char *name, const char *signature) {
+    jfieldID found = owner == NULL ? NULL : (*env)->GetFieldID(env, owner, name, signature);
+    (*env)->ExceptionClear(env);
+    return found;
+}
+
+static jmethodID optional_method(JNIEnv *env, jclass owner, const char *name, const char *signature) {
+    jmethodID found = owner == NULL ? NULL : (*env)->GetMethodID(env, owner, name, signature);
+    (*env)->ExceptionClear(env);
+    return found;
+}
+
+static void find_arena_members(JNIEnv *env) {
+    jclass buffer = optional_class(env, "java/nio/Buffer");
+    jclass session;
+    if ((*env)->GetVersion(env) < JNI_VERSION_OF_JAVA_19) {
+        /* Java 14 to 18 have segments in an incubator module. */
+        buffer_segment = optional_field(env, buffer, "segment", "Ljdk/internal/access/foreign/MemorySegmentProxy;");
+        return;
+    }
+    session = optional_class(env, "jdk/internal/foreign/MemorySessionImpl");
+    buffer_segment = optional_field(env, buffer, "segment", "Ljava/lang/foreign/MemorySegment;");
+    buffer_session = optional_method(env, buffer, "session", "()Ljdk/internal/foreign/MemorySessionImpl;");
+    session_acquire = optional_method(env, session, "acquire0", "()V");
+    session_release = optional_method(env, session, "release0", "()V");
+}
+
+static jboolean JNICALL can_acquire_arenas(JNIEnv *env, jobject self) {
+    (void)env;
+    (void)self;
+    return buffer_session != NULL && session_acquire != NULL && session_release != NULL;
+}
+
+static jboolean JNICALL may_have_arena(JNIEnv *env, jobject self, jobject direct) {
+    (void)self;
+    if (buffer_segment == NULL) {
+        return (*env)->GetVersion(env) >= JNI_VERSION_OF_JAVA_19;
+    }
+    return (*env)->GetObjectField(env, direct, buffer_segment) != NULL;
+}
+
+static jobject JNICALL acquire_arena(JNIEnv *env, jobject self, jobject direct) {
+    jobject session;
+    if (!may_have_arena(env, self, direct)) {
+        return NULL;
+    }
+    session = (*env)->CallObjectMethod(env, direct, buffer_session);
+    if (!(*env)->ExceptionCheck(env) && session != NULL) {
+        (*env)->CallVoidMethod(env, session, session_acquire);
+    }
+    return session;
+}
+
+static void JNICALL release_arena(JNIEnv *env, jobject self, jobject session) {
+    (void)self;
+    (*env)->CallVoidMethod(env, session, session_release);
+}
+
 static const JNINativeMethod others[] = {
+    { (char *)"canAcquireArenas", (char *)"()Z", (void *)can_acquire_arenas },
+    { (char *)"mayHaveArena", (char *)"(Ljava/nio/ByteBuffer;)Z", (void *)may_have_arena },
+    { (char *)"acquireArena", (char *)"(Ljava/nio/ByteBuffer;)Ljava/lang/Object;", (void *)acquire_arena },
+    { (char *)"releaseArena", (char *)"(Ljava/lang/Object;)V", (void *)release_arena },
     { (char *)"address", (char *)"(Ljava/nio/ByteBuffer;)J", (void *)address },
     { (char *)"text", (char *)"(J)Ljava/lang/String;", (void *)text },
 };
@@ -71,6 +152,7 @@ JNIEXPORT jint JNICALL JNI_OnLoad(JavaVM *vm, void *reserved) {
         }
         return JNI_ERR;
     }
+    find_arena_members(env);
     if (!bind(env, "JniFunctions", functions, sizeof functions) || !bind(env, "JniBackend", others, sizeof others)) {
         return JNI_ERR;
     }

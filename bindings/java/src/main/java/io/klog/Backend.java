@@ -13,15 +13,21 @@ interface Backend extends Functions {
     /** How this one calls, for {@link Klog#backend()}. */
     String name();
 
-    /** The address of the first byte of a direct buffer, wherever its position is. */
+    /** The address of the first byte of a direct buffer, wherever its position is. It does not keep an arena open. */
     long address(ByteBuffer direct);
 
     /** The text, ended by a NUL, that is at an address. */
     String text(long address);
 
     /**
-     * As {@link #read}, into a direct buffer of the caller's from its position to its limit. Where the buffer is of an arena,
-     * that cannot be closed meanwhile.
+     * Whether a buffer of the program may be passed to {@link #readInto} and {@link #appendFrom}. Any other must be copied with
+     * the methods of ByteBuffer, which check its arena.
+     */
+    boolean canUseInPlace(ByteBuffer buffer);
+
+    /**
+     * As {@link #read}, into a direct buffer from its position to its limit. The buffer's arena, if it has one, cannot be closed
+     * during the call. Throws if that arena is already closed, or is confined to another thread.
      */
     int readInto(long log, long startOffset, long opts, ByteBuffer direct, long out, long err);
 

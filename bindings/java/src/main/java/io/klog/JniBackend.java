@@ -12,7 +12,11 @@ final class JniBackend extends JniFunctions {
      */
     private static final String PACKAGE_PROPERTY = "klog.jni.package";
 
+    private final boolean acquiresArenas;
+
+    /** Throws UnsatisfiedLinkError if the native methods are not bound. */
     private JniBackend() {
+        acquiresArenas = canAcquireArenas();
     }
 
     /** Loads the library; its JNI_OnLoad binds the native methods. */
@@ -35,14 +39,12 @@ final class JniBackend extends JniFunctions {
                 System.clearProperty(PACKAGE_PROPERTY);
             }
         }
-        Backend calls = new JniBackend();
         try {
-            calls.versionNumber();
+            return new JniBackend();
         } catch (UnsatisfiedLinkError unbound) {
             // A class loader runs a file's JNI_OnLoad only once, and has done so for a copy of klog in another package.
             throw new UnsatisfiedLinkError("the library is already loaded for klog's classes in another package or in " + TAKEN);
         }
-        return calls;
     }
 
     @Override
@@ -57,18 +59,55 @@ final class JniBackend extends JniFunctions {
     public native String text(long address);
 
     @Override
+    public boolean canUseInPlace(ByteBuffer buffer) {
+        return buffer.isDirect() && (acquiresArenas || !mayHaveArena(buffer));
+    }
+
+    @Override
     public int readInto(long log, long startOffset, long opts, ByteBuffer direct, long out, long err) {
-        int status = read(log, startOffset, opts, address(direct) + direct.position(), direct.remaining(), out, err);
-        Reachability.fence(direct);
-        return status;
+        Object arena = acquire(direct);
+        try {
+            return read(log, startOffset, opts, address(direct) + direct.position(), direct.remaining(), out, err);
+        } finally {
+            release(direct, arena);
+        }
     }
 
     @Override
     public int appendFrom(long log, ByteBuffer direct, long opts, long out, long err) {
-        int status = appendBatches(log, address(direct) + direct.position(), direct.remaining(), opts, out, err);
-        Reachability.fence(direct);
-        return status;
+        Object arena = acquire(direct);
+        try {
+            return appendBatches(log, address(direct) + direct.position(), direct.remaining(), opts, out, err);
+        } finally {
+            release(direct, arena);
+        }
     }
+
+    /** Keeps the buffer's memory allocated until the same thread passes the result to {@link #release}. */
+    private Object acquire(ByteBuffer direct) {
+        return acquiresArenas ? acquireArena(direct) : null;
+    }
+
+    private void release(ByteBuffer direct, Object arena) {
+        if (arena != null) {
+            releaseArena(arena);
+        }
+        Reachability.fence(direct);
+    }
+
+    /** Whether {@link #acquireArena} works on this JVM. */
+    private native boolean canAcquireArenas();
+
+    /** Returns false only if the buffer is known not to come from a memory segment. */
+    private native boolean mayHaveArena(ByteBuffer direct);
+
+    /**
+     * Prevents the buffer's arena from closing. Returns the argument for {@link #releaseArena}, or null if there is no arena.
+     * Throws if the arena is closed or confined to another thread.
+     */
+    private native Object acquireArena(ByteBuffer direct);
+
+    private native void releaseArena(Object arena);
 
     @Override
     public boolean pins() {

@@ -154,7 +154,7 @@ public final class KlogLog implements AutoCloseable {
         Frame frame = Frame.take();
         try {
             int room = to.remaining();
-            boolean direct = to.isDirect();
+            boolean direct = Library.directCalls().canUseInPlace(to);
             DirectBuffer own = direct ? null : frame.bulk(room);
             long in = ReadOptions.in(frame, options);
             long out = frame.out(Layout.READ_RESULT_SIZE);

@@ -37,7 +37,7 @@ final class LogAppends {
             long out = frame.out(Layout.APPEND_RESULT_SIZE);
             AppendOptions.setNonblocking(frame, options, isVirtual);
             Backend direct = Library.directCalls();
-            int status = batches.isDirect() ? direct.appendFrom(log.id(frame), batches, in, out, frame.error())
+            int status = direct.canUseInPlace(batches) ? direct.appendFrom(log.id(frame), batches, in, out, frame.error())
                     : direct.appendBatches(log.id(frame), copy(frame, batches), batches.remaining(), in, out, frame.error());
             if (isVirtual && status == Status.WOULD_BLOCK.code()) {
                 AppendOptions.setNonblocking(frame, options, false);

@@ -64,6 +64,11 @@ final class FfmBackend extends FfmFunctions {
     }
 
     @Override
+    public boolean canUseInPlace(ByteBuffer buffer) {
+        return buffer.isDirect();
+    }
+
+    @Override
     public int readInto(long log, long startOffset, long opts, ByteBuffer direct, long out, long err) {
         try {
             return (int) OfSegments.READ.invokeExact(log, startOffset, opts, MemorySegment.ofBuffer(direct),
