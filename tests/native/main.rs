@@ -15,6 +15,7 @@ mod c_samples;
 mod c_workers;
 mod cpp_programs;
 mod guide;
+mod host;
 mod outbox;
 mod packaging;
 mod processor;
