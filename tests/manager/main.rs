@@ -20,6 +20,7 @@ mod everyday_reads;
 mod groups;
 mod growth;
 mod jobs;
+mod large_indexes;
 mod metrics;
 mod moves;
 mod nonblocking;

@@ -69,12 +69,7 @@ fn an_interrupted_system_call_fails_no_call() {
 
 #[test]
 fn an_unreadable_block_neither_ends_the_process_nor_gives_a_wrong_record() {
-    inject("timed-blocks", 4);
-}
-
-#[test]
-fn an_unreadable_block_hangs_no_call_without_a_timeout() {
-    inject("blocks", 3);
+    inject("blocks", 7);
 }
 
 #[test]

@@ -87,6 +87,18 @@ delete_on_fuse() {
     c delete_on_fuse m
 }
 
+reopen_on_exfat() {
+    truncate -s 100M image
+    { hash mount.exfat-fuse && mkfs.exfat image; } || skip mount.exfat-fuse
+    { [ -n "${OWN_MOUNTS:-}" ] && device=$(losetup --find --show image); } || skip "a loop device"
+    trap 'umount -l m || true; losetup -d "$device"' EXIT
+    mkdir m
+    mount.exfat-fuse "$device" m || skip "the right to mount"
+    # A remount makes the kernel forget the closed files.
+    c reopen_renumbered m "sync -f . && mount -i -o remount $PWD/m"
+    "$KLOG" verify m/a
+}
+
 root_keeps_the_owner() {
     log home/a 100
     rm home/a/t-0/*.index

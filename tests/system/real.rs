@@ -52,6 +52,7 @@ cases! {
     mapped_on_full_ext4 mapped_on_full_xfs reopen_after_failed_sync flush_beside_eviction
     retention_beside_offline_dir data_below_squashfs delete_on_overlay delete_on_fuse leased_segment cleaner_after_no_files
     clock_set_back
+    reopen_on_exfat
     root_keeps_the_owner
     root_on_a_group_volume
     root_in_a_shared_store

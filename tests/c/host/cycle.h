@@ -15,7 +15,7 @@ struct cycle {
 };
 extern const struct cycle log_cycle, application_cycle, store_cycle;
 
-/* The timeouts of the store's calls, and of its wait for a timer. Both are null by default, which means no limit. */
-extern const klog_call *store_call, *timer_wait;
+/* The timeout of the store's calls. It is null by default, which means no limit. */
+extern const klog_call *store_call;
 
 #endif

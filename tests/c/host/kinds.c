@@ -5,6 +5,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/mman.h>
+#include <sys/random.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 
@@ -22,6 +23,7 @@ static bool creating(const struct call *call) { return call->args[2] & O_CREAT; 
 static bool directory(const struct call *call) { return call->args[2] & O_DIRECTORY; }
 static bool of_file(const struct call *call) { return !(call->args[3] & MAP_ANONYMOUS); }
 static bool of_stack(const struct call *call) { return call->args[3] & MAP_STACK; }
+static bool nonblocking(const struct call *call) { return call->args[2] & GRND_NONBLOCK; }
 static bool adding(const struct call *call) { return (int)call->args[1] == EPOLL_CTL_ADD; }
 static bool duplicating(const struct call *call) { return (int)call->args[1] == F_DUPFD || (int)call->args[1] == F_DUPFD_CLOEXEC; }
 static bool locking(const struct call *call) {
@@ -98,7 +100,8 @@ static const struct kind kinds[] = {
     WHEN(mmap, of_stack, NOTHING, ENOMEM),
     ANY(clone, NOTHING, EAGAIN, ENOMEM),
     ANY(clone3, NOTHING, EAGAIN, ENOMEM),
-    ANY(getrandom, NOTHING, EINTR, EAGAIN, ENOSYS),
+    WHEN(getrandom, nonblocking, NOTHING, EINTR, EAGAIN, ENOSYS),
+    ANY(getrandom, NOTHING, EINTR, ENOSYS),
     ANY(sched_getaffinity, NOTHING, EINVAL),
     ANY(clock_nanosleep, NOTHING, EINTR),
     ANY(pipe2, NOTHING, EMFILE, ENFILE),
@@ -148,7 +151,7 @@ static const int spared[] = {
     SYS_clock_gettime, SYS_epoll_ctl, SYS_exit, SYS_exit_group, SYS_fadvise64, SYS_fcntl, SYS_getegid, SYS_geteuid, SYS_getgid,
     SYS_getpid, SYS_getppid, SYS_gettid, SYS_getuid, SYS_inotify_rm_watch, SYS_ioctl, SYS_lseek, SYS_prctl, SYS_prlimit64,
     SYS_restart_syscall, SYS_rseq, SYS_rt_sigaction, SYS_rt_sigprocmask, SYS_sched_yield, SYS_set_robust_list, SYS_shutdown,
-    SYS_sigaltstack, SYS_sysinfo, SYS_tgkill, SYS_timerfd_settime, SYS_uname,
+    SYS_capget, SYS_getgroups, SYS_sigaltstack, SYS_sysinfo, SYS_tgkill, SYS_timerfd_settime, SYS_uname,
 };
 
 const struct kind *kind_of(const struct call *call) {

@@ -1,6 +1,6 @@
 /* Runs a life cycle in child processes, and checks that klog never kills or hangs its host.
  *
- *     life DIR log|application|store errors|interrupts|blocks|timed-blocks FIRST_SEED COUNT
+ *     life DIR log|application|store errors|interrupts|blocks FIRST_SEED COUNT
  *     life DIR log|application|store mappings|hardened
  *
  * In every run, the child must exit normally, without a panic or a wrong record. No klog call may fail unless an errno other
@@ -24,13 +24,12 @@ static const struct mode {
     const char *name;
     interceptor intercept;
     void (*prepare)(void);
-    const klog_call *store_call, *timer_wait; /* for the runs with a seed */
+    const klog_call *store_call; /* for the runs with a seed */
 } modes[] = {
     {"errors", .intercept = fail_one_call},
     {"interrupts", .intercept = interrupt_one_call},
-    /* A timer in an unreadable block never fires, so the wait for it needs a timeout. */
-    {"blocks", .intercept = fail_one_block, .timer_wait = &brief},
-    {"timed-blocks", .intercept = fail_one_block, .store_call = &brief, .timer_wait = &brief},
+    /* A store's calls wait until its disk works again, which here it never does. So they need a timeout. */
+    {"blocks", .intercept = fail_one_block, .store_call = &brief},
     {"mappings", .intercept = forbid_mappings},
     {"hardened", .prepare = install_service_filter},
 };
@@ -42,7 +41,6 @@ static void run_cycle(void) {
     if (mode->prepare) mode->prepare();
     if (has_timeouts) {
         store_call = mode->store_call;
-        timer_wait = mode->timer_wait;
     }
     cycle->run();
 }
@@ -95,7 +93,7 @@ int main(int argc, char **argv) {
     if (!run_in("baseline")) return 1;
     if (argc == 4) return 0;
 
-    has_timeouts = cycle == &store_cycle && mode->timer_wait;
+    has_timeouts = cycle == &store_cycle && mode->store_call;
     unsigned long first = strtoul(argv[4], NULL, 10), count = strtoul(argv[5], NULL, 10), injected = 0, failed = 0;
     for (unsigned long seed = first; seed - first < count; seed++) {
         char name[32];

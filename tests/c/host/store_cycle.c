@@ -6,7 +6,7 @@
 /* Each event exceeds the index interval, so this many grow the time index beyond 4 KiB. */
 enum { INDEXED_SENDS = 350, EVENT_SIZE = 4100, VALUE_SIZE = 400 };
 
-const klog_call *store_call, *timer_wait;
+const klog_call *store_call;
 
 static klog_store open_store(void) {
     klog_store store = {0};
@@ -80,7 +80,7 @@ static void wait_for_timer(klog_store store) {
     klog_when when = {.struct_size = sizeof when, .kind = KLOG_WHEN_AFTER, .ms = 5};
     klog_message message;
     if (OK(klog_store_send_later(store, name, KLOG_NTS, record, &when, store_call, NULL, &error)) &&
-        OK(klog_store_wait_for_key(store, name, KLOG_NTS, record->key, record->key_len, -1, 0, timer_wait, &message, &error))) {
+        OK(klog_store_wait_for_key(store, name, KLOG_NTS, record->key, record->key_len, -1, 0, store_call, &message, &error))) {
         acknowledge(TIMERS, 1, message.record.offset);
         check_record(TIMERS, &message.record);
     }
