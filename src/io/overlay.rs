@@ -463,7 +463,10 @@ impl File for OverlayFile {
                 Err(i) => {
                     let of_base = content.base_len.saturating_sub(number * PAGE_BYTES);
                     let mut page = vec![0; to_usize(of_base.min(PAGE_BYTES))];
-                    self.read_base(content.base_len, &mut page, number * PAGE_BYTES)?;
+                    // A page that is replaced completely is not read, because it may be unreadable.
+                    if in_page > 0 || n < page.len() {
+                        self.read_base(content.base_len, &mut page, number * PAGE_BYTES)?;
+                    }
                     if content.pages.is_empty() {
                         content.pages.reserve_exact(1);
                     }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use super::index::{ClosedIndexes, IndexView, Indexes};
 use super::index_file::IndexFile;
 use super::open::Coverage;
-use super::write::overwrite;
 use super::{BatchScan, Segment};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{SegmentFile, SegmentFileKind};
@@ -122,9 +121,18 @@ impl Segment {
         let _ = self.rewrite_index_files(offsets, times);
     }
 
+    /// Empties both files first, because overwriting a part of an unreadable block would fail. The time index is empty until the last
+    /// step, so the next check rejects the files if this is interrupted.
     pub(super) fn rewrite_index_files(&self, offsets: &[u8], times: &[u8]) -> Result<()> {
-        overwrite(&*self.fs, &self.path(SegmentFileKind::OffsetIndex), offsets)?;
-        overwrite(&*self.fs, &self.path(SegmentFileKind::TimeIndex), times)
+        let empty = |kind| self.fs.open(&self.path(kind), OpenMode::Truncate);
+        let time_file = empty(SegmentFileKind::TimeIndex)?;
+        let offset_file = empty(SegmentFileKind::OffsetIndex)?;
+        for (file, content) in [(offset_file, offsets), (time_file, times)] {
+            if !content.is_empty() {
+                file.write_at(content, 0)?;
+            }
+        }
+        Ok(())
     }
 
     /// Stops searches from rewriting the open index files, whose names are about to be removed or given to other content.

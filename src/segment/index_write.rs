@@ -71,13 +71,13 @@ impl<const N: usize> IndexWrite<'_, N> {
         let valid_bytes = stored.bytes + missing.len() * N;
         missing.extend(self.final_entry);
         let end = stored.bytes + missing.len() * N;
-        if !missing.is_empty() {
-            *has_written = true;
-            file.write_at(missing.as_flattened(), stored.bytes as u64)?;
-        }
         if len > end {
             *has_written = true;
             file.set_len(end as u64)?;
+        }
+        if !missing.is_empty() {
+            *has_written = true;
+            file.write_at(missing.as_flattened(), stored.bytes as u64)?;
         }
         *stored = StoredIndex {
             bytes: valid_bytes,

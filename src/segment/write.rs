@@ -7,7 +7,6 @@
 //!
 //! Implements tests/spec/log.md 2.5-2.7, 2.19 and tests/spec/records.md 6.7, 7.4.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -23,7 +22,7 @@ use crate::format::batch::{BatchHeader, LEADER_EPOCH_AT, SIZE_AT};
 use crate::format::names::SegmentFileKind;
 use crate::format::offset_index::OffsetEntry;
 
-use crate::io::{File, FileSystem, OpenMode, Pages};
+use crate::io::{File, Pages};
 use crate::types::TimestampMs;
 
 /// The only writer of a segment. The append lock of its log protects it.
@@ -343,19 +342,6 @@ impl SegmentWriter {
             .store(Arc::new(Indexes::Closed(OnceCell::new())));
         self.segment
     }
-}
-
-/// Overwrites a file in place with exactly `content`. A crash can leave it half written, so this is only for index files, which are
-/// not trusted unless their segment was closed cleanly.
-pub(super) fn overwrite(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<()> {
-    let file = fs.open(path, OpenMode::Create)?;
-    if !content.is_empty() {
-        file.write_at(content, 0)?;
-    }
-    if file.len()? != content.len() as u64 {
-        file.set_len(content.len() as u64)?;
-    }
-    Ok(())
 }
 
 impl Segment {

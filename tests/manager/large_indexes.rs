@@ -106,6 +106,7 @@ impl World {
     }
 
     fn damage_an_index(&self, random: &mut Random) {
+        self.disk.clear_faults();
         let mut files = self.index_files();
         files.retain(|(_, content)| content.len() >= 2400);
         if files.is_empty() {
