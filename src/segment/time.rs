@@ -11,6 +11,7 @@ use super::{Consumer, Extent, Segment, Step};
 use crate::error::Result;
 use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
 use crate::format::decoder::RecordDecoder;
+use crate::format::offset_index::OffsetEntry;
 use crate::format::skim::skim;
 use crate::format::time_index::TimeEntry;
 use crate::types::{LeaderEpoch, Offset, TimestampMs, to_usize};
@@ -63,6 +64,16 @@ pub struct RecordTime {
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
+/// Where a lookup by timestamp starts to read the segment.
+struct ScanStart {
+    /// No record below this offset can be the result.
+    from: Offset,
+    /// Starts at or before the batch of `from`.
+    scan: BatchScan,
+    /// The offset index entry of the scan's first batch.
+    entry: Option<OffsetEntry>,
+}
+
 impl Segment {
     /// Returns the largest timestamp, if the segment has one and it is known without I/O.
     pub(crate) fn cached_max_timestamp(&self) -> Option<TimestampMs> {
@@ -112,20 +123,11 @@ impl Segment {
         Extent { bytes: end, limit }: Extent,
         max_body_bytes: usize,
     ) -> Result<Option<RecordTime>> {
-        let around = self.confirmed_time_entries(target)?;
-        // `around.before` is a time entry at or below the target. `from` is the offset at which the scan starts.
-        let from = around.before.map_or(self.base_offset, |e| {
-            // No record up to the entry's offset has a later timestamp than the entry. If that is below the target, skip them all.
-            if e.timestamp < target {
-                e.offset.saturating_next()
-            } else {
-                e.offset
-            }
-        });
-        let from = from.max(start);
-        // If an index entry points directly at the batch for `from`, the closure chooses how much of it to read first.
-        let (mut scan, entry) =
-            self.scan_to(from, end, |bytes| likely_bytes(&around, target, bytes))?;
+        let ScanStart {
+            from,
+            mut scan,
+            entry,
+        } = self.scan_to_time(target, start, end)?;
         // The fast path handles only *dense* batches: those of magic 2, without an offset gap before them or inside them.
         let mut dense = DenseScan::new(self.base_offset..limit, entry);
         while let Some(scanned) = dense.next(&mut scan)? {
@@ -178,9 +180,14 @@ impl Segment {
         }
     }
 
-    /// Returns the time entries around `target`. The index file has no checksum, and a wrong entry would make a lookup skip records. So
-    /// the entry at which the lookup starts must match the log. Otherwise the entry before it is tried.
-    fn confirmed_time_entries(&self, target: TimestampMs) -> Result<Around<TimeEntry>> {
+    /// Finds the start of a lookup from the last time entry at or below `target`. The index file has no checksum, and a wrong entry would
+    /// make the lookup skip records. So an entry from the file must match the log. Otherwise the entry before it is tried.
+    fn scan_to_time(
+        self: &Arc<Self>,
+        target: TimestampMs,
+        start: Offset,
+        end: u64,
+    ) -> Result<ScanStart> {
         // The largest timestamp that the entry may have. It drops below each entry that is rejected.
         let mut max = target;
         loop {
@@ -188,19 +195,39 @@ impl Segment {
                 let around = indexes.search_times(|e| e.timestamp <= max)?;
                 Ok((around, around.before.filter(|e| indexes.is_loaded(*e))))
             })?;
+            let from = match around.before {
+                // No record up to the entry's offset has a later timestamp than the entry. If that is below the target, skip them all.
+                Some(before) if before.timestamp < target => before.offset.saturating_next(),
+                Some(before) => before.offset,
+                None => self.base_offset,
+            };
+            let from = from.max(start);
+            // If an index entry points directly at the batch for `from`, the closure chooses how much of it to read first.
+            let (mut scan, entry) =
+                self.scan_to(from, end, |bytes| likely_bytes(&around, target, bytes))?;
             match loaded {
-                Some(entry) if !self.may_start_at(entry, target)? => {
-                    max = TimestampMs(entry.timestamp.0 - 1);
+                Some(loaded) if !self.may_start_at(loaded, target, &mut scan)? => {
+                    max = TimestampMs(loaded.timestamp.0 - 1);
                 }
-                _ => return Ok(around),
+                _ => return Ok(ScanStart { from, scan, entry }),
             }
         }
     }
 
     /// Returns whether the log confirms that a lookup of `target` may skip the batches before `entry`.
-    fn may_start_at(&self, entry: TimeEntry, target: TimestampMs) -> Result<bool> {
+    fn may_start_at(
+        &self,
+        entry: TimeEntry,
+        target: TimestampMs,
+        scan: &mut BatchScan,
+    ) -> Result<bool> {
         let extent = Extent::unlimited(self.size_bytes());
-        let header = match self.step_at(entry.offset, extent)? {
+        // The lookup's own scan often starts with the entry's batch, which saves a read.
+        let step = match scan.frame_at(scan.position())? {
+            Ok(first) if first.header.last_offset == entry.offset => Step::Batch(first),
+            _ => self.step_at(entry.offset, extent)?,
+        };
+        let header = match step {
             Step::Batch(batch) if batch.header.max_timestamp == entry.timestamp => batch.header,
             // Corruption in the log is no evidence against the index.
             Step::Corrupt(_) => return Ok(true),
