@@ -3778,6 +3778,7 @@ typedef struct {
     uint64_t position;
     /**
      * Descriptor of the segment file, or -1 if the view is empty. The view owns it: do not close it or write to it.
+     * It has its own file position, unless the process can no longer open the file.
      */
     int32_t fd;
     /**
@@ -5638,7 +5639,7 @@ uint64_t klog_features(void);
 #define KLOG_FEATURE_ZSTD 8
 
 /**
- * klog_features: indexes are mapped into memory.
+ * klog_features: views, klog.read.mmap and klog.append.mmap can map segments into memory.
  */
 #define KLOG_FEATURE_MMAP 16
 

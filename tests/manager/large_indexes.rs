@@ -146,7 +146,7 @@ fn offset_at(log: &Log, time: i64) -> Option<usize> {
 
 #[test]
 fn no_damage_to_an_index_changes_an_answer() {
-    let seeds = std::env::var("KLOG_INDEX_SEEDS").map_or(25, |text| text.parse().unwrap());
+    let seeds = std::env::var("KLOG_SEEDS").map_or(40, |text| text.parse().unwrap());
     for seed in 0..seeds {
         println!("seed {seed}");
         let mut random = Random::new(seed);
