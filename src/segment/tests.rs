@@ -440,7 +440,7 @@ fn hc12_bytes_after_the_last_batch_are_detected() {
 }
 
 #[test]
-fn hc42_b_an_index_truncated_by_another_process_causes_an_error_and_no_sigbus() {
+fn hc42_b_an_index_truncated_by_another_process_changes_no_answer() {
     let dir = tempfile::tempdir().unwrap();
     let fs: Arc<dyn FileSystem> = Arc::new(crate::io::RealFs);
     let path: Arc<Path> = dir.path().into();
@@ -453,7 +453,7 @@ fn hc42_b_an_index_truncated_by_another_process_causes_an_error_and_no_sigbus() 
             ..OPTIONS
         },
     );
-    // Enough batches that the index files are memory-mapped instead of read whole.
+    // Enough batches that the index files are not read whole.
     let batches: Vec<_> = (0..2000).map(|i| five(5 * i, 1000 + i)).collect();
     append(&mut w, &batches);
     let size = w.segment().size_bytes();
@@ -468,16 +468,11 @@ fn hc42_b_an_index_truncated_by_another_process_causes_an_error_and_no_sigbus() 
             .set_len(0)
             .unwrap();
     }
-    assert_eq!(
-        segment.translate(Offset(9000), size).unwrap_err().kind(),
-        crate::ErrorKind::CorruptIndex
-    );
-    assert!(
-        segment
-            .find_by_timestamp(TimestampMs(2500), Offset(0), size, 1000)
-            .is_err()
-    );
-    // The `.log` file is read with pread, so its truncation causes an error too.
+    let batch = segment.translate(Offset(9000), size).unwrap().unwrap();
+    assert_eq!(batch.base_offset, Offset(9000));
+    let found = segment.find_by_timestamp(TimestampMs(2500), Offset(0), size, 1000);
+    assert_eq!(found.unwrap().unwrap().offset, Offset(7504));
+    // The `.log` file is read with pread, so its truncation causes an error.
     fs.open(
         &dir.path().join("00000000000000000000.log"),
         OpenMode::ReadWrite,

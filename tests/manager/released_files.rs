@@ -73,11 +73,10 @@ fn a_closed_manager_keeps_only_the_files_of_views() {
         let mut cursor = logs[0].cursor(Offset(700), CursorOptions::default());
         let view = logs[0].view(Offset(1200), &ReadOptions::default()).unwrap();
         let bytes = view.bytes().to_vec();
-        assert!(
-            held(&home.dir)
-                .iter()
-                .any(|line| line.contains("r--s") && line.contains(".index"))
-        );
+        let before = held(&home.dir);
+        let is_mapped = |line: &String| line.contains("r--s") && line.ends_with("600.log");
+        assert!(before.iter().any(is_mapped), "{before:#?}");
+        assert!(before.iter().any(|line| line.ends_with(".index")));
 
         end(&manager);
         end(&reader);

@@ -64,17 +64,19 @@ fn an_unreadable_log_does_not_stop_the_cleaner() {
 
 #[test]
 fn retention_continues_after_a_failure_and_retries() {
-    for (kind, errno) in [
-        (OpKind::Rename, libc::EACCES),
-        (OpKind::Read, libc::EIO),
-        (OpKind::Remove, libc::EIO),
+    for (kind, errno, extension) in [
+        (OpKind::Rename, libc::EACCES, "index"),
+        (OpKind::Read, libc::ENOMEM, "index"),
+        (OpKind::Read, libc::EIO, "log"),
+        (OpKind::Remove, libc::EIO, "index"),
     ] {
         let (home, disk) = (home().set("file.delete.delay.ms", 0), SimFs::new());
         let manager = open(&home, &disk);
         for name in ["t-0", "t-1"] {
             fill_segments(&log(&manager, name), 3);
         }
-        disk.inject(always(kind, "t-0/00000000000000000005.index", errno));
+        let file = format!("t-0/00000000000000000005.{extension}");
+        disk.inject(always(kind, &file, errno));
         home.clock.advance(2 * HOUR);
         let retain = || {
             manager
