@@ -12,7 +12,9 @@ use super::{BatchScan, Segment};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{SegmentFile, SegmentFileKind};
 use crate::io::{BorrowingWrites, OpenMode};
-use crate::types::TimestampMs;
+
+/// How far the batches after the last time entry are compared with it when the indexes are opened.
+const CHECKED_AFTER_TIME_ENTRY_BYTES: u32 = 64 * 1024;
 
 impl Segment {
     /// Runs `search` on the indexes. It runs a second time if their files turn out to be unusable.
@@ -24,8 +26,10 @@ impl Segment {
                 IndexView::Closed(cell.get_or_try_init(|| self.open_checked_indexes())?)
             }
         };
+        // A segment that takes appends stays readable even if the process can open no more files.
+        let is_growing = matches!(view, IndexView::Growing(_));
         match search(view) {
-            Err(cause) if is_unusable_index(&cause) => {
+            Err(cause) if is_unusable_index(&cause) || (is_growing && cause.is_io()) => {
                 self.replace_index_files(view, &cause)?;
                 search(view)
             }
@@ -68,23 +72,35 @@ impl Segment {
         Ok(Some(opened))
     }
 
-    /// Returns whether one of the last batches is later than the last time entry. The time index has then lost its end, and would make
-    /// retention and lookups take the segment for older than it is.
+    /// Returns whether a batch is later than the last time entry. The time index has then lost its end, and would make retention and
+    /// lookups take the segment for older than it is.
+    ///
+    /// Such a batch can only follow that entry, which is normally near the end of the segment. If it is not, reading all the rest would
+    /// take too long. Then only both ends of the rest are read, and the order of the whole time index is checked.
     fn lacks_time_entries(&self, indexes: &ClosedIndexes) -> Result<bool> {
         let indexes = IndexView::Closed(indexes);
-        let largest = indexes.last_time()?;
-        let largest = largest.map_or(TimestampMs::NONE, |entry| entry.timestamp);
-        // Without an offset entry, the time index has had only its final entry, and `agrees_with` has checked that.
-        let Some(last) = indexes.last_offset()? else {
+        // With an empty index there is at most the final time entry, and `agrees_with` has checked that.
+        let (Some(time), Some(last)) = (indexes.last_time()?, indexes.last_offset()?) else {
             return Ok(false);
         };
-        let positions = u64::from(last.position)..self.size_bytes();
-        let mut scan = BatchScan::headers(Arc::clone(&self.file), positions);
+        let floor = indexes.unchecked_floor_offset(time.offset)?;
+        let from = floor.map_or(0, |entry| u64::from(entry.position));
+        let last = u64::from(last.position);
+        let mut scan = BatchScan::headers(Arc::clone(&self.file), from..self.size_bytes());
+        let mut bytes_after_entry = 0;
         while let Ok(batch) = scan.frame_at(scan.position())? {
-            if batch.header.max_timestamp > largest && scan.has_valid_crc(&batch)? {
+            if batch.header.max_timestamp > time.timestamp && scan.has_valid_crc(&batch)? {
                 return Ok(true);
             }
+            if batch.header.last_offset > time.offset {
+                bytes_after_entry += batch.header.size_bytes;
+            }
             scan.move_to(batch.end());
+            if bytes_after_entry > CHECKED_AFTER_TIME_ENTRY_BYTES && batch.end() < last {
+                // A search for the first entry checks the whole file.
+                indexes.search_times(|_| false)?;
+                scan.move_to(last);
+            }
         }
         Ok(false)
     }
@@ -121,14 +137,15 @@ impl Segment {
         let _ = self.rewrite_index_files(offsets, times);
     }
 
-    /// Empties both files first, because overwriting a part of an unreadable block would fail. The time index is empty until the last
-    /// step, so the next check rejects the files if this is interrupted.
+    /// Empties both files first, because overwriting a part of an unreadable block would fail. The time index is empty or ends in
+    /// zeros until the last step is complete, so the next check rejects the files after a crash or a full disk.
     pub(super) fn rewrite_index_files(&self, offsets: &[u8], times: &[u8]) -> Result<()> {
         let empty = |kind| self.fs.open(&self.path(kind), OpenMode::Truncate);
         let time_file = empty(SegmentFileKind::TimeIndex)?;
         let offset_file = empty(SegmentFileKind::OffsetIndex)?;
         for (file, content) in [(offset_file, offsets), (time_file, times)] {
             if !content.is_empty() {
+                file.set_len(content.len() as u64)?;
                 file.write_at(content, 0)?;
             }
         }

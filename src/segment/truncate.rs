@@ -14,7 +14,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::index::{GrowingIndexes, IndexView, Indexes};
+use super::index::{GrowingIndexes, Indexes};
 use super::scan::BatchScan;
 use super::time::MaxTimestamp;
 use super::write::SegmentWriter;
@@ -105,9 +105,7 @@ impl Segment {
     /// only the batches from there on are scanned.
     fn max_timestamp_below(&self, end: u64, indexes: &GrowingIndexes) -> Result<MaxTimestamp> {
         let mut max = MaxTimestamp::from_last_entry(indexes.last_time(), self.base_offset);
-        let position = IndexView::Growing(indexes)
-            .floor_offset(max.offset)?
-            .map_or(0, |entry| u64::from(entry.position));
+        let position = self.position_near(max.offset, end)?;
         let mut scan = BatchScan::headers(Arc::clone(&self.file), position..end);
         while let Some(scanned) = scan.next_batch()? {
             max.update(&scanned.header);

@@ -115,12 +115,21 @@ impl World {
         let (path, mut content) = random.pick(&files).clone();
         // Multiples of 24 keep the entries of both indexes aligned.
         let [at, other] = [(); 2].map(|()| random.below(content.len() / 24 - 20) * 24);
-        match random.below(8) {
+        match random.below(9) {
             0 => content[at..at + 480].fill(0),
             1 => content[at..at + 480].copy_from_slice(&random.bytes(480)),
             2 => content.copy_within(other..other + 480, at),
             3 => content.truncate(at + random.below(2)),
             4 => self.make_unreadable(&path, random.below(6) as u64),
+            5 => {
+                let entry_bytes = if path.extension().unwrap() == "index" {
+                    8
+                } else {
+                    12
+                };
+                let end = content.len() / entry_bytes * entry_bytes;
+                content.copy_within(other..other + 480, end - 480);
+            }
             // A low bit of a field, which often leaves the entries in order.
             _ => content[at + 3 + 4 * random.below(6)] ^= 1 << random.below(3),
         }
@@ -158,6 +167,10 @@ fn no_damage_to_an_index_changes_an_answer() {
             for _ in 0..random.between(0, 1200) {
                 time += *random.pick(&[0, 0, 9, 20]);
                 world.append(&log, time);
+            }
+            // A late record keeps the end of the segment from showing its largest timestamp.
+            if random.once_in(2) {
+                world.append(&log, NOW - 2_000_000);
             }
             match random.below(5) {
                 0 => drop(log.roll().unwrap()),
@@ -201,6 +214,49 @@ fn a_damaged_index_is_rewritten_once_a_search_has_met_it() {
         manager.close().unwrap();
         assert!(world.index_files() == intact, "{}", path.display());
     }
+}
+
+#[test]
+fn a_rewrite_that_finds_the_disk_full_leaves_no_index_that_looks_complete() {
+    let world = World::with_segments(2, 1 << 20);
+    let intact = world.index_files();
+    let manager = world.open(Access::Own);
+    world.disk.remove_file(&intact[0].0).unwrap();
+    world.disk.inject(Fault {
+        stored_bytes: 12_288,
+        ..Fault::once(OpKind::Write, "0000.timeindex", libc::ENOSPC)
+    });
+    world.check(&t0(&manager), 5000);
+    manager.close().unwrap();
+    assert!(world.index_files() != intact);
+    world.open(Access::Own).close().unwrap();
+    assert!(world.index_files() == intact);
+}
+
+#[test]
+fn the_active_segment_is_read_even_if_its_indexes_cannot_be_opened() {
+    for errno in [libc::EMFILE, libc::EACCES] {
+        let world = World::with_segments(1, 1 << 20);
+        let manager = world.open(Access::Own);
+        world.disk.inject(Fault {
+            times: u64::MAX,
+            ..Fault::once(OpKind::Open, "index", errno)
+        });
+        world.check(&t0(&manager), 5000);
+    }
+}
+
+#[test]
+fn a_wrong_position_in_the_index_does_not_fail_a_truncation() {
+    let world = World::with_segments(1, 1 << 20);
+    let (path, mut content) = world.index_files().remove(0);
+    // The last byte of the entry for offset 4999.
+    content[4999 * 8 - 1] ^= 1;
+    world.overwrite(&path, &content);
+    let manager = world.open(Access::Own);
+    t0(&manager).truncate_to(Offset(5000)).unwrap();
+    assert_eq!(offset_at(&t0(&manager), world.times[4999]), Some(4999));
+    assert_eq!(offset_at(&t0(&manager), world.times[5000]), None);
 }
 
 #[test]
