@@ -76,7 +76,7 @@ fn a_closed_manager_keeps_only_the_files_of_views() {
         let before = held(&home.dir);
         let is_mapped = |line: &String| line.contains("r--s") && line.ends_with("600.log");
         assert!(before.iter().any(is_mapped), "{before:#?}");
-        assert!(before.iter().any(|line| line.ends_with(".index")));
+        assert!(before.iter().any(|line| line.ends_with("600.index")));
 
         end(&manager);
         end(&reader);
