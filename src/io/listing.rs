@@ -25,10 +25,11 @@ pub(super) fn entries(dir: &Path) -> io::Result<Vec<DirEntry>> {
     })
 }
 
-/// A link that cannot be followed is [`EntryKind::Other`].
+/// An entry that has just been removed, or a link that cannot be followed, is [`EntryKind::Other`].
 fn kind_at(path: &Path) -> io::Result<EntryKind> {
     match restart::stat(path) {
         Ok(found) => Ok(kind_of(&found)),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(EntryKind::Other),
         Err(_) if restart::lstat(path)?.is_symlink() => Ok(EntryKind::Other),
         Err(e) => Err(e),
     }
