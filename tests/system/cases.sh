@@ -95,7 +95,9 @@ reopen_on_exfat() {
     mkdir m
     mount.exfat-fuse "$device" m || skip "the right to mount"
     # A remount makes the kernel forget the closed files.
-    c reopen_renumbered m "sync -f . && mount -i -o remount $PWD/m"
+    renumber="sync -f . && mount -i -o remount $PWD/m"
+    c reopen_renumbered m "$renumber"
+    c store_renumbered m "$renumber"
     "$KLOG" verify m/a
 }
 

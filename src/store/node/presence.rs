@@ -10,7 +10,8 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{FILE, session_lock};
 use crate::io::sync::Mutex;
 use crate::io::{
-    Clock, FileIdentity, FileLock, FileOperation, FileSystem, FileWatch, borrowing_reserve,
+    Clock, File, FileIdentity, FileLock, FileOperation, FileSystem, FileWatch, OpenMode,
+    borrowing_reserve,
 };
 use crate::sorted::SortedMap;
 use crate::store::protocol::Ticket;
@@ -40,6 +41,8 @@ struct State {
     marker: Option<FileIdentity>,
     /// The identity of `klog.store` while this handle is the owner and has not replaced that file.
     owned_marker: Option<FileIdentity>,
+    /// The owner keeps that file open, because exFAT and some other file systems give a closed file a new identity.
+    open_marker: Option<Arc<dyn File>>,
     is_replaced: bool,
 }
 
@@ -142,8 +145,15 @@ impl Presence {
 
     /// While this handle is the owner, no other process changes `klog.store`.
     pub(super) fn set_owner(&self, is_owner: bool) {
-        let found = is_owner.then(|| self.fs.stat(&self.dir.join(FILE)).ok());
-        self.state.lock().owned_marker = found.flatten().map(|found| found.identity);
+        let (mut opened, mut identity) = (None, None);
+        if is_owner {
+            let path = self.dir.join(FILE);
+            opened = self.fs.open(&path, OpenMode::Read).ok();
+            identity = self.fs.stat(&path).ok().map(|found| found.identity);
+        }
+        let mut state = self.state.lock();
+        state.open_marker = opened;
+        state.owned_marker = identity;
     }
 
     /// As [`Self::check`]. Returns false while the session file has just gone missing, and no recovery should start.
