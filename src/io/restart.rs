@@ -10,17 +10,41 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use super::platform::checked;
+use super::platform::{checked, renumbers_files};
+use super::thread::with_signals_blocked;
+
+/// After this many repetitions, signals are blocked during the call. A periodic signal could otherwise interrupt a slow call every time.
+const PLAIN_REPETITIONS: u32 = 3;
+/// A file system that reports EINTR this often without any signal is broken.
+const REPETITIONS_MAX: u32 = 1000;
 
 /// Runs a call that has the same result however often it is executed.
 #[inline]
 pub(super) fn call<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    loop {
-        match call() {
-            Err(e) if e.kind() == ErrorKind::Interrupted => {}
-            outcome => return outcome,
+    match call() {
+        Err(e) if e.kind() == ErrorKind::Interrupted => repeat(&mut call),
+        outcome => outcome,
+    }
+}
+
+#[cold]
+fn repeat<T>(call: &mut dyn FnMut() -> io::Result<T>) -> io::Result<T> {
+    for repetition in 0..REPETITIONS_MAX {
+        let outcome = if repetition < PLAIN_REPETITIONS {
+            call()
+        } else {
+            with_signals_blocked(&mut *call)
+        };
+        if !matches!(&outcome, Err(e) if e.kind() == ErrorKind::Interrupted) {
+            return outcome;
         }
     }
+    Err(unknown_outcome())
+}
+
+/// Unlike EINTR, this error counts as a failure of the disk, after which klog assumes nothing about the call's effect.
+fn unknown_outcome() -> io::Error {
+    io::Error::from_raw_os_error(libc::EIO)
 }
 
 /// As [`call`], for a C function that returns a negative number and sets `errno`.
@@ -80,15 +104,17 @@ pub(super) fn rename_by(rename: impl FnMut() -> io::Result<()>, to: &Path) -> io
     once(rename, |e| is_not_found(e) && lstat(to).is_ok())
 }
 
-/// Runs a call that swaps the name `one` with another. A second swap would undo the first, so it is repeated only if `one` still
-/// names the same file.
+/// Runs a call that swaps the name `one` with another. A second swap would undo the first, so signals are blocked. If it fails
+/// with EINTR all the same, it is repeated only if the inode number proves that `one` still names the same file.
 pub(super) fn exchange_by(
     mut exchange: impl FnMut() -> io::Result<()>,
     one: &Path,
 ) -> io::Result<()> {
     let before = lstat(one)?.ino();
-    call(|| match exchange() {
-        Err(e) if e.kind() == ErrorKind::Interrupted && lstat(one)?.ino() != before => Ok(()),
+    call(|| match with_signals_blocked(&mut exchange) {
+        Err(e) if e.kind() != ErrorKind::Interrupted => Err(e),
+        Err(_) if renumbers_files(one) => Err(unknown_outcome()),
+        Err(_) if lstat(one)?.ino() != before => Ok(()),
         outcome => outcome,
     })
 }
@@ -100,6 +126,7 @@ fn is_not_found(error: &io::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::io::thread::tests::is_blocked;
 
     /// Returns a call whose first three attempts report EINTR. Of these, only the one with the number `effective` is executed.
     fn interrupted(
@@ -117,6 +144,21 @@ mod tests {
             }
             Err(ErrorKind::Interrupted.into())
         }
+    }
+
+    #[test]
+    fn a_call_that_is_always_interrupted_ends() {
+        let slower_than_a_timer = || {
+            if is_blocked(libc::SIGALRM) {
+                Ok(())
+            } else {
+                Err(ErrorKind::Interrupted.into())
+            }
+        };
+        call(slower_than_a_timer).unwrap();
+        assert!(!is_blocked(libc::SIGALRM));
+        let broken = call::<()>(|| Err(ErrorKind::Interrupted.into()));
+        assert_eq!(broken.unwrap_err().raw_os_error(), Some(libc::EIO));
     }
 
     #[test]

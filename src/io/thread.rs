@@ -185,10 +185,10 @@ fn for_each_index(name: &str, threads: usize, count: usize, work: &(dyn Fn(usize
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
-    fn is_blocked(signal: libc::c_int) -> bool {
+    pub(crate) fn is_blocked(signal: libc::c_int) -> bool {
         // SAFETY: the mask of this thread is read into a set of its own.
         unsafe {
             let mut mask = std::mem::zeroed();

@@ -4,7 +4,7 @@
 //! then hangs on locks of its own. So the library takes only the guards from that crate, and its threads wait in a [`queue`] that
 //! starts empty in every process.
 //!
-//! The locks are small, are never poisoned, and are eventually fair: no thread can keep another from a lock for ever.
+//! The locks are small, are never poisoned, and are eventually fair: a contended lock is regularly handed to its oldest waiter.
 
 mod condvar;
 mod mutex;
