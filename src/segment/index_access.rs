@@ -61,7 +61,10 @@ impl Segment {
             return Ok(None);
         };
         let opened = ClosedIndexes::new(self.base_offset, offsets, times);
-        if !self.agrees_with(&opened, Coverage::Whole)? || self.lacks_time_entries(&opened)? {
+        let mut scan = BatchScan::headers(Arc::clone(&self.file), 0..self.size_bytes());
+        if !self.agrees_in_scan(&opened, Coverage::Whole, &mut scan)?
+            || Self::lacks_time_entries(&opened, &mut scan)?
+        {
             return Ok(None);
         }
         // Most indexes are opened only for their last entries, so they keep no descriptor until they are searched.
@@ -73,28 +76,23 @@ impl Segment {
     }
 
     /// Returns whether a batch is later than the last time entry. The time index has then lost its end, and would make retention and
-    /// lookups take the segment for older than it is.
+    /// lookups take the segment for older than it is. `scan` starts after the batch of that entry.
     ///
     /// Such a batch can only follow that entry, which is normally near the end of the segment. If it is not, reading all the rest would
     /// take too long. Then only both ends of the rest are read, and the order of the whole time index is checked.
-    fn lacks_time_entries(&self, indexes: &ClosedIndexes) -> Result<bool> {
+    fn lacks_time_entries(indexes: &ClosedIndexes, scan: &mut BatchScan) -> Result<bool> {
         let indexes = IndexView::Closed(indexes);
         // With an empty index there is at most the final time entry, and `agrees_with` has checked that.
         let (Some(time), Some(last)) = (indexes.last_time()?, indexes.last_offset()?) else {
             return Ok(false);
         };
-        let floor = indexes.unchecked_floor_offset(time.offset)?;
-        let from = floor.map_or(0, |entry| u64::from(entry.position));
         let last = u64::from(last.position);
-        let mut scan = BatchScan::headers(Arc::clone(&self.file), from..self.size_bytes());
         let mut bytes_after_entry = 0;
         while let Ok(batch) = scan.frame_at(scan.position())? {
             if batch.header.max_timestamp > time.timestamp && scan.has_valid_crc(&batch)? {
                 return Ok(true);
             }
-            if batch.header.last_offset > time.offset {
-                bytes_after_entry += batch.header.size_bytes;
-            }
+            bytes_after_entry += batch.header.size_bytes;
             scan.move_to(batch.end());
             if bytes_after_entry > CHECKED_AFTER_TIME_ENTRY_BYTES && batch.end() < last {
                 // A search for the first entry checks the whole file.

@@ -222,6 +222,17 @@ impl Segment {
     /// Returns whether indexes that are internally consistent also agree with the log. The last entry of each index must match its
     /// batch, and the time index may be empty only if the first batch has no timestamp.
     pub(super) fn agrees_with(&self, indexes: &ClosedIndexes, coverage: Coverage) -> Result<bool> {
+        let mut scan = BatchScan::headers(Arc::clone(&self.file), 0..self.size_bytes());
+        self.agrees_in_scan(indexes, coverage, &mut scan)
+    }
+
+    /// As [`Self::agrees_with`]. If the last time entry is compared with its batch, `scan` is left after that batch.
+    pub(super) fn agrees_in_scan(
+        &self,
+        indexes: &ClosedIndexes,
+        coverage: Coverage,
+        scan: &mut BatchScan,
+    ) -> Result<bool> {
         let indexes = IndexView::Closed(indexes);
         if let Some(last) = indexes.last_offset()? {
             // The last entry could point too far into the file, beyond a batch that already reaches its offset. A lookup would then miss
@@ -242,17 +253,19 @@ impl Segment {
                 .is_some_and(TimestampMs::is_some)),
             // Only the first and last offset entries were read, so finding the batch of the time entry would take a long scan. Accept it.
             Some(_) if coverage == Coverage::Ends => Ok(true),
-            Some(entry) => Ok(self
-                .header_of(&indexes, entry.offset)?
+            Some(entry) => Ok(Self::header_of(&indexes, entry.offset, scan)?
                 .is_some_and(|h| h.max_timestamp == entry.timestamp)),
         }
     }
 
     /// Uses `indexes` to find the header of the first batch that reaches `offset`. Returns `None` if the scan meets corruption.
-    fn header_of(&self, indexes: &IndexView<'_>, offset: Offset) -> Result<Option<BatchHeader>> {
+    fn header_of(
+        indexes: &IndexView<'_>,
+        offset: Offset,
+        scan: &mut BatchScan,
+    ) -> Result<Option<BatchHeader>> {
         let floor = indexes.unchecked_floor_offset(offset)?;
-        let from = floor.map_or(0, |e| u64::from(e.position));
-        let mut scan = BatchScan::headers(Arc::clone(&self.file), from..self.size_bytes());
+        scan.move_to(floor.map_or(0, |e| u64::from(e.position)).min(scan.end()));
         loop {
             match scan.next_batch() {
                 Ok(Some(scanned)) if scanned.header.last_offset < offset => {}
