@@ -12,8 +12,8 @@ use crate::format::marker;
 use crate::format::names::{DirKind, classify_dir, marked_dir_name};
 use crate::format::uuid::Uuid;
 use crate::io::{
-    EntryKind, FileLock, FileSystem, PooledFs, create_dir_all, exists, remove_file_if_exists,
-    replace_file,
+    EntryKind, FileLock, FileSystem, PoolOptions, PooledFs, create_dir_all, exists,
+    remove_file_if_exists, replace_file,
 };
 use crate::manager::{read_incomplete, remove_tree};
 use crate::sorted::SortedSet;
@@ -43,8 +43,13 @@ impl Target {
     pub(super) fn open(base: &Arc<dyn FileSystem>, path: &Path) -> Result<Self> {
         create_dir_all(&**base, path)?;
         let lock = crate::inspect::lock(&**base, path)?;
+        let options = PoolOptions {
+            owns_files: true,
+            page_cache: None,
+        };
         // The source has a pool of its own.
-        let fs: Arc<dyn FileSystem> = Arc::new(PooledFs::new(Arc::clone(base), 8).owning_files());
+        let fs: Arc<dyn FileSystem> =
+            Arc::new(PooledFs::with_options(Arc::clone(base), 8, options));
         // A later replay would write to the logs that this copy replaces.
         crate::log::complete_writes(&*fs, path, false)?;
         let has_marker = exists(&*fs, &path.join(marker::FILE))?;

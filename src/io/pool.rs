@@ -50,11 +50,8 @@ pub fn default_max_open() -> usize {
 pub struct PooledFs {
     inner: Arc<dyn FileSystem>,
     pool: Arc<Pool>,
-    owns_files: bool,
     /// `klog.read.mmap`.
     pub(crate) maps_reads: bool,
-    /// `klog.index.cache.bytes`.
-    pub(crate) page_cache: Option<Arc<PageCache>>,
 }
 
 #[derive(Debug)]
@@ -62,7 +59,16 @@ struct Pool {
     max_open: usize,
     /// The limit for all of klog's open files in the process; `None` if this pool's files are not descriptors.
     budget: Option<usize>,
+    options: PoolOptions,
     state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct PoolOptions {
+    /// Whether the caller has locked the directories, so that files are renamed and replaced only through this pool.
+    pub(crate) owns_files: bool,
+    /// `klog.index.cache.bytes`.
+    pub(crate) page_cache: Option<Arc<PageCache>>,
 }
 
 #[derive(Debug, Default)]
@@ -89,8 +95,6 @@ struct Slot {
     /// Changed under the pool's lock only.
     path: ArcSwap<PathBuf>,
     mode: OpenMode,
-    /// See [`PooledFs::owning_files`].
-    is_owned: bool,
     handle: ArcSwapOption<Handle>,
     /// Whether it was used since the ring last came by.
     is_touched: AtomicBool,
@@ -141,7 +145,16 @@ impl PooledFs {
     /// All pools over the operating system's files also share one budget: [`default_max_open`], or `max_open` if that is more.
     #[must_use]
     pub fn new(inner: Arc<dyn FileSystem>, max_open: usize) -> Self {
+        Self::with_options(inner, max_open, PoolOptions::default())
+    }
+
+    pub(crate) fn with_options(
+        inner: Arc<dyn FileSystem>,
+        max_open: usize,
+        options: PoolOptions,
+    ) -> Self {
         let pool = Arc::new(Pool {
+            options,
             max_open: max_open.max(1),
             budget: inner
                 .uses_descriptors()
@@ -153,17 +166,9 @@ impl PooledFs {
         }
         Self {
             inner,
-            owns_files: false,
             maps_reads: false,
-            page_cache: None,
             pool,
         }
-    }
-
-    /// Declares that the caller has locked the directories, so that files are renamed and replaced only through this pool.
-    pub(crate) fn owning_files(mut self) -> Self {
-        self.owns_files = self.inner.uses_descriptors();
-        self
     }
 
     /// How many files are open that may be closed.
@@ -244,7 +249,7 @@ impl Slot {
     }
 
     /// ENOENT if another file has the name by now: who goes on with it as with the old one would read what never was.
-    fn check_same(&self, opened: &dyn File) -> Result<()> {
+    fn check_same(&self, opened: &dyn File, is_owned: bool) -> Result<()> {
         let Some(closed_as) = *self.closed_as.lock() else {
             return Ok(());
         };
@@ -252,7 +257,7 @@ impl Slot {
             return Ok(());
         }
         // Where a new number proves nothing, the lock of the directory must do.
-        if self.is_owned && platform::renumbers_files(&self.path.load()) {
+        if is_owned && platform::renumbers_files(&self.path.load()) {
             return Ok(());
         }
         let gone = std::io::Error::from_raw_os_error(libc::ENOENT);
@@ -323,7 +328,7 @@ impl Pool {
         }
         state.check_usable(slot)?;
         let file = fs.open(&slot.path.load(), slot.mode)?;
-        slot.check_same(&*file)?;
+        slot.check_same(&*file, self.options.owns_files && fs.uses_descriptors())?;
         let handle = Handle::new(file);
         slot.handle.store(Some(Arc::clone(&handle)));
         state.open += 1;
@@ -474,7 +479,6 @@ impl FileSystem for PooledFs {
                 OpenMode::Read => OpenMode::Read,
                 OpenMode::ReadWrite | OpenMode::Create | OpenMode::Truncate => OpenMode::ReadWrite,
             },
-            is_owned: self.owns_files,
             handle: ArcSwapOption::empty(),
             is_touched: AtomicBool::new(false),
             is_dirty: AtomicBool::new(false),
@@ -500,7 +504,6 @@ impl FileSystem for PooledFs {
                     pool: Arc::clone(&self.pool),
                     fs: Arc::clone(&self.inner),
                     maps_reads: self.maps_reads,
-                    page_cache: self.page_cache.clone(),
                 }))
             }
             Err(e) => {

@@ -9,7 +9,8 @@ use super::{HighWatermarks, ManagerOptions, Task};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::sync::Mutex;
 use crate::io::{
-    Clock, FileSystem, PageCache, PooledFs, ReadOnlyFs, SpaceFs, UnlinkWatch, default_max_open,
+    Clock, FileSystem, PageCache, PoolOptions, PooledFs, ReadOnlyFs, SpaceFs, UnlinkWatch,
+    default_max_open,
 };
 use crate::log::{
     CorruptionRules, Custody, Event, EventKind, LoadNotes, LoadOptions, Log, LogPlace, Monitor,
@@ -197,13 +198,13 @@ fn descriptor_pool(options: &ManagerOptions, monitor: &Arc<Monitor>) -> Arc<Pool
             "raise RLIMIT_NOFILE (ulimit -n), from which klog.max.open.files takes its default",
         ),
     };
-    let mut pool = PooledFs::new(Arc::clone(&options.fs), limit);
-    // The owner may truncate or replace the files of a read-only manager at any time.
-    if options.access == Access::Own {
-        pool = pool.owning_files();
-        pool.maps_reads = options.config.broker.read_mmap;
-    }
-    pool.page_cache = PageCache::new(options.config.broker.index_cache_bytes.into());
+    let pool_options = PoolOptions {
+        owns_files: options.access == Access::Own,
+        page_cache: PageCache::new(options.config.broker.index_cache_bytes.into()),
+    };
+    let mut pool = PooledFs::with_options(Arc::clone(&options.fs), limit, pool_options);
+    // The owner may truncate the files of a read-only manager at any time.
+    pool.maps_reads = options.config.broker.read_mmap && options.access == Access::Own;
     let monitor = Arc::clone(monitor);
     pool.warn_of_limit(move || {
         monitor.events().publish_standing(Event {

@@ -8,12 +8,12 @@ use crate::format::names::SegmentFileKind;
 use crate::io::OpenMode;
 use crate::types::to_usize;
 
-/// What an index file is known to hold. The default is nothing.
+/// What an index file is known to hold. The default is nothing. Every log has two of these, so the fields are small.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct StoredIndex {
     /// The length of the valid start of the file. Unless it is 0, these bytes are all loaded entries and then `added` others.
-    bytes: usize,
-    added: usize,
+    bytes: u32,
+    added: u32,
     /// Whether the file was rewritten after a search had found it unusable.
     is_repaired: bool,
 }
@@ -21,9 +21,18 @@ pub(super) struct StoredIndex {
 impl StoredIndex {
     /// Describes the file from which `entries` were just loaded.
     pub(super) fn of<const N: usize>(entries: &Entries<N>) -> Self {
-        Self {
-            bytes: entries.loaded().count() * N,
-            ..Self::default()
+        Self::new(entries.loaded().count() * N, 0, false)
+    }
+
+    /// No valid index overflows the fields. One that does counts as not stored.
+    fn new(bytes: usize, added: usize, is_repaired: bool) -> Self {
+        match (bytes.try_into(), added.try_into()) {
+            (Ok(bytes), Ok(added)) => Self {
+                bytes,
+                added,
+                is_repaired,
+            },
+            _ => Self::default(),
         }
     }
 
@@ -32,7 +41,7 @@ impl StoredIndex {
     }
 
     pub(super) fn is_large(&self) -> bool {
-        self.bytes > READ_WHOLE_BYTES
+        self.bytes as usize > READ_WHOLE_BYTES
     }
 }
 
@@ -59,31 +68,29 @@ impl<const N: usize> IndexWrite<'_, N> {
         let len = to_usize(file.len()?);
         let needs_repair = stored.needs_repair(self.entries);
         // A file that is too short may have been deleted to free space on a full disk.
-        if needs_repair || len < stored.bytes {
+        if needs_repair || len < stored.bytes as usize {
             stored.bytes = 0;
         }
-        let mut missing = if stored.bytes == 0 {
+        let from = stored.bytes as usize;
+        let mut missing = if from == 0 {
             // If the loaded entries cannot be read, `with_indexes` derives them.
             segment.with_indexes(|_| self.entries.to_vec())?
         } else {
-            self.entries.added_after(stored.added)
+            self.entries.added_after(stored.added as usize)
         };
-        let valid_bytes = stored.bytes + missing.len() * N;
+        let valid_bytes = from + missing.len() * N;
         missing.extend(self.final_entry);
-        let end = stored.bytes + missing.len() * N;
+        let end = from + missing.len() * N;
         if len > end {
             *has_written = true;
             file.set_len(end as u64)?;
         }
         if !missing.is_empty() {
             *has_written = true;
-            file.write_at(missing.as_flattened(), stored.bytes as u64)?;
+            file.write_at(missing.as_flattened(), from as u64)?;
         }
-        *stored = StoredIndex {
-            bytes: valid_bytes,
-            added: self.entries.added_count(),
-            is_repaired: stored.is_repaired || needs_repair,
-        };
+        let is_repaired = stored.is_repaired || needs_repair;
+        *stored = StoredIndex::new(valid_bytes, self.entries.added_count(), is_repaired);
         Ok(())
     }
 }

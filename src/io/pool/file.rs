@@ -15,7 +15,6 @@ pub(super) struct PooledFile {
     pub(super) pool: Arc<Pool>,
     pub(super) fs: Arc<dyn FileSystem>,
     pub(super) maps_reads: bool,
-    pub(super) page_cache: Option<Arc<PageCache>>,
 }
 
 impl PooledFile {
@@ -138,7 +137,7 @@ impl File for PooledFile {
     }
 
     fn page_cache(&self) -> Option<Arc<PageCache>> {
-        self.page_cache.clone()
+        self.pool.options.page_cache.clone()
     }
 
     fn trusts_mappings(&self) -> bool {
