@@ -156,7 +156,14 @@ fn run_with(
         .warnings
         .iter()
         .any(|text| text.contains(cause) && text.contains(&*op.path.to_string_lossy()));
-    if !surfaced && !absorbed && !is_lock {
+    // The offset and time indexes are derived from the log, so an unreadable one must fail no step.
+    let extension = op.path.extension().unwrap_or_default();
+    let is_index = extension == "index" || extension == "timeindex";
+    if is_index && op.kind == OpKind::Read && errno == libc::EIO {
+        if surfaced {
+            return Err("an unreadable index has failed a step".to_owned());
+        }
+    } else if !surfaced && !absorbed && !is_lock {
         return Err("the failure did not surface".to_owned());
     }
     world
