@@ -108,9 +108,10 @@ impl<const N: usize> IndexPages<N> {
 
     /// Reads all entries, without using the cache.
     pub(super) fn to_vec(&self) -> Result<Vec<[u8; N]>> {
+        let pages = &self.checked()?.pages;
         let mut all = Vec::with_capacity(self.count);
         let mut bytes = [0; PAGE_BYTES];
-        for (page, summary) in self.checked()?.pages.iter().enumerate() {
+        for (page, summary) in pages.iter().enumerate() {
             self.read_again(page, summary, &mut bytes)?;
             all.extend(self.entries_of(page, &bytes).iter().take(Self::STEP));
         }
@@ -126,7 +127,8 @@ impl<const N: usize> IndexPages<N> {
     #[cold]
     fn check_all(&self) -> Result<Checked<N>> {
         let page_count = self.count.div_ceil(Self::STEP);
-        let mut pages = Vec::with_capacity(page_count);
+        // A corrupt file can have any length, so memory is taken only for pages that have passed.
+        let mut pages = Vec::new();
         let mut bytes = [0; PAGE_BYTES];
         for page in 0..page_count {
             let crc = self.read(page, &mut bytes)?;
@@ -141,6 +143,7 @@ impl<const N: usize> IndexPages<N> {
             let first = entries[0];
             pages.push(PageSummary { first, crc });
         }
+        pages.shrink_to_fit();
         let cached = CachedPages::new(self.file.page_cache(), page_count);
         Ok(Checked { pages, cached })
     }
