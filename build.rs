@@ -62,6 +62,7 @@ mod header {
         "groups.rs",
         "view.rs",
         "table.rs",
+        "get.rs",
         "codec.rs",
         "offsets.rs",
         "topic_config.rs",

@@ -1526,6 +1526,12 @@ klog_status klog_read(klog_log log,
 #define KLOG_READ_HAS_EPOCH 16
 
 /**
+ * klog_view_open: read only the batch headers at both ends of the view, as Kafka does for a fetch. The cost is then the
+ * same for any size. The view may contain a corrupt range, so use this only if its reader validates the batches.
+ */
+#define KLOG_READ_UNCHECKED 32
+
+/**
  * klog_read_result.flags: the first batch is larger than max_bytes.
  */
 #define KLOG_READF_FIRST_INCOMPLETE 1
@@ -3703,7 +3709,8 @@ klog_status klog_cursor_skipped(klog_cursor cursor,
 /**
  * Returns the record at offset or, with KLOG_OFFSET_LAST, the last record, without waiting. It is valid until the next
  * call on the cursor, which continues after it. Returns KLOG_ERR_END at the log end, and if the record was compacted
- * away or is hidden by the cursor's options. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log.
+ * away or is hidden by the cursor's options. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log. A record in the same
+ * batch as the last one needs no I/O.
  *
  * Thread class T1 (one thread at a time), cost class C2 (page cache I/O). record is required; err is nullable.
  */
@@ -3738,6 +3745,34 @@ klog_status klog_cursor_resume(klog_log log,
                                const klog_read_options *opts,
                                klog_cursor *out,
                                klog_error *err);
+
+/**
+ * Copies the record at offset or, with KLOG_OFFSET_LAST, the last record into buf, without waiting. The key, value and
+ * headers of *record point into buf. If record is null, buf receives a packed buffer (docs/reference/format.md) instead.
+ * isolation is a KLOG_ISOLATION_ constant. Checksums are verified.
+ *
+ * Returns KLOG_ERR_END at the log end, and if the record was compacted away, is a control record or is hidden by the
+ * isolation. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log. *needed receives the buffer size that the record
+ * needs; if cap is less, returns KLOG_ERR_BUFFER_TOO_SMALL.
+ *
+ * The manager keeps the batches of its last 16 gets, up to 8 MiB, so another get from one of them needs no I/O.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). buf may be null with cap 0; record, needed and err are
+ * nullable.
+ *
+ * # Safety
+ *
+ * Each pointer that is not null must be valid for writing; buf for cap bytes.
+ */
+KLOG_NODISCARD
+klog_status klog_get(klog_log log,
+                     int64_t offset,
+                     uint32_t isolation,
+                     void *buf,
+                     size_t cap,
+                     klog_record *record,
+                     size_t *needed,
+                     klog_error *err);
 
 /**
  * The data of a view, both as memory and as a file region.
@@ -3806,6 +3841,9 @@ typedef struct {
  * describes them as memory, and as a file region for sendfile. Both stay valid until klog_view_close, even if the log
  * is truncated, compacted or deleted, or the manager is closed. At the end of the log the view has len 0 and must
  * still be closed.
+ *
+ * To end before a batch whose length or offsets are corrupt, the call reads every batch header. KLOG_READ_UNCHECKED
+ * saves that time.
  *
  * The memory is a read-only mapping, so an I/O error raises SIGBUS. With KLOG_OPEN_NO_MMAP, or where mapping is
  * unsupported, it is a copy. Checksums are not verified; klog_decode does that. With KLOG_ISOLATION_TXN_COMMITTED,
@@ -5663,7 +5701,7 @@ klog_status klog_abi_check(uint32_t abi,
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 7147855898732832282
+#define KLOG_LAYOUT_HASH 4468540244500889927
 
 /* ==============================================================================================================
  * 26. Statuses and error flags

@@ -2,6 +2,8 @@
 #ifndef KLOG_LOG_HPP
 #define KLOG_LOG_HPP
 
+#include <memory>
+
 #include "klog_data.hpp"
 
 namespace klog {
@@ -53,6 +55,21 @@ private:
         if (!made) return made.error();
         return Config(config);
     }
+};
+
+/** A record that owns its bytes, which its copies share. */
+class RecordCopy : public RecordRef {
+    friend class Log;
+
+    struct Storage {
+        klog_record record{};
+        std::vector<std::byte> bytes = std::vector<std::byte>(1024);
+    };
+
+    explicit RecordCopy(std::shared_ptr<Storage> storage) noexcept
+        : RecordRef(storage->record), storage_(std::move(storage)) {}
+
+    std::shared_ptr<Storage> storage_;
 };
 
 /** Options of Manager::log. See klog_log_options. */
@@ -261,6 +278,20 @@ public:
         const klog_status status = klog_read(raw(), offset, &opts, buffer.data(), buffer.size(), &result, &err.raw);
         if (status != KLOG_OK && !detail::is_nothing(status)) return Error(err.raw);
         return result;
+    }
+    /** Returns the record at an offset or KLOG_OFFSET_LAST; std::nullopt if there is none. See klog_get. */
+    Result<std::optional<RecordCopy>> get(std::int64_t offset, std::uint32_t isolation = KLOG_ISOLATION_LOG_END) const {
+        auto into = std::make_shared<RecordCopy::Storage>();
+        for (;;) {
+            detail::ErrorPlace err;
+            std::size_t needed = 0;
+            const klog_status status =
+                klog_get(raw(), offset, isolation, into->bytes.data(), into->bytes.size(), &into->record, &needed, &err.raw);
+            if (status == KLOG_OK) return std::optional<RecordCopy>(RecordCopy(std::move(into)));
+            if (status == KLOG_ERR_END) return std::optional<RecordCopy>();
+            if (status != KLOG_ERR_BUFFER_TOO_SMALL) return Error(err.raw);
+            into->bytes.resize(needed);
+        }
     }
     Result<Cursor> cursor(std::int64_t from, const ReadOptions &options = {}) const {
         const klog_read_options opts = options.raw();

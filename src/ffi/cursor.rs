@@ -452,7 +452,8 @@ pub extern "C" fn klog_cursor_skipped(
 
 /// Returns the record at offset or, with KLOG_OFFSET_LAST, the last record, without waiting. It is valid until the next
 /// call on the cursor, which continues after it. Returns KLOG_ERR_END at the log end, and if the record was compacted
-/// away or is hidden by the cursor's options. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log.
+/// away or is hidden by the cursor's options. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log. A record in the same
+/// batch as the last one needs no I/O.
 ///
 /// Thread class T1 (one thread at a time), cost class C2 (page cache I/O). record is required; err is nullable.
 #[unsafe(no_mangle)]
@@ -468,14 +469,7 @@ pub extern "C" fn klog_cursor_get(
         handles::with_cursor(call, cursor, |open, _| {
             open.log.check_open()?;
             open.log.check_leader_epoch(open.epoch)?;
-            seek(&mut open.cursor, offset)?;
-            let offset = open.cursor.position();
-            let Some(found) = open.cursor.get(offset)? else {
-                return Err(Error::new(
-                    ErrorKind::End,
-                    format!("no record has offset {offset}"),
-                ));
-            };
+            let found = record_at(&mut open.cursor, offset)?;
             open.headers.clear();
             open.headers.extend(found.headers.map(lend_header));
             // SAFETY: not null, and the header requires a klog_record there.
@@ -483,6 +477,18 @@ pub extern "C" fn klog_cursor_get(
             Ok(())
         })
     })
+}
+
+/// Returns the record at an offset or a KLOG_OFFSET_ constant, or else END.
+pub(super) fn record_at(cursor: &mut Cursor, offset: i64) -> Result<Record<'_>> {
+    let mut wanted = Offset(offset);
+    if offset < 0 {
+        seek(cursor, offset)?;
+        wanted = cursor.position();
+    }
+    cursor
+        .get(wanted)?
+        .ok_or_else(|| Error::new(ErrorKind::End, format!("no record has offset {wanted}")))
 }
 
 /// Closes the cursor and invalidates its records. A call waiting on it returns KLOG_ERR_CLOSED.

@@ -28,7 +28,7 @@ use crate::log::{Cursor, Log, View};
 use crate::log_table::Table;
 use crate::long_call::Job;
 use crate::manager::{Manager, WriteBatch};
-use crate::service::{Appender, Ending, EventStream, Waiter};
+use crate::service::{Appender, Ending, EventStream, Gets, Waiter};
 
 /// Slots of one block; blocks are made as they are needed and stay.
 const BLOCK_SLOTS: usize = 1024;
@@ -99,6 +99,7 @@ pub(crate) struct OpenManager {
     pub(crate) _printer: Option<crate::service::WarningPrinter>,
     /// What appends for appenders that nobody waits for.
     pub(crate) appending: Arc<Appending>,
+    pub(crate) gets: Arc<Gets>,
     /// Its close, if one was called that need not wait for the end.
     pub(crate) closing: OnceCell<Arc<super::closing::Closing>>,
 }
@@ -111,6 +112,14 @@ pub(crate) struct OpenLog {
     pub(crate) appending: Arc<Appending>,
     /// Ends what waits on this handle's behalf when it is closed.
     pub(crate) ending: Arc<Ending>,
+    pub(crate) gets: Arc<Gets>,
+}
+
+impl Drop for OpenLog {
+    /// Runs after the last call on the handle, so no get can add a cursor afterwards.
+    fn drop(&mut self) {
+        self.gets.release(&self.log);
+    }
 }
 
 /// A cursor that takes one call at a time.

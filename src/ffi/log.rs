@@ -77,6 +77,7 @@ pub extern "C" fn klog_log_open(
                     poison: Arc::clone(&open.poison),
                     appending: Arc::clone(&open.appending),
                     ending: Arc::default(),
+                    gets: Arc::clone(&open.gets),
                 })
             })
         })();

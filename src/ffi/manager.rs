@@ -150,6 +150,7 @@ fn open(options: &klog_manager_options) -> Result<OpenManager> {
         manager,
         _printer: printer.transpose()?,
         appending: Appending::new(has_thread, Arc::clone(&poison)),
+        gets: Arc::default(),
         poison,
         clock,
         background: crate::io::sync::Mutex::new(background.transpose()?),

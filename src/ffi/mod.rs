@@ -28,6 +28,7 @@ pub mod constants;
 pub mod cursor;
 pub mod error;
 pub mod events;
+pub mod get;
 pub mod groups;
 pub(crate) mod guard;
 pub(crate) mod handles;

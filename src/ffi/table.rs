@@ -5,21 +5,20 @@ use std::sync::Arc;
 
 use super::append::{prepare, push_packed, push_records, with_builder};
 use super::args::{
-    self, array, buffer, bytes, check_flags, check_output, check_required, check_reserved,
-    copy_growable, read_input,
+    self, array, bytes, check_flags, check_output, check_required, check_reserved, copy_growable,
+    read_input,
 };
 use super::cancel::token;
 use super::config::put_handle;
 use super::constants::*;
-use super::cursor::{lend, lend_header};
+use super::get::RecordOutput;
 use super::guard::{Call, guard};
 use super::handles::{self, Access, Kind};
 use super::tokens::Held;
 use super::types::*;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::builder::BatchBuilder;
-use crate::format::packed::{HEAD_BYTES, PackedReader, PackedWriter};
-use crate::format::record::Record;
+use crate::format::packed::PackedReader;
 use crate::log::Blocking;
 use crate::log_table::{TableCursor, TableRecord};
 use crate::service::TableOptions;
@@ -303,11 +302,9 @@ pub extern "C" fn klog_table_cursor_close(cursor: klog_table_cursor) -> klog_sta
     })
 }
 
-/// The caller's memory for a record. The buffer is borrowed only after the lookup, because the key may be stored in it.
+/// The caller's memory for a table's record and its result.
 struct Output {
-    buf: *mut c_void,
-    cap: usize,
-    record: *mut klog_record,
+    record: RecordOutput,
     out: *mut klog_table_result,
 }
 
@@ -318,64 +315,24 @@ impl Output {
         record: *mut klog_record,
         out: *mut klog_table_result,
     ) -> Result<Self> {
-        buffer(buf, cap, "buf")?;
+        let record = RecordOutput::new(buf, cap, record)?;
         if !out.is_null() {
             check_output(out, "out")?;
         }
-        Ok(Self {
-            buf,
-            cap,
-            record,
-            out,
-        })
+        Ok(Self { record, out })
     }
 
     fn write(&self, found: &TableRecord) -> Result<()> {
-        let (record, cap) = (found.record(), self.cap);
-        let needed = if self.record.is_null() {
-            HEAD_BYTES + PackedWriter::entry_bytes(&record)
-        } else {
-            record.payload_bytes()
-                + align_of::<klog_header>()
-                + record.headers.len() * size_of::<klog_header>()
-        };
+        let record = found.record();
         if !self.out.is_null() {
             let result = klog_table_result {
                 struct_size: 0,
                 partition: found.partition(),
-                bytes_needed: needed as u64,
+                bytes_needed: self.record.bytes_needed(&record) as u64,
                 reserved: [0; 4],
             };
             copy_growable(self.out, result);
         }
-        if cap < needed {
-            let text = format!("the record needs a buffer of {needed} bytes, but it has {cap}");
-            return Err(Error::new(ErrorKind::BufferTooSmall, text).at_position(needed as u64));
-        }
-        let buffer = buffer(self.buf, needed, "buf")?;
-        if self.record.is_null() {
-            return pack(&record, buffer);
-        }
-        let (payload, rest) = buffer.split_at_mut(record.payload_bytes());
-        let copy = record.copy_into(payload);
-        // SAFETY: every bit pattern is a klog_header.
-        let (_, headers, _) = unsafe { rest.align_to_mut::<klog_header>() };
-        for (place, header) in headers.iter_mut().zip(copy.headers) {
-            *place = lend_header(header);
-        }
-        // SAFETY: not null, and the header requires a klog_record there.
-        unsafe { self.record.write_unaligned(lend(&copy, headers)) };
-        Ok(())
+        self.record.write(&record)
     }
-}
-
-fn pack(record: &Record<'_>, buffer: &mut [u8]) -> Result<()> {
-    let writer = PackedWriter::new(buffer, record.offset.0);
-    let written = writer.and_then(|mut writer| writer.push(record).then(|| writer.finish()));
-    written.map(drop).ok_or_else(|| {
-        Error::new(
-            ErrorKind::TooLarge,
-            "the record is too large for a packed buffer",
-        )
-    })
 }

@@ -10,13 +10,16 @@ use super::types::{
     klog_error, klog_log, klog_read_options, klog_status, klog_view, klog_view_info,
 };
 use crate::log::View;
-use crate::service::view_waiting;
+use crate::service::{view_unchecked_waiting, view_waiting};
 use crate::types::Offset;
 
 /// Opens a zero-copy view of the batches that klog_read would return, up to max_bytes (0: the end of the segment). info
 /// describes them as memory, and as a file region for sendfile. Both stay valid until klog_view_close, even if the log
 /// is truncated, compacted or deleted, or the manager is closed. At the end of the log the view has len 0 and must
 /// still be closed.
+///
+/// To end before a batch whose length or offsets are corrupt, the call reads every batch header. KLOG_READ_UNCHECKED
+/// saves that time.
 ///
 /// The memory is a read-only mapping, so an I/O error raises SIGBUS. With KLOG_OPEN_NO_MMAP, or where mapping is
 /// unsupported, it is a copy. Checksums are not verified; klog_decode does that. With KLOG_ISOLATION_TXN_COMMITTED,
@@ -44,11 +47,19 @@ pub extern "C" fn klog_view_open(
         let made = (|| {
             check_output(info, "info")?;
             let options = read_input(opts)?;
-            check_read_options(&options, KLOG_READ_NO_MIN_ONE | KLOG_READ_SLICE)?;
+            check_read_options(
+                &options,
+                KLOG_READ_NO_MIN_ONE | KLOG_READ_SLICE | KLOG_READ_UNCHECKED,
+            )?;
+            let open_view = if options.flags & KLOG_READ_UNCHECKED == 0 {
+                view_waiting
+            } else {
+                view_unchecked_waiting
+            };
             let waits = Waits::new(&options)?;
             let view = handles::with_log(call, log, Access::Look, |open| {
                 open.log.check_leader_epoch(expected_epoch(&options))?;
-                view_waiting(
+                open_view(
                     &open.log,
                     Offset(start_offset),
                     &batch_options(&options)?,

@@ -66,7 +66,7 @@ impl Extent {
 pub(crate) struct Run {
     /// The position after the last batch.
     pub(crate) end: u64,
-    /// The number of batches.
+    /// The number of batches. Those that [`Segment::unchecked_run_from`] skips count as one.
     pub(crate) batches: u32,
     /// The offset after the last batch.
     pub(crate) next_offset: Offset,
@@ -465,19 +465,77 @@ impl Segment {
                 Err(_) if head.len() < HEADER_BYTES && upto < extent.bytes => break,
                 // The batch is corrupt or not dense, so switch to the general reader. Restart at the previous batch, because a corrupt
                 // length there may have led to this position.
-                _ => return self.extend_run(before_last, upto, extent),
+                _ => {
+                    // The reader confirms a batch by comparing its last offset with the base offset of the next one. That field has
+                    // 8 bytes, so fetch 8 bytes beyond `upto` in the same read.
+                    let from = before_last.end;
+                    let scan = BatchScan::headers(Arc::clone(&self.file), from..extent.bytes)
+                        .mapped()
+                        .expecting(upto - from + 8);
+                    return self.extend_run(before_last, scan, upto, extent);
+                }
             }
         }
         Ok(run)
     }
 
-    /// Continues a run over offset gaps, old formats and compacted batches, up to a corrupt range.
-    fn extend_run(&self, mut run: Run, upto: u64, extent: Extent) -> Result<Run> {
-        // The reader confirms a batch by comparing its last offset with the base offset of the next one. That field has 8 bytes, so
-        // fetch 8 bytes beyond `upto` in the same read.
-        let scan = BatchScan::headers(Arc::clone(&self.file), run.end..extent.bytes)
-            .mapped()
-            .expecting(upto - run.end + 8);
+    /// As [`Self::run_from`], but skips to the last index entry before `upto`, so corruption before that entry goes unnoticed.
+    pub(crate) fn unchecked_run_from(
+        &self,
+        first: &BatchPosition,
+        upto: u64,
+        extent: Extent,
+    ) -> Result<Run> {
+        match self.run_from_last_entry(first, upto, extent) {
+            Ok(Some(run)) if !run.is_blocked => Ok(run),
+            Err(e) if !e.is_corrupt_data() => Err(e),
+            // There is nothing to skip, or there is corruption. The run then ends before the first corrupt range, wherever that is.
+            _ => self.run_from(first, upto, extent, None),
+        }
+    }
+
+    /// Returns `None` if no index entry is between `first` and `upto`, or if the log does not confirm the last one.
+    fn run_from_last_entry(
+        &self,
+        first: &BatchPosition,
+        upto: u64,
+        extent: Extent,
+    ) -> Result<Option<Run>> {
+        let entry = self.with_indexes(|indexes| indexes.floor_position(upto.saturating_sub(1)))?;
+        let Some(entry) = entry.filter(|entry| u64::from(entry.position) > first.position) else {
+            return Ok(None);
+        };
+        let position = u64::from(entry.position);
+        // A batch that starts more than one index interval after the entry has its own entry. So one read covers the remaining headers.
+        let headers_bytes = (upto - position).min(self.options.index_interval_bytes);
+        let mut scan = BatchScan::headers(Arc::clone(&self.file), position..extent.bytes)
+            .expecting(headers_bytes + HEADER_BYTES as u64);
+        let Ok(Scanned { header, .. }) = scan.frame_at(position)? else {
+            return Ok(None);
+        };
+        // The index has no checksum, so the entry must agree with the batch at its position.
+        if header.last_offset != entry.offset
+            || !has_base_offset(&header)
+            || !header.follows(first.last_offset.next())
+            || header.last_offset >= extent.limit
+        {
+            return Ok(None);
+        }
+        let skipped = Run {
+            end: position,
+            batches: 1,
+            next_offset: header.base_offset,
+            has_txns: false,
+            is_blocked: false,
+        };
+        if position + u64::from(header.size_bytes) > upto {
+            return Ok(Some(skipped));
+        }
+        self.extend_run(skipped, scan, upto, extent).map(Some)
+    }
+
+    /// Continues a run over offset gaps, old formats and compacted batches, up to a corrupt range. `scan` is at the end of the run.
+    fn extend_run(&self, mut run: Run, scan: BatchScan, upto: u64, extent: Extent) -> Result<Run> {
         let mut reader = BatchReader::new(scan, run.next_offset..extent.limit, Consumer::Read)
             .with_index_of(self);
         while run.end < upto && !run.is_blocked {

@@ -8,6 +8,7 @@ mod application;
 mod background;
 mod cancel;
 mod events;
+mod gets;
 pub mod metrics;
 mod patience;
 mod seek;
@@ -27,11 +28,15 @@ pub use background::Background;
 pub use cancel::CancelToken;
 pub(crate) use cancel::TokenWatch;
 pub use events::{Descriptor, EventOptions, EventStream, Take};
+pub(crate) use gets::Gets;
 pub use patience::{Ending, Patience};
 pub(crate) use patience::{Look, wait_for};
 pub(crate) use sleepers::Sleepers;
 pub use space::wait_for_space;
 pub use tables::TableOptions;
-pub use wait::{kind_of, next_records_waiting, read_waiting, view_waiting, wait, wait_for_owner};
+pub use wait::{
+    kind_of, next_records_waiting, read_waiting, view_unchecked_waiting, view_waiting, wait,
+    wait_for_owner,
+};
 pub(crate) use wait_line::WaitLine;
 pub use waiter::{Ready, Tag, Waiter};

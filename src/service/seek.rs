@@ -48,10 +48,11 @@ impl Cursor {
     }
 
     /// Returns the record at `offset`; the cursor continues after it. Returns `None` at the log end, and if the record
-    /// was compacted away or is hidden by the cursor's options. Fails with OFFSET_OUT_OF_RANGE outside the log.
+    /// was compacted away or is hidden by the cursor's options. Fails with OFFSET_OUT_OF_RANGE outside the log. A record in the
+    /// same batch as the last one needs no I/O.
     pub fn get(&mut self, offset: Offset) -> Result<Option<Record<'_>>> {
         let found = loop {
-            self.seek(offset);
+            self.seek_for_get(offset);
             match self.next_records(1) {
                 Ok(records) => break records.get(0).map(|record| record.offset),
                 // The truncation overlapped this call, which depends on no earlier record.

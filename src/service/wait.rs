@@ -167,13 +167,35 @@ pub fn view_waiting(
     patience: &Patience<'_>,
 ) -> Result<View> {
     let take = || log.view(start, options);
-    let came_to = |view: &View| Came {
-        bytes: view.bytes().len(),
-        is_first_larger: view.is_first_larger(),
-        next_offset: view.next_offset(),
-        readable_upto: view.readable_upto(),
-    };
-    take_waiting(log, start, options, min_bytes, patience, take, came_to)
+    take_waiting(
+        log,
+        start,
+        options,
+        min_bytes,
+        patience,
+        take,
+        Came::of_view,
+    )
+}
+
+/// Takes a view as [`Log::view_unchecked`], and waits for it as [`read_waiting`].
+pub fn view_unchecked_waiting(
+    log: &Log,
+    start: Offset,
+    options: &ReadOptions,
+    min_bytes: u64,
+    patience: &Patience<'_>,
+) -> Result<View> {
+    let take = || log.view_unchecked(start, options);
+    take_waiting(
+        log,
+        start,
+        options,
+        min_bytes,
+        patience,
+        take,
+        Came::of_view,
+    )
 }
 
 /// What an attempt to read came to.
@@ -182,6 +204,17 @@ struct Came {
     next_offset: Offset,
     readable_upto: Offset,
     is_first_larger: bool,
+}
+
+impl Came {
+    fn of_view(view: &View) -> Self {
+        Self {
+            bytes: view.bytes().len(),
+            next_offset: view.next_offset(),
+            readable_upto: view.readable_upto(),
+            is_first_larger: view.is_first_larger(),
+        }
+    }
 }
 
 fn take_waiting<T>(

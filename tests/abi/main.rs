@@ -19,6 +19,7 @@ mod codec;
 mod data;
 mod dirs;
 mod gathering;
+mod gets;
 mod maintenance;
 mod moves;
 #[cfg(feature = "test-hooks")]

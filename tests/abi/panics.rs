@@ -11,6 +11,7 @@ use klog::ffi::config::*;
 use klog::ffi::constants::*;
 use klog::ffi::cursor::*;
 use klog::ffi::events::*;
+use klog::ffi::get::*;
 use klog::ffi::groups::*;
 use klog::ffi::job::*;
 use klog::ffi::log::*;
@@ -246,6 +247,8 @@ fn call_by_name(name: &str, owner: klog_manager, t: klog_log) -> (klog_status, S
         "klog_cursor_position" => klog_cursor_position(cur, null_mut(), e),
         "klog_cursor_skipped" => klog_cursor_skipped(cur, null_mut(), e),
         "klog_cursor_get" => klog_cursor_get(cur, 0, null_mut(), e),
+        // SAFETY: the pointers are null, or a valid klog_error.
+        "klog_get" => unsafe { klog_get(t, 0, 0, null_mut(), 0, null_mut(), null_mut(), e) },
         "klog_cursor_resume" => klog_cursor_resume(t, null(), 0, 0, null(), null_mut(), e),
         "klog_group_commit" => klog_group_commit(t, null(), 0, 0, 0, e),
         "klog_group_fetch" => klog_group_fetch(t, null(), 0, null_mut(), e),

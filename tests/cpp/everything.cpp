@@ -109,6 +109,8 @@ void tables(const std::filesystem::path &dir) {
     CHECK(bound.key_text() == "a" && plain->key_text() == "a" && table.get("b").value() == std::nullopt);
 #endif
     CHECK(found.partition() == 3 && found.value_text() == large && found.headers()[0].key() == "h");
+    const klog::RecordCopy copy = *MUST(log.get(found.offset()));
+    CHECK(copy.value_text() == large && copy.headers()[0].key() == "h" && !MUST(log.get(found.offset() + 1)));
     MUST(table.append_if(log, "a", found.offset(), {&found.raw(), 1}));
     CHECK(!MUST(table.get("b")) && MUST(table.count()) == 1);
     klog::TableCursor cursor = MUST(table.cursor());

@@ -25,6 +25,7 @@ mod producers;
 mod reading;
 mod rolling;
 mod shared_syncs;
+mod shortcuts;
 mod timestamps;
 mod transactions;
 mod truncation;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::txn_index::AbortedTxn;
+use crate::log::read::HeaderCheck;
 use crate::log::{Log, ReadOptions, ReadResult, SegmentList, TimeTarget, View};
 use crate::segment::RecordTime;
 use crate::types::{Offset, TimestampMs};
@@ -54,7 +55,22 @@ impl Log {
     /// Returns the batches that [`Log::read`] would return with an unlimited buffer, without copying them. For a read-committed read,
     /// also call [`Log::aborted_txns`] from `start` to [`View::next_offset`].
     pub fn view(&self, start: Offset, options: &ReadOptions) -> Result<View> {
-        let view = self.read_from(start, |start| self.reader.view(start, options))?;
+        self.view_checking(start, options, HeaderCheck::All)
+    }
+
+    /// As [`Self::view`], but reads only the batch headers at both ends, as Kafka does for a fetch. The cost is then the same for any
+    /// size. The view may contain a corrupt range, so its reader must validate the batches.
+    pub fn view_unchecked(&self, start: Offset, options: &ReadOptions) -> Result<View> {
+        self.view_checking(start, options, HeaderCheck::Ends)
+    }
+
+    fn view_checking(
+        &self,
+        start: Offset,
+        options: &ReadOptions,
+        check: HeaderCheck,
+    ) -> Result<View> {
+        let view = self.read_from(start, |start| self.reader.view(start, options, check))?;
         self.counters.count_read(view.bytes().len());
         Ok(view)
     }

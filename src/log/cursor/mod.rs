@@ -12,6 +12,7 @@
 //!   read-only log whose cursors refresh it when they reach its end.
 
 mod fast;
+mod kept;
 mod truncation;
 
 pub(crate) use truncation::SharedTruncations;
@@ -103,6 +104,8 @@ pub struct Cursor {
     has_reported_end: bool,
     /// The truncation counter of the log for which the position and the read-ahead are valid.
     truncations: u64,
+    /// The rewrite counter of the log before `buffer` was filled.
+    rewrites: u64,
     /// A copy of `truncations` that another thread can read. When a consumer of a read-only log commits an offset, the copy shows whether
     /// its cursor has seen the latest truncation.
     shared_truncations: Option<SharedTruncations>,
@@ -268,6 +271,7 @@ impl Log {
             origin: (Offset::NONE, 0),
             has_reported_end: false,
             truncations: self.published.truncations(),
+            rewrites: 0,
             shared_truncations: None,
             skipped: 0,
             refreshes: self.refresher.is_some(),
@@ -341,8 +345,13 @@ impl Cursor {
     /// Whether the buffer has more records to return: the rest of the current batch, or a further batch. Unlike [`Self::has_read_ahead`],
     /// this is false if the current batch has no records left and no batch follows.
     pub(crate) fn has_buffered_records(&self) -> bool {
-        let is_amid_batch = |batch: Current| self.position() < batch.next_offset;
-        self.current.is_some_and(is_amid_batch) || self.batch_at < self.filled
+        self.is_inside_batch() || self.batch_at < self.filled
+    }
+
+    /// Whether the current batch has offsets after the cursor's position.
+    pub(crate) fn is_inside_batch(&self) -> bool {
+        self.current
+            .is_some_and(|batch| self.position() < batch.next_offset)
     }
 
     /// Returns the size of the cursor's buffers in bytes.

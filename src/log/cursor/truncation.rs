@@ -89,6 +89,7 @@ impl Cursor {
         let mut may_refresh = self.refreshes;
         loop {
             let from = self.next;
+            self.rewrites = self.log.published.rewrite_count();
             // Try the fast path for a single batch, then the general read. `filled` is `Ok(false)` at the end of the log.
             let mut filled = match self.read_one_batch(max_records) {
                 Ok(false) => self.read_batches(),

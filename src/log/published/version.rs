@@ -55,6 +55,18 @@ impl Published {
         }
     }
 
+    /// Returns the counter to pass to [`Self::has_no_rewrite_since`].
+    #[inline]
+    pub(in crate::log) fn rewrite_count(&self) -> u64 {
+        self.rewrite_count.load(SeqCst)
+    }
+
+    /// Whether no rewrite was being published when the counter was `count`, and none has been since.
+    #[inline]
+    pub(in crate::log) fn has_no_rewrite_since(&self, count: u64) -> bool {
+        count.is_multiple_of(2) && self.rewrite_count() == count
+    }
+
     pub(crate) fn rewrites(&self) -> Rewrites {
         *self.rewrites.lock()
     }

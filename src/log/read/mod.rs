@@ -28,6 +28,7 @@ pub(super) use committed::Aborted;
 pub use lookup::TimeTarget;
 pub use options::{FirstBatch, Isolation, ReadCut, ReadOptions, ReadResult};
 use txn_audit::TxnAudit;
+pub(super) use view::HeaderCheck;
 pub use view::View;
 
 /// The most bytes that the search for the first batch reads ahead.
@@ -248,20 +249,10 @@ struct Place {
 }
 
 impl Place {
-    /// Finds the *run* of consecutive valid batches in the `len` bytes from the first batch on, and records it in `found`. `held` has
-    /// these bytes if the caller has read them.
+    /// Records in `found` the *run* of consecutive valid batches in the `len` bytes from the first batch on.
     #[inline]
-    fn take_run(
-        &self,
-        len: usize,
-        held: Option<&[u8]>,
-        cut: ReadCut,
-        found: &mut ReadResult,
-    ) -> Result<Run> {
+    fn take_run(&self, run: &Run, len: usize, cut: ReadCut, found: &mut ReadResult) {
         let first = &self.first;
-        let run = self
-            .segment
-            .run_from(first, first.position + len as u64, self.extent, held)?;
         // `AtMaxBytes` includes a partial batch at the end, unless corruption follows the valid batches (`is_blocked`).
         found.bytes = match cut {
             ReadCut::AtMaxBytes if !run.is_blocked => len,
@@ -276,7 +267,6 @@ impl Place {
             found.first_offset = first.base_offset;
             found.next_offset = run.next_offset;
         }
-        Ok(run)
     }
 
     /// Whether the first batch is too large to return.
@@ -378,7 +368,9 @@ fn read_segment(
     let wanted = wanted.max(needed).min(buffer.len());
     let buffer = buffer.get_mut(..wanted).unwrap_or_default();
     let read = fill(place, buffer)?;
-    let run = place.take_run(read, buffer.get(..read), options.cut, &mut found)?;
+    let upto = first.position + read as u64;
+    let run = segment.run_from(first, upto, place.extent, buffer.get(..read))?;
+    place.take_run(&run, read, options.cut, &mut found);
     if run.batches == 0 && options.cut == ReadCut::BehindBatch {
         // The file is shorter than what was published: another process truncated it.
         return Err(Error::corrupt(format!(

@@ -15,6 +15,15 @@ use crate::io::{PinMemory, PinnedBytes};
 use crate::log::dir::PinCount;
 use crate::types::Offset;
 
+/// Which batch headers are read to find the end of a view.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::log) enum HeaderCheck {
+    /// All of them, so that the view ends before a corrupt range.
+    All,
+    /// The first one, and those after the last offset index entry in the view.
+    Ends,
+}
+
 /// Stored batches of one segment, which stay readable until the view is dropped.
 ///
 /// ```
@@ -115,13 +124,18 @@ impl View {
 
 impl Reader {
     /// Makes one attempt to open a view from the offset `start`. The caller checks for a truncation afterwards.
-    pub(crate) fn view(&self, start: Offset, options: &ReadOptions) -> Result<View> {
+    pub(in crate::log) fn view(
+        &self,
+        start: Offset,
+        options: &ReadOptions,
+        check: HeaderCheck,
+    ) -> Result<View> {
         // `place` is the location of the first batch, if there is one. `empty` is a read result that has no batches yet.
         let (empty, place) = self.locate(start, options, &mut [])?;
         let readable_upto = empty.readable_upto(options.isolation);
         let (found, end) = match &place {
             None => (empty, None),
-            Some(place) => place.view_of(options, &empty)?,
+            Some(place) => place.view_of(options, check, &empty)?,
         };
         let pinned = match (&place, end) {
             (Some(place), Some(end)) if end > found.position => place
@@ -151,14 +165,24 @@ impl Place {
     fn view_of(
         &self,
         options: &ReadOptions,
+        check: HeaderCheck,
         empty: &ReadResult,
     ) -> Result<(ReadResult, Option<u64>)> {
         let mut found = self.empty_result(options, empty);
         if options.cut == ReadCut::BehindBatch && self.is_first_left_out(options) {
             return Ok((found, None));
         }
-        // Add the consecutive batches that fit to `found`. No buffer is passed, because a view copies nothing.
-        self.take_run(self.wanted_bytes(options), None, options.cut, &mut found)?;
+        let len = self.wanted_bytes(options);
+        let upto = self.first.position + len as u64;
+        let run = match check {
+            HeaderCheck::All => self
+                .segment
+                .run_from(&self.first, upto, self.extent, None)?,
+            HeaderCheck::Ends => self
+                .segment
+                .unchecked_run_from(&self.first, upto, self.extent)?,
+        };
+        self.take_run(&run, len, options.cut, &mut found);
         Ok((found, Some(found.position + found.bytes as u64)))
     }
 }
