@@ -8,7 +8,7 @@ use std::fmt;
 use std::ops::{Deref, Range};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
-use super::fork::PerProcess;
+use super::fork::{PerProcess, forks};
 use super::{File, FileIdentity};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::sync::Mutex;
@@ -151,8 +151,8 @@ fn key(identity: FileIdentity) -> (u64, u64) {
 pub(super) struct Pin {
     file: (u64, u64),
     end: u64,
-    /// The process that pinned them: a forked child may not take the lock, which a thread may have held that it lacks.
-    owner: u32,
+    /// Identifies the process that pinned them. A forked child does not have its parent's pins.
+    forks: u64,
 }
 
 impl Pin {
@@ -162,14 +162,14 @@ impl Pin {
         Self {
             file,
             end,
-            owner: std::process::id(),
+            forks: forks(),
         }
     }
 }
 
 impl Drop for Pin {
     fn drop(&mut self) {
-        if std::process::id() != self.owner {
+        if forks() != self.forks {
             return;
         }
         let mut pins = PINS.lock();

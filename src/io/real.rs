@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use once_cell::race::OnceBox;
+
 use super::mapping::Permit;
 use super::pin::{self, Pin, PinMemory, PinnedBytes};
 use super::revoked::RevokedInChild;
@@ -27,12 +29,17 @@ use crate::types::{TimestampMs, to_usize};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealFs;
 
+/// Linux's default read-ahead window. A smaller view gains nothing from a larger one.
+const READ_AHEAD_BYTES: u64 = 128 * 1024;
+
 #[derive(Debug)]
 struct RealFile {
     file: RevokedInChild<fs::File>,
     /// The name at opening, for messages.
     path: Box<Path>,
     window: Mutex<Option<Box<Window>>>,
+    /// The identity as of the first pin. It does not change while the file is open.
+    pinned_identity: OnceBox<FileIdentity>,
     _counted: descriptor::Counted,
 }
 
@@ -67,18 +74,29 @@ pub(super) fn identity_of(metadata: &fs::Metadata) -> FileIdentity {
 }
 
 impl RealFile {
-    /// Returns a descriptor with a file position of its own. If the file cannot be opened any more, for example because the process has
-    /// dropped its privileges, returns a duplicate, which shares the position.
-    fn open_again(&self, identity: FileIdentity) -> Result<OwnedFd> {
+    /// Returns a descriptor for a view of `bytes` bytes, and the file's length.
+    ///
+    /// The descriptor has a file position of its own. If the file cannot be opened any more, for example because the process has dropped
+    /// its privileges, it is a duplicate, which shares the position.
+    fn open_again(&self, identity: FileIdentity, bytes: u64) -> Result<(OwnedFd, u64)> {
         let open = |path: &Path| {
             let file = descriptor::open(None, path, libc::O_RDONLY).ok()?;
-            (identity_of(&restart::fstat(&file).ok()?) == identity).then_some(file)
+            let metadata = restart::fstat(&file).ok()?;
+            (identity_of(&metadata) == identity).then_some((file, metadata.len()))
         };
         // The file may have been renamed, replaced or removed since it was opened.
         let opened = open(&self.path).or_else(|| open(&platform::current_path(&self.file)?));
-        let file = opened.map_or_else(|| self.file.try_clone(), Ok);
-        file.map(OwnedFd::from)
-            .map_err(|e| Error::from_io("duplicate the descriptor of", &self.path, &e))
+        let Some((file, len)) = opened else {
+            let duplicate = self.file.try_clone();
+            let duplicate = duplicate
+                .map_err(|e| Error::from_io("duplicate the descriptor of", &self.path, &e))?;
+            return Ok((duplicate.into(), self.len()?));
+        };
+        // Read-ahead starts small for each new descriptor, so a consumer that catches up would wait for the disk twice as often.
+        if bytes > READ_AHEAD_BYTES {
+            platform::advise_sequential(&file);
+        }
+        Ok((file.into(), len))
     }
 }
 
@@ -196,11 +214,13 @@ impl File for RealFile {
             return Ok(PinnedBytes::copied(Vec::new()));
         }
         // A forked child keeps this descriptor and the mapping, because a view is valid until it is closed.
-        let identity = self.identity()?;
-        let fd = self.open_again(identity)?;
+        let identity = *self
+            .pinned_identity
+            .get_or_try_init(|| self.identity().map(Box::new))?;
         // Before the length is looked at: from now on nobody here cuts the file below the end.
         let pin = Pin::new(identity, range.end);
-        if self.len()? < range.end {
+        let (fd, file_len) = self.open_again(identity, range.end - range.start)?;
+        if file_len < range.end {
             return Err(pin::cut_by_another(range.end).in_file(&self.path));
         }
         if memory == PinMemory::Mapped {
@@ -271,6 +291,7 @@ impl FileSystem for RealFs {
                 .map_err(fail)?,
             path: path.into(),
             window: Mutex::default(),
+            pinned_identity: OnceBox::new(),
             _counted: descriptor::Counted::new(),
         };
         let held = file.len()?;
@@ -300,6 +321,7 @@ impl FileSystem for RealFs {
             file,
             path: path.into(),
             window: Mutex::default(),
+            pinned_identity: OnceBox::new(),
             _counted: descriptor::Counted::new(),
         }))
     }

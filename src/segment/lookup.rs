@@ -507,7 +507,13 @@ impl Segment {
         };
         let position = u64::from(entry.position);
         // A batch that starts more than one index interval after the entry has its own entry. So one read covers the remaining headers.
-        let headers_bytes = (upto - position).min(self.options.index_interval_bytes);
+        // If batches are as large as the first one, there may be no such header.
+        let interval = self.options.index_interval_bytes;
+        let headers_bytes = if u64::from(first.size_bytes) > interval {
+            0
+        } else {
+            interval.min(upto - position)
+        };
         let mut scan = BatchScan::headers(Arc::clone(&self.file), position..extent.bytes)
             .expecting(headers_bytes + HEADER_BYTES as u64);
         let Ok(Scanned { header, .. }) = scan.frame_at(position)? else {

@@ -130,6 +130,12 @@ fn rename(one: &CStr, other: &CStr, flags: libc::c_uint) -> io::Result<()> {
     .map(drop)
 }
 
+/// Doubles the read-ahead window of this descriptor. A failure costs only speed.
+pub(crate) fn advise_sequential(file: &File) {
+    // SAFETY: the descriptor is open, and the call takes no pointer.
+    unsafe { libc::posix_fadvise(file.as_raw_fd(), 0, 0, libc::POSIX_FADV_SEQUENTIAL) };
+}
+
 /// Evicts the clean pages of a file from the page cache.
 pub(crate) fn drop_pages(file: &File) -> io::Result<()> {
     // SAFETY: the descriptor is open, and the call takes no pointer.

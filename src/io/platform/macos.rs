@@ -81,6 +81,9 @@ pub(crate) fn start_write_back(_file: &File) -> io::Result<()> {
     Ok(())
 }
 
+/// macOS has no such advice.
+pub(crate) fn advise_sequential(_file: &File) {}
+
 pub(crate) fn drop_pages(file: &File) -> io::Result<()> {
     let map = match memmap2::MmapOptions::new().map_raw_read_only(file) {
         Ok(map) if map.len() > 0 => map,

@@ -31,9 +31,9 @@ pub(super) use chosen::{
     sync_data,
 };
 pub(super) use os::{
-    O_LARGEFILE, ResidentMemory, allocate, current_path, drop_pages, errno_location, exchange,
-    is_xfs, may_change_any_owner, process_name, rename_new, renumbers_files, stack_overhead,
-    start_write_back,
+    O_LARGEFILE, ResidentMemory, advise_sequential, allocate, current_path, drop_pages,
+    errno_location, exchange, is_xfs, may_change_any_owner, process_name, rename_new,
+    renumbers_files, stack_overhead, start_write_back,
 };
 
 use std::io;
