@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use super::unchanged::Unchanged;
 use crate::error::{Error, Result};
 use crate::format::batch::BatchHeader;
 use crate::format::names::SegmentFileKind;
@@ -22,6 +23,8 @@ const WRITE_BYTES: usize = 1024 * 1024;
 pub(super) enum Output<'l> {
     /// The batches are written to new segments.
     Files(Box<Files<'l>>),
+    /// Nothing is written yet, because the batches so far are those of the old segment.
+    Unchanged(Box<Unchanged>),
     /// The batches are only counted, in a dry run.
     Nowhere,
 }

@@ -2,7 +2,7 @@
 //! 1. Mapping: read the dirty part, and map each key to its latest offset. The mapped range ends before the high watermark, an open
 //!    transaction or the active segment, or earlier if the offset map is full.
 //! 2. Copying: rewrite the segments without the records that a later record with the same key supersedes. Consecutive segments are
-//!    merged, and each such *group* is rewritten on its own.
+//!    merged, and each such *group* is rewritten on its own. A segment that needs no change may stay in place (`unchanged.rs`).
 //!
 //! The log does not change until a group's new segments are complete on disk. A swap then replaces the old segments atomically: it
 //! renames the synced `.cleaned` files to `.swap`, renames the old files to `.deleted`, and drops the `.swap` suffix. `erase.rs`, which
@@ -23,7 +23,8 @@ use super::choose::Cleanable;
 use super::examine::Examined;
 use super::filter::{self, BatchRule, LastOfProducer, LegacyTombstones};
 use super::grouping::{GroupLimits, SegmentSize, group_segments};
-use super::offset_map::{KeyHash, OffsetMap};
+use super::mapping::{MapSpace, Mapping, map_batch};
+use super::offset_map::OffsetMap;
 use super::output::{Files, Output};
 use super::rewrite::{BatchDecision, Rewriter};
 use super::source::Source;
@@ -31,6 +32,7 @@ use super::stats::{Cleaned, Stats};
 use super::superseded::Superseded;
 use super::throttle::Throttle;
 use super::transactions::{CleanedTransactions, Marker};
+use super::unchanged::{Unchanged, outweighs};
 use super::watch::{CancelCheck, Phase, Reporter, Watch};
 use crate::config::{LogConfig, segment_ms_within};
 use crate::error::Result;
@@ -203,7 +205,7 @@ struct Pass<'a> {
     config: Arc<LogConfig>,
 }
 
-impl Pass<'_> {
+impl<'a> Pass<'a> {
     /// Runs both phases, and returns the new first dirty offset.
     fn run(&mut self) -> Result<Offset> {
         // An earlier pass may have been stopped while it was waiting for the throttle. The throttle still counts that pass's bytes, so
@@ -471,48 +473,90 @@ impl Pass<'_> {
             self.segments.is_empty(),
             "the segment list would keep replaced files open"
         );
-        let (Some(first), Some(last)) = (group.first(), group.last()) else {
+        let Some(last) = group.last() else {
             return Ok(());
         };
-        let mut output = match self.options.purpose {
-            Purpose::DryRun => Output::Nowhere,
-            Purpose::Clean => Output::Files(Box::new(Files::begin(
-                self.log,
-                first.base_offset(),
-                last.modified()?,
-                self.options.segment_bytes_max,
-            )?)),
-        };
+        let modified = last.modified()?;
         // The last batch of each known producer is kept, even if it becomes empty.
         let producers = self.log.last_of_producers();
+        let mut output = Output::Nowhere;
+        // The number of segments at the start of the group that stay in place.
+        let mut kept = 0;
         for (i, segment) in group.iter().enumerate() {
+            let later = &group[i + 1..];
+            if i == kept && self.options.purpose == Purpose::Clean {
+                output = if self.may_stay(segment, later) {
+                    Output::Unchanged(Box::new(Unchanged::new(segment)))
+                } else {
+                    Output::Files(self.begin_files(segment, modified)?)
+                };
+            }
             // The offset at which this segment ends. For the last one of the group, it is the offset after its last batch.
-            let upper = match group.get(i + 1) {
+            let upper = match later.first() {
                 Some(next) => next.base_offset(),
                 None => segment.read_next_offset()?,
             };
             let aborted = self.collect_aborted(segment.base_offset(), upper);
             copy.transactions.add(&aborted);
-            self.copy_segment(segment, copy, &producers, &mut output)?;
+            self.copy_segment(segment, copy, &producers, modified, &mut output)?;
+            if let Output::Unchanged(unchanged) = &mut output {
+                if unchanged.equals_copy()? {
+                    kept += 1;
+                } else {
+                    output = Output::Files(self.copy_unchanged(segment, unchanged, modified)?);
+                }
+            }
+        }
+        let (kept, replaced) = group.split_at(kept);
+        if !kept.is_empty() {
+            self.log.keep_segments(kept, self.shape)?;
         }
         if let Output::Files(files) = &mut output {
             let written = files.finish()?;
             self.reporter.wait_for_throttle(written)?;
             let new = files.hand_over();
             self.reporter.watch.set_phase(Phase::Swapping);
-            self.log.replace_segments(new, group, self.shape)?;
+            self.log.replace_segments(new, replaced, self.shape)?;
             self.reporter.watch.set_phase(Phase::Copying);
         }
         Ok(())
     }
 
-    /// Filters each batch of one segment, and adds what remains to `output`.
+    /// Whether a segment may stay in place if it needs no change. `later` is the rest of its group.
+    fn may_stay(&self, segment: &Segment, later: &[Arc<Segment>]) -> bool {
+        // A directory that accounts for its space relies on every merge (`merges_when_compacted`).
+        let needs_no_merge =
+            later.is_empty() || (outweighs(segment, later) && !self.log.accounts_for_space());
+        needs_no_merge && segment.size_bytes() <= self.options.segment_bytes_max
+    }
+
+    /// Starts the new segment that takes the place of `first` and the rest of its group.
+    fn begin_files(&self, first: &Segment, modified: TimestampMs) -> Result<Box<Files<'a>>> {
+        let bytes_max = self.options.segment_bytes_max;
+        Files::begin(self.log, first.base_offset(), modified, bytes_max).map(Box::new)
+    }
+
+    /// Starts the new segment after all, with the batches of `segment` that were unchanged so far.
+    fn copy_unchanged(
+        &mut self,
+        segment: &Segment,
+        unchanged: &Unchanged,
+        modified: TimestampMs,
+    ) -> Result<Box<Files<'a>>> {
+        let mut files = self.begin_files(segment, modified)?;
+        let upper = self.upper_bound(segment);
+        unchanged.copy_to(&mut files, upper, self.options, &mut self.reporter)?;
+        Ok(files)
+    }
+
+    /// Filters each batch of one segment, and adds what remains to `output`. `modified` is the modification time for new files.
     fn copy_segment(
         &mut self,
         segment: &Arc<Segment>,
         copy: &mut Copying,
         producers: &LastOfProducers,
-        output: &mut Output<'_>,
+        modified: TimestampMs,
+        output: &mut Output<'a>,
     ) -> Result<()> {
         self.reporter.check()?;
         let legacy_tombstones = if segment.modified()? > copy.legacy_horizon {
@@ -578,6 +622,20 @@ impl Pass<'_> {
                 .rewriter
                 .filter(&batch, &decision, &self.map, &mut self.stats)
                 .map_err(locate)?;
+            if let Output::Unchanged(unchanged) = output {
+                // An offset that does not fit in the indexes is left to `Files::add`, which reports it.
+                let fits_index = header
+                    .last_offset
+                    .relative_to(segment.base_offset())
+                    .is_some();
+                let is_same =
+                    |bytes: &[u8]| std::ptr::eq(bytes, batch.bytes()) || bytes == batch.bytes();
+                if fits_index && remaining.is_some_and(is_same) {
+                    unchanged.add(&scanned, marker.aborted);
+                } else {
+                    *output = Output::Files(self.copy_unchanged(segment, unchanged, modified)?);
+                }
+            }
             if let (Output::Files(files), Some(bytes)) = (&mut *output, remaining) {
                 let written = files.add(bytes, marker.aborted)?;
                 self.reporter.wait_for_throttle(written)?;
@@ -594,95 +652,6 @@ struct Copying {
     rewriter: Rewriter,
     /// The result of [`Pass::legacy_horizon`].
     legacy_horizon: TimestampMs,
-}
-
-/// The state of the mapping phase.
-struct Mapping {
-    transactions: CleanedTransactions,
-    decoder: RecordDecoder,
-    /// Up to [`CHUNK_RECORDS`] records of the current batch: the offset of each, and the hash of its key if it is to be mapped.
-    keys: Vec<(Offset, Option<KeyHash>)>,
-    /// The bitmap of the offsets for which a later record with the same key was found.
-    superseded: Superseded,
-    /// Whether a transactional batch was seen.
-    has_txns: bool,
-}
-
-/// Whether the offset map has space for another key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum MapSpace {
-    Available,
-    Full,
-}
-
-/// Adds the keys of a batch to the offset map. Skips control batches, aborted batches and records below `start`.
-fn map_batch(
-    batch: &crate::format::batch::Batch<'_>,
-    start: Offset,
-    map: &mut OffsetMap,
-    mapping: &mut Mapping,
-    stats: &mut Stats,
-) -> Result<MapSpace> {
-    let Mapping {
-        transactions,
-        decoder,
-        keys,
-        superseded,
-        has_txns,
-    } = mapping;
-    let header = batch.header();
-    *has_txns |= header.attributes.is_transactional();
-    if header.attributes.is_control() {
-        transactions.on_control(batch)?;
-        stats.mapped_records += 1;
-        return Ok(MapSpace::Available);
-    }
-    let is_aborted = transactions.on_data(header);
-    if is_aborted {
-        stats.mapped_records += u64::try_from(header.record_count).unwrap_or(0);
-        return Ok(MapSpace::Available);
-    }
-    decoder.begin(batch)?;
-    // Each iteration decodes a chunk of records into `keys`, and then maps them. The cache misses of a chunk can thus overlap.
-    loop {
-        keys.clear();
-        // `give_usual` is the decoder's fast path. The keys are taken from the stored bytes here, so the batch must not be compressed
-        // ("inflating"). The fast path may stop early, and the `while` loop then decodes the rest of the chunk.
-        if !decoder.is_inflating() {
-            decoder.give_usual(batch, CHUNK_RECORDS, |parts| {
-                let hash = match parts.key.of(batch.bytes()) {
-                    Some(key) if parts.offset >= start => Some(map.hash(key)),
-                    _ => None,
-                };
-                keys.push((parts.offset, hash));
-            });
-        }
-        while keys.len() < CHUNK_RECORDS
-            && let Some(record) = decoder.next(batch)?
-        {
-            let hash = match record.key {
-                Some(key) if record.offset >= start => Some(map.hash(key)),
-                _ => None,
-            };
-            keys.push((record.offset, hash));
-        }
-        if keys.is_empty() {
-            return Ok(MapSpace::Available);
-        }
-        // Prefetch the slots of these keys.
-        map.warm(keys.iter().filter_map(|(_, hash)| *hash));
-        for &(offset, hash) in keys.iter() {
-            if let Some(hash) = hash {
-                if map.is_full() {
-                    return Ok(MapSpace::Full);
-                }
-                // This record supersedes the one to which its key was mapped before.
-                let previous = map.replace(hash, offset)?;
-                superseded.note(offset, previous);
-            }
-            stats.mapped_records += 1;
-        }
-    }
 }
 
 /// Returns the segments that may hold offsets in `from..to`. An empty range has none.

@@ -27,6 +27,15 @@ pub(super) struct Source {
 pub(super) struct SourceName(PathBuf);
 
 impl SourceName {
+    /// Returns the error for a segment whose batches differ between two reads.
+    pub(super) fn changed_at(&self, position: u64) -> Error {
+        let text = format!(
+            "{} has changed while it was being cleaned",
+            self.0.display()
+        );
+        Error::corrupt(text).in_file(&self.0).at_position(position)
+    }
+
     /// Adds the file and the position of a batch to an error.
     pub(super) fn locate(&self, error: Error, scanned: &Scanned) -> Error {
         error

@@ -67,7 +67,7 @@ pub struct Stats {
     pub read_bytes: u64,
     /// The records that the copying phase read. This excludes batches that were deleted unread.
     pub read_records: u64,
-    /// The bytes of the batches that the copying phase produced.
+    /// The bytes of the batches that the copying phase produced, including those of segments that stayed in place.
     pub written_bytes: u64,
     /// The number of slots that fit in the offset map's memory.
     pub map_slots: u64,

@@ -173,10 +173,9 @@ impl Log {
         shape: Shape,
     ) -> Result<()> {
         self.remover.replace_segments(new, old, shape)?;
-        if self.local.health().space().any_budget().is_some() {
-            // The directory has a size limit, or is on the disk of a store (klog's `Store` API). The space reserved for compaction then
-            // fits only one group of segments, so the old files are removed at once: at the time `i64::MAX` all are due. A failed removal
-            // stays queued.
+        if self.accounts_for_space() {
+            // The space reserved for compaction fits only one group of segments, so the old files are removed at once: at the time
+            // `i64::MAX` all are due. A failed removal stays queued.
             let _ = self.remove_due(TimestampMs(i64::MAX));
             // The free space that the directory keeps for this log depends on its largest segment, which the swap may have changed.
             self.writer.lock().update_demand();
@@ -185,6 +184,16 @@ impl Log {
             let _ = self.remove_due(self.local.clock().monotonic());
         }
         Ok(())
+    }
+
+    /// As [`Self::replace_segments`], for segments that stay in place.
+    pub(crate) fn keep_segments(&self, kept: &[Arc<Segment>], shape: Shape) -> Result<()> {
+        self.remover.keep_segments(kept, shape)
+    }
+
+    /// Whether the directory has a size limit, or is on the disk of a store (klog's `Store` API).
+    pub(crate) fn accounts_for_space(&self) -> bool {
+        self.local.health().space().any_budget().is_some()
     }
 
     /// Adds the new segments to the log's *manifest*, the file by which loading notices a lost segment. Does nothing unless the log has a

@@ -98,6 +98,13 @@ impl Remover {
         self.finish_swap(swap)
     }
 
+    /// As [`Self::replace_segments`], for segments that need no change. They are about to count as clean, so they must be durable and
+    /// still in the log.
+    pub(crate) fn keep_segments(&self, kept: &[Arc<Segment>], shape: Shape) -> Result<()> {
+        let (_flush, writer) = self.lock_for_deletion(Offset::ZERO)?;
+        self.check_replaceable(&writer, kept, shape)
+    }
+
     /// Takes the flush lock, and runs the checks and preparations before step 1. A failure here leaves the log's segments unchanged.
     fn prepare_swap(
         &self,

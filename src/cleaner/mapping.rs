@@ -1,0 +1,100 @@
+//! Adds the keys of batches to the offset map, in the first phase of a [pass](super::pass).
+
+use super::offset_map::{KeyHash, OffsetMap};
+use super::pass::CHUNK_RECORDS;
+use super::stats::Stats;
+use super::superseded::Superseded;
+use super::transactions::CleanedTransactions;
+use crate::error::Result;
+use crate::format::batch::Batch;
+use crate::format::decoder::RecordDecoder;
+use crate::types::Offset;
+
+/// The state of the mapping phase.
+pub(super) struct Mapping {
+    pub(super) transactions: CleanedTransactions,
+    pub(super) decoder: RecordDecoder,
+    /// Up to [`CHUNK_RECORDS`] records of the current batch: the offset of each, and the hash of its key if it is to be mapped.
+    pub(super) keys: Vec<(Offset, Option<KeyHash>)>,
+    /// The bitmap of the offsets for which a later record with the same key was found.
+    pub(super) superseded: Superseded,
+    /// Whether a transactional batch was seen.
+    pub(super) has_txns: bool,
+}
+
+/// Whether the offset map has space for another key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MapSpace {
+    Available,
+    Full,
+}
+
+/// Adds the keys of a batch to the offset map. Skips control batches, aborted batches and records below `start`.
+pub(super) fn map_batch(
+    batch: &Batch<'_>,
+    start: Offset,
+    map: &mut OffsetMap,
+    mapping: &mut Mapping,
+    stats: &mut Stats,
+) -> Result<MapSpace> {
+    let Mapping {
+        transactions,
+        decoder,
+        keys,
+        superseded,
+        has_txns,
+    } = mapping;
+    let header = batch.header();
+    *has_txns |= header.attributes.is_transactional();
+    if header.attributes.is_control() {
+        transactions.on_control(batch)?;
+        stats.mapped_records += 1;
+        return Ok(MapSpace::Available);
+    }
+    let is_aborted = transactions.on_data(header);
+    if is_aborted {
+        stats.mapped_records += u64::try_from(header.record_count).unwrap_or(0);
+        return Ok(MapSpace::Available);
+    }
+    decoder.begin(batch)?;
+    // Each iteration decodes a chunk of records into `keys`, and then maps them. The cache misses of a chunk can thus overlap.
+    loop {
+        keys.clear();
+        // `give_usual` is the decoder's fast path. The keys are taken from the stored bytes here, so the batch must not be compressed
+        // ("inflating"). The fast path may stop early, and the `while` loop then decodes the rest of the chunk.
+        if !decoder.is_inflating() {
+            decoder.give_usual(batch, CHUNK_RECORDS, |parts| {
+                let hash = match parts.key.of(batch.bytes()) {
+                    Some(key) if parts.offset >= start => Some(map.hash(key)),
+                    _ => None,
+                };
+                keys.push((parts.offset, hash));
+            });
+        }
+        while keys.len() < CHUNK_RECORDS
+            && let Some(record) = decoder.next(batch)?
+        {
+            let hash = match record.key {
+                Some(key) if record.offset >= start => Some(map.hash(key)),
+                _ => None,
+            };
+            keys.push((record.offset, hash));
+        }
+        if keys.is_empty() {
+            return Ok(MapSpace::Available);
+        }
+        // Prefetch the slots of these keys.
+        map.warm(keys.iter().filter_map(|(_, hash)| *hash));
+        for &(offset, hash) in keys.iter() {
+            if let Some(hash) = hash {
+                if map.is_full() {
+                    return Ok(MapSpace::Full);
+                }
+                // This record supersedes the one to which its key was mapped before.
+                let previous = map.replace(hash, offset)?;
+                superseded.note(offset, previous);
+            }
+            stats.mapped_records += 1;
+        }
+    }
+}
