@@ -1,7 +1,9 @@
 //! Offset checkpoints of a log directory: text files of `topic partition offset` lines. Implements records.md 10.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::ops::Range;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{Offset, TopicPartition};
@@ -50,6 +52,49 @@ pub fn write(entries: &Offsets) -> Vec<u8> {
         let _ = writeln!(text, "{} {} {offset}", partition.topic, partition.partition);
     }
     text.into_bytes()
+}
+
+/// Sets or removes entries in `content`, which must come from [`write()`]. The result is what `write` would return. Only a few lines are
+/// parsed for each change, so the cost of the other entries is that of copying them.
+pub(crate) fn update(content: &str, changes: &[(&TopicPartition, Option<Offset>)]) -> Vec<u8> {
+    let mut parts = content.splitn(3, '\n').skip(1);
+    let mut count: usize = parts
+        .next()
+        .and_then(|count| count.parse().ok())
+        .unwrap_or(0);
+    let mut lines = parts.next().unwrap_or_default().to_owned();
+    for (partition, offset) in changes.iter().filter(|(name, _)| can_name(&name.topic)) {
+        let old = line_of(&lines, partition);
+        let new = offset.map_or_else(String::new, |offset| {
+            format!("{} {} {offset}\n", partition.topic, partition.partition)
+        });
+        count = count + usize::from(!new.is_empty()) - usize::from(!old.is_empty());
+        lines.replace_range(old, &new);
+    }
+    format!("0\n{count}\n{lines}").into_bytes()
+}
+
+/// Finds a partition's line among sorted entries, by a binary search. Without one, returns the empty range at which it belongs.
+fn line_of(lines: &str, partition: &TopicPartition) -> Range<usize> {
+    let wanted = (&*partition.topic, Some(partition.partition));
+    // Both ends are at the start of a line.
+    let mut candidates = 0..lines.len();
+    while !candidates.is_empty() {
+        let middle = lines.floor_char_boundary(candidates.start.midpoint(candidates.end));
+        let start = lines[..middle].rfind('\n').map_or(0, |at| at + 1);
+        let end = lines[start..]
+            .find('\n')
+            .map_or(lines.len(), |at| start + at + 1);
+        let mut fields = lines[start..end].split(' ');
+        let topic = fields.next().unwrap_or_default();
+        let number = fields.next().and_then(|number| number.parse().ok());
+        match (topic, number).cmp(&wanted) {
+            Ordering::Less => candidates.start = end,
+            Ordering::Greater => candidates.end = start,
+            Ordering::Equal => return start..end,
+        }
+    }
+    candidates
 }
 
 /// The entries of a checkpoint that many logs change one after the other. Rewriting the file for each change would cost
@@ -223,6 +268,37 @@ mod tests {
         assert_eq!(write(&entries), b"0\n2\na.b_c-d 12 0\norders 0 1234\n");
         assert_eq!(write(&Offsets::new()), b"0\n0\n");
         assert_eq!(parse(b"0\n0\n").unwrap(), Offsets::new());
+    }
+
+    #[test]
+    fn an_update_equals_a_rewrite_for_every_set_of_entries() {
+        let names = [
+            ("a", 2),
+            ("a", 10),
+            ("a-1", 0),
+            ("b", 0),
+            ("\u{e9}", 1),
+            ("with space", 0),
+        ];
+        let names = names.map(|(topic, number)| TopicPartition::new(topic, number));
+        for present in 0..1 << names.len() {
+            let mut before = Offsets::new();
+            for (n, name) in names.iter().enumerate() {
+                if present >> n & 1 == 1 {
+                    before.insert(name.clone(), Offset(99));
+                }
+            }
+            let content = String::from_utf8(write(&before)).unwrap();
+            for set in &names {
+                for removed in &names {
+                    let mut after = before.clone();
+                    after.insert(set.clone(), Offset(100));
+                    after.remove(removed);
+                    let changes = [(set, Some(Offset(100))), (removed, None)];
+                    assert_eq!(update(&content, &changes), write(&after));
+                }
+            }
+        }
     }
 
     #[test]

@@ -13,6 +13,7 @@ use crate::format::checkpoint::{self, Offsets};
 use crate::io::sync::Mutex;
 use crate::io::{FileSystem, read_file, replace_file, replace_file_unnamed};
 use crate::sorted::SortedMap;
+use crate::types::{Offset, TopicPartition};
 
 /// When a checkpoint file is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +53,10 @@ struct State {
 /// What a checkpoint file holds after power loss.
 #[derive(Debug)]
 enum Durable {
-    Content(Vec<u8>),
+    /// Content that was read, so any program may have written it.
+    Read(Vec<u8>),
+    /// Content that this process has written.
+    Written(Vec<u8>),
     Missing,
     /// Its last write has failed, so it may hold the old or the new content.
     Unknown,
@@ -65,7 +69,7 @@ impl State {
         if !self.stored.contains_key(name) {
             let content = read_file(fs, &dir.join(name))?;
             self.stored
-                .insert(name, content.map_or(Durable::Missing, Durable::Content));
+                .insert(name, content.map_or(Durable::Missing, Durable::Read));
         }
         Ok(&self.stored[name])
     }
@@ -80,11 +84,29 @@ impl DirHealth {
     ) -> Result<Option<Offsets>> {
         let mut state = self.checkpoints.state.lock();
         Ok(match state.durable(fs, self.path(), name) {
-            Ok(Durable::Content(content)) => checkpoint::parse(content).ok(),
+            Ok(Durable::Read(content) | Durable::Written(content)) => {
+                checkpoint::parse(content).ok()
+            }
             Ok(Durable::Missing) => Some(Offsets::default()),
             Err(e) if e.is_io() => return Err(e),
             Ok(Durable::Unknown) | Err(_) => None,
         })
+    }
+
+    /// Returns the content that the checkpoint file `name` would have with these entries set or removed. Returns `None` unless this process
+    /// has written the file, and no later write has failed or is postponed. Only then are its other entries known to be right.
+    pub(crate) fn updated_checkpoint(
+        &self,
+        name: &'static str,
+        changes: &[(&TopicPartition, Option<Offset>)],
+    ) -> Option<Vec<u8>> {
+        let state = self.checkpoints.state.lock();
+        match state.stored.get(name)? {
+            Durable::Written(content) if !state.postponed.contains_key(name) => {
+                Some(checkpoint::update(str::from_utf8(content).ok()?, changes))
+            }
+            _ => None,
+        }
     }
 
     /// Replaces the checkpoint file `name`. `urgency` says whether the write may be skipped or postponed, and who syncs the directory.
@@ -106,7 +128,9 @@ impl DirHealth {
             let is_equal =
                 |stored: &Vec<u8>| *stored == content || (stored.is_empty() && may_stay_empty());
             match state.durable(fs, self.path(), name) {
-                Ok(Durable::Content(stored)) if is_equal(stored) => return Ok(()),
+                Ok(Durable::Read(stored) | Durable::Written(stored)) if is_equal(stored) => {
+                    return Ok(());
+                }
                 Err(e) if urgency == Urgency::AtClose => return Err(e),
                 // The file differs, is missing, or has unknown content, so it is replaced. So is an unreadable one, except at shutdown.
                 _ => {}
@@ -169,7 +193,7 @@ impl DirHealth {
         replace(fs, &self.path().join(name), content).map_err(|e| self.judge(e))?;
         state
             .stored
-            .insert(name, Durable::Content(content.to_vec()));
+            .insert(name, Durable::Written(content.to_vec()));
         state.postponed.remove(name);
         self.checkpoints
             .has_postponed

@@ -44,27 +44,58 @@ pub(super) struct Listed {
 }
 
 impl Listed {
-    /// Adds `logs`, and returns all that are still in `dir`. The entry of any other would cover the next log of its name.
-    fn merge<'l>(
-        &mut self,
-        dir: &LogDir,
-        logs: impl IntoIterator<Item = &'l Arc<Log>>,
-    ) -> Vec<Arc<Log>> {
-        let is_here = |log: &Arc<Log>| dir.holds(log) && !log.is_deleted();
-        let added = logs.into_iter().filter(|log| is_here(log));
+    /// Adds those of `logs` that are in `dir`.
+    fn add<'l>(&mut self, dir: &LogDir, logs: impl IntoIterator<Item = &'l Arc<Log>>) {
+        let added = logs.into_iter().filter(|log| is_in(dir, log));
         self.logs
             .extend(added.map(|log| (log.partition().clone(), Arc::downgrade(log))));
+    }
+
+    /// Returns the logs that are still in `dir`. The entry of any other would cover the next log of its name.
+    fn current(&mut self, dir: &LogDir) -> Vec<Arc<Log>> {
         self.logs.retain(|_, log| log.strong_count() > 0);
-        self.logs
-            .values()
-            .filter_map(Weak::upgrade)
-            .filter(is_here)
-            .collect()
+        let logs = self.logs.values().filter_map(Weak::upgrade);
+        logs.filter(|log| is_in(dir, log)).collect()
     }
 
     /// Rejects further checkpoints, because the directory may get another owner.
     pub(super) fn close(&mut self) {
         self.is_closed = true;
+    }
+
+    fn check_open(&self, dir: &LogDir) -> Result<()> {
+        if self.is_closed {
+            dir.context.check_open()?;
+        }
+        Ok(())
+    }
+}
+
+fn is_in(dir: &LogDir, log: &Arc<Log>) -> bool {
+    dir.holds(log) && !log.is_deleted()
+}
+
+impl Limit {
+    /// Lowers an offset to the end of the truncated log.
+    fn cap(self, offset: Offset) -> Offset {
+        match self {
+            Self::NoneAbove(limit) | Self::RestartAt(limit) => offset.min(limit),
+            Self::None | Self::StartAtLeast(_) => offset,
+        }
+    }
+
+    /// Returns the log's entry in the log start offset checkpoint, if it needs one.
+    fn start_entry(self, log: &Log) -> Option<Offset> {
+        let start = match self {
+            Self::StartAtLeast(start) => log.start_offset().max(start),
+            Self::None | Self::NoneAbove(_) | Self::RestartAt(_) => self.cap(log.start_offset()),
+        };
+        // A start at the base of the first segment needs no entry (manager.md 7.4), unless truncation may delete that segment.
+        let first = log.segments().first().map(|first| first.base_offset());
+        let is_needed =
+            matches!(self, Self::RestartAt(_)) || first.is_some_and(|first| start > first);
+        let remote = log.published().remote_start(start);
+        remote.or(is_needed.then_some(start))
     }
 }
 
@@ -115,30 +146,15 @@ impl Checkpoints {
 
     /// Adds the present offsets of a log, within a limit.
     fn add(&mut self, log: &Log, limit: Limit) {
-        let limited = |offset: Offset| match limit {
-            Limit::NoneAbove(limit) | Limit::RestartAt(limit) => offset.min(limit),
-            Limit::None | Limit::StartAtLeast(_) => offset,
-        };
         let partition = log.partition();
         let [recovery_points, log_starts, high_watermarks] = &mut self.0;
-        recovery_points.insert(partition.clone(), limited(log.stored_recovery_point()));
-        let start = match limit {
-            Limit::StartAtLeast(start) => log.start_offset().max(start),
-            Limit::None | Limit::NoneAbove(_) | Limit::RestartAt(_) => limited(log.start_offset()),
+        recovery_points.insert(partition.clone(), limit.cap(log.stored_recovery_point()));
+        match limit.start_entry(log) {
+            Some(start) => log_starts.insert(partition.clone(), start),
+            None => log_starts.remove(partition),
         };
-        // A start at the base of the first segment needs no entry (manager.md 7.4), unless truncation may delete that segment.
-        let first = log.segments().first().map(|first| first.base_offset());
-        if let Some(remote) = log.published().remote_start(start) {
-            log_starts.insert(partition.clone(), remote);
-        } else if matches!(limit, Limit::RestartAt(_)) || first.is_some_and(|first| start > first) {
-            log_starts.insert(partition.clone(), start);
-        } else {
-            log_starts.remove(partition);
-        }
-        high_watermarks.insert(
-            partition.clone(),
-            limited(log.published().stored_high_watermark()),
-        );
+        let high_watermark = log.published().stored_high_watermark();
+        high_watermarks.insert(partition.clone(), limit.cap(high_watermark));
     }
 }
 
@@ -160,9 +176,25 @@ impl LogDir {
         }))
     }
 
+    /// Returns the log start offset checkpoint with new entries for the `changing` logs, without visiting any other log. Returns `None`
+    /// if the file must be built from all logs.
+    fn updated_starts(
+        &self,
+        listed: &mut Listed,
+        changing: &[(&Arc<Log>, Limit)],
+    ) -> Result<Option<Vec<u8>>> {
+        listed.check_open(self)?;
+        let mut entries = Vec::new();
+        for &(log, limit) in changing {
+            listed.add(self, [log]);
+            entries.push((log.partition(), limit.start_entry(log)));
+        }
+        Ok(self.health.updated_checkpoint(LOG_START_FILE, &entries))
+    }
+
     /// Includes a log that is about to be registered in all later checkpoints.
     pub(crate) fn keep_checkpointing(&self, log: &Arc<Log>) {
-        self.checkpointing.lock().merge(self, [log]);
+        self.checkpointing.lock().add(self, [log]);
     }
 
     pub(crate) fn checkpoints(&self) -> &Checkpoints {
@@ -188,7 +220,7 @@ impl LogDir {
     /// which are rewritten unchanged.
     pub(super) fn prune_checkpoints(&mut self, registry: &Registry) {
         let (logs, futures) = (registry.read(), registry.read_futures());
-        self.checkpointing.lock().merge(self, logs.values());
+        self.checkpointing.lock().add(self, logs.values());
         let failed = self.failed_partitions(registry);
         let is_overstated = |log: &Arc<Log>| self.holds(log) && self.checkpoints.overstates(log);
         // A power cut lost a new log, or interrupted a deletion. A later log of that name must not inherit the entry.
@@ -257,20 +289,33 @@ impl Dirs {
         limits: &[(&Arc<Log>, Limit)],
         change: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
-        let logs = self.registry.logs();
-        // Held until the logs have changed, so that no other thread checkpoints their old offsets.
-        let mut listed = dir.checkpointing.lock();
         let is_truncation = (limits.iter())
             .any(|(_, limit)| matches!(limit, Limit::NoneAbove(_) | Limit::RestartAt(_)));
-        let mut offsets = self.collect(dir, &mut listed, &logs)?;
-        for (log, limit) in limits {
-            offsets.add(log, *limit);
-        }
-        let written = self.write(dir, offsets, |name, wanted| {
-            let is_affected = is_truncation || name == LOG_START_FILE;
-            let is_needed = is_affected && !dir.has_safe_entries(name, wanted, limits)?;
-            Ok(is_needed.then_some(Urgency::Now))
-        });
+        // Held until the logs have changed, so that no other thread checkpoints their old offsets.
+        let mut listed = dir.checkpointing.lock();
+        let updated = if is_truncation {
+            None
+        } else {
+            dir.updated_starts(&mut listed, limits)?
+        };
+        let written = if let Some(content) = updated {
+            let fs = dir.context.fs();
+            (dir.health).write_checkpoint(fs, LOG_START_FILE, content, Urgency::IfChanged)
+        } else {
+            // The registry precedes the checkpoint lock in the lock order.
+            drop(listed);
+            let logs = self.registry.logs();
+            listed = dir.checkpointing.lock();
+            let mut offsets = self.collect(dir, &mut listed, &logs)?;
+            for (log, limit) in limits {
+                offsets.add(log, *limit);
+            }
+            self.write(dir, offsets, |name, wanted| {
+                let is_affected = is_truncation || name == LOG_START_FILE;
+                let is_needed = is_affected && !dir.has_safe_entries(name, wanted, limits)?;
+                Ok(is_needed.then_some(Urgency::Now))
+            })
+        };
         let outcome = written
             .map_err(|e| dir.record_error(e))
             .and_then(|()| change());
@@ -280,7 +325,8 @@ impl Dirs {
             && dir.health.check().is_ok()
         {
             // The change that failed has deleted nothing. If this write fails too, the next checkpoint corrects the file.
-            let _ = self.write_starts(dir, &mut listed, &logs);
+            // `listed` has every log with an entry, so no other log is needed.
+            let _ = self.write_starts(dir, &mut listed, &[]);
         }
         outcome
     }
@@ -301,9 +347,7 @@ impl Dirs {
 
     /// The present offsets of the current and future logs in a directory.
     fn collect(&self, dir: &LogDir, listed: &mut Listed, logs: &[Arc<Log>]) -> Result<Checkpoints> {
-        if listed.is_closed {
-            dir.context.check_open()?;
-        }
+        listed.check_open(dir)?;
         let mut offsets = Checkpoints::default();
         // The future logs first: a move unregisters one only after its log has arrived.
         for future in self
@@ -314,7 +358,8 @@ impl Dirs {
         {
             offsets.add(future, Limit::None);
         }
-        for log in listed.merge(dir, logs) {
+        listed.add(dir, logs);
+        for log in listed.current(dir) {
             offsets.add(&log, Limit::None);
         }
         Ok(offsets)
