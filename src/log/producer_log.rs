@@ -60,6 +60,8 @@ pub(super) struct ProducerLog {
     unsynced_offset: Offset,
     /// The offset of the inherited snapshot, until it is synced or left to a flush.
     inherited: Option<Offset>,
+    /// The offset of a snapshot that is known to be durable, so that loading need not sync it.
+    durable: Option<Offset>,
 }
 
 /// The offsets over which the producer state is rebuilt.
@@ -92,6 +94,7 @@ impl ProducerLog {
             unsynced: None,
             unsynced_offset: Offset::NONE,
             inherited: None,
+            durable: None,
         };
         opened.snapshots = match known {
             Some(known) => known,
@@ -196,6 +199,27 @@ impl ProducerLog {
         path.map_or(Ok(()), |path| sync_if_exists(&*self.fs, &path))
     }
 
+    /// Records that the snapshot at `offset`, if there is one, is durable.
+    pub(super) fn assume_durable(&mut self, offset: Option<Offset>) {
+        self.durable = offset;
+    }
+
+    /// Whether a snapshot is valid, and none of its producers has an open transaction or a marker from a coordinator.
+    pub(super) fn has_no_transactions(&self, offset: Offset) -> Result<bool> {
+        let opened = open_bounded(&*self.fs, &self.path(offset), snapshot::BYTES_MAX)?;
+        let Some(Ok((file, len))) = opened else {
+            return Ok(false);
+        };
+        let mut has_transactions = false;
+        let read =
+            snapshot::read_entries(len, &mut |to, at| file.read_at(to, at), &mut |stored| {
+                let producer = stored.entry();
+                has_transactions |=
+                    producer.coordinator_epoch != -1 || producer.txn_first_offset.is_some();
+            })?;
+        Ok(read.is_ok() && !has_transactions)
+    }
+
     /// Whether a snapshot has no producers. Losing such a file loses nothing.
     pub(super) fn is_snapshot_empty(&self, offset: Offset) -> Result<bool> {
         match self.fs.stat(&self.path(offset)) {
@@ -243,10 +267,16 @@ impl ProducerLog {
         self.producers.is_empty() && self.snapshots.iter().eq([&self.map_end])
     }
 
-    /// The file of the snapshot of the present state, if there is one.
+    /// The offset of the snapshot of the present state, if there is one.
+    pub(super) fn current_offset(&self) -> Option<Offset> {
+        self.snapshots
+            .contains(&self.map_end)
+            .then_some(self.map_end)
+    }
+
+    /// The file of that snapshot.
     pub(super) fn current_snapshot(&self) -> Option<PathBuf> {
-        let exists = self.snapshots.contains(&self.map_end);
-        exists.then(|| self.path(self.map_end))
+        self.current_offset().map(|offset| self.path(offset))
     }
 
     /// Returns the snapshot that still needs a sync, which is then the caller's task.
@@ -427,7 +457,7 @@ impl ProducerLog {
         notes: &mut LoadNotes,
     ) -> Result<()> {
         while let Some(&newest) = self.snapshots.last() {
-            if shutdown == Shutdown::Unclean {
+            if shutdown == Shutdown::Unclean && self.durable != Some(newest) {
                 // A roll leaves the sync of its snapshot to the next flush. That flush may have failed or never run, so the snapshot may
                 // be only in the page cache.
                 match self.fs.open(&self.path(newest), OpenMode::Read) {

@@ -57,6 +57,14 @@ impl Segment {
         Ok(entries)
     }
 
+    /// Whether the file exists, even without entries.
+    pub(crate) fn has_txn_index(&self) -> Result<bool> {
+        match self.fs.stat(&self.path(SegmentFileKind::TxnIndex)) {
+            Err(e) if e.is_not_found() => Ok(false),
+            found => found.map(|_| true),
+        }
+    }
+
     /// Fails with CORRUPT_INDEX if the marker of an entry is below the segment's base offset (tests/spec/records.md 8.4).
     pub(super) fn check_txn_index(&self) -> Result<()> {
         match self

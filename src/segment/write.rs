@@ -128,6 +128,11 @@ impl SegmentWriter {
         &self.segment
     }
 
+    /// Records that both index files may be unsynced, even if this writer has not changed them.
+    pub(crate) fn mark_indexes_unsynced(&mut self) {
+        self.changes.has_written_index = [true; 2];
+    }
+
     pub(crate) fn changes(&self) -> FileChanges {
         self.changes
     }

@@ -116,7 +116,8 @@ pub struct LoadOptions {
 /// What power loss may still do to the files of a loaded log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LoadedFiles {
-    /// Power loss changes nothing. The exception is a log that has just been created, which becomes durable at its first flush.
+    /// Power loss changes nothing. One exception is a log that has just been created, which becomes durable at its first flush. The other
+    /// is what the active segment's writer lists as its changes: after a recovery, the indexes and the removal of preallocated zeros.
     Durable,
     /// The records are durable, so recovery has synced nothing. The directory entries, the length of the last segment and its
     /// indexes may be as a killed owner has left them.
@@ -316,6 +317,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         recovered_below: Offset::ZERO,
         files: LoadedFiles::Durable,
         resumed_at: None,
+        synced_snapshot: None,
         last_indexed: None,
         unsynced_from: Offset::MAX,
         rules: source.rules,
@@ -388,6 +390,8 @@ struct Loader<'a> {
     files: LoadedFiles,
     /// The offset of the producer snapshot at which recovery started, if it skipped the start of the last segment (`synced.rs`).
     resumed_at: Option<Offset>,
+    /// The offset of the producer snapshot that recovery has synced last.
+    synced_snapshot: Option<Offset>,
     /// The base offset of the last segment that had an offset index file before loading. The module comment says what that proves.
     last_indexed: Option<Offset>,
     /// The base offset of the first segment that may have been rolled without a sync, or `MAX`. From there on, an offset gap before the
@@ -496,7 +500,7 @@ impl Loader<'_> {
             return self.rebuild_indexes(segment);
         }
         self.announce_scan(std::slice::from_ref(&segment));
-        let (mut writer, _) = self.recover_segment(segment, limit, &why, None)?;
+        let mut writer = self.recover_segment(segment, limit, &why, None)?.writer;
         finish_recovered(&mut writer)?;
         Ok(writer.close())
     }
@@ -703,6 +707,7 @@ impl Loader<'_> {
         } else {
             self.options.shutdown
         };
+        producers.assume_durable(self.synced_snapshot);
         producers.rebuild_unsaved(segments.as_slice(), range, shutdown, &mut self.notes)?;
         if !producers.needs_no_snapshot(&self.options.config, segments.as_slice()) {
             producers.take_snapshot(Durability::Synced)?;

@@ -7,7 +7,7 @@
 //! *Helper threads* may scan later segments in advance (`ahead.rs`). The scan of the active segment may skip its *synced part*, which
 //! ends at a producer snapshot at or below the recovery point (`synced.rs`).
 //!
-//! Recovery normally syncs each segment that it scans. It skips the syncs if the log ends exactly where an earlier sync is known to have
+//! Recovery normally syncs each segment that it scans, and the indexes of all but the active one. It skips the syncs if the log ends exactly where an earlier sync is known to have
 //! reached. The log's files are then *inherited*: used as the previous process has left them.
 
 use std::sync::Arc;
@@ -19,6 +19,7 @@ use super::synced::Synced;
 use super::{LoadedFiles, Loader, Restart, finish_recovered};
 use crate::error::{ErrorKind, Result};
 use crate::format::batch::{Batch, BatchHeader};
+use crate::format::names::SegmentFileKind;
 use crate::format::txn_index::AbortedTxn;
 use crate::log::corruption_rules::ActiveScan;
 use crate::log::producer_log::{Durability, ProducerLog, RebuildRange};
@@ -38,19 +39,37 @@ struct ScanStart {
     aborted: Vec<AbortedTxn>,
 }
 
+/// A segment whose recovery has yet to be written to its files.
+pub(super) struct Recovered {
+    pub(super) writer: SegmentWriter,
+    /// The number of bytes after the last valid batch. They are still in the file.
+    truncated_bytes: u64,
+    /// Whether the `.log` file needs a sync: the scan has not synced it, or bytes other than zeros are truncated.
+    needs_sync: bool,
+}
+
+/// As [`finish_recovered`], for the active segment after a crash. Its offset and time indexes stay unsynced until the roll or the
+/// shutdown, as they do between appends: another crash would cause this segment to be recovered again.
+fn finish_active(writer: &mut SegmentWriter, needs_sync: bool) -> Result<()> {
+    writer.finish()?;
+    writer.mark_indexes_unsynced();
+    if needs_sync {
+        writer.segment().file().sync()?;
+    }
+    writer.segment().sync_index_file(SegmentFileKind::TxnIndex)
+}
+
 impl Loader<'_> {
     /// Recovers one segment, starting from the producer state after the earlier segments (tests/spec/log.md 8.5). `limit` is the
     /// base offset of the next segment, or `Offset::MAX` for the last one. `why` is the reason for the load report, and `ahead` is a helper
     /// thread's scan, if any.
-    ///
-    /// Returns the writer and the number of bytes to truncate. They stay in the segment file until [`finish_recovered`].
     pub(super) fn recover_segment(
         &mut self,
         segment: Arc<Segment>,
         limit: Offset,
         why: &str,
         ahead: Option<SegmentScan>,
-    ) -> Result<(SegmentWriter, u64)> {
+    ) -> Result<Recovered> {
         let base = segment.base_offset();
         debug_assert!(
             base <= limit,
@@ -84,6 +103,8 @@ impl Loader<'_> {
             end: known_below,
             now: self.now,
         };
+        let flushed_roll = self.is_roll_flushed(&segment).then_some(base);
+        producers.assume_durable(self.synced_snapshot.or(flushed_roll));
         producers.rebuild(&self.segments, range, Shutdown::Unclean, &mut self.notes)?;
         let progress = self.options.progress.as_deref();
         // The sink replays each scanned batch into the producer state and the leader epochs, and returns the transaction that it aborts.
@@ -140,6 +161,7 @@ impl Loader<'_> {
             );
             self.files = LoadedFiles::Inherited;
         }
+        let needs_sync = verified.is_synced || !keeps_all_data;
         let (writer, recovery) = segment.accept(verified, &aborted)?;
         match self.files {
             LoadedFiles::Inherited => producers.take_snapshot(Durability::Later)?,
@@ -148,6 +170,7 @@ impl Loader<'_> {
                 // `sync_inherited` syncs that one.
                 producers.sync_inherited()?;
                 producers.take_snapshot(Durability::Synced)?;
+                self.synced_snapshot = producers.current_offset();
             }
         }
         self.snapshots = Some(producers.into_snapshots());
@@ -155,7 +178,11 @@ impl Loader<'_> {
             progress.segment_done();
         }
         self.note_recovered(base, why, truncation, recovery.truncated_bytes);
-        Ok((writer, recovery.truncated_bytes))
+        Ok(Recovered {
+            writer,
+            truncated_bytes: recovery.truncated_bytes,
+            needs_sync,
+        })
     }
 
     /// Chooses where the scan starts: after the `synced` part if there is one, otherwise at the start of the segment.
@@ -259,14 +286,19 @@ impl Loader<'_> {
             ahead.start_scans(queue.as_slice());
             let next = queue.as_slice().first();
             let limit = next.map_or(Offset::MAX, |next| next.base_offset());
-            let (mut writer, truncated) =
-                self.recover_segment(segment, limit, "not known to be flushed", scan)?;
+            let Recovered {
+                mut writer,
+                truncated_bytes,
+                needs_sync,
+            } = self.recover_segment(segment, limit, "not known to be flushed", scan)?;
             // Only the last segment can be inherited. It has lost no data, so it is finished without the sync of `finish_recovered`.
             if self.files == LoadedFiles::Inherited {
                 writer.finish()?;
                 return Ok(Some(writer));
             }
-            if truncated > 0 || self.has_lost_tail(writer.segment(), limit)? {
+            // Zeros after the last batch of the log are unused space.
+            let is_truncated = truncated_bytes > 0 && (needs_sync || limit < Offset::MAX);
+            if is_truncated || self.has_lost_tail(writer.segment(), limit)? {
                 // Records are lost here, so the later segments are removed, or the log would have a gap. They are removed before the
                 // invalid bytes are truncated. In the other order, a crash between the two steps would leave a gap that looks valid.
                 for later in queue.by_ref() {
@@ -280,11 +312,12 @@ impl Loader<'_> {
                 self.segments.retain(|s| s.base_offset() <= base);
                 self.fs.sync_dir(self.dir)?;
             }
-            finish_recovered(&mut writer)?;
-            self.report_progress(queue.as_slice().first())?;
             if self.segments.last().map(|last| last.base_offset()) == Some(base) {
+                finish_active(&mut writer, needs_sync)?;
                 active = Some(writer);
             } else {
+                finish_recovered(&mut writer)?;
+                self.report_progress(queue.as_slice().first())?;
                 writer.close();
             }
         }
@@ -342,7 +375,7 @@ impl Loader<'_> {
         } else {
             return Ok(None);
         };
-        let (mut writer, _) = self.recover_segment(last, Offset::MAX, why, None)?;
+        let mut writer = self.recover_segment(last, Offset::MAX, why, None)?.writer;
         finish_recovered(&mut writer)?;
         Ok(Some(writer))
     }

@@ -5,7 +5,7 @@
 //! The *owner* of a log is the process that writes it. `Custody` says who is loading the log, and `Custody::Quarantine` means the owner.
 //! The synced part is skipped in two cases:
 //! - Another process opens the log read-only, or for a dry run, while the owner is running.
-//! - The log is recovered after a crash, the snapshot has no producers, and the setting `ActiveScan` allows it.
+//! - The log is recovered after a crash, the snapshot shows no transactions, and the setting `ActiveScan` allows it.
 //!
 //! The owner keeps the snapshot and the index files recent: once another 4 MiB of the active segment are durable, the next checkpoint of
 //! the recovery points writes them and flushes the log (`src/log/writer/summary.rs`). A store (klog's API for applications) requests such
@@ -68,10 +68,10 @@ impl Loader<'_> {
                 Ok(end)
             }
             // After a crash, power loss may have shortened the index files. A shortened transaction index cannot be detected, so the
-            // snapshot must have no producers. The other indexes are trusted up to the last time index entry.
+            // skipped part must need none. The other indexes are trusted up to the last time index entry.
             _ if may_skip_after_crash
                 && segment.size_bytes() >= RECOVERED_BYTES_MIN
-                && producers.is_snapshot_empty(end)? =>
+                && needs_no_txn_index(segment, end, producers)? =>
             {
                 segment.time_index_end().map(|timed| timed.min(end))
             }
@@ -94,6 +94,12 @@ impl Loader<'_> {
             Err(e) if is_unusable_index(&e) => Ok(None),
             synced => synced,
         }
+    }
+
+    /// Whether the snapshot of the roll to `segment` is durable. A flush syncs it before any record of the segment, so it is if the
+    /// recovery point has passed the base offset. Deleting records also raises that point, but only to the log start offset.
+    pub(super) fn is_roll_flushed(&self, segment: &Segment) -> bool {
+        self.options.recovery_point > segment.base_offset().max(self.options.log_start)
     }
 
     /// Returns the checkpointed recovery point if `segment` is the last one, and its records below that point are certainly durable. If
@@ -126,4 +132,13 @@ impl Loader<'_> {
         matches!(self.rules.strict, StrictRecovery::Always)
             && matches!(self.rules.custody, Custody::Quarantine)
     }
+}
+
+/// Whether the producer snapshot at `end` shows that no transaction was aborted in the part of `segment` before it.
+fn needs_no_txn_index(segment: &Segment, end: Offset, producers: &ProducerLog) -> Result<bool> {
+    if producers.is_snapshot_empty(end)? {
+        return Ok(true);
+    }
+    // A marker with the coordinator epoch -1 leaves no trace in the snapshot, so the segment must not have a transaction index either.
+    Ok(!segment.has_txn_index()? && producers.has_no_transactions(end)?)
 }
