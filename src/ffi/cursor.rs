@@ -159,9 +159,10 @@ fn lend_all(given: RecordSlice<'_>, places: &mut [klog_record], headers: &mut Ve
     if headers.is_empty() {
         let mut places = places;
         for batch in given.batches() {
-            let own = places.split_off_mut(..batch.len()).unwrap_or_default();
-            for (place, record) in own.iter_mut().zip(batch) {
-                *place = lend(&record, &[]);
+            let records = batch.parts();
+            let own = places.split_off_mut(..records.len()).unwrap_or_default();
+            for (place, parts) in own.iter_mut().zip(records) {
+                *place = lend(&parts.of(batch.source, &batch.facts), &[]);
             }
         }
         return;
@@ -180,7 +181,7 @@ fn lend_all(given: RecordSlice<'_>, places: &mut [klog_record], headers: &mut Ve
 
 /// Like klog_cursor_next, but writes a packed buffer of at most cap bytes. out->bytes is the size written. out->records
 /// does not count the batch entries of KLOG_READ_BATCH_INFO. If the first record does not fit, returns
-/// KLOG_ERR_BUFFER_TOO_SMALL and sets out->bytes_needed.
+/// KLOG_ERR_BUFFER_TOO_SMALL and sets out->bytes_needed. The contents of buf are unspecified beyond out->bytes.
 ///
 /// Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, with timeout_ms, C4 (may wait). buf and
 /// out are required; err is nullable.
@@ -257,38 +258,34 @@ fn needed_for_first(given: RecordSlice<'_>, batches: Option<&ToldBatches>) -> us
     HEAD_BYTES + record + if is_told { BATCH_ENTRY_BYTES } else { 0 }
 }
 
-/// Writes records as long as they fit: how many did, and how many bytes they took.
+/// Writes records as long as they fit. Returns their number, and the bytes that they take.
 fn pack(
     mut writer: PackedWriter<'_>,
     given: RecordSlice<'_>,
-    batches: Option<&mut ToldBatches>,
+    mut told: Option<&mut ToldBatches>,
 ) -> (usize, usize) {
-    let written = match batches {
-        None => {
-            let left_out = given.iter().position(|record| !writer.push(&record));
-            left_out.unwrap_or(given.len())
-        }
-        Some(told) => pack_with_batches(&mut writer, given, told),
-    };
-    (written, writer.finish())
-}
-
-fn pack_with_batches(
-    writer: &mut PackedWriter<'_>,
-    given: RecordSlice<'_>,
-    told: &mut ToldBatches,
-) -> usize {
-    for (index, record) in given.iter().enumerate() {
+    let mut written = 0;
+    for batch in given.batches() {
         let mark = writer.mark();
-        let news = given.batch_of(index).filter(|header| told.is_new(header));
-        let fits = news.is_none_or(|header| writer.push_batch(header)) && writer.push(&record);
-        if !fits {
-            writer.rewind(mark);
-            return index;
+        let is_new = told.as_ref().is_some_and(|told| told.is_new(batch.header));
+        if is_new && !writer.push_batch(batch.header) {
+            break;
         }
-        told.last = news.map_or(told.last, |header| header.base_offset);
+        let pushed = writer.push_decoded(batch.parts(), batch.source, batch.facts);
+        // A batch entry never comes without a record.
+        if pushed == 0 {
+            writer.rewind(mark);
+            break;
+        }
+        if let Some(told) = &mut told {
+            told.last = batch.header.base_offset;
+        }
+        written += pushed;
+        if pushed < batch.parts().len() {
+            break;
+        }
     }
-    given.len()
+    (written, writer.finish())
 }
 
 /// Lets the cursor take up to `max` records, when there are any to wait for within its options' time.

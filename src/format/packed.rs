@@ -4,7 +4,7 @@
 #![allow(clippy::inline_always)] // or each record is put together in memory first, to be taken apart here
 
 use super::batch::BatchHeader;
-use super::record::{Header, Record};
+use super::record::{BatchFacts, Header, Record, RecordParts, Span};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::TimestampMs;
 
@@ -311,6 +311,33 @@ impl<'b> PackedWriter<'b> {
         }
     }
 
+    /// Adds the records of one batch, which point into `source`, as long as they fit. Returns their number. The result is that of
+    /// [`Self::push`], except for the bytes after the last entry.
+    #[inline(never)]
+    pub(crate) fn push_decoded<'r>(
+        &mut self,
+        records: impl Iterator<Item = &'r RecordParts>,
+        source: &[u8],
+        facts: BatchFacts,
+    ) -> usize {
+        let before = self.entries;
+        for parts in records {
+            let place = self.buffer.get_mut(self.at..).unwrap_or_default();
+            if let Some(bytes) = write_small(place, parts, source, facts) {
+                self.at += bytes;
+                self.entries += 1;
+            } else if !self.push_parts(parts, source, facts) {
+                break;
+            }
+        }
+        (self.entries - before) as usize
+    }
+
+    #[inline(never)]
+    fn push_parts(&mut self, parts: &RecordParts, source: &[u8], facts: BatchFacts) -> bool {
+        self.push(&parts.of(source, &facts))
+    }
+
     /// Apart, so that the loops over headers take no registers from records that have none.
     #[inline(never)]
     fn push_with_headers(&mut self, record: Record<'_>) -> bool {
@@ -385,6 +412,64 @@ impl<'b> PackedWriter<'b> {
         super::bytes::put(self.buffer, 24, (self.at as u64).to_le_bytes());
         self.at
     }
+}
+
+/// The fast path of a scan: writes the entry of a small record without headers to the start of `place`, and returns its size. Returns
+/// `None` for any other record, and near the end of `place` or `source`.
+///
+/// A copy of a fixed size needs no call and no branch. So this copies too much, and then overwrites the excess.
+#[inline(always)]
+fn write_small(
+    place: &mut [u8],
+    parts: &RecordParts,
+    source: &[u8],
+    facts: BatchFacts,
+) -> Option<usize> {
+    const KEY_BYTES: usize = 64;
+    const VALUE_BYTES: usize = 128;
+    const PLACE_BYTES: usize = ENTRY_HEAD_BYTES + KEY_BYTES + VALUE_BYTES + ALIGNMENT;
+    let key_len = parts.key.len as usize;
+    let value_len = parts.value.len as usize;
+    if key_len > KEY_BYTES || value_len > VALUE_BYTES || parts.header_count() != 0 {
+        return None;
+    }
+    let place = place.first_chunk_mut::<PLACE_BYTES>()?;
+    let (head, body) = place.split_first_chunk_mut::<ENTRY_HEAD_BYTES>()?;
+    let key = copy_fixed::<KEY_BYTES>(body, parts.key, source)?;
+    let value = copy_fixed::<VALUE_BYTES>(body.get_mut(key_len..)?, parts.value, source)?;
+    let padding = body.get_mut(key_len + value_len..)?;
+    *padding.first_chunk_mut()? = [0; ALIGNMENT];
+    let entry_len = (ENTRY_HEAD_BYTES + key_len + value_len).next_multiple_of(ALIGNMENT);
+    let record = Record {
+        key,
+        value,
+        ..parts.of(&[], &facts)
+    };
+    write_entry_head(
+        head,
+        &record,
+        entry_len.try_into().ok()?,
+        key_len,
+        value_len,
+        0,
+    );
+    Some(entry_len)
+}
+
+/// Copies `N` bytes from the start of `span` on, unless it is null. Returns the span's bytes, or `None` if `source` ends too soon.
+#[inline(always)]
+#[allow(clippy::option_option)] // The inner one is the nullable key or value.
+fn copy_fixed<'s, const N: usize>(
+    place: &mut [u8],
+    span: Span,
+    source: &'s [u8],
+) -> Option<Option<&'s [u8]>> {
+    if span.start == Span::NULL.start {
+        return Some(None);
+    }
+    let bytes = source.get(span.start as usize..)?.first_chunk::<N>()?;
+    *place.first_chunk_mut()? = *bytes;
+    bytes.get(..span.len as usize).map(Some)
 }
 
 #[inline(always)]
@@ -565,6 +650,45 @@ mod tests {
         let third = reader.next_record().unwrap().unwrap();
         assert_eq!((third.key, third.value), (Some(&b""[..]), Some(&b""[..])));
         assert!(reader.next_record().unwrap().is_none());
+    }
+
+    proptest! {
+        #[test]
+        fn decoded_records_are_packed_like_single_ones(
+            lengths in proptest::collection::vec(
+                (proptest::option::of(0usize..70), proptest::option::of(0usize..140), 0usize..8),
+                1..12,
+            ),
+            cap in HEAD_BYTES..2500,
+        ) {
+            let text: Vec<u8> = (1..=200).collect();
+            let mut builder = BatchBuilder::new();
+            for (key, value, kind) in lengths {
+                let header = (kind == 0).then_some(Header { key: b"h", value: None });
+                let key = key.and_then(|len| text.get(..len));
+                let value = value.and_then(|len| text.get(50..50 + len));
+                builder.push(TimestampMs(5), key, value, header.into_iter()).unwrap();
+            }
+            let batch = Batch::new(builder.finish(&BatchOptions::default()).unwrap()).unwrap();
+            let mut decoder = RecordDecoder::new();
+            decoder.begin(&batch).unwrap();
+            let mut records = Vec::new();
+            while let Some(parts) = decoder.next_parts(&batch).unwrap() {
+                records.push(parts);
+            }
+            let facts = *decoder.facts();
+
+            let mut expected = vec![0xdb; cap];
+            let mut writer = PackedWriter::new(&mut expected, 0).unwrap();
+            let fitting = records.iter().take_while(|parts| writer.push(&parts.of(batch.bytes(), &facts)));
+            let count = fitting.count();
+            let used = writer.finish();
+            let mut found = vec![0xdb; cap];
+            let mut writer = PackedWriter::new(&mut found, 0).unwrap();
+            prop_assert_eq!(writer.push_decoded(records.iter(), batch.bytes(), facts), count);
+            prop_assert_eq!(writer.finish(), used);
+            prop_assert_eq!(found.get(..used), expected.get(..used));
+        }
     }
 
     #[test]
