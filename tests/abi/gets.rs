@@ -6,6 +6,7 @@ use klog::ffi::append::*;
 use klog::ffi::constants::*;
 use klog::ffi::get::*;
 use klog::ffi::log::*;
+use klog::ffi::offsets::*;
 use klog::ffi::truncate::*;
 use klog::ffi::types::*;
 

@@ -54,7 +54,7 @@ impl Changing {
     /// Returns an offset from the log start offset to the log end offset.
     fn any_offset(&mut self) -> Offset {
         let start = self.log.start_offset().0;
-        Offset(self.random.between(start, self.log.end_offset().0))
+        Offset(self.random.between(start, self.log.end_offset().0 + 1))
     }
 
     fn append(&mut self) {

@@ -12,6 +12,7 @@
     reason = "a failure fails the test"
 )]
 
+mod broker_calls;
 mod counted;
 mod look_ups;
 mod partitions;
