@@ -16,7 +16,7 @@ ORIGIN := $$ORIGIN
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help quickstart install install-lib dist go-lib raft-sample go-bench check test gates test-more ci-all test-long header config-docs bench bench-all bench-long growth peers jobs-bench raft-bench interop java java-install java-bench python-bench tools clean
+.PHONY: help quickstart install install-lib dist go-lib raft-sample go-bench check test gates test-more ci-all test-long header config-docs bench bench-all bench-long growth peers log-bench jobs-bench raft-bench interop java java-install java-bench python-bench tools clean
 
 help: ## List these commands.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
@@ -99,7 +99,7 @@ bench-long: interop ## Run make bench with more rounds and larger logs; then oth
 	benches/peers/run --long
 	benches/peers/run jobs
 	-benches/application/run table
-	-benches/application/run log
+	-benches/application/run events
 	-benches/application/run atomic
 	-benches/application/run queue
 	-benches/application/run store
@@ -120,6 +120,9 @@ growth: ## Measure how time and memory grow with bytes, segments and partitions;
 
 peers: ## Benchmark against other embeddable queues and logs; writes target/bench-peers.txt.
 	benches/peers/run
+
+log-bench: ## Benchmark the log API from C, Go and Java against Kafka, Pebble and RocksDB; writes target/bench-log.txt. PARTS="go java" selects parts.
+	benches/log/run $(PARTS)
 
 jobs-bench: ## Benchmark jobs against NATS and honker; writes target/bench-jobs.txt. KLOG_ARCHIVE=FILE takes a built library.
 	benches/peers/run jobs

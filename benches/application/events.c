@@ -1,4 +1,4 @@
-/* Appends and scans of events, beside SQLite and the bare codecs. Usage: log DIR [unsynced|lz4|zstd|synced] */
+/* Appends and scans of events, beside SQLite and the bare codecs. Usage: events DIR [unsynced|lz4|zstd|synced] */
 #include "events.h"
 
 #include "slow_disk.h"

@@ -1,0 +1,133 @@
+"""The parts of the benchmark: what each one runs, and the targets of its rows."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import directories
+from programs import BUILT, JAVA, Round, rounds_of
+
+# It takes an empty directory.
+Source = Callable[[Path], Iterator[Round]]
+
+
+@dataclass(frozen=True)
+class Part:
+    # The arguments of `build`.
+    programs: list[str]
+    sources: list[Source]
+    # The least ratio of a row, which is the other cost divided by klog's.
+    targets: dict[str, float]
+
+
+def c_calls(data: Path, rows: str) -> Iterator[Round]:
+    return rounds_of(BUILT / "calls", data, rows)
+
+
+def go_calls(data: Path, records: int) -> Iterator[Round]:
+    return rounds_of(BUILT / "calls-go", data, records)
+
+
+def java_calls(data: Path, records: int) -> Iterator[Round]:
+    # RocksDB unpacks its library in the temporary directory.
+    return rounds_of(*JAVA, "-Xmx2g", f"-Djava.io.tmpdir={data}", "Calls", data, records)
+
+
+def first_call(data: Path) -> Iterator[Round]:
+    return rounds_of(BUILT / "jdk22/bin/java", "-cp", f"{BUILT}/first-call:{BUILT}/klog.jar", "FirstCall", data)
+
+
+def all_parts(records: int) -> dict[str, Part]:
+    """The logs of small records in Go and Java have this many `records`."""
+    with_kafka = ["c", "jar", "java"]
+    return {
+        "views": Part(
+            with_kafka,
+            [
+                partial(directories.fetches, per_batch=1),
+                partial(directories.fetches, per_batch=100),
+                partial(c_calls, rows="views"),
+            ],
+            {
+                "view of 1 MiB, batches of 1, CPU us / Kafka's read": 0.5,
+                "view of 1 MiB, batches of 100, CPU us / Kafka's read": 0.5,
+                "warm catch-up by views, batches of 10 / sendfile": 0.7,
+                "warm catch-up by views, batches of 100 / sendfile": 0.7,
+                "cold catch-up by views, batches of 100, waits for the disk / sendfile": 0.7,
+            },
+        ),
+        "scans": Part(
+            ["c"],
+            [partial(c_calls, rows="scans")],
+            {
+                "scan, batches of 100 / bare scan": 0.7,
+                "scan, LZ4 events / bare scan": 0.6,
+                "gets in order, batches of 100 / one record a call": 0.5,
+                "gets in order, LZ4 events / one record a call": 0.5,
+            },
+        ),
+        "go": Part(
+            ["go"],
+            [partial(go_calls, records=records)],
+            {
+                "Go append, 100 B in batches of 100 / Pebble": 2,
+                "Go append, 100 B in batches of 100 / tidwall": 2,
+                "Go random Get, 100 B in batches of 1 / a kept cursor": 0.9,
+                "Go random Get, 1000000 B in batches of 1 / a kept cursor": 0.9,
+                "Go next Get, 100 B in batches of 100 / Pebble": 2,
+                "Go synced appends, 100 goroutines / a flush shared in Go": 0.8,
+                "Go synced appends, 1000 goroutines / a flush shared in Go": 0.8,
+            },
+        ),
+        "java": Part(
+            ["jar", "java"],
+            [partial(java_calls, records=records)],
+            {
+                "Java append, 100 B in batches of 1 / Kafka": 1.1,
+                "Java scan, 100 B in batches of 100 / decoding in Java": 0.75,
+                "Java random get, 100 B in batches of 1 / a kept cursor": 0.9,
+                "Java random get, 1000000 B in batches of 1 / a kept cursor": 0.9,
+                "Java next get, 100 B in batches of 100 / RocksDB": 2,
+                "Java next(wait), median delay / a semaphore and a cursor": 0.85,
+            },
+        ),
+        "first-call": Part(["jar", "first_call"], [first_call], {"Java first call, CPU ms / JNI": 1 / 1.2}),
+        "indexes": Part(
+            with_kafka,
+            [
+                partial(directories.idle_heap, partitions=20),
+                partial(directories.idle_heap, partitions=200),
+                partial(directories.first_lookup, segments=10),
+            ],
+            {
+                "20 idle partitions, kB of heap each / Kafka": 1,
+                "200 idle partitions, kB of heap each / Kafka": 1,
+                "first lookup by time, 10 segments, MB from disk / Kafka": 0.5,
+            },
+        ),
+        "partitions": Part(
+            with_kafka,
+            [partial(directories.deletions, partitions=3000), partial(directories.recovery, partitions=300)],
+            {
+                "delete-records beside 3000 logs, CPU us / beside 300": 0.5,
+                "recovery of 300 partitions, syncs / Kafka": 1,
+            },
+        ),
+        "recovery": Part(
+            ["c"],
+            [partial(directories.flushed_recovery, mib=12), partial(directories.flushed_recovery, mib=120)],
+            {
+                "recovery of 12 flushed MiB with a producer, MB read / without one": 0.5,
+                "recovery of 120 flushed MiB with a producer, MB read / without one": 0.5,
+            },
+        ),
+        "compaction": Part(
+            ["c"],
+            [partial(directories.compaction, maps=2), partial(directories.compaction, maps=20)],
+            {
+                "compaction of 2 maps of new keys, MB written / the log's size": 1,
+                "compaction of 20 maps of new keys, MB written / the log's size": 1,
+            },
+        ),
+    }
