@@ -2,13 +2,15 @@
  * Tables beside SQLite with an index on the key, and beside a scan of the log. Times are thread CPU time, with all data in the
  * page cache. The last rows use ten times the keys; by default they need 9 GB of disk and of memory.
  *
+ * A cold get is the first one in its batch since the table was opened. A warm get reads a random record of a batch that has had two.
+ *
  * Usage: table DIR [KEYS]
  */
 #include "events.h"
 
 #include <malloc.h>
 
-enum { ROUNDS = 5, BATCH_MAX = 100, GETS = 20000 };
+enum { ROUNDS = 5, BATCH_MAX = 100, GETS = 10000 };
 
 /* As in benches/growth, an exponent of up to 1.15 is linear. This is 10 to the power of -0.15. */
 static const double LINEAR_RATIO = 0.71;
@@ -22,7 +24,12 @@ typedef struct {
 } workload;
 
 typedef struct {
-    double scan, build, bytes, get;
+    double cold, warm;
+} get_costs;
+
+typedef struct {
+    double scan, build, bytes;
+    get_costs get;
 } costs;
 
 static klog_manager manager;
@@ -65,30 +72,37 @@ static double time_scan(const workload *w) {
     return (cpu_ns() - start) / (double)w->keys;
 }
 
-static double time_gets(klog_table table, long keys) {
+/* Each of these reads and checks event n. */
+static void get_from_table(void *table, long n) {
     char key[KEY_BYTES], buffer[2048];
-    klog_record found;
-    double start = cpu_ns();
-    for (int i = 0; i < GETS; i++) {
-        long n = random() % keys;
-        klog_record event = event_of(n, key);
-        OK(klog_table_get(table, key, KEY_BYTES, buffer, sizeof buffer, &found, NULL, &err));
-        require(found.offset == n && found.value_len == event.value_len, "get", "wrong record");
-    }
-    return (cpu_ns() - start) / GETS;
+    klog_record event = event_of(n, key), found;
+    OK(klog_table_get(*(klog_table *)table, key, KEY_BYTES, buffer, sizeof buffer, &found, NULL, &err));
+    require(found.offset == n && found.value_len == event.value_len, "get", "wrong record");
 }
 
-static double time_selects(sqlite3_stmt *select, long keys) {
+static void get_from_sqlite(void *select, long n) {
     char key[KEY_BYTES];
-    double start = cpu_ns();
-    for (int i = 0; i < GETS; i++) {
-        klog_record event = event_of(random() % keys, key);
-        sqlite3_bind_blob(select, 1, key, KEY_BYTES, SQLITE_STATIC);
-        require(sqlite3_step(select) == SQLITE_ROW && sqlite3_column_blob(select, 0) && sqlite3_column_blob(select, 1) &&
-                    sqlite3_column_bytes(select, 0) == (int)event.value_len, "select", "wrong row");
-        sqlite3_reset(select);
+    klog_record event = event_of(n, key);
+    sqlite3_bind_blob(select, 1, key, KEY_BYTES, SQLITE_STATIC);
+    require(sqlite3_step(select) == SQLITE_ROW && sqlite3_column_blob(select, 0) && sqlite3_column_blob(select, 1) &&
+                sqlite3_column_bytes(select, 0) == (int)event.value_len, "select", "wrong row");
+    sqlite3_reset(select);
+}
+
+/* Makes three passes over the same scattered batches. A pass gets one random record of each. */
+static get_costs time_gets(const workload *w, void (*get)(void *, long), void *from) {
+    /* Multiples of a larger prime visit no batch twice. */
+    const long prime = 2654435761, batches = w->keys / w->batch, first = random() % batches;
+    const long count = batches < GETS ? batches : GETS;
+    double passes[3];
+    for (int pass = 0; pass < 3; pass++) {
+        double start = cpu_ns();
+        for (long i = 0; i < count; i++) {
+            get(from, (first + i * prime) % batches * w->batch + random() % w->batch);
+        }
+        passes[pass] = (cpu_ns() - start) / (double)count;
     }
-    return (cpu_ns() - start) / GETS;
+    return (get_costs){.cold = passes[0], .warm = passes[2]};
 }
 
 static double heap_bytes(void) {
@@ -109,7 +123,7 @@ static costs measure(const workload *w) {
     double heap = heap_bytes(), start = cpu_ns();
     OK(klog_table_open(manager, w->topic, KLOG_NTS, 0, NULL, &table, &err));
     c.build = (cpu_ns() - start) / (double)w->keys;
-    c.get = time_gets(table, w->keys);
+    c.get = time_gets(w, get_from_table, &table);
     c.bytes = (heap_bytes() - heap) / (double)w->keys;
     OK(klog_table_count(table, &count, &err));
     require(count == (uint64_t)w->keys, "count", "wrong number of keys");
@@ -147,8 +161,12 @@ int main(int argc, char **argv) {
     for (workload *w = all; w < all + sizeof all / sizeof *all; w++) {
         fill(w);
         for (int round = 0; round < ROUNDS; round++) {
-            double get = measure(w).get;
-            add(w, "get / SQLite, ns", w->batch == 1, get, time_selects(select, keys));
+            get_costs klog = measure(w).get;
+            /* This empties SQLite's own cache, as opening the database would. */
+            sqlite3_db_release_memory(db.handle);
+            get_costs sqlite = time_gets(w, get_from_sqlite, select);
+            add(w, "cold get / SQLite, ns", w->batch == 1, klog.cold, sqlite.cold);
+            add(w, "warm get / SQLite, ns", w->batch == 1, klog.warm, sqlite.warm);
         }
     }
     close_database(&db);
@@ -158,7 +176,8 @@ int main(int argc, char **argv) {
     for (int round = 0; round < ROUNDS; round++) {
         costs small = measure(&all[1]), tenfold = measure(&large);
         add(&large, "build / at a tenth, ns per record", LINEAR_RATIO, tenfold.build, small.build);
-        add(&large, "get / at a tenth, ns", 0, tenfold.get, small.get);
+        add(&large, "cold get / at a tenth, ns", 0, tenfold.get.cold, small.get.cold);
+        add(&large, "warm get / at a tenth, ns", 0, tenfold.get.warm, small.get.warm);
     }
     OK(klog_manager_close(manager, KLOG_CLOSE_ABANDON, -1, &err));
     return report();
