@@ -8,7 +8,6 @@ import (
 	"runtime"
 	"sync"
 	"time"
-	"unsafe"
 )
 
 // Compression is a batch compression codec.
@@ -136,6 +135,13 @@ func (o *AppendOptions) c() C.klog_append_options {
 	return c
 }
 
+func (o *AppendOptions) durability() Durability {
+	if o == nil {
+		return PageCache
+	}
+	return o.Durability
+}
+
 func appendResult(c *C.klog_append_result) AppendResult {
 	return AppendResult{
 		FirstOffset: int64(c.first_offset), LastOffset: int64(c.last_offset), LogStartOffset: int64(c.log_start_offset),
@@ -151,10 +157,14 @@ const batchKept = 1 << 20
 
 // Append appends records atomically as one batch; a failed call changes nothing. Error.Refused lists invalid records.
 // Appending no records succeeds with offsets of -1.
-func (l *Log) Append(records []Record, opts *AppendOptions) (AppendResult, error) {
-	b := pooledBatch(records)
-	defer releaseBatch(b)
-	return l.AppendBatch(b, opts)
+func (l *Log) Append(records []Record, opts *AppendOptions) (result AppendResult, err error) {
+	err = l.append(opts, &result, func(durability Durability) error {
+		// A caller that waits for a shared flush holds no batch.
+		b := pooledBatch(records)
+		defer releaseBatch(b)
+		return l.appendPacked(b.packed(), opts, durability, &result)
+	})
+	return result, err
 }
 
 // pooledBatch packs records into a batch, which the caller passes to releaseBatch.
@@ -177,38 +187,66 @@ func releaseBatch(b *Batch) {
 const refusedKept = 32
 
 // AppendBatch is like Append, but takes a reusable Batch, which it does not modify.
-func (l *Log) AppendBatch(b *Batch, opts *AppendOptions) (AppendResult, error) {
+func (l *Log) AppendBatch(b *Batch, opts *AppendOptions) (result AppendResult, err error) {
+	err = l.append(opts, &result, func(durability Durability) error { return l.appendPacked(b.packed(), opts, durability, &result) })
+	return result, err
+}
+
+func (l *Log) appendPacked(packed []byte, opts *AppendOptions, durability Durability, out *AppendResult) error {
 	defer runtime.KeepAlive(l)
-	with := opts.c()
-	result := C.klog_append_result{struct_size: C.sizeof_klog_append_result}
-	refused := [refusedKept]C.klog_record_error{}
-	refused[0].record_index = -1
-	err := cError()
-	packed := b.packed()
-	status := C.klog_go_append_packed(l.c, unsafe.Pointer(unsafe.SliceData(packed)), C.size_t(len(packed)), &with,
-		&refused[0], refusedKept, &result, &err)
-	if status != C.KLOG_OK {
-		return AppendResult{FirstOffset: -1, LastOffset: -1}, l.refused(status, refused[:], &result, &err)
-	}
-	return appendResult(&result), nil
+	a := newAppendArgs(opts, durability)
+	return a.finish(l, out, C.klog_go_append_packed(l.c, first(packed), C.size_t(len(packed)), &a.with,
+		&a.refused[0], refusedKept, &a.result, &a.err))
 }
 
 // AppendRaw appends encoded batches: one from a client, or any number with Origin Replication, which keep their
 // offsets. It does not modify the input. As in Kafka, an incomplete batch at the end is ignored. Without a complete
 // one, the call succeeds with offsets of -1.
-func (l *Log) AppendRaw(batches []byte, opts *AppendOptions) (AppendResult, error) {
+func (l *Log) AppendRaw(batches []byte, opts *AppendOptions) (result AppendResult, err error) {
+	err = l.append(opts, &result, func(durability Durability) error { return l.appendRaw(batches, opts, durability, &result) })
+	return result, err
+}
+
+func (l *Log) appendRaw(batches []byte, opts *AppendOptions, durability Durability, out *AppendResult) error {
 	defer runtime.KeepAlive(l)
-	with := opts.c()
-	result := C.klog_append_result{struct_size: C.sizeof_klog_append_result}
-	refused := [refusedKept]C.klog_record_error{}
-	refused[0].record_index = -1
-	err := cError()
-	status := C.klog_go_append_batches(l.c, first(batches), C.size_t(len(batches)), &with,
-		&refused[0], refusedKept, &result, &err)
+	a := newAppendArgs(opts, durability)
+	return a.finish(l, out, C.klog_go_append_batches(l.c, first(batches), C.size_t(len(batches)), &a.with,
+		&a.refused[0], refusedKept, &a.result, &a.err))
+}
+
+// appendArgs is the memory of one append in the library. It is pooled, because on the stack it would make each new goroutine
+// grow that stack.
+type appendArgs struct {
+	with    C.klog_append_options
+	refused [refusedKept]C.klog_record_error
+	result  C.klog_append_result
+	err     C.klog_error
+}
+
+var spareAppendArgs = sync.Pool{New: func() any {
+	a := &appendArgs{result: C.klog_append_result{struct_size: C.sizeof_klog_append_result}, err: cError()}
+	a.refused[0].record_index = -1
+	return a
+}}
+
+func newAppendArgs(opts *AppendOptions, durability Durability) *appendArgs {
+	collect()
+	a := spareAppendArgs.Get().(*appendArgs)
+	a.with = opts.c()
+	a.with.durability = C.uint32_t(durability)
+	return a
+}
+
+// finish stores the result of the append in out, or returns its error. The caller must not use a afterwards.
+func (a *appendArgs) finish(l *Log, out *AppendResult, status C.klog_status) error {
+	defer spareAppendArgs.Put(a)
 	if status != C.KLOG_OK {
-		return AppendResult{FirstOffset: -1, LastOffset: -1}, l.refused(status, refused[:], &result, &err)
+		failed := l.refused(status, a.refused[:], &a.result, &a.err)
+		a.refused = [refusedKept]C.klog_record_error{{record_index: -1}}
+		return failed
 	}
-	return appendResult(&result), nil
+	*out = appendResult(&a.result)
+	return nil
 }
 
 // refused is the error of an append, with the records that were refused. The library fills them from the front; what it
@@ -227,6 +265,10 @@ func (l *Log) refused(status C.klog_status, refused []C.klog_record_error, resul
 // AppendOne appends a record without headers and returns its offset. The zero Time means the current time.
 func (l *Log) AppendOne(key, value []byte, timestamp time.Time) (int64, error) {
 	defer runtime.KeepAlive(l)
+	if l.maySync(PageCache) {
+		l.manager.takeSlot()
+		defer l.manager.releaseSlot()
+	}
 	ms := C.int64_t(math.MinInt64)
 	if !timestamp.IsZero() {
 		ms = C.int64_t(timestamp.UnixMilli())
@@ -243,6 +285,10 @@ func (l *Log) AppendOne(key, value []byte, timestamp time.Time) (int64, error) {
 // EndTransaction appends the marker that commits or aborts a producer's transaction.
 func (l *Log) EndTransaction(producerID int64, producerEpoch int16, commit bool, coordinatorEpoch int32) (AppendResult, error) {
 	defer runtime.KeepAlive(l)
+	if l.maySync(PageCache) {
+		l.manager.takeSlot()
+		defer l.manager.releaseSlot()
+	}
 	result := C.klog_append_result{struct_size: C.sizeof_klog_append_result}
 	err := cError()
 	var how C.uint32_t

@@ -1,5 +1,7 @@
 package klog
 
+import "sync"
+
 // What tests of this package reach.
 var (
 	EmptyCall     = emptyCall
@@ -48,4 +50,46 @@ func Lapses(l *Log) uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.lapses
+}
+
+// MaxWrites is the number of a manager's slots.
+const MaxWrites = maxWrites
+
+// AfterAppend is the error of an append whose shared flush has failed.
+var AfterAppend = afterAppend
+
+// HasFlushMessages is the log's cached setting.
+func HasFlushMessages(l *Log) bool { return l.hasFlushMessages() }
+
+// HoldFlushes makes all synced calls of a log share a flush, which does not start before release.
+func HoldFlushes(l *Log) (release func()) {
+	l.groupCommit.callers.Add(maxDirectSyncs)
+	l.groupCommit.flushing.Lock()
+	return l.groupCommit.flushing.Unlock
+}
+
+// SyncingCallers is how many flushes and synced appends of a log are running, after HoldFlushes.
+func SyncingCallers(l *Log) int { return int(l.groupCommit.callers.Load()) - maxDirectSyncs }
+
+// IsClosing reports whether a Close of the log or its manager waits for appends.
+func IsClosing(l *Log) bool {
+	for _, closing := range []*sync.RWMutex{&l.closing, &l.manager.closing} {
+		if !closing.TryRLock() {
+			return true
+		}
+		closing.RUnlock()
+	}
+	return false
+}
+
+// HoldSlots takes all slots of a manager until release.
+func HoldSlots(m *Manager) (release func()) {
+	for range maxWrites {
+		m.takeSlot()
+	}
+	return func() {
+		for range maxWrites {
+			m.releaseSlot()
+		}
+	}
 }

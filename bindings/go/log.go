@@ -6,6 +6,7 @@ import "C"
 import (
 	"context"
 	"runtime"
+	"sync"
 	"sync/atomic"
 )
 
@@ -16,6 +17,10 @@ type Log struct {
 	c       C.klog_log
 	cleanup runtime.Cleanup
 	closed  atomic.Bool
+	// closing is read-locked between an append and its shared flush, after Manager.closing.
+	closing       sync.RWMutex
+	groupCommit   groupCommit
+	flushMessages *atomic.Pointer[flushMessages]
 }
 
 // LogOptions configure Manager.Log.
@@ -60,6 +65,7 @@ func (m *Manager) Log(topic string, partition int32, opts *LogOptions) (*Log, er
 			return nil, failed
 		}
 		defer C.klog_config_close(config)
+		defer m.configVersion.Add(1)
 		with.config = config
 	}
 	var pinner runtime.Pinner
@@ -79,7 +85,7 @@ func (m *Manager) Log(topic string, partition int32, opts *LogOptions) (*Log, er
 	if status := C.klog_log_open(m.c, at, size, C.int32_t(partition), &with, &c, &err); status != C.KLOG_OK {
 		return nil, l.failed(status, &err)
 	}
-	l.c = c
+	l.c, l.flushMessages = c, m.flushMessagesOf(topic)
 	m.handles.add(handle{uint64(c.id), func(id uint64) { C.klog_log_close(C.klog_log{id: C.uint64_t(id)}) }})
 	l.cleanup = guard(l, &m.handles, uint64(c.id))
 	return l, nil
@@ -88,8 +94,11 @@ func (m *Manager) Log(topic string, partition int32, opts *LogOptions) (*Log, er
 // ID is the log's name.
 func (l *Log) ID() LogID { return l.id }
 
-// Close closes this handle; the log stays open in its manager. Manager.Close also closes it.
+// Close closes this handle; the log stays open in its manager. Manager.Close also closes it. It may wait for the sync
+// of running appends.
 func (l *Log) Close() error {
+	l.closing.Lock()
+	defer l.closing.Unlock()
 	if l.closed.CompareAndSwap(false, true) {
 		l.cleanup.Stop()
 		l.manager.handles.remove(uint64(l.c.id))
@@ -172,15 +181,9 @@ func (l *Log) SetConfig(overrides Config) error {
 		return failed
 	}
 	defer C.klog_config_close(config)
+	defer l.manager.configVersion.Add(1)
 	err := cError()
 	return l.failed(C.klog_log_set_config(l.c, config, &err), &err)
-}
-
-// Flush syncs the records below upto to disk; -1 syncs the whole log.
-func (l *Log) Flush(upto int64) error {
-	defer runtime.KeepAlive(l)
-	err := cError()
-	return l.failed(C.klog_flush(l.c, C.int64_t(upto), 0, &err), &err)
 }
 
 // Roll starts a new segment and returns its base offset.
@@ -195,6 +198,7 @@ func (l *Log) Roll() (int64, error) {
 // Delete deletes the log immediately. Its files are removed after file.delete.delay.ms.
 func (l *Log) Delete() error {
 	defer runtime.KeepAlive(l)
+	defer l.manager.flushMessages.Delete(l.id.Topic)
 	err := cError()
 	return l.failed(C.klog_log_delete(l.c, 0, &err), &err)
 }

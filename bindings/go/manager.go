@@ -69,6 +69,14 @@ type Manager struct {
 	// Counts the calls that may have truncated a log, so that cursors check their buffers.
 	truncations atomic.Uint64
 
+	// slots bounds the calls that may wait for a sync in the library.
+	slots chan struct{}
+	// closing is read-locked between an append and its shared flush.
+	closing sync.RWMutex
+	// configVersion starts at 1, and rises after each call that may have changed a topic's configuration.
+	configVersion atomic.Uint64
+	flushMessages sync.Map // of *atomic.Pointer[flushMessages], by topic
+
 	manualClock bool
 	warnings    *warnings // nil if they are not logged
 }
@@ -139,7 +147,8 @@ func Open(ctx context.Context, dirs []string, opts *Options) (*Manager, error) {
 	if !opts.NoBackground && !opts.ReadOnly && !opts.Consumer && opts.Clock.IsZero() {
 		with.background_threads = 1
 	}
-	m := &Manager{manualClock: !opts.Clock.IsZero()}
+	m := &Manager{manualClock: !opts.Clock.IsZero(), slots: sharedChan(maxWrites)}
+	m.configVersion.Store(1)
 	err := cError()
 	if status := C.klog_manager_open(&with, &m.c, &err); status != C.KLOG_OK {
 		return nil, newError(status, &err)
@@ -168,7 +177,9 @@ func (m *Manager) close(flags C.uint32_t) error {
 		}
 		failed := m.closeAppenders(leftover)
 		err := cError()
+		m.closing.Lock()
 		m.closed = newError(C.klog_manager_close(m.c, flags, -1, &err), &err)
+		m.closing.Unlock()
 		m.isClosed.Store(true)
 		// One that was opened meanwhile.
 		m.closeAppenders(C.KLOG_CLOSE_DISCARD)
@@ -334,12 +345,15 @@ func (m *Manager) SetConfig(changes Config) error {
 		return failed
 	}
 	defer C.klog_config_close(config)
+	defer m.configVersion.Add(1)
 	err := cError()
 	return newError(C.klog_manager_set_config(m.c, config, &err), &err)
 }
 
 // Flush syncs every log to disk.
 func (m *Manager) Flush() error {
+	m.takeSlot()
+	defer m.releaseSlot()
 	err := cError()
 	return newError(C.klog_flush_all(m.c, 0, &err), &err)
 }

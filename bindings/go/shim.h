@@ -18,7 +18,7 @@ static inline int klog_go_dup(int fd) {
     return own;
 }
 
-static inline klog_status klog_go_append_packed(klog_log log, const void *packed, size_t len,
+static inline klog_status klog_go_append_packed(klog_log log, const char *packed, size_t len,
                                                 const klog_append_options *opts, klog_record_error *refused,
                                                 uint64_t refused_cap, klog_append_result *out, klog_error *err) {
     klog_append_options with = *opts;

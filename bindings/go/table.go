@@ -121,20 +121,21 @@ func (t *Table) All(ctx context.Context) iter.Seq2[TableRecord, error] {
 // KeyAbsent. Otherwise it returns ErrKeyMismatch with the key's offset in Error.Offset, or ErrInvalidTxnState while an
 // open transaction has a later record of the key. log is one of the table's logs, and all writers of the key must use the
 // same one.
-func (t *Table) AppendIf(log *Log, key []byte, expected int64, records []Record, opts *AppendOptions) (AppendResult, error) {
+func (t *Table) AppendIf(log *Log, key []byte, expected int64, records []Record, opts *AppendOptions) (result AppendResult, err error) {
+	err = log.append(opts, &result, func(durability Durability) error {
+		return t.appendIf(log, key, expected, records, opts, durability, &result)
+	})
+	return result, err
+}
+
+func (t *Table) appendIf(log *Log, key []byte, expected int64, records []Record, opts *AppendOptions, durability Durability, out *AppendResult) error {
 	defer runtime.KeepAlive(t)
 	defer runtime.KeepAlive(log)
 	b := pooledBatch(records)
 	defer releaseBatch(b)
-	with, packed, err := opts.c(), b.packed(), cError()
-	result := C.klog_append_result{struct_size: C.sizeof_klog_append_result}
-	refused := [refusedKept]C.klog_record_error{{record_index: -1}}
-	status := C.klog_go_table_append_if(t.c, log.c, first(key), C.size_t(len(key)), C.int64_t(expected), first(packed),
-		C.size_t(len(packed)), &with, &refused[0], refusedKept, &result, &err)
-	if status != C.KLOG_OK {
-		return AppendResult{FirstOffset: -1, LastOffset: -1}, log.refused(status, refused[:], &result, &err)
-	}
-	return appendResult(&result), nil
+	packed, a := b.packed(), newAppendArgs(opts, durability)
+	return a.finish(log, out, C.klog_go_table_append_if(t.c, log.c, first(key), C.size_t(len(key)), C.int64_t(expected),
+		first(packed), C.size_t(len(packed)), &a.with, &a.refused[0], refusedKept, &a.result, &a.err))
 }
 
 // Close frees the index. Manager.Close also closes the table. Closing twice does nothing.

@@ -18,6 +18,7 @@ func (l *Log) AlterConfig(set Config, deleteKeys ...string) error {
 		return failed
 	}
 	defer C.klog_config_close(config)
+	defer l.manager.configVersion.Add(1)
 	at, size := chars(strings.Join(deleteKeys, ","))
 	err := cError()
 	return l.failed(C.klog_log_alter_config(l.c, config, at, size, &err), &err)
