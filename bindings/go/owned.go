@@ -23,20 +23,3 @@ func cloned(records iter.Seq2[Record, error]) iter.Seq2[Record, error] {
 		records(func(record Record, err error) bool { return yield(record.Clone(), err) })
 	}
 }
-
-// Get returns a copy of the record at an offset. It returns nil at the log end, and if the record was compacted away
-// or is hidden by the isolation. Outside the log it returns ErrOffsetOutOfRange.
-func (l *Log) Get(offset int64, isolation Isolation) (*Record, error) {
-	for record, err := range l.OwnedRecords(context.Background(), offset, &ReadOptions{Isolation: isolation, MaxRecords: 1}) {
-		if err != nil || offset >= 0 && record.Offset != offset {
-			return nil, err
-		}
-		return &record, nil
-	}
-	return nil, nil
-}
-
-// Last returns a copy of the last record that the isolation can read, or nil if there is none.
-func (l *Log) Last(isolation Isolation) (*Record, error) {
-	return l.Get(FromLast, isolation)
-}

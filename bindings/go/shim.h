@@ -36,6 +36,14 @@ static inline klog_status klog_go_append_batches(klog_log log, const char *batch
     return klog_append_batches(log, batches, len, &with, out, err);
 }
 
+static inline klog_status klog_go_log_get(klog_log log, int64_t offset, uint32_t isolation, char *buf, size_t cap,
+                                          uint64_t *needed, klog_error *err) {
+    size_t size = 0;
+    klog_status status = klog_get(log, offset, isolation, buf, cap, NULL, &size, err);
+    *needed = size;
+    return status;
+}
+
 static inline klog_status klog_go_table_get(klog_table table, const char *key, size_t key_len, char *buf, size_t cap,
                                             klog_table_result *out, klog_error *err) {
     return klog_table_get(table, key, key_len, buf, cap, NULL, out, err);

@@ -18,7 +18,6 @@ import (
 	"errors"
 	"iter"
 	"runtime"
-	"sync"
 	"unsafe"
 )
 
@@ -75,7 +74,7 @@ func (m *Manager) Table(ctx context.Context, topic string, partition int32, opts
 // Get returns the latest record of a key, or nil if the key has none or a tombstone.
 func (t *Table) Get(key []byte) (*TableRecord, error) {
 	defer runtime.KeepAlive(t)
-	return readTableRecord(func(r *tableReader) C.klog_status {
+	return readTableRecord(func(r *recordReader) C.klog_status {
 		return C.klog_go_table_get(t.c, first(key), C.size_t(len(key)), first(r.buf), C.size_t(len(r.buf)), &r.result, &r.err)
 	})
 }
@@ -102,7 +101,7 @@ func (t *Table) All(ctx context.Context) iter.Seq2[TableRecord, error] {
 		}
 		defer C.klog_table_cursor_close(cursor)
 		for ctx.Err() == nil {
-			record, failed := readTableRecord(func(r *tableReader) C.klog_status {
+			record, failed := readTableRecord(func(r *recordReader) C.klog_status {
 				return C.klog_table_cursor_next(cursor, unsafe.Pointer(&r.buf[0]), C.size_t(len(r.buf)), nil, &r.result, &r.err)
 			})
 			if failed != nil {
@@ -146,35 +145,17 @@ func (t *Table) Close() error {
 	return nil
 }
 
-// tableReader is the memory of a call that returns a table's record.
-type tableReader struct {
-	buf     []byte
-	result  C.klog_table_result
-	err     C.klog_error
-	decoder decoder
-}
-
-var tableReaders = sync.Pool{New: func() any {
-	return &tableReader{buf: make([]byte, 4096), result: C.klog_table_result{struct_size: C.sizeof_klog_table_result}, err: cError()}
-}}
-
-// readTableRecord repeats a call until the record fits. It returns nil if there is none.
-func readTableRecord(call func(*tableReader) C.klog_status) (*TableRecord, error) {
-	r := tableReaders.Get().(*tableReader)
-	defer tableReaders.Put(r)
-	status := call(r)
-	for ; status == C.KLOG_ERR_BUFFER_TOO_SMALL; status = call(r) {
-		r.buf = make([]byte, r.result.bytes_needed)
-	}
-	if status == C.KLOG_ERR_END {
-		return nil, nil
-	}
-	if status != C.KLOG_OK {
-		return nil, newError(status, &r.err)
-	}
-	if err := r.decoder.begin(bytes.Clone(r.buf[:r.result.bytes_needed])); err != nil {
+// readTableRecord returns a copy of the record of a call, or nil if there is none.
+func readTableRecord(call func(*recordReader) C.klog_status) (*TableRecord, error) {
+	r := recordReaders.Get().(*recordReader)
+	defer recordReaders.Put(r)
+	packed, err := r.read(call)
+	if packed == nil {
 		return nil, err
 	}
 	record := &TableRecord{Partition: int32(r.result.partition)}
-	return record, r.decoder.next(&record.Record)
+	if err := r.decode(bytes.Clone(packed), &record.Record); err != nil {
+		return nil, err
+	}
+	return record, nil
 }
