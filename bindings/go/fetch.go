@@ -42,6 +42,8 @@ type Fetch struct {
 // Fetch returns stored batches, from the one that contains the offset to opts.MaxBytes or the end of the segment. At
 // the log end it returns an empty Fetch. With ReadOptions.Follow it waits for MinBytes instead, until ctx is done.
 // from may be FromEarliest; the first batch can still hold records below the log start offset.
+//
+// It reads every batch header, to end before a corrupt one. ReadOptions.Unchecked saves that time.
 func (l *Log) Fetch(ctx context.Context, from int64, opts *ReadOptions) (*Fetch, error) {
 	if ctx.Err() != nil {
 		return nil, l.named(cancelled(ctx))

@@ -54,7 +54,8 @@ func catchUp(follower, leader replica, epoch int32) {
 	for {
 		own := must(follower.Info())
 		from := max(own.LogEndOffset, own.LogStartOffset)
-		fetch := must(leader.Fetch(ctx, from, &klog.ReadOptions{LeaderEpoch: &epoch, MaxBytes: 1 << 20}))
+		// Unchecked is right if the reader verifies checksums, as AppendRaw does.
+		fetch := must(leader.Fetch(ctx, from, &klog.ReadOptions{LeaderEpoch: &epoch, MaxBytes: 1 << 20, Unchecked: true}))
 		options := klog.AppendOptions{Origin: klog.Replication, LeaderEpoch: &epoch, Durability: klog.Fsync}
 		appended := must(follower.AppendRaw(fetch.Bytes(), &options))
 		check(fetch.Close())
