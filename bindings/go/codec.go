@@ -6,6 +6,7 @@ import "C"
 import (
 	"iter"
 	"runtime"
+	"slices"
 	"unsafe"
 )
 
@@ -83,9 +84,7 @@ func (b *Batch) Encode(dst []byte, base int64, opts *AppendOptions) ([]byte, err
 			runtime.KeepAlive(b)
 			return dst[:len(dst)+int(needed)], nil
 		case C.KLOG_ERR_BUFFER_TOO_SMALL:
-			larger := make([]byte, len(dst), len(dst)+int(needed))
-			copy(larger, dst)
-			dst = larger
+			dst = slices.Grow(dst, int(needed))
 		default:
 			return dst, newError(status, &err)
 		}
