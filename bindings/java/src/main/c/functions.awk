@@ -81,7 +81,7 @@ function signature(first,    i, all) {
     return all
 }
 
-function emit(    j) {
+function emit(    j, holder, id) {
     if (as == "interface") {
         printf "\n    /** %s. */\n    %s %s(%s);\n", function_name, java(result), method, arguments(0)
     } else if (as == "jni") {
@@ -93,13 +93,20 @@ function emit(    j) {
         else printf "(%s)%s(%s);\n}\n\n", j, function_name, given(1)
         table = table sprintf("    { (char *)\"%s\", (char *)\"(%s)%s\", (void *)j_%s },\n", method, signature(""), \
             result == "T" ? "Ljava/lang/String;" : result, method)
+        symbols = symbols sprintf("    { \"%s\", (void *)%s },\n", function_name, function_name)
     } else if (as == "ffm") {
-        printf "\n    @Override\n    public %s %s(%s) {\n        try {\n", java(result), method, arguments(0)
-        printf "            return %s(%s) Calls.%s.invokeExact(%s)%s;\n", (result == "T" ? "text(" : ""), \
-            (result == "T" ? "long" : java(result)), toupper(substr(function_name, 6)), given(0), (result == "T" ? ")" : "")
+        holder = "K" substr(camel(function_name), 2)
+        id = functions++
+        printf "\n    @Override\n    public %s %s(%s) {\n", java(result), method, arguments(0)
+        printf "        if (tiers.usesJni(%d)) {\n            if (tiers.becomesHot(%d)) {\n", id, id
+        printf "                tiers.promote(%d, %s.class);\n            }\n", id, holder
+        printf "            return tiers.jni.%s(%s);\n        }\n        try {\n", method, given(0)
+        printf "            return %s(%s) %s.HANDLE.invokeExact(%s)%s;\n", (result == "T" ? "text(" : ""), \
+            (result == "T" ? "long" : java(result)), holder, given(0), (result == "T" ? ")" : "")
         print "        } catch (Throwable failure) {\n            throw FfmBackend.broken(failure);\n        }\n    }"
-        table = table sprintf("        static final MethodHandle %s = FfmBackend.%s(\"%s\", \"%s\");\n", \
-            toupper(substr(function_name, 6)), quick ? "quick" : "bind", function_name, signature(result == "T" ? "J" : result))
+        # The JVM initializes a class at its first use, and compiles a constant handle into its callers.
+        printf "\n    private static final class %s {\n        static final MethodHandle HANDLE = FfmBackend.%s(\"%s\", \"%s\");\n    }\n", \
+            holder, quick ? "quick" : "bind", function_name, signature(result == "T" ? "J" : result)
     }
 }
 
@@ -127,7 +134,8 @@ open {
 
 END {
     if (as == "c") printf "static const JNINativeMethod functions[] = {\n%s};\n", table
-    if (as == "ffm") printf "\n    /** Bound when the first is called: constants, so that calls are compiled into their callers. */\n" \
-        "    private static final class Calls {\n%s\n        private Calls() {\n        }\n    }\n", table
+    if (as == "c") printf "\nstatic const struct { const char *name; void *address; } symbols[] = {\n%s};\n", symbols
+    if (as == "ffm") printf "\n    static final int COUNT = %d;\n\n    final CallTiers tiers;\n\n" \
+        "    FfmFunctions(CallTiers tiers) {\n        this.tiers = tiers;\n    }\n", functions
     if (as != "c") print "}"
 }

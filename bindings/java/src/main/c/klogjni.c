@@ -4,6 +4,7 @@
  */
 #include <jni.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "klog.h"
 #include "functions.inc"
@@ -16,6 +17,22 @@ static jlong JNICALL address(JNIEnv *env, jobject self, jobject direct) {
 static jstring JNICALL text(JNIEnv *env, jobject self, jlong at) {
     (void)self;
     return (*env)->NewStringUTF(env, (const char *)(intptr_t)at);
+}
+
+static jlong JNICALL find_function(JNIEnv *env, jobject self, jstring name) {
+    void *found = NULL;
+    const char *wanted = (*env)->GetStringUTFChars(env, name, NULL);
+    (void)self;
+    if (wanted == NULL) {
+        return 0;
+    }
+    for (size_t i = 0; i < sizeof symbols / sizeof *symbols; i++) {
+        if (strcmp(symbols[i].name, wanted) == 0) {
+            found = symbols[i].address;
+        }
+    }
+    (*env)->ReleaseStringUTFChars(env, name, wanted);
+    return (jlong)(intptr_t)found;
 }
 
 /*
@@ -102,6 +119,7 @@ static const JNINativeMethod others[] = {
     { (char *)"releaseArena", (char *)"(Ljava/lang/Object;)V", (void *)release_arena },
     { (char *)"address", (char *)"(Ljava/nio/ByteBuffer;)J", (void *)address },
     { (char *)"text", (char *)"(J)Ljava/lang/String;", (void *)text },
+    { (char *)"findFunction", (char *)"(Ljava/lang/String;)J", (void *)find_function },
 };
 
 /* Returns the system property in which JniBackend names its package, or NULL. An exception may be pending then. */

@@ -19,4 +19,9 @@ final class FfmBackend {
     static Backend openSystem(String library) {
         return open(library);
     }
+
+    /** There is nothing to promote the functions to. */
+    static Backend startingOver(JniBackend jni) {
+        return jni;
+    }
 }

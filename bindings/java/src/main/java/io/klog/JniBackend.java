@@ -12,7 +12,7 @@ final class JniBackend extends JniFunctions {
      */
     private static final String PACKAGE_PROPERTY = "klog.jni.package";
 
-    private final boolean acquiresArenas;
+    final boolean acquiresArenas;
 
     /** Throws UnsatisfiedLinkError if the native methods are not bound. */
     private JniBackend() {
@@ -20,16 +20,16 @@ final class JniBackend extends JniFunctions {
     }
 
     /** Loads the library; its JNI_OnLoad binds the native methods. */
-    static Backend open(String path) {
+    static JniBackend open(String path) {
         return bind(() -> System.load(path));
     }
 
     /** As open, with the file that java.library.path leads to. */
-    static Backend openSystem(String library) {
+    static JniBackend openSystem(String library) {
         return bind(() -> System.loadLibrary(library));
     }
 
-    private static Backend bind(Runnable load) {
+    private static JniBackend bind(Runnable load) {
         String name = JniBackend.class.getName();
         synchronized (PACKAGE_PROPERTY) {
             System.setProperty(PACKAGE_PROPERTY, name.substring(0, name.lastIndexOf('.') + 1).replace('.', '/'));
@@ -57,6 +57,9 @@ final class JniBackend extends JniFunctions {
 
     @Override
     public native String text(long address);
+
+    /** Returns the address of a function of klog.h in the loaded library, or 0 if it has none of this name. */
+    native long findFunction(String name);
 
     @Override
     public boolean canUseInPlace(ByteBuffer buffer) {

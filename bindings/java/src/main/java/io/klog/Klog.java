@@ -17,7 +17,7 @@ public final class Klog {
     }
 
     /**
-     * How the library is called.
+     * How the library is called. By default, {@code ffm} calls each function over JNI until it is called often.
      *
      * @return {@code jni} or {@code ffm}
      */

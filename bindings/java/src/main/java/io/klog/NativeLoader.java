@@ -30,6 +30,8 @@ final class NativeLoader {
     private static final int COPIES_MAX = 64;
 
     private final boolean overFfm;
+    /** Whether the program has left the choice of the backend to klog. */
+    private final boolean isAuto = System.getProperty(BACKEND, "auto").equals("auto");
     private final List<String> tried = new ArrayList<>();
 
     private NativeLoader(boolean overFfm) {
@@ -68,8 +70,33 @@ final class NativeLoader {
     }
 
     private Backend open(Path file) {
-        String path = file.toString();
-        return overFfm ? FfmBackend.open(path) : JniBackend.open(path);
+        return open(file.toString(), false);
+    }
+
+    /** The library is a path or, if isSystem, a name on java.library.path. */
+    private Backend open(String library, boolean isSystem) {
+        if (!overFfm) {
+            return openJni(library, isSystem);
+        }
+        JniBackend jni = isAuto ? tryJni(library, isSystem) : null;
+        if (jni != null) {
+            return FfmBackend.startingOver(jni);
+        }
+        return isSystem ? FfmBackend.openSystem(library) : FfmBackend.open(library);
+    }
+
+    private static JniBackend openJni(String library, boolean isSystem) {
+        return isSystem ? JniBackend.openSystem(library) : JniBackend.open(library);
+    }
+
+    /** Returns null unless JNI can do all that java.lang.foreign does. Only the latter can share a file with another class loader. */
+    private static JniBackend tryJni(String library, boolean isSystem) {
+        try {
+            JniBackend jni = openJni(library, isSystem);
+            return jni.acquiresArenas ? jni : null;
+        } catch (LinkageError unusable) {
+            return null;
+        }
     }
 
     private Backend must(Path file) {
@@ -83,7 +110,7 @@ final class NativeLoader {
 
     private Backend fromSystem() {
         try {
-            return overFfm ? FfmBackend.openSystem(NAME) : JniBackend.openSystem(NAME);
+            return open(NAME, true);
         } catch (UnsatisfiedLinkError error) {
             tried.add("lib" + NAME + " on java.library.path (-D" + SYSTEM + "): " + error.getMessage());
             throw failed(error);

@@ -10,16 +10,23 @@ import java.lang.foreign.ValueLayout;
 import java.lang.invoke.MethodHandle;
 import java.nio.ByteBuffer;
 import java.nio.file.Paths;
+import java.util.Optional;
 
 /**
  * The functions of klog.h over java.lang.foreign. Handles and pointers are declared as 64-bit numbers: the calling
  * conventions pass a struct of one such number, and a pointer, as the number itself.
  */
 final class FfmBackend extends FfmFunctions {
-    /** Set before functions are bound, which happens once. */
+    /** The numbers in {@link CallTiers} of the two functions that are not generated. */
+    private static final int READ_INTO = COUNT;
+    private static final int APPEND_FROM = COUNT + 1;
+
+    /** Set before any function is bound. */
     private static volatile SymbolLookup lookup;
 
-    private FfmBackend() {
+    private FfmBackend(SymbolLookup library, JniBackend jni) {
+        super(new CallTiers(APPEND_FROM + 1, jni));
+        lookup = library;
     }
 
     /** Whether this class is the one that can call. */
@@ -27,7 +34,7 @@ final class FfmBackend extends FfmFunctions {
         return true;
     }
 
-    /** Loads the library and binds its functions. */
+    /** Loads the library. Each function is bound at its first call. */
     static Backend open(String path) {
         // Never unloaded: threads of the library may run until the process ends.
         return open(SymbolLookup.libraryLookup(Paths.get(path), Arena.global()));
@@ -39,9 +46,14 @@ final class FfmBackend extends FfmFunctions {
         return open(SymbolLookup.loaderLookup());
     }
 
+    /** Uses the library that JNI has loaded. Each function is called over JNI until {@link CallTiers} promotes it. */
+    static Backend startingOver(JniBackend jni) {
+        // A second load by path could find another file, with other handles.
+        return new FfmBackend(name -> Optional.of(jni.findFunction(name)).filter(found -> found != 0).map(MemorySegment::ofAddress), jni);
+    }
+
     private static Backend open(SymbolLookup library) {
-        lookup = library;
-        Backend calls = new FfmBackend();
+        Backend calls = new FfmBackend(library, null);
         calls.versionNumber();
         return calls;
     }
@@ -53,6 +65,9 @@ final class FfmBackend extends FfmFunctions {
 
     @Override
     public long address(ByteBuffer direct) {
+        if (tiers.jni != null) {
+            return tiers.jni.address(direct);
+        }
         ByteBuffer whole = direct.duplicate();
         whole.clear();
         return MemorySegment.ofBuffer(whole).address();
@@ -60,6 +75,9 @@ final class FfmBackend extends FfmFunctions {
 
     @Override
     public String text(long address) {
+        if (tiers.jni != null) {
+            return tiers.jni.text(address);
+        }
         return address == 0 ? null : MemorySegment.ofAddress(address).reinterpret(Long.MAX_VALUE).getString(0);
     }
 
@@ -70,8 +88,14 @@ final class FfmBackend extends FfmFunctions {
 
     @Override
     public int readInto(long log, long startOffset, long opts, ByteBuffer direct, long out, long err) {
+        if (tiers.usesJni(READ_INTO)) {
+            if (tiers.becomesHot(READ_INTO)) {
+                tiers.promote(READ_INTO, ReadInto.class);
+            }
+            return tiers.jni.readInto(log, startOffset, opts, direct, out, err);
+        }
         try {
-            return (int) OfSegments.READ.invokeExact(log, startOffset, opts, MemorySegment.ofBuffer(direct),
+            return (int) ReadInto.HANDLE.invokeExact(log, startOffset, opts, MemorySegment.ofBuffer(direct),
                     (long) direct.remaining(), out, err);
         } catch (Throwable failure) {
             throw broken(failure);
@@ -80,8 +104,14 @@ final class FfmBackend extends FfmFunctions {
 
     @Override
     public int appendFrom(long log, ByteBuffer direct, long opts, long out, long err) {
+        if (tiers.usesJni(APPEND_FROM)) {
+            if (tiers.becomesHot(APPEND_FROM)) {
+                tiers.promote(APPEND_FROM, AppendFrom.class);
+            }
+            return tiers.jni.appendFrom(log, direct, opts, out, err);
+        }
         try {
-            return (int) OfSegments.APPEND_BATCHES.invokeExact(log, MemorySegment.ofBuffer(direct),
+            return (int) AppendFrom.HANDLE.invokeExact(log, MemorySegment.ofBuffer(direct),
                     (long) direct.remaining(), opts, out, err);
         } catch (Throwable failure) {
             throw broken(failure);
@@ -98,13 +128,13 @@ final class FfmBackend extends FfmFunctions {
         return new ArenaPinned(address, length);
     }
 
-    /** Those that take memory of the caller's as a segment, which keeps its arena open during the call. */
-    private static final class OfSegments {
-        static final MethodHandle READ = bind("klog_read", "IJJJAJJJ");
-        static final MethodHandle APPEND_BATCHES = bind("klog_append_batches", "IJAJJJJ");
+    /** This and {@link AppendFrom} take the caller's memory as a segment, which keeps its arena open during the call. */
+    private static final class ReadInto {
+        static final MethodHandle HANDLE = bind("klog_read", "IJJJAJJJ");
+    }
 
-        private OfSegments() {
-        }
+    private static final class AppendFrom {
+        static final MethodHandle HANDLE = bind("klog_append_batches", "IJAJJJJ");
     }
 
     /**

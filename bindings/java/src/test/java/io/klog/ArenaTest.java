@@ -34,6 +34,12 @@ class ArenaTest {
     }
 
     @Test
+    void theDefaultBackendChecksAnArenaAndKeepsItOpen() throws IOException {
+        assumeTrue(Klog.backend().equals("ffm"));
+        run("java22/Arenas.java", "-Dklog.backend=auto");
+    }
+
+    @Test
     void aClosedScopeOfJava17Throws() throws IOException {
         assumeTrue(JAVA == 17);
         run("java17/Scopes.java", "-Xcheck:jni", "--add-modules", "jdk.incubator.foreign");

@@ -155,6 +155,24 @@ class LoadingTest {
         assertNotSame(classes.get(0), classes.get(1));
     }
 
+    /** Prints the backend of each of two copies of the classes. */
+    static final class LoadTwice {
+        public static void main(String[] args) throws Exception {
+            URL[] jar = {Path.of(args[0]).toUri().toURL()};
+            for (ClassLoader loader : List.of(new URLClassLoader(jar, null), new URLClassLoader(jar, null))) {
+                System.out.println(loader.loadClass("io.klog.Klog").getMethod("backend").invoke(null));
+            }
+        }
+    }
+
+    @Test
+    void fromJava22TwoClassLoadersShareANamedLibrary() throws IOException {
+        Assumptions.assumeTrue(Runtime.version().feature() >= 22);
+        worked(load("-Dklog.cache.dir=" + dir.resolve("cache")));
+        List<String> options = List.of("-Dklog.backend=auto", "-Dklog.library=" + cached().get(0));
+        assertEquals(new Here.Ended(0, "ffm\nffm\n"), Here.run(Here.mainCommand(options, LoadTwice.class, Here.jar().toString())));
+    }
+
     /** klog's jar and the tests in one jar, as tools make them for programs. */
     private Path shaded(boolean multiRelease) throws IOException {
         Manifest manifest = new Manifest();
