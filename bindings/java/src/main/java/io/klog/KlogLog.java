@@ -223,7 +223,8 @@ public final class KlogLog implements AutoCloseable {
 
     /**
      * Opens a zero-copy view of the batches that {@link #read(long, ByteBuffer, ReadOptions)} would return, up to
-     * {@link ReadOptions#maxBytes} or the end of the segment. Requires Java 22 or later.
+     * {@link ReadOptions#maxBytes} or the end of the segment. It ends before a corrupt range, unless
+     * {@link ReadOptions#unchecked} is set. Requires Java 22 or later.
      *
      * @param offset the start offset, or {@link Cursor#FROM_EARLIEST}
      * @param options the options; null for the defaults

@@ -110,6 +110,17 @@ public final class ReadOptions {
         return flag(Layout.READ_SLICE, on);
     }
 
+    /**
+     * Makes a view read only the batch headers at its two ends, as Kafka does for a fetch. Its cost is then the same for any size. The
+     * view may contain a corrupt range, so use this only if its reader validates the batches. Only {@link KlogLog#view} accepts it.
+     *
+     * @param on true to enable
+     * @return this
+     */
+    public ReadOptions unchecked(boolean on) {
+        return flag(Layout.READ_UNCHECKED, on);
+    }
+
     /** Which end of the log such a read comes to. */
     OffsetKind end() {
         return OffsetKind.of(isolation);

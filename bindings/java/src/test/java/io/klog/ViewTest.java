@@ -7,8 +7,10 @@ import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.klog.errors.InvalidArgumentException;
 import io.klog.errors.OffsetOutOfRangeException;
 import java.io.IOException;
+import java.io.RandomAccessFile;
 import java.nio.ByteBuffer;
 import java.nio.ReadOnlyBufferException;
 import java.nio.file.Path;
@@ -87,6 +89,39 @@ class ViewTest {
         view.close();
         view.close();
         assertInstanceOf(IllegalStateException.class, assertThrows(RuntimeException.class, () -> seen.get(0)));
+    }
+
+    @Test
+    void onlyAnUncheckedViewIncludesACorruptHeader() throws IOException {
+        Assumptions.assumeTrue(overFfm());
+        try (KlogManager manager = KlogManager.open(dir); KlogLog log = manager.logOrCreate("a", 0)) {
+            // Each batch is larger than the index interval.
+            for (int n = 0; n < 20; n++) {
+                log.append(null, new byte[5000]);
+            }
+            long size = log.info().bytes();
+            try (RandomAccessFile file = new RandomAccessFile(dir.resolve("a-0/00000000000000000000.log").toFile(), "rw")) {
+                // The length of the batch at offset 10.
+                file.seek(size / 2 + 8);
+                file.writeInt(-1);
+            }
+            try (View checked = log.view(0, new ReadOptions().unchecked(true).unchecked(false));
+                    View unchecked = log.view(0, new ReadOptions().unchecked(true))) {
+                assertEquals(10, checked.nextOffset());
+                assertEquals(size / 2, checked.buffer().remaining());
+                assertEquals(20, unchecked.nextOffset());
+                assertEquals(size, unchecked.buffer().remaining());
+            }
+        }
+    }
+
+    @Test
+    void otherReadsCannotBeUnchecked() {
+        try (KlogManager manager = KlogManager.open(dir); KlogLog log = manager.logOrCreate("a", 0)) {
+            ReadOptions unchecked = new ReadOptions().unchecked(true);
+            assertThrows(InvalidArgumentException.class, () -> log.read(0, ByteBuffer.allocate(100), unchecked));
+            assertThrows(InvalidArgumentException.class, () -> log.cursor(0, unchecked));
+        }
     }
 
     @Test
