@@ -5,7 +5,6 @@ import java.time.Duration;
 import java.util.ConcurrentModificationException;
 import java.util.Iterator;
 import java.util.NoSuchElementException;
-import java.util.Optional;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Function;
@@ -44,7 +43,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     private final AtomicBoolean busy = new AtomicBoolean();
     private final RecordView view = new RecordView();
     private RecordBuffer memory;
-    /** Entries that are not given yet lie from here to the end. */
+    /** The unread entries are between here and the end. All are records, because KLOG_READ_BATCH_INFO is never set. */
     private int at;
     private int end;
     private long position;
@@ -73,12 +72,6 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
         return offset >= 0 ? offset : Call.number((calls, frame) -> calls.cursorPosition(handle.id, frame.number(), frame.error()));
     }
 
-    /** Copies the next record, if it is exactly at the position. */
-    Optional<RecordCopy> atPosition() {
-        long wanted = position;
-        return Optional.ofNullable(next()).filter(record -> record.offset() == wanted).map(RecordView::copy);
-    }
-
     long id() {
         return handle.id;
     }
@@ -94,33 +87,28 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
      * @return always the same view; null at the end of the log as it is now
      */
     public RecordView next() {
-        if (!hasRecord()) {
+        if (!isBuffered() && !fetch()) {
             return null;
         }
-        view.moveTo(at);
-        at += memory.bytes.getInt(at);
+        at = view.moveTo(at);
         position = view.offset() + 1;
         return view;
     }
 
-    /** Moves {@link #at} to the next record's entry without consuming it. Returns false at the log end. */
-    private boolean hasRecord() {
+    /** Whether the next record is at {@link #at}. This is the test for each record, so it must stay small enough to be inlined. */
+    private boolean isBuffered() {
+        return at < end && truncations.get() == truncationsSeen && !handle.isClosed();
+    }
+
+    /** Makes the next record available at {@link #at}, without consuming it. Returns false at the log end. */
+    private boolean fetch() {
         if (handle.isClosed()) {
             throw Failure.of(Status.CLOSED.code());
         }
-        if (at < end && truncations.get() != truncationsSeen) {
+        if (at < end) {
             checkTruncation();
         }
-        for (;;) {
-            for (; at < end; at += memory.bytes.getInt(at)) {
-                if (memory.bytes.get(at + Packed.ENTRY_KIND) == Packed.KIND_RECORD) {
-                    return true;
-                }
-            }
-            if (!fill()) {
-                return false;
-            }
-        }
+        return at < end || fill();
     }
 
     /**
@@ -257,8 +245,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
         }
         ByteBuffer bytes = memory.bytes;
         int kept = at;
-        while (kept < end
-                && (bytes.get(kept + Packed.ENTRY_KIND) != Packed.KIND_RECORD || bytes.getLong(kept + Packed.ENTRY_OFFSET) < removed)) {
+        while (kept < end && bytes.getLong(kept + Packed.ENTRY_OFFSET) < removed) {
             kept += bytes.getInt(kept);
         }
         end = kept;
@@ -345,7 +332,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
         return new Iterator<T>() {
             @Override
             public boolean hasNext() {
-                return hasRecord();
+                return isBuffered() || fetch();
             }
 
             @Override

@@ -6,6 +6,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
@@ -337,8 +338,24 @@ public final class KlogLog implements AutoCloseable {
      * @return empty at the log end, and if the record was compacted away or is not visible
      */
     public Optional<RecordCopy> get(long offset, Isolation isolation) {
-        try (Cursor cursor = cursor(offset, new ReadOptions().isolation(isolation).maxRecords(1))) {
-            return cursor.atPosition();
+        int visible = Objects.requireNonNull(isolation, "isolation").code();
+        long target = cursorOffset(offset);
+        Frame frame = Frame.take();
+        try {
+            for (int capacity = 0;; capacity = DirectBuffer.grown(0, frame.numberValue())) {
+                DirectBuffer buffer = frame.bulk(capacity);
+                int status = Library.directCalls().get(
+                        id(frame), target, visible, buffer.address, buffer.capacity(), 0, frame.number(), frame.error());
+                if (status == Status.END.code()) {
+                    return Optional.empty();
+                }
+                if (status != Status.BUFFER_TOO_SMALL.code()) {
+                    frame.check(status);
+                    return Optional.of(RecordView.copyFirst(buffer.bytes));
+                }
+            }
+        } finally {
+            frame.give();
         }
     }
 

@@ -37,10 +37,7 @@ final class MessageReader implements StoreCall {
 
     /** Copies the record that a call has written to the buffer, and its klog_delivery to the frame. */
     static Message unpack(Store store, Frame frame, DirectBuffer buffer) {
-        RecordView view = new RecordView();
-        view.open(buffer.bytes);
-        view.moveTo(Packed.HEAD);
-        return new Message(store, view.copy(), frame.outBytes(0, Layout.DELIVERY_SIZE));
+        return new Message(store, RecordView.copyFirst(buffer.bytes), frame.outBytes(0, Layout.DELIVERY_SIZE));
     }
 
     /** Makes the call as a lookup. Returns null if the key is absent. */

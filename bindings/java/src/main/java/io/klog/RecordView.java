@@ -23,6 +23,14 @@ public final class RecordView {
     RecordView() {
     }
 
+    /** Copies the first record of a packed buffer. It needs none of the windows that {@link #open} allocates. */
+    static RecordCopy copyFirst(ByteBuffer packed) {
+        RecordView view = new RecordView();
+        view.memory = packed;
+        view.moveTo(Packed.HEAD);
+        return view.copy();
+    }
+
     /** Looks into another buffer from now on. */
     void open(ByteBuffer buffer) {
         memory = buffer;
@@ -30,12 +38,16 @@ public final class RecordView {
         value = buffer.asReadOnlyBuffer();
     }
 
-    /** Is the record of the entry that begins there. */
-    void moveTo(int position) {
+    /** Selects the record whose entry starts at this position. Returns the position of the next entry. */
+    int moveTo(int position) {
         at = position;
-        flags = memory.get(position + Packed.ENTRY_FLAGS);
-        keyLength = memory.getInt(position + Packed.ENTRY_KEY_LENGTH);
-        valueLength = memory.getInt(position + Packed.ENTRY_VALUE_LENGTH);
+        // Each access to a buffer checks its bounds, so adjacent fields are read together.
+        long start = memory.getLong(position);
+        long lengths = memory.getLong(position + Packed.ENTRY_KEY_LENGTH);
+        flags = (int) (start >>> Byte.SIZE * Packed.ENTRY_FLAGS);
+        keyLength = (int) lengths;
+        valueLength = (int) (lengths >>> Integer.SIZE);
+        return position + (int) start;
     }
 
     /**

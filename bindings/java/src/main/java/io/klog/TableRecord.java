@@ -32,10 +32,7 @@ public final class TableRecord {
                 return null;
             }
             frame.check(status);
-            RecordView view = new RecordView();
-            view.open(buffer.bytes);
-            view.moveTo(Packed.HEAD);
-            return new TableRecord(frame.outInt(Layout.TABLE_RESULT_PARTITION), view.copy());
+            return new TableRecord(frame.outInt(Layout.TABLE_RESULT_PARTITION), RecordView.copyFirst(buffer.bytes));
         } finally {
             frame.give();
         }
