@@ -183,6 +183,7 @@
     FIELD(klog_wait_options, offset);
     FIELD(klog_wait_options, min_bytes);
     FIELD(klog_wait_options, timeout_ms);
+    FIELD(klog_wait_options, cancel);
     SIZE(klog_ready);
     FIELD(klog_ready, user_data);
     FIELD(klog_ready, offset);

@@ -7,6 +7,7 @@ import java.util.Iterator;
 import java.util.NoSuchElementException;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Function;
 
 /**
@@ -39,7 +40,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     private final long minBytes;
     /** The end of the readable data after the last wait for {@link #minBytes}. The records below it need no other wait. */
     private long awaited;
-    private volatile Wait waiting;
+    private final AtomicReference<Wait> waiting = new AtomicReference<>();
     private final AtomicBoolean busy = new AtomicBoolean();
     private final RecordView view = new RecordView();
     private RecordBuffer memory;
@@ -154,9 +155,11 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     }
 
     private boolean await(Wait wait) throws InterruptedException {
-        waiting = wait;
+        waiting.set(wait);
+        waits.ofCursors.add(waiting);
         try {
             if (handle.isClosed()) {
+                waits.ofCursors.remove(waiting);
                 throw Failure.of(Status.CLOSED.code());
             }
             return waits.await(wait, this::checkTruncation);
@@ -167,7 +170,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
             // The next read reports the truncation.
             return true;
         } finally {
-            waiting = null;
+            waiting.lazySet(null);
         }
     }
 
@@ -350,9 +353,10 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     @Override
     public void close() {
         if (handle.close()) {
-            Wait wait = waiting;
+            waits.ofCursors.remove(waiting);
+            Wait wait = waiting.get();
             if (wait != null) {
-                wait.end(Status.CLOSED.code(), -1);
+                wait.cancel(Status.CLOSED);
             }
         }
     }

@@ -34,7 +34,7 @@ final class Deadline {
             return atMost;
         }
         long left = nanos - System.nanoTime();
-        return left <= 0 ? 0 : Math.min(atMost, (left + 999_999) / 1_000_000);
+        return left <= 0 ? 0 : Math.min(atMost, (left - 1) / 1_000_000 + 1);
     }
 
     /** What is left as the library takes it: -1 is no limit. */

@@ -508,7 +508,7 @@ public final class KlogLog implements AutoCloseable {
         try {
             return Call.number((calls, frame) -> calls.truncateTo(id(frame), offset, frame.number(), frame.error())) != 0;
         } finally {
-            manager.truncations.incrementAndGet();
+            manager.noteTruncation();
         }
     }
 
@@ -524,7 +524,7 @@ public final class KlogLog implements AutoCloseable {
         try {
             return Call.number((calls, frame) -> calls.truncateExactly(id(frame), offset, frame.number(), frame.error())) != 0;
         } finally {
-            manager.truncations.incrementAndGet();
+            manager.noteTruncation();
         }
     }
 
@@ -549,7 +549,7 @@ public final class KlogLog implements AutoCloseable {
         try {
             Call.run((calls, frame) -> calls.truncateFully(id(frame), newOffset, logStartOffset, frame.error()));
         } finally {
-            manager.truncations.incrementAndGet();
+            manager.noteTruncation();
         }
     }
 

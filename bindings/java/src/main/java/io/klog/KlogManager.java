@@ -39,10 +39,10 @@ public final class KlogManager implements AutoCloseable {
     /** Null if warnings are not logged. */
     private final Warnings warnings;
 
-    private KlogManager(long id, Warnings warnings) {
+    private KlogManager(long id, boolean readOnly, Warnings warnings) {
         this.id = id;
         handle = new Handle(this, id, null, manager -> { });
-        waits = new Waits(id);
+        waits = new Waits(id, readOnly);
         this.warnings = warnings;
         if (warnings != null) {
             handle.whenCollected(warnings::stop);
@@ -78,7 +78,7 @@ public final class KlogManager implements AutoCloseable {
             frame.check(Library.calls().managerOpen(in, frame.number(), frame.error()));
             long id = frame.numberValue();
             boolean readOnly = (options.flags & (Layout.OPEN_READ_ONLY | Layout.OPEN_CONSUMER)) != 0;
-            return new KlogManager(id, options.logWarnings ? Warnings.start(id, readOnly, Loggers.of(options.logger)) : null);
+            return new KlogManager(id, readOnly, options.logWarnings ? Warnings.start(id, readOnly, Loggers.of(options.logger)) : null);
         } finally {
             frame.give();
             KlogConfig.close(config);
@@ -179,6 +179,12 @@ public final class KlogManager implements AutoCloseable {
             frame.give();
             KlogConfig.close(config);
         }
+    }
+
+    /** Tells the cursors that a log may have been truncated. */
+    void noteTruncation() {
+        truncations.incrementAndGet();
+        waits.recheckCursors();
     }
 
     /** Notes an appender, to be closed before this is. */

@@ -58,7 +58,7 @@ final class VirtualThreadCalls implements InvocationHandler {
             // These may wait for a lock that another thread holds during a sync (docs/reference/c-abi.md).
             names.addAll(Arrays.asList("logGetInfo", "offsetForEpoch", "highWatermarkSet", "producers", "groupFetch", "groupList",
                     "cursorResume", "managerList", "managerGetInfo", "managerRefresh", "metricsRead", "metricsList", "metricsText"));
-            // A program's threads call these only with a timeout of 0, and wait in Java.
+            // Virtual threads call these only with a timeout of 0, and wait in Java.
             names.removeAll(Arrays.asList("wait", "waitForSpace", "jobWait", "cleanAwait", "eventsPoll"));
             return names;
         }

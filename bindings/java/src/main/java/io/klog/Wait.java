@@ -3,7 +3,7 @@ package io.klog;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 
-/** One who waits for an end of a log to come somewhere. The waiter's thread, or a close, ends it, once. */
+/** One who waits for an end of a log to come somewhere. The library's answer, or a close, ends it, once. */
 final class Wait {
     /** KLOG_WAIT_SPACE, which is no offset of the log. */
     private static final int SPACE = 4;
@@ -15,6 +15,9 @@ final class Wait {
     final Deadline deadline;
     /** Where the end is, or why it did not come. */
     final CompletableFuture<Long> future = new CompletableFuture<>();
+    /** Cancels the library call of {@link #block}. It is 0 before the first one; firing a closed token has no effect. */
+    private volatile long token;
+    private long reachedInLibrary = -1;
 
     Wait(KlogLog log, OffsetKind kind, long offset, long minBytes, Deadline deadline) {
         this(log, kind.code(), offset, minBytes, deadline);
@@ -59,6 +62,51 @@ final class Wait {
         }
     }
 
+    /** Waits inside the library, and returns as {@link #park}. Runs {@code check} first, and again after each {@link #wake}. */
+    boolean block(Runnable check) throws InterruptedException {
+        while (!future.isDone()) {
+            Frame frame = Frame.take();
+            try {
+                int status = Interruption.run(frame, interruption -> {
+                    // Set first, so that a concurrent cancel or truncation is either seen below or fires the token.
+                    token = interruption.token;
+                    check.run();
+                    return future.isDone() ? Status.CANCELLED.code() : waitInLibrary(frame);
+                });
+                if (status == 0) {
+                    // Completing the future would only add to the reader's delay.
+                    reachedInLibrary = frame.numberValue();
+                    return true;
+                }
+                if (status == Status.CANCELLED.code()) {
+                    StoreCall.checkInterrupt();
+                } else {
+                    end(status, -1);
+                }
+            } finally {
+                frame.give();
+            }
+        }
+        return park();
+    }
+
+    private int waitInLibrary(Frame frame) {
+        long in = in(frame, deadline.leftMs());
+        frame.inLong(Layout.WAIT_OPTIONS_CANCEL, token);
+        return Library.directCalls().wait(log.id(frame), in, frame.number(), frame.error());
+    }
+
+    /** Ends the wait from another thread, whether it is parked or inside the library. */
+    void cancel(Status reason) {
+        end(reason.code(), -1);
+        wake();
+    }
+
+    /** Makes a thread in {@link #block} leave the library call. */
+    void wake() {
+        Library.directCalls().cancelFire(token);
+    }
+
     void end(int status, long at) {
         if (status == 0) {
             future.complete(at);
@@ -86,6 +134,6 @@ final class Wait {
     }
 
     long reached() {
-        return future.join();
+        return reachedInLibrary >= 0 ? reachedInLibrary : future.join();
     }
 }

@@ -2,12 +2,15 @@ package io.klog;
 
 import java.nio.ByteBuffer;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ForkJoinWorkerThread;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.atomic.AtomicReference;
 
 /**
- * All who wait for logs of one manager, however many, and the one thread that tells them. It is begun by the first of them and
- * ends with the manager, which ends all waits.
+ * The waits for the logs of one manager. A platform thread waits inside the library, which wakes it directly. Futures and all other
+ * waits are served by one thread, which starts with the first of them and ends with the manager.
  *
  * <p>The library cannot disarm, so nothing is armed for longer than {@link #armedMs}: who is still there then is armed again,
  * and of those who gave up nothing is left.
@@ -19,6 +22,9 @@ final class Waits {
     static volatile long armedMs = 60_000;
 
     private final long manager;
+    private final boolean isReadOnly;
+    /** The current wait of each open cursor that has ever waited. Leaving after each wait would add to the reader's delay. */
+    final Set<AtomicReference<Wait>> ofCursors = ConcurrentHashMap.newKeySet();
     private final Map<Long, Wait> waiting = new ConcurrentHashMap<>();
     private final AtomicLong keys = new AtomicLong();
     /** Of the thread, once it is begun. */
@@ -26,8 +32,9 @@ final class Waits {
     private volatile Thread thread;
     private volatile boolean over;
 
-    Waits(long manager) {
+    Waits(long manager, boolean isReadOnly) {
         this.manager = manager;
+        this.isReadOnly = isReadOnly;
     }
 
     /** Waits until it has come, unless it has: true if so, false if the time passed. */
@@ -35,7 +42,17 @@ final class Waits {
         return await(wait, () -> { });
     }
 
-    /** As {@link #await(Wait)}. Runs {@code check} once the waiter is armed, for what happened before. */
+    /** Call this after a truncation. It may have come between a cursor's check and the start of its wait in the library. */
+    void recheckCursors() {
+        for (AtomicReference<Wait> current : ofCursors) {
+            Wait wait = current.get();
+            if (wait != null) {
+                wait.wake();
+            }
+        }
+    }
+
+    /** As {@link #await(Wait)}. The library reports only truncations during its wait, so {@code check} looks for earlier ones. */
     boolean await(Wait wait, Runnable check) throws InterruptedException {
         if (Thread.interrupted()) {
             throw new InterruptedException();
@@ -47,6 +64,9 @@ final class Waits {
             return false;
         }
         refuseOwnThread();
+        if (mayBlock()) {
+            return wait.block(check);
+        }
         long key = begin(wait);
         try {
             check.run();
@@ -56,7 +76,18 @@ final class Waits {
         }
     }
 
-    /** As {@link #await(Wait)}, for a wait that was just checked. The token, which may be null, or an interrupt cancels it. */
+    /**
+     * Whether this thread may wait inside the library. A virtual thread would pin its carrier, and a fork-join pool replaces a worker
+     * only if it parks. A read-only manager finds truncations inside the library, where nothing calls {@link #recheckCursors}.
+     */
+    private boolean mayBlock() {
+        return !isReadOnly && !VirtualThreadCalls.isCurrentVirtual() && !(Thread.currentThread() instanceof ForkJoinWorkerThread);
+    }
+
+    /**
+     * As {@link #await(Wait)}, for a wait for space that was just checked. The token, which may be null, or an interrupt cancels it.
+     * It always parks, so that one thread of the library frees space for all waits.
+     */
     boolean awaitOrCancel(Wait wait, CancelToken cancel) {
         refuseOwnThread();
         long key = begin(wait);

@@ -16,19 +16,22 @@ import java.nio.ByteBuffer;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicReference;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
-/** Waiting for a log to get on. */
+/** Waiting for a log to get on. Its platform threads wait inside the library; {@link ParkedWaitTest} repeats it with parked ones. */
 @Timeout(value = 60, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
 class WaitTest {
     @TempDir
@@ -53,20 +56,34 @@ class WaitTest {
         manager.close();
     }
 
+    /** Starts the task, and returns its thread. */
+    Thread start(Runnable task) {
+        Thread thread = new Thread(task);
+        thread.start();
+        return thread;
+    }
+
+    boolean isWaiting(Thread thread) {
+        return Arrays.stream(thread.getStackTrace()).anyMatch(frame -> frame.getMethodName().equals("waitInLibrary"));
+    }
+
+    int expectedWaiterThreads() {
+        return 0;
+    }
+
     /** A thread with a result. */
-    static final class Waiting<T> {
+    final class Waiting<T> {
         private final FutureTask<T> task;
         final Thread thread;
 
         Waiting(Callable<T> work) {
             task = new FutureTask<>(work);
-            thread = new Thread(task);
-            thread.start();
+            thread = start(task);
         }
 
-        /** Comes back when the thread is parked. */
+        /** Comes back when the thread is waiting. */
         Waiting<T> parked() {
-            while (thread.getState() != Thread.State.WAITING) {
+            while (!isWaiting(thread)) {
                 if (task.isDone()) {
                     throw new AssertionError("did not wait");
                 }
@@ -210,11 +227,89 @@ class WaitTest {
             log.append(null, bytes("x"));
         }
         Waiting<Long> waiting = new Waiting<>(() -> log.await(OffsetKind.LOG_END, 5, null)).parked();
-        log.truncateTo(2);
+        // The library may not have registered the wait at the first truncation.
+        do {
+            while (log.endOffset() < 5) {
+                log.append(null, bytes("x"));
+            }
+            log.truncateTo(2);
+        } while (!waiting.task.isDone());
         assertInstanceOf(OffsetOutOfRangeException.class, waiting.failure());
         CompletableFuture<Long> told = log.whenReached(OffsetKind.LOG_END, 5);
         log.delete();
         assertInstanceOf(UnknownTopicOrPartitionException.class, assertThrows(ExecutionException.class, told::get).getCause());
+    }
+
+    @Test
+    void onlyParkedThreadsNeedTheWaiterThread() throws Exception {
+        try (Cursor cursor = log.cursor(0)) {
+            List<Waiting<Long>> all = List.of(new Waiting<>(() -> cursor.next(null).offset() + 1).parked(),
+                    new Waiting<>(() -> log.await(OffsetKind.LOG_END, 0, Duration.ofNanos(Long.MAX_VALUE))).parked(),
+                    new Waiting<>(() -> log.read(0, ByteBuffer.allocate(100), null, null).nextOffset()).parked());
+            assertEquals(expectedWaiterThreads(), waiterThreads());
+            log.append(null, bytes("x"));
+            for (Waiting<Long> each : all) {
+                assertEquals(1, each.result());
+            }
+        }
+    }
+
+    @Test
+    void anInterruptedCursorKeepsItsPlace() throws Exception {
+        try (Cursor cursor = log.cursor(0)) {
+            Waiting<Boolean> waiting = new Waiting<>(() -> {
+                assertThrows(InterruptedException.class, () -> cursor.next(null));
+                return Thread.interrupted();
+            }).parked();
+            waiting.thread.interrupt();
+            assertFalse(waiting.result());
+            log.append(null, bytes("x"));
+            assertEquals(0, cursor.next(null).offset());
+            assertEquals(1, manager.waits.ofCursors.size());
+        }
+        assertEquals(0, manager.waits.ofCursors.size());
+    }
+
+    @Test
+    void aCursorReportsATruncationThatRacesWithItsWait() throws Exception {
+        try (Cursor cursor = log.cursor(0)) {
+            for (int round = 0; round < 50; round++) {
+                log.append(null, bytes("x"));
+                assertEquals(0, cursor.next().offset());
+                Waiting<RecordView> waiting = new Waiting<>(() -> cursor.next(null));
+                log.truncateTo(0);
+                assertEquals(0, assertInstanceOf(OffsetOutOfRangeException.class, waiting.failure()).resumeOffset());
+            }
+        }
+    }
+
+    @Test
+    void aTruncationOfAnotherLogEndsNoWait() throws Exception {
+        try (Cursor cursor = log.cursor(0, new ReadOptions().minBytes(1000)); KlogLog other = manager.logOrCreate("b", 0)) {
+            log.append(null, bytes("x"));
+            Waiting<Long> waiting = new Waiting<>(() -> cursor.next(null).offset() + log.endOffset()).parked();
+            other.truncateFully(5);
+            waiting.parked();
+            log.append(null, new byte[1000]);
+            assertEquals(2, waiting.result());
+        }
+    }
+
+    @Test
+    void aTruncationRepeatsACursorsCheck() throws Exception {
+        log.append(null, bytes("x"));
+        AtomicInteger checks = new AtomicInteger();
+        Wait wait = new Wait(log, OffsetKind.LOG_END, 1, 0, Deadline.in(null));
+        manager.waits.ofCursors.add(new AtomicReference<>(wait));
+        // This truncation comes after the check, and before the library knows of the wait.
+        assertThrows(KlogClosedException.class, () -> manager.waits.await(wait, () -> {
+            if (checks.incrementAndGet() == 1) {
+                log.truncateTo(0);
+            } else {
+                wait.cancel(Status.CLOSED);
+            }
+        }));
+        assertEquals(2, checks.get());
     }
 
     @Test
