@@ -163,9 +163,14 @@ public final class AppendOptions {
         return address;
     }
 
-    /** Changes the struct that {@link #in} has just written. */
+    static boolean isSynced(AppendOptions options) {
+        return options != null && options.durability == Durability.FSYNC;
+    }
+
+    /** Changes the struct that {@link #in} has just written. A non-blocking append leaves any requested sync to its caller. */
     static void setNonblocking(Frame frame, AppendOptions options, boolean isNonblocking) {
-        int flags = (options == null ? DEFAULT : options).flags;
-        frame.inInt(Layout.APPEND_OPTIONS_FLAGS, isNonblocking ? flags | Layout.APPEND_NONBLOCK : flags);
+        AppendOptions o = options == null ? DEFAULT : options;
+        frame.inInt(Layout.APPEND_OPTIONS_FLAGS, isNonblocking ? o.flags | Layout.APPEND_NONBLOCK : o.flags);
+        frame.inInt(Layout.APPEND_OPTIONS_DURABILITY, (isNonblocking ? Durability.PAGE_CACHE : o.durability).code());
     }
 }

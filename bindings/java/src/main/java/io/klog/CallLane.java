@@ -51,6 +51,13 @@ final class CallLane {
             this.limit = limit;
         }
 
+        Task(Runnable work) {
+            this(() -> {
+                work.run();
+                return null;
+            }, null);
+        }
+
         void run() {
             try {
                 if (limit != null) {
@@ -102,6 +109,18 @@ final class CallLane {
             return (T) task.result.join();
         } catch (CompletionException failed) {
             throw StoreCall.unchecked(failed.getCause());
+        }
+    }
+
+    /** Starts work that reports its own outcome, and does not wait for it. */
+    void execute(Runnable work) {
+        submit(new Task(work));
+    }
+
+    /** As {@link #execute}, but only if other calls are queued. Returns whether they are. */
+    boolean enqueueIfBacklogged(Runnable work) {
+        synchronized (lock) {
+            return !queue.isEmpty() && queue.add(new Task(work));
         }
     }
 

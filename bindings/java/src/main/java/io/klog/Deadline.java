@@ -1,6 +1,10 @@
 package io.klog;
 
 import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 
 /** A moment of the monotonic clock up to which something is waited for, or none. */
 final class Deadline {
@@ -26,6 +30,23 @@ final class Deadline {
 
     boolean passed() {
         return limited && System.nanoTime() - nanos >= 0;
+    }
+
+    /** Waits until the future is done or this deadline has passed. An interrupt stays set. */
+    void await(CompletableFuture<?> future) {
+        boolean interrupted = false;
+        while (!future.isDone() && !passed()) {
+            try {
+                future.get(leftMs(Long.MAX_VALUE), TimeUnit.MILLISECONDS);
+            } catch (InterruptedException later) {
+                interrupted = true;
+            } catch (ExecutionException | TimeoutException ended) {
+                break;
+            }
+        }
+        if (interrupted) {
+            Thread.currentThread().interrupt();
+        }
     }
 
     /** What is left, rounded up, but no more than so much. */

@@ -86,6 +86,18 @@ final class Failure {
         return of(Status.LOG_FULL, message);
     }
 
+    /** Of an append whose flush has failed. As in the library, no status may suggest that the records were not appended. */
+    static KlogException unsynced(KlogException flush) {
+        boolean isMisleading = flush.retriable() || flush instanceof KlogClosedException;
+        KlogException.Details details = defaults(isMisleading ? Status.KAFKA_STORAGE_ERROR : flush.status());
+        details.errno = flush.errno();
+        details.path = flush.path();
+        details.partition = flush.partition();
+        details.message = "the records were appended, but may not survive power loss (" + flush.getMessage()
+                + "); flush instead of appending them again";
+        return make(name(details, details.status.code()));
+    }
+
     static KlogException of(Status status, String message) {
         KlogException.Details details = defaults(status);
         details.message = message;

@@ -28,12 +28,19 @@ public final class KlogLog implements AutoCloseable {
     private final TopicPartition topicPartition;
     private final long id;
     private final Handle handle;
+    final GroupCommit groupCommit;
 
     KlogLog(KlogManager manager, TopicPartition topicPartition, long id) {
         this.manager = manager;
         this.topicPartition = topicPartition;
         this.id = id;
-        handle = new Handle(this, id, manager.children, log -> Library.calls().logClose(log));
+        // The closer must not refer to this object, or it is never collected.
+        GroupCommit flushes = new GroupCommit(manager.groupCommits, id);
+        groupCommit = flushes;
+        handle = new Handle(this, id, manager.children, log -> {
+            flushes.close(Deadline.in(null));
+            Library.calls().logClose(log);
+        });
     }
 
     /** The handle, which is not reclaimed during the frame's call. */
@@ -679,6 +686,7 @@ public final class KlogLog implements AutoCloseable {
                 return calls.logAlterConfig(id(frame), config, keys, frame.length(), frame.error());
             });
         } finally {
+            manager.groupCommits.noteConfigChange();
             KlogConfig.close(config);
         }
     }
@@ -712,6 +720,7 @@ public final class KlogLog implements AutoCloseable {
         try {
             Call.run((calls, frame) -> calls.logSetConfig(id(frame), config, frame.error()));
         } finally {
+            manager.groupCommits.noteConfigChange();
             KlogConfig.close(config);
         }
     }

@@ -28,6 +28,7 @@ public final class KlogManager implements AutoCloseable {
     /** Those that are open: a close appends what they hold. */
     private final Set<Appender> appenders = ConcurrentHashMap.newKeySet();
     final Waits waits;
+    final GroupCommit.OfManager groupCommits = new GroupCommit.OfManager();
     /** Counts the calls that may have truncated a log, so that cursors check their buffers. */
     final AtomicLong truncations = new AtomicLong();
     /** Logs, cursors and event streams that are open. */
@@ -176,6 +177,9 @@ public final class KlogManager implements AutoCloseable {
                     id, topic, topicLength, topicPartition.partition(), in, frame.number(), frame.error()));
             return new KlogLog(this, topicPartition, frame.numberValue());
         } finally {
+            if (o.config != null) {
+                groupCommits.noteConfigChange();
+            }
             frame.give();
             KlogConfig.close(config);
         }
@@ -652,8 +656,10 @@ public final class KlogManager implements AutoCloseable {
     }
 
     private boolean end(int flags, long timeoutMs) {
+        Deadline deadline = Deadline.in(timeoutMs < 0 ? null : Duration.ofMillis(timeoutMs));
+        groupCommits.close(deadline);
         try {
-            Call.run((calls, frame) -> calls.managerClose(id, flags, timeoutMs, frame.error()));
+            Call.run((calls, frame) -> calls.managerClose(id, flags, deadline.leftMs(), frame.error()));
         } catch (KlogException failure) {
             if (failure.status() == Status.TIMED_OUT) {
                 isEnding.set(true);
