@@ -17,6 +17,12 @@ def values(records):
     return [record.value for record in records]
 
 
+@pytest.fixture(autouse=True)
+def without_spare_buffers():
+    """A buffer that an earlier test has enlarged would hide the retry for LARGE."""
+    _keys._spare_buffers.clear()
+
+
 @pytest.fixture
 def table(store):
     return store.topic("table", klog.TABLE, partitions=3)
@@ -196,3 +202,35 @@ def test_asyncio(store):
         assert await history.end_offsets() == [(0, MANY + 2)]
 
     asyncio.run(run(aio.Store(store)))
+
+
+@pytest.mark.parametrize(
+    "read",
+    [
+        lambda history: history.wait_for_key("k"),
+        lambda history: history.read_key("k", limit=1)[0],
+        lambda history: next(history.scan(limit=1)),
+    ],
+)
+def test_a_large_record_needs_a_new_buffer_only_once(history, pages, read):
+    history.send(LARGE, key="k")
+    first = read(history)
+    assert len(pages) == 2
+    (buffer,) = _keys._spare_buffers
+    assert read(history).value == first.value == LARGE
+    assert len(pages) == 3
+    assert list(_keys._spare_buffers) == [buffer]
+
+
+def test_a_very_large_buffer_is_not_kept(history, monkeypatch):
+    monkeypatch.setattr(_keys, "_SPARE_BYTES_MAX", len(LARGE))
+    history.send(LARGE, key="k")
+    assert values(history.read_key("k")) == [LARGE]
+    assert not _keys._spare_buffers
+
+
+def test_concurrent_reads_keep_their_own_records(history, pool):
+    names = [str(number).encode() for number in range(200)]
+    history.send_many([klog.Record(name * 1000, key=name) for name in names])
+    found = list(pool.map(history.read_key, names))
+    assert [values(records) for records in found] == [[name * 1000] for name in names]

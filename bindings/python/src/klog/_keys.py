@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections import deque
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -20,10 +21,13 @@ if TYPE_CHECKING:
 
 _PAGE_RECORDS = 1024
 _PAGE_BYTES = 256 << 10
-_RECORD_BYTES = 4096
+_SPARE_BYTES_MAX = 4 << 20
 _MAX_OFFSET = 2**63 - 1
 
 _allocate = ffi.new_allocator(should_clear_after_alloc=False)
+# A new buffer for a large record costs a second call and a page fault for each page, so a few are kept. A call removes
+# its buffer, which is atomic, and no other thread or signal handler can then use it.
+_spare_buffers: deque[Any] = deque(maxlen=4)
 
 
 class KeyRange:
@@ -59,28 +63,40 @@ def _read_page(
     flags = lib.KLOG_CALL_REVERSE if reverse else 0
     deliveries = _allocate("klog_delivery[]", min(most, _PAGE_RECORDS))
     more = ffi.new("uint32_t *")
-    size = _PAGE_BYTES
-    while True:
-        packed = _allocate("char[]", size)
-        try:
-            if request_once(function, args, limit_ms, (deliveries, len(deliveries), packed, size, more), flags, waits):
-                records = _native.unpack(_address(packed), size, _address(deliveries), StoredRecord, topic)
-                return _Page(records, bool(more[0]))
-        except BufferTooSmall as failure:
-            size = failure.needed
+
+    def read(packed: Any) -> bool:
+        out = deliveries, len(deliveries), packed, len(packed), more
+        return request_once(function, args, limit_ms, out, flags, waits)
+
+    return _Page(_unpacked(read, deliveries, topic), bool(more[0]))
 
 
 def read_one(function: Callable[..., int], args: tuple[object, ...], topic: Topic, limit_ms: int) -> StoredRecord:
     """Calls a function that writes one packed record."""
     delivery = _allocate("klog_delivery[]", 1)
-    size = _RECORD_BYTES
-    while True:
-        packed = _allocate("char[]", size)
-        try:
-            if request_once(function, args, limit_ms, (delivery, packed, size)):
-                return _native.unpack(_address(packed), size, _address(delivery), StoredRecord, topic)[0]
-        except BufferTooSmall as failure:
-            size = failure.needed
+
+    def read(packed: Any) -> bool:
+        return request_once(function, args, limit_ms, (delivery, packed, len(packed)))
+
+    return _unpacked(read, delivery, topic)[0]
+
+
+def _unpacked(read: Callable[[Any], bool], deliveries: object, topic: Topic) -> list[StoredRecord]:
+    """Repeats `read` until it has filled a buffer, and returns copies of the records."""
+    try:
+        packed = _spare_buffers.pop()
+    except IndexError:
+        packed = _allocate("char[]", _PAGE_BYTES)
+    try:
+        while True:
+            try:
+                if read(packed):
+                    return _native.unpack(_address(packed), len(packed), _address(deliveries), StoredRecord, topic)
+            except BufferTooSmall as failure:
+                packed = _allocate("char[]", failure.needed)
+    finally:
+        if len(packed) <= _SPARE_BYTES_MAX:
+            _spare_buffers.append(packed)
 
 
 def required(key: Data) -> tuple[Any, int]:
