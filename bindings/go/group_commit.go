@@ -73,7 +73,7 @@ func (l *Log) appendInSlot(call appendCall, durability Durability) error {
 func (l *Log) appendSynced(result *AppendResult, call appendCall) error {
 	g := &l.groupCommit
 	defer g.callers.Add(-1)
-	if g.callers.Add(1) <= maxDirectSyncs && tryAcquire(l.manager.slots) {
+	if g.callers.Add(1) <= maxDirectSyncs && l.manager.tryTakeSlot() {
 		return l.appendDirectly(result, call)
 	}
 	if !l.isPrepared() {
@@ -144,7 +144,7 @@ func (l *Log) Flush(upto int64) error {
 		return l.flush(upto)
 	}
 	defer l.groupCommit.callers.Add(-1)
-	if l.groupCommit.callers.Add(1) <= maxDirectSyncs && tryAcquire(l.manager.slots) {
+	if l.groupCommit.callers.Add(1) <= maxDirectSyncs && l.manager.tryTakeSlot() {
 		defer l.manager.releaseSlot()
 		return l.flush(upto)
 	}

@@ -306,6 +306,15 @@ func TestEveryCallThatMaySyncWaitsForASlotAndNoOtherDoes(t *testing.T) {
 	}
 }
 
+func TestCallsThatHangOnOneDirectoryDoNotStopAnother(t *testing.T) {
+	manager := must[*klog.Manager](t)(klog.Open(ctx, []string{t.TempDir(), t.TempDir()}, nil))
+	defer manager.Close()
+	log := logOf(t, manager, nil)
+	defer klog.HoldSlots(manager)()
+	expectError(t, durableIn(log)(log.Append(oneRecord, synced)), nil)
+	expectError(t, log.CommitOffset("g", 1, klog.Fsync), nil)
+}
+
 func TestABurstOfSyncedCallsIsDurableAndTakesABoundedNumberOfThreads(t *testing.T) {
 	// Go ends no thread, so those of earlier tests would hide new ones.
 	if os.Getenv("KLOG_TEST_BURST") == "" {

@@ -69,7 +69,7 @@ type Manager struct {
 	// Counts the calls that may have truncated a log, so that cursors check their buffers.
 	truncations atomic.Uint64
 
-	// slots bounds the calls that may wait for a sync in the library.
+	// slots bounds the calls that may wait for a sync in the library, unless it is nil.
 	slots chan struct{}
 	// closing is read-locked between an append and its shared flush.
 	closing sync.RWMutex
@@ -147,12 +147,13 @@ func Open(ctx context.Context, dirs []string, opts *Options) (*Manager, error) {
 	if !opts.NoBackground && !opts.ReadOnly && !opts.Consumer && opts.Clock.IsZero() {
 		with.background_threads = 1
 	}
-	m := &Manager{manualClock: !opts.Clock.IsZero(), slots: sharedChan(maxWrites)}
+	m := &Manager{manualClock: !opts.Clock.IsZero()}
 	m.configVersion.Store(1)
 	err := cError()
 	if status := C.klog_manager_open(&with, &m.c, &err); status != C.KLOG_OK {
 		return nil, newError(status, &err)
 	}
+	m.slots = newSlots(m)
 	m.warnings = startWarnings(m, opts.ReadOnly || opts.Consumer)
 	return m, nil
 }

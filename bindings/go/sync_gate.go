@@ -11,9 +11,28 @@ import (
 // A call that waits for a sync in the library holds a thread. So it first takes one of its manager's maxWrites slots, as a
 // store's write does. A slot is held only during the call, which waits for no other goroutine.
 
-func (m *Manager) takeSlot() { m.slots <- struct{}{} }
+// newSlots returns nil, which is no limit, for a manager with several log directories. Otherwise the calls on one hung disk
+// could hold all slots, and stop the other disks.
+func newSlots(m *Manager) chan struct{} {
+	if info, err := m.Info(); err != nil || info.DirsOnline+info.DirsOffline > 1 {
+		return nil
+	}
+	return sharedChan(maxWrites)
+}
 
-func (m *Manager) releaseSlot() { <-m.slots }
+func (m *Manager) takeSlot() {
+	if m.slots != nil {
+		m.slots <- struct{}{}
+	}
+}
+
+func (m *Manager) tryTakeSlot() bool { return m.slots == nil || tryAcquire(m.slots) }
+
+func (m *Manager) releaseSlot() {
+	if m.slots != nil {
+		<-m.slots
+	}
+}
 
 // maySync reports whether the library may sync during a write to this log.
 func (l *Log) maySync(durability Durability) bool {
