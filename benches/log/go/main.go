@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	rounds = 3
+	rounds = 7
 	// Multiples of this number are spread evenly over any range.
 	scatter = 2654435761
 )

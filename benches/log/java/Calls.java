@@ -26,7 +26,7 @@ public final class Calls {
 
     private static final int WARM_UP_ROUNDS = 2;
     private static final int WARM_UP_RECORDS = 100_000;
-    private static final int ROUNDS = 3;
+    private static final int ROUNDS = 7;
     private static final com.sun.management.ThreadMXBean THREADS = (com.sun.management.ThreadMXBean) ManagementFactory.getThreadMXBean();
 
     private static Path dir;
