@@ -202,6 +202,18 @@ pub extern "C" fn klog_cursor_next_packed(
             open.log.check_open()?;
             let asked = open.cursor.position().0;
             let max = PACKED_RECORDS_MAX.min(open.max_records);
+            if let Some(mut writer) = PackedWriter::new(buffer, asked)
+                && open.batches.is_none()
+                && open.waits.is_none()
+            {
+                open.log.check_leader_epoch(open.epoch)?;
+                open.waits.patience()?.ended_by(ending).check()?;
+                let packed = open.cursor.pack_plain_batches(&mut writer, max);
+                if let Some(packed) = packed.inspect_err(|e| note_failure(open, out, e))? {
+                    let first = packed.first_offset.map(|offset| offset.0);
+                    return finish(open, out, packed.count, first, writer.finish());
+                }
+            }
             take(open, ending, out, max)?;
             let given = open.cursor.given_last();
             let total = given.len();
@@ -299,17 +311,19 @@ fn take(
     let patience = open.waits.patience()?.ended_by(ending);
     let taken = next_records_waiting(&mut open.cursor, max, open.waits.min_bytes, &patience);
     let taken = taken.map(|_| ());
-    if let Err(error) = &taken {
-        if error.is_log_truncation()
-            && let Some(told) = &mut open.batches
-        {
-            *told = ToldBatches::default();
-        }
-        if error.is_log_truncation() || error.kind() == ErrorKind::TimedOut {
-            copy_growable(out, offsets_of(&open.log, open.cursor.position().0));
-        }
+    taken.inspect_err(|error| note_failure(open, out, error))
+}
+
+/// Writes the cursor's position after a truncation or a timeout.
+fn note_failure(open: &mut OpenCursor, out: *mut klog_read_result, error: &Error) {
+    if error.is_log_truncation()
+        && let Some(told) = &mut open.batches
+    {
+        *told = ToldBatches::default();
     }
-    taken
+    if error.is_log_truncation() || error.kind() == ErrorKind::TimedOut {
+        copy_growable(out, offsets_of(&open.log, open.cursor.position().0));
+    }
 }
 
 /// Writes what a call gave; END if that was nothing.

@@ -203,6 +203,11 @@ impl Waits {
         })
     }
 
+    /// Whether the call does not wait.
+    pub(crate) fn is_none(&self) -> bool {
+        self.timeout_ms == 0
+    }
+
     /// For a call that begins now.
     pub(crate) fn patience(&self) -> Result<Patience<'_>> {
         Ok(patience(

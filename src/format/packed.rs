@@ -6,7 +6,7 @@
 use super::batch::BatchHeader;
 use super::record::{BatchFacts, Header, Record, RecordParts, Span};
 use crate::error::{Error, ErrorKind, Result};
-use crate::types::TimestampMs;
+use crate::types::{Offset, TimestampMs};
 
 /// `K P R 1`.
 pub const MAGIC: u32 = 0x3152_504b;
@@ -322,19 +322,32 @@ impl<'b> PackedWriter<'b> {
     ) -> usize {
         let before = self.entries;
         for parts in records {
-            let place = self.buffer.get_mut(self.at..).unwrap_or_default();
-            if let Some(bytes) = write_small(place, parts, source, facts) {
-                self.at += bytes;
-                self.entries += 1;
-            } else if !self.push_parts(parts, source, facts) {
+            if !self.push_parts(parts, source, facts) {
                 break;
             }
         }
         (self.entries - before) as usize
     }
 
+    /// As [`Self::push_decoded`], for one record.
+    #[inline(always)]
+    pub(crate) fn push_parts(
+        &mut self,
+        parts: &RecordParts,
+        source: &[u8],
+        facts: BatchFacts,
+    ) -> bool {
+        let place = self.buffer.get_mut(self.at..).unwrap_or_default();
+        let Some(bytes) = write_small(place, parts, source, facts) else {
+            return self.push_any_parts(*parts, source, facts);
+        };
+        self.at += bytes;
+        self.entries += 1;
+        true
+    }
+
     #[inline(never)]
-    fn push_parts(&mut self, parts: &RecordParts, source: &[u8], facts: BatchFacts) -> bool {
+    fn push_any_parts(&mut self, parts: RecordParts, source: &[u8], facts: BatchFacts) -> bool {
         self.push(&parts.of(source, &facts))
     }
 
@@ -397,6 +410,12 @@ impl<'b> PackedWriter<'b> {
             at: self.at,
             entries: self.entries,
         }
+    }
+
+    /// Returns the offset of the record that was added first after `mark`.
+    pub(crate) fn offset_after(&self, mark: PackedMark) -> Option<Offset> {
+        let field = super::bytes::array(self.buffer.get(..self.at)?, mark.at + 8)?;
+        Some(Offset(i64::from_le_bytes(field)))
     }
 
     /// Takes back what was added behind a place of this writer.

@@ -7,9 +7,29 @@ use super::{BatchInfo, Cursor, DecodedRecord};
 use crate::error::Result;
 use crate::format::batch::BatchHeader;
 use crate::format::decoder;
+use crate::format::packed::PackedWriter;
 use crate::format::record::BatchFacts;
 use crate::log::read::Isolation;
 use crate::segment::POINT_BYTES_MAX;
+use crate::types::Offset;
+
+/// The records that [`Cursor::pack_plain_batches`] has written.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Packed {
+    pub(crate) count: usize,
+    pub(crate) first_offset: Option<Offset>,
+}
+
+/// Returns the header and bytes of the batch at the start of `rest`, if it is complete, has no record below `next`, and has at most
+/// `max` records.
+#[inline]
+fn whole_batch(rest: &[u8], next: Offset, max: usize) -> Option<(BatchHeader, &[u8])> {
+    let header = BatchHeader::parse(rest)?;
+    if header.base_offset < next || usize::try_from(header.record_count).ok()? > max {
+        return None;
+    }
+    Some((header, rest.get(..header.size_bytes as usize)?))
+}
 
 impl Cursor {
     /// A point read: fills the buffer with only the batch at the cursor's position, if the caller is unlikely to want more. Returns
@@ -84,12 +104,8 @@ impl Cursor {
         let decoded = &mut self.decoded;
         // Records below this offset must be skipped.
         let mut next = self.next.max(self.wanted_from);
-        // Continue while the next batch has no records to skip, has no more records than the call still needs, and is complete.
         while let Some(rest) = buffer.get(self.batch_at..)
-            && let Some(header) = BatchHeader::parse(rest)
-            && header.base_offset >= next
-            && usize::try_from(header.record_count).is_ok_and(|count| count <= max - decoded.len())
-            && let Some(bytes) = rest.get(..header.size_bytes as usize)
+            && let Some((header, bytes)) = whole_batch(rest, next, max - decoded.len())
             && let Ok(batch_index) = u32::try_from(self.batch_infos.len())
         {
             let before = decoded.len();
@@ -109,5 +125,48 @@ impl Cursor {
             self.next = next;
         }
         self.batch_at > first
+    }
+
+    /// As [`Self::next_records`], but decodes whole plain batches directly into `writer`, which saves a second pass over their records.
+    /// Returns `None` if the next record needs the general path, and no records at the end of the log.
+    #[inline(never)]
+    pub(crate) fn pack_plain_batches(
+        &mut self,
+        writer: &mut PackedWriter<'_>,
+        max: usize,
+    ) -> Result<Option<Packed>> {
+        let is_between_batches =
+            self.returned == self.decoded.len() && self.current.is_none() && self.pending.is_none();
+        if !is_between_batches || self.has_missed_truncation() {
+            return Ok(None);
+        }
+        self.decoded.clear();
+        self.returned = 0;
+        let mut packed = Packed::default();
+        if self.batch_at >= self.filled && !self.fill(max)? {
+            // Only the general path resets an inner bound.
+            return Ok(self.inner_bound.is_none().then_some(packed));
+        }
+        while self.inner_bound.is_none()
+            && let Some(rest) = self.buffer.get(self.batch_at..self.filled)
+            && let Some((header, bytes)) =
+                whole_batch(rest, self.next.max(self.wanted_from), max - packed.count)
+        {
+            let mark = writer.mark();
+            let facts = BatchFacts::of(&header);
+            let mut fits = true;
+            let is_plain = decoder::decode_plain(&header, bytes, |parts| {
+                fits &= writer.push_parts(&parts, rest, facts);
+            });
+            if !(is_plain && fits) {
+                writer.rewind(mark);
+                break;
+            }
+            packed.first_offset = packed.first_offset.or_else(|| writer.offset_after(mark));
+            packed.count += header.record_count.unsigned_abs() as usize;
+            self.batch_at += bytes.len();
+            self.next = self.next.max(header.last_offset.saturating_next());
+        }
+        Ok((packed.count > 0).then_some(packed))
     }
 }

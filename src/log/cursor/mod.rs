@@ -302,7 +302,7 @@ impl Cursor {
     /// A truncation drops the records that were read ahead. If it removed records below the position, one call fails with
     /// [`Error::is_log_truncation`], even one for 0 records, and the cursor moves to [`Error::resume_offset`].
     pub fn next_records(&mut self, max: usize) -> Result<RecordSlice<'_>> {
-        if self.log.published.truncations() != self.truncations || self.log.local.is_deleted() {
+        if self.has_missed_truncation() {
             self.handle_truncation()?;
         }
         // Return the records that the caller has given back first.

@@ -32,6 +32,12 @@ impl SharedTruncations {
 }
 
 impl Cursor {
+    /// Whether [`Self::handle_truncation`] must run before any record is returned.
+    #[inline]
+    pub(super) fn has_missed_truncation(&self) -> bool {
+        self.log.published.truncations() != self.truncations || self.log.local.is_deleted()
+    }
+
     /// Drops the buffered batches after the truncation counter has changed. If the cursor had already passed removed records, moves
     /// it to the offset to resume at, and fails. The buffered batches of a deleted log are never returned.
     #[cold]
