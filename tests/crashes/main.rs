@@ -24,5 +24,6 @@ mod lost_log_start;
 mod new_logs;
 mod power_cuts;
 mod simulation;
+mod skipped_batches;
 mod torture;
 mod whole_script;

@@ -117,7 +117,8 @@ pub struct LoadOptions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LoadedFiles {
     /// Power loss changes nothing. One exception is a log that has just been created, which becomes durable at its first flush. The other
-    /// is what the active segment's writer lists as its changes: after a recovery, the indexes and the removal of preallocated zeros.
+    /// is what recovery leaves to the next roll or shutdown: the active segment's indexes, the removal of its preallocated zeros, and an
+    /// empty producer snapshot.
     Durable,
     /// The records are durable, so recovery has synced nothing. The directory entries, the length of the last segment and its
     /// indexes may be as a killed owner has left them.

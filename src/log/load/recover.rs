@@ -163,14 +163,19 @@ impl Loader<'_> {
         }
         let needs_sync = verified.is_synced || !keeps_all_data;
         let (writer, recovery) = segment.accept(verified, &aborted)?;
+        let is_after_crash = self.options.shutdown == Shutdown::Unclean;
         match self.files {
             LoadedFiles::Inherited => producers.take_snapshot(Durability::Later)?,
             LoadedFiles::Durable => {
-                // All files must be durable after loading. The rebuild may have read an empty snapshot without syncing it, and
-                // `sync_inherited` syncs that one.
+                // The rebuild may have read an empty snapshot without syncing it, and `sync_inherited` syncs that one.
                 producers.sync_inherited()?;
-                producers.take_snapshot(Durability::Synced)?;
-                self.synced_snapshot = producers.current_offset();
+                // Losing an empty snapshot inside the active segment loses nothing. The next roll or shutdown syncs it, if it needs it.
+                if limit == Offset::MAX && is_after_crash && producers.producers().is_empty() {
+                    producers.take_snapshot(Durability::Later)?;
+                } else {
+                    producers.take_snapshot(Durability::Synced)?;
+                    self.synced_snapshot = producers.current_offset();
+                }
             }
         }
         self.snapshots = Some(producers.into_snapshots());

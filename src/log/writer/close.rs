@@ -73,6 +73,8 @@ impl WriterGuard<'_> {
         let needs_no_snapshot =
             (state.producers).needs_no_snapshot(&self.local.config(), segments.as_slice());
         let is_snapshot_ready = if is_only_appended {
+            // Recovery leaves an empty snapshot unsynced.
+            state.producers.sync_inherited()?;
             // A small log of a store may need no snapshot (see the module comment). `reuse_snapshot` returns true in two more cases:
             // - The snapshot at the log end offset exists already.
             // - There are no producers, and it could rename an empty earlier snapshot from inside the active segment. That file is valid

@@ -183,8 +183,8 @@ fn compaction_merges_small_segments_without_copying_a_large_one_each_time() {
 }
 
 #[test]
-fn recovery_syncs_the_log_its_snapshot_and_its_directory() {
-    for producer in ["P 2", "I 7/0 0+2"] {
+fn recovery_syncs_the_log_its_directory_and_a_snapshot_with_producers() {
+    for (producer, each) in [("P 2", 2), ("I 7/0 0+2", 3)] {
         let syncs = [1, 11].map(|partitions| {
             let disk = Disk::new(MIB);
             let manager = disk.open();
@@ -206,7 +206,7 @@ fn recovery_syncs_the_log_its_snapshot_and_its_directory() {
             assert_eq!(offsets(&t0(&manager), 0), [0, 1, 2, 3]);
             done.syncs
         });
-        assert_eq!(syncs[1] - syncs[0], 10 * 3, "{producer}");
+        assert_eq!(syncs[1] - syncs[0], 10 * each, "{producer}");
     }
 }
 

@@ -1,0 +1,124 @@
+//! Recovery skips the flushed part of a large segment, and leaves the active indexes unsynced. After any crash, it must still arrive at
+//! the state that a scan of every batch finds.
+
+use std::sync::Arc;
+
+use klog::config::ConfigSet;
+use klog::format::builder::BatchOptions;
+use klog::io::{ManualClock, SimFs};
+use klog::log::{AppendOptions, Log, TimeTarget};
+use klog::manager::{Manager, ManagerOptions, MissingDir};
+use klog::types::{Offset, ProducerId, TimestampMs};
+
+use crate::support::engine::{NOW, batch, rec, t0};
+use crate::support::producing::{aborted, step};
+use crate::support::random::Random;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Scan {
+    Default,
+    Full,
+}
+
+fn open(fs: &SimFs, scan: Scan) -> Manager {
+    let mut set = ConfigSet::broker();
+    if scan == Scan::Full {
+        set.set("klog.on.corruption", "truncate").unwrap();
+    }
+    Manager::open(ManagerOptions {
+        missing_dir: MissingDir::Create,
+        fs: Arc::new(fs.clone()),
+        clock: Arc::new(ManualClock::new(TimestampMs(NOW))),
+        recovery_threads: Some(1),
+        ..ManagerOptions::new(vec!["/data".into()], Arc::new(set.resolve().unwrap()))
+    })
+    .unwrap()
+}
+
+/// Appends the next batch of a random producer. It has one record of 200 kB, whose timestamp rises with its offset.
+fn produce(log: &Log, random: &mut Random) {
+    let producer_id = ProducerId(random.between(1, 6));
+    let producers = log.producers();
+    let known = producers.iter().find(|(id, _)| *id == producer_id);
+    let last_batch = known.and_then(|(_, producer)| producer.batches.iter().last());
+    let options = BatchOptions {
+        producer_id,
+        producer_epoch: 0,
+        base_sequence: last_batch.map_or(0, |batch| batch.last_sequence + 1),
+        ..BatchOptions::default()
+    };
+    let record = rec(NOW + log.end_offset().0, "k", &"v".repeat(200_000));
+    log.append_batches(&batch(&[record], &options), &AppendOptions::default())
+        .unwrap();
+}
+
+/// Describes everything that recovery derives from the batches.
+fn derived_state(log: &Log) -> String {
+    let by_time: Vec<_> = (0..log.end_offset().0)
+        .step_by(7)
+        .map(|n| log.offset_for_timestamp(TimeTarget::At(TimestampMs(NOW + n))))
+        .map(Result::unwrap)
+        .collect();
+    let end = (log.end_offset(), log.last_stable_offset());
+    let producers = log.producers();
+    format!("{end:?} {producers:?} {:?} {by_time:?}", aborted(log))
+}
+
+/// Compares both recoveries of a crashed disk. Returns whether the default one has read less.
+fn compare(crashed: &SimFs, flushed: Offset) -> bool {
+    let [(default, default_bytes), (full, full_bytes)] = [Scan::Default, Scan::Full].map(|scan| {
+        let fs = crashed.after_kill();
+        fs.start_trace();
+        let manager = open(&fs, scan);
+        let bytes: usize = fs.trace().iter().map(|op| op.bytes).sum();
+        assert!(t0(&manager).end_offset() >= flushed);
+        let state = derived_state(&t0(&manager));
+        manager.abandon();
+        (state, bytes)
+    });
+    assert_eq!(default, full);
+    default_bytes < full_bytes / 2
+}
+
+#[test]
+fn skipping_flushed_batches_gives_the_state_of_a_full_scan() {
+    let mut random = Random::from_env("skipping_flushed_batches_gives_the_state_of_a_full_scan");
+    let mut skips = 0;
+    for history in 0..3 {
+        let mut fs = SimFs::new();
+        for run in 0..4 {
+            let manager = open(&fs, Scan::Default);
+            let log = t0(&manager);
+            if history == 0 && run == 1 {
+                step("T 9/0 0+2").append(&log).unwrap();
+                step("A 9/0 0").append(&log).unwrap();
+            }
+            let count = if run % 3 == 0 { 23 } else { random.below(4) };
+            (0..count).for_each(|_| produce(&log, &mut random));
+            log.flush().unwrap();
+            let flushed = log.end_offset();
+            // The power fails at any step of the checkpoint, which writes the summary, or of a shutdown.
+            fs.record_moments();
+            manager.checkpoint().unwrap();
+            (0..random.below(3)).for_each(|_| produce(&log, &mut random));
+            if random.once_in(3) {
+                manager.close().unwrap();
+            }
+            let moments = fs.take_moments();
+            for _ in 0..3 {
+                compare(
+                    &random.pick(&moments).after_power_cut(random.u64()),
+                    flushed,
+                );
+            }
+            fs = if random.once_in(2) {
+                fs.after_kill()
+            } else {
+                fs.after_power_cut(random.u64())
+            };
+            manager.abandon();
+            skips += usize::from(compare(&fs, flushed));
+        }
+    }
+    assert!(skips >= 2, "only {skips} recoveries have skipped batches");
+}
