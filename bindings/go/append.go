@@ -265,10 +265,6 @@ func (l *Log) refused(status C.klog_status, refused []C.klog_record_error, resul
 // AppendOne appends a record without headers and returns its offset. The zero Time means the current time.
 func (l *Log) AppendOne(key, value []byte, timestamp time.Time) (int64, error) {
 	defer runtime.KeepAlive(l)
-	if l.maySync(PageCache) {
-		l.manager.takeSlot()
-		defer l.manager.releaseSlot()
-	}
 	ms := C.int64_t(math.MinInt64)
 	if !timestamp.IsZero() {
 		ms = C.int64_t(timestamp.UnixMilli())
@@ -285,10 +281,6 @@ func (l *Log) AppendOne(key, value []byte, timestamp time.Time) (int64, error) {
 // EndTransaction appends the marker that commits or aborts a producer's transaction.
 func (l *Log) EndTransaction(producerID int64, producerEpoch int16, commit bool, coordinatorEpoch int32) (AppendResult, error) {
 	defer runtime.KeepAlive(l)
-	if l.maySync(PageCache) {
-		l.manager.takeSlot()
-		defer l.manager.releaseSlot()
-	}
 	result := C.klog_append_result{struct_size: C.sizeof_klog_append_result}
 	err := cError()
 	var how C.uint32_t

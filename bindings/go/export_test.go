@@ -52,14 +52,8 @@ func Lapses(l *Log) uint64 {
 	return w.lapses
 }
 
-// MaxWrites is the number of a manager's slots.
-const MaxWrites = maxWrites
-
 // AfterAppend is the error of an append whose shared flush has failed.
 var AfterAppend = afterAppend
-
-// HasFlushMessages is the log's cached setting.
-func HasFlushMessages(l *Log) bool { return l.hasFlushMessages() }
 
 // HoldFlushes makes all synced calls of a log share a flush, which does not start before release.
 func HoldFlushes(l *Log) (release func()) {
@@ -80,16 +74,4 @@ func IsClosing(l *Log) bool {
 		closing.RUnlock()
 	}
 	return false
-}
-
-// HoldSlots takes all slots of a manager until release.
-func HoldSlots(m *Manager) (release func()) {
-	for range maxWrites {
-		m.takeSlot()
-	}
-	return func() {
-		for range maxWrites {
-			m.releaseSlot()
-		}
-	}
 }

@@ -9,15 +9,20 @@ package klog
 import "C"
 
 import (
+	"context"
 	"runtime"
 	"sync"
 )
 
 // Get returns a copy of the record at an offset. It returns nil at the log end, and if the record was compacted away
-// or is hidden by the isolation. Outside the log it returns ErrOffsetOutOfRange.
+// or is hidden by the isolation. Outside the log it returns ErrOffsetOutOfRange. With FromEarliest it returns the first
+// readable record.
 //
 // The manager keeps the batches of its latest gets, so another get from one of them needs no I/O.
 func (l *Log) Get(offset int64, isolation Isolation) (*Record, error) {
+	if offset == FromEarliest {
+		return l.first(isolation)
+	}
 	defer runtime.KeepAlive(l)
 	collect()
 	r := recordReaders.Get().(*recordReader)
@@ -35,6 +40,17 @@ func (l *Log) Get(offset int64, isolation Isolation) (*Record, error) {
 	// The key gets its own copy, so that a caller who keeps it does not keep the value too.
 	clone := record.Clone()
 	return &clone, nil
+}
+
+// first returns the first readable record, which need not be at the log start offset.
+func (l *Log) first(isolation Isolation) (*Record, error) {
+	for record, err := range l.OwnedRecords(context.Background(), FromEarliest, &ReadOptions{Isolation: isolation, MaxRecords: 1}) {
+		if err != nil {
+			return nil, err
+		}
+		return &record, nil
+	}
+	return nil, nil
 }
 
 // Last returns a copy of the last record that the isolation can read, or nil if there is none.

@@ -110,6 +110,15 @@ func withCorruptBatch(t *testing.T, batches, corrupt, position int) (log *klog.L
 	return log, batchBytes
 }
 
+func TestGetFromEarliestReturnsTheFirstReadableRecord(t *testing.T) {
+	log := created(t, nil)
+	aborted := &klog.AppendOptions{Producer: &klog.Producer{ID: 1, Transactional: true}}
+	must[klog.AppendResult](t)(log.Append(oneRecord, aborted))
+	must[klog.AppendResult](t)(log.EndTransaction(1, 0, false, 0))
+	must[klog.AppendResult](t)(log.Append(oneRecord, nil))
+	expectEqual(t, must[*klog.Record](t)(log.Get(klog.FromEarliest, klog.Committed)).Offset, 2)
+}
+
 func TestGetReportsACorruptBatchEveryTime(t *testing.T) {
 	const valueAt = 69
 	log, _ := withCorruptBatch(t, 3, 1, valueAt)

@@ -48,13 +48,9 @@ type appendCall func(Durability) error
 
 // append runs call with the durability of opts. result is where call stores its result.
 func (l *Log) append(opts *AppendOptions, result *AppendResult, call appendCall) (err error) {
-	switch durability := opts.durability(); {
-	case l.hasFlushMessages():
-		// The library would sync even an append to the page cache.
-		err = l.appendInSlot(call, durability)
-	case durability == Fsync:
+	if durability := opts.durability(); durability == Fsync {
 		err = l.appendSynced(result, call)
-	default:
+	} else {
 		err = call(durability)
 	}
 	if err != nil {
@@ -63,24 +59,17 @@ func (l *Log) append(opts *AppendOptions, result *AppendResult, call appendCall)
 	return err
 }
 
-func (l *Log) appendInSlot(call appendCall, durability Durability) error {
-	l.manager.takeSlot()
-	defer l.manager.releaseSlot()
-	return call(durability)
-}
-
-// appendSynced shares a flush if the log has many callers, or the manager has no free slot.
+// appendSynced shares a flush if the log has many callers.
 func (l *Log) appendSynced(result *AppendResult, call appendCall) error {
 	g := &l.groupCommit
 	defer g.callers.Add(-1)
-	if g.callers.Add(1) <= maxDirectSyncs && l.manager.tryTakeSlot() {
+	if g.callers.Add(1) <= maxDirectSyncs {
 		return l.appendDirectly(result, call)
 	}
 	if !l.isPrepared() {
 		g.preparing.Lock()
 		if !l.isPrepared() {
 			defer g.preparing.Unlock()
-			l.manager.takeSlot()
 			return l.appendDirectly(result, call)
 		}
 		g.preparing.Unlock()
@@ -92,9 +81,8 @@ func (l *Log) isPrepared() bool {
 	return l.groupCommit.preparedAt.Load() == l.manager.configVersion.Load()
 }
 
-// appendDirectly leaves the sync to the library, and then releases the caller's slot.
+// appendDirectly leaves the sync to the library.
 func (l *Log) appendDirectly(result *AppendResult, call appendCall) error {
-	defer l.manager.releaseSlot()
 	version := l.manager.configVersion.Load()
 	err := call(Fsync)
 	if err == nil && result.LastOffset >= 0 {
@@ -111,8 +99,7 @@ func (l *Log) appendAndFlush(result *AppendResult, call appendCall) error {
 	l.closing.RLock()
 	defer l.closing.RUnlock()
 
-	// The append needs a slot, because it may wait for the syncs of a roll.
-	if err := l.appendInSlot(call, PageCache); err != nil {
+	if err := call(PageCache); err != nil {
 		return err
 	}
 	// Only an empty append skips the flush. A duplicate has the offsets of its original, which may still be unsynced.
@@ -144,8 +131,7 @@ func (l *Log) Flush(upto int64) error {
 		return l.flush(upto)
 	}
 	defer l.groupCommit.callers.Add(-1)
-	if l.groupCommit.callers.Add(1) <= maxDirectSyncs && l.manager.tryTakeSlot() {
-		defer l.manager.releaseSlot()
+	if l.groupCommit.callers.Add(1) <= maxDirectSyncs {
 		return l.flush(upto)
 	}
 	return l.flushTogether(upto)
@@ -161,8 +147,6 @@ func (l *Log) flushTogether(upto int64) error {
 	if shared.wait() {
 		return nil
 	}
-	l.manager.takeSlot()
-	defer l.manager.releaseSlot()
 	return l.flush(upto)
 }
 
@@ -184,9 +168,6 @@ func (l *Log) lead(shared *sharedFlush) error {
 	defer shared.pending.Unlock()
 	g.flushing.Lock()
 	defer g.flushing.Unlock()
-	l.manager.takeSlot()
-	defer l.manager.releaseSlot()
-
 	g.mu.Lock()
 	g.next = nil
 	g.mu.Unlock()

@@ -1,19 +1,16 @@
 package klog_test
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
-	"runtime/pprof"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	klog "klog/bindings/go"
 )
@@ -77,7 +74,7 @@ func TestParkedAppendsShareASyncAndHoldNoThreads(t *testing.T) {
 	manager := opened(t, nil)
 	log := logOf(t, manager, nil)
 	table := must[*klog.Table](t)(manager.Table(ctx, "orders", 0, nil))
-	encoded, before := encodedInStruct(t), threads(t)
+	encoded := encodedInStruct(t)
 	offsets := make([]int64, count)
 	finish := parkAppends(t, log, count, func(n int) (err error) {
 		var result klog.AppendResult
@@ -100,9 +97,12 @@ func TestParkedAppendsShareASyncAndHoldNoThreads(t *testing.T) {
 		offsets[n] = result.LastOffset
 		return durableIn(log)(result, err)
 	})
-	if added := threads(t) - before; added > klog.MaxWrites+20 {
-		t.Errorf("%d parked appends have started %d threads", count, added)
-	}
+	// A goroutine holds a thread only while it is in the library.
+	stacks := make([]byte, 8<<20)
+	reach(t, func() bool {
+		all := string(stacks[:runtime.Stack(stacks, true)])
+		return strings.Count(all, ".flushTogether(") == count && !strings.Contains(all, "_Cfunc_klog_flush")
+	})
 	syncs := syncCount(t, manager)
 	expectError(t, errors.Join(finish()...), nil)
 	expectEqual(t, syncCount(t, manager)-syncs, 1)
@@ -242,145 +242,18 @@ func TestARetriableFailureOfASharedFlushDoesNotInviteASecondAppend(t *testing.T)
 	expectEqual(t, failed.Retriable, false)
 }
 
-func TestEveryChangeOfFlushMessagesIsNoticed(t *testing.T) {
+func TestEachOfABurstOfSyncedCallsIsDurable(t *testing.T) {
 	manager := opened(t, nil)
-	log, other := logOf(t, manager, nil), logOf(t, manager, nil)
-	everyRecord := klog.Config{"flush.messages": "1"}
-	for n, change := range []func() error{
-		func() error { return other.SetConfig(everyRecord) },
-		func() error { return other.AlterConfig(nil, "flush.messages") },
-		func() error { return errorOf(manager.Log("orders", 0, &klog.LogOptions{Config: everyRecord})) },
-		func() error { return other.SetConfig(klog.Config{}) },
-		func() error { return manager.SetConfig(klog.Config{"log.flush.interval.messages": "1"}) },
-	} {
-		expectEqual(t, klog.HasFlushMessages(log), n%2 == 1)
-		expectError(t, change(), nil)
-		expectEqual(t, klog.HasFlushMessages(log), n%2 == 0)
-	}
-}
-
-func TestEveryCallThatMaySyncWaitsForASlotAndNoOtherDoes(t *testing.T) {
-	manager := opened(t, nil)
-	log := logOf(t, manager, nil)
-	flushing := must[*klog.Log](t)(manager.Log("flushing", 0, &klog.LogOptions{Create: true, Config: klog.Config{"flush.messages": "1"}}))
-	table, batch := must[*klog.Table](t)(manager.Table(ctx, "flushing", 0, nil)), must[*klog.WriteBatch](t)(manager.WriteBatch())
-	expectError(t, batch.Append(log, oneRecord...), nil)
-	encoded := encodedInStruct(t)
-	writes := func(log *klog.Log, opts *klog.AppendOptions) []func() error {
-		return []func() error{
-			func() error { return errorOf(log.Append(oneRecord, opts)) },
-			func() error { return errorOf(log.AppendRaw(encoded, opts)) },
-			func() error { return manager.AppendMany([]klog.AppendItem{{Log: log, Records: oneRecord}}, opts) },
-			func() error { return log.CommitOffset("g", 0, opts.Durability) },
-		}
-	}
-	unsynced := func(log *klog.Log) []func() error {
-		return append(writes(log, &klog.AppendOptions{}),
-			func() error { return errorOf(log.AppendOne(nil, nil, time.Time{})) },
-			func() error { return errorOf(log.EndTransaction(1, 0, true, 0)) })
-	}
-	release := klog.HoldSlots(manager)
-	for _, call := range unsynced(log) {
-		expectError(t, call(), nil)
-	}
-	release()
-	others := []func() error{
-		func() error { return log.Flush(-1) },
-		func() error { return log.DeleteOffset("g") },
-		func() error { return errorOf(table.AppendIf(flushing, []byte("new"), klog.KeyAbsent, oneRecord, nil)) },
-		manager.Flush,
-		batch.Write,
-	}
-	stacks := make([]byte, 1<<20)
-	for n, call := range slices.Concat(writes(log, synced), unsynced(flushing), others) {
-		release := klog.HoldSlots(manager)
-		done := started(call)
-		reach(t, func() bool {
-			return len(done) > 0 || bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("takeSlot"))
-		})
-		if len(done) > 0 {
-			t.Errorf("call %d has not waited", n)
-		}
-		release()
-		expectError(t, <-done, nil)
-	}
-}
-
-func TestCallsThatHangOnOneDirectoryDoNotStopAnother(t *testing.T) {
-	manager := must[*klog.Manager](t)(klog.Open(ctx, []string{t.TempDir(), t.TempDir()}, nil))
-	defer manager.Close()
-	log := logOf(t, manager, nil)
-	defer klog.HoldSlots(manager)()
-	expectError(t, durableIn(log)(log.Append(oneRecord, synced)), nil)
-	expectError(t, log.CommitOffset("g", 1, klog.Fsync), nil)
-}
-
-func TestABurstOfSyncedCallsIsDurableAndTakesABoundedNumberOfThreads(t *testing.T) {
-	// Go ends no thread, so those of earlier tests would hide new ones.
-	if os.Getenv("KLOG_TEST_BURST") == "" {
-		child := exec.Command(os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
-		child.Env = append(os.Environ(), "KLOG_TEST_BURST=1", "GOMAXPROCS=2")
-		output, err := child.CombinedOutput()
-		t.Logf("%s", output)
-		expectError(t, err, nil)
-		return
-	}
-	const count = 1000
-	manager := opened(t, nil)
-	open := func(topic string, partition int, config klog.Config) *klog.Log {
-		return must[*klog.Log](t)(manager.Log(topic, int32(partition), &klog.LogOptions{Create: true, Config: config}))
-	}
-	log, flushing := open("plain", 0, nil), open("flushing", 0, klog.Config{"flush.messages": "1"})
-	rolling := open("rolling", 0, klog.Config{"segment.bytes": "1048576"})
-	var handles, partitions []*klog.Log
-	for n := range count {
-		handles, partitions = append(handles, open("plain", 0, nil)), append(partitions, open("many", n%200, nil))
-	}
-	large := []klog.Record{{Value: make([]byte, 4000)}}
-	appendTo := func(log *klog.Log, records []klog.Record) error { return durableIn(log)(log.Append(records, synced)) }
-	for _, burst := range []struct {
-		name string
-		call func(int) error
-	}{
-		{"one Log", func(int) error { return appendTo(log, oneRecord) }},
-		{"rolls", func(int) error { return appendTo(rolling, large) }},
-		{"Flush", func(n int) error {
-			result, err := log.Append(oneRecord, nil)
-			return durableIn(log)(result, errors.Join(err, log.Flush([]int64{-1, result.LastOffset + 1}[n%2])))
-		}},
-		{"a Log each", func(n int) error { return appendTo(handles[n], oneRecord) }},
-		{"many logs", func(n int) error { return appendTo(partitions[n], oneRecord) }},
-		{"flush.messages", func(int) error { return durableIn(flushing)(flushing.Append(oneRecord, nil)) }},
-		{"AppendOne", func(int) error {
-			offset, err := flushing.AppendOne(nil, nil, time.Time{})
-			return durableIn(flushing)(klog.AppendResult{LastOffset: offset}, err)
-		}},
-		{"EndTransaction", func(n int) error { return durableIn(flushing)(flushing.EndTransaction(int64(n), 0, true, 0)) }},
-		{"AppendMany", func(int) error {
-			items := []klog.AppendItem{{Log: log, Records: oneRecord}}
-			err := manager.AppendMany(items, synced)
-			return durableIn(log)(klog.AppendResult{LastOffset: items[0].LastOffset}, err)
-		}},
-		{"Write", func(int) error {
-			batch, err := manager.WriteBatch()
-			if err != nil {
-				return err
+	for n, config := range []klog.Config{nil, {"flush.messages": "1"}, {"segment.bytes": "1048576"}} {
+		log := must[*klog.Log](t)(manager.Log(fmt.Sprint("topic", n), 0, &klog.LogOptions{Create: true, Config: config}))
+		records := []klog.Record{{Value: make([]byte, 4000)}}
+		wait := inParallel(1000, func(n int) error {
+			if n%3 == 0 {
+				result, err := log.Append(records, nil)
+				return durableIn(log)(result, errors.Join(err, log.Flush([]int64{-1, result.LastOffset + 1}[n%2])))
 			}
-			return errors.Join(batch.Append(log, oneRecord...), batch.Write(), batch.Close())
-		}},
-		{"CommitOffset", func(n int) error { return log.CommitOffset(strconv.Itoa(n), 1, klog.Fsync) }},
-		{"DeleteOffset", func(n int) error { return log.DeleteOffset(strconv.Itoa(n)) }},
-		{"Manager.Flush", func(int) error {
-			result, err := log.Append(oneRecord, nil)
-			return durableIn(log)(result, errors.Join(err, manager.Flush()))
-		}},
-	} {
-		expectError(t, errors.Join(inParallel(count, burst.call)()...), nil)
-		started := pprof.Lookup("threadcreate").Count()
-		t.Logf("%s: %d threads", burst.name, started)
-		// The limit leaves room for the runtime's own threads, and for calls that wait for no sync.
-		if limit := 2 * klog.MaxWrites; started > limit {
-			t.Errorf("%s: more than %d threads", burst.name, limit)
-		}
+			return durableIn(log)(log.Append(records, synced))
+		})
+		expectError(t, errors.Join(wait()...), nil)
 	}
 }

@@ -44,10 +44,6 @@ func (l *Log) Resume(group string, reset Reset, opts *ReadOptions) (*Cursor, err
 // syncs the records below it. An offset beyond the log end returns ErrOffsetOutOfRange.
 func (l *Log) CommitOffset(group string, next int64, durability Durability) error {
 	defer runtime.KeepAlive(l)
-	if l.maySync(durability) {
-		l.manager.takeSlot()
-		defer l.manager.releaseSlot()
-	}
 	at, size := chars(group)
 	err := cError()
 	return l.failed(C.klog_group_commit(l.c, at, size, C.int64_t(next), C.uint32_t(durability), &err), &err)
@@ -66,8 +62,6 @@ func (l *Log) CommittedOffset(group string) (int64, error) {
 // DeleteOffset durably deletes a group's committed offset, if it has one.
 func (l *Log) DeleteOffset(group string) error {
 	defer runtime.KeepAlive(l)
-	l.manager.takeSlot()
-	defer l.manager.releaseSlot()
 	at, size := chars(group)
 	err := cError()
 	return l.failed(C.klog_group_delete(l.c, at, size, &err), &err)

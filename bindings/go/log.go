@@ -18,9 +18,8 @@ type Log struct {
 	cleanup runtime.Cleanup
 	closed  atomic.Bool
 	// closing is read-locked between an append and its shared flush, after Manager.closing.
-	closing       sync.RWMutex
-	groupCommit   groupCommit
-	flushMessages *atomic.Pointer[flushMessages]
+	closing     sync.RWMutex
+	groupCommit groupCommit
 }
 
 // LogOptions configure Manager.Log.
@@ -85,7 +84,7 @@ func (m *Manager) Log(topic string, partition int32, opts *LogOptions) (*Log, er
 	if status := C.klog_log_open(m.c, at, size, C.int32_t(partition), &with, &c, &err); status != C.KLOG_OK {
 		return nil, l.failed(status, &err)
 	}
-	l.c, l.flushMessages = c, m.flushMessagesOf(topic)
+	l.c = c
 	m.handles.add(handle{uint64(c.id), func(id uint64) { C.klog_log_close(C.klog_log{id: C.uint64_t(id)}) }})
 	l.cleanup = guard(l, &m.handles, uint64(c.id))
 	return l, nil
@@ -198,7 +197,6 @@ func (l *Log) Roll() (int64, error) {
 // Delete deletes the log immediately. Its files are removed after file.delete.delay.ms.
 func (l *Log) Delete() error {
 	defer runtime.KeepAlive(l)
-	defer l.manager.flushMessages.Delete(l.id.Topic)
 	err := cError()
 	return l.failed(C.klog_log_delete(l.c, 0, &err), &err)
 }

@@ -69,13 +69,10 @@ type Manager struct {
 	// Counts the calls that may have truncated a log, so that cursors check their buffers.
 	truncations atomic.Uint64
 
-	// slots bounds the calls that may wait for a sync in the library, unless it is nil.
-	slots chan struct{}
 	// closing is read-locked between an append and its shared flush.
 	closing sync.RWMutex
 	// configVersion starts at 1, and rises after each call that may have changed a topic's configuration.
 	configVersion atomic.Uint64
-	flushMessages sync.Map // of *atomic.Pointer[flushMessages], by topic
 
 	manualClock bool
 	warnings    *warnings // nil if they are not logged
@@ -153,7 +150,6 @@ func Open(ctx context.Context, dirs []string, opts *Options) (*Manager, error) {
 	if status := C.klog_manager_open(&with, &m.c, &err); status != C.KLOG_OK {
 		return nil, newError(status, &err)
 	}
-	m.slots = newSlots(m)
 	m.warnings = startWarnings(m, opts.ReadOnly || opts.Consumer)
 	return m, nil
 }
@@ -353,8 +349,6 @@ func (m *Manager) SetConfig(changes Config) error {
 
 // Flush syncs every log to disk.
 func (m *Manager) Flush() error {
-	m.takeSlot()
-	defer m.releaseSlot()
 	err := cError()
 	return newError(C.klog_flush_all(m.c, 0, &err), &err)
 }

@@ -6,7 +6,6 @@ import "C"
 import (
 	"errors"
 	"runtime"
-	"slices"
 	"time"
 	"unsafe"
 )
@@ -60,10 +59,6 @@ func (m *Manager) AppendMany(items []AppendItem, opts *AppendOptions) error {
 		at := unsafe.Pointer(unsafe.SliceData(packed))
 		pinner.Pin(at)
 		c[i] = C.klog_packed_item{log: item.Log.c, packed: at, len: C.uint64_t(len(packed)), first_offset: -1, last_offset: -1}
-	}
-	if slices.ContainsFunc(items, func(item AppendItem) bool { return item.Log.maySync(opts.durability()) }) {
-		m.takeSlot()
-		defer m.releaseSlot()
 	}
 	with := opts.c()
 	err := cError()

@@ -81,8 +81,6 @@ func (w *WriteBatch) ExpectKey(table *Table, log *Log, key []byte, expected int6
 // The logs of all appends and conditions must be in one log directory, and so must __consumer_offsets if there is a
 // commit. A failed call stores nothing, except that after a storage error reopening the manager may complete the whole write.
 func (w *WriteBatch) Write() error {
-	w.manager.takeSlot()
-	defer w.manager.releaseSlot()
 	var item C.int64_t
 	failed := w.call(nil, func(err *C.klog_error) C.klog_status { return C.klog_write(w.c, &item, err) })
 	w.failed = int(item)
