@@ -26,10 +26,14 @@ final class GroupCommit {
             configChanges.incrementAndGet();
         }
 
-        /** Admits no more appends. Waits for the flushes of the admitted ones, which the library does not know as running calls. */
-        void close(Deadline deadline) {
+        /**
+         * Admits no more appends. Waits for the flushes of the admitted ones, which the library does not know as running calls. Returns
+         * false if some are left at the deadline.
+         */
+        boolean close(Deadline deadline) {
             isClosed = true;
             busy.forEach(log -> log.close(deadline));
+            return busy.isEmpty();
         }
     }
 

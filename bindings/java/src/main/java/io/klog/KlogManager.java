@@ -29,6 +29,8 @@ public final class KlogManager implements AutoCloseable {
     private final Set<Appender> appenders = ConcurrentHashMap.newKeySet();
     final Waits waits;
     final GroupCommit.OfManager groupCommits = new GroupCommit.OfManager();
+    /** Completes with the failure of the close, or with null. It exists only if a close has timed out before the library's began. */
+    private volatile CompletableFuture<KlogException> lateClose;
     /** Counts the calls that may have truncated a log, so that cursors check their buffers. */
     final AtomicLong truncations = new AtomicLong();
     /** Logs, cursors and event streams that are open. */
@@ -657,9 +659,15 @@ public final class KlogManager implements AutoCloseable {
 
     private boolean end(int flags, long timeoutMs) {
         Deadline deadline = Deadline.in(timeoutMs < 0 ? null : Duration.ofMillis(timeoutMs));
-        groupCommits.close(deadline);
+        if (lateClose == null && !groupCommits.close(deadline)) {
+            lateClose = closeAfterFlushes(flags);
+        }
         try {
-            Call.run((calls, frame) -> calls.managerClose(id, flags, deadline.leftMs(), frame.error()));
+            if (lateClose == null) {
+                Call.run((calls, frame) -> calls.managerClose(id, flags, deadline.leftMs(), frame.error()));
+            } else {
+                awaitLateClose(deadline);
+            }
         } catch (KlogException failure) {
             if (failure.status() == Status.TIMED_OUT) {
                 isEnding.set(true);
@@ -670,6 +678,32 @@ public final class KlogManager implements AutoCloseable {
         }
         release();
         return true;
+    }
+
+    /** Continues a close in the background. The library's close would fail the flushes of records that are already in the log. */
+    private CompletableFuture<KlogException> closeAfterFlushes(int flags) {
+        CompletableFuture<KlogException> closed = new CompletableFuture<>();
+        Thread closer = new Thread(() -> {
+            try {
+                groupCommits.close(Deadline.in(null));
+                Call.run((calls, frame) -> calls.managerClose(id, flags, -1, frame.error()));
+            } catch (KlogException failure) {
+                closed.complete(failure);
+            } finally {
+                closed.complete(null);
+            }
+        }, "klog-close");
+        closer.setDaemon(true);
+        closer.start();
+        return closed;
+    }
+
+    private void awaitLateClose(Deadline deadline) {
+        deadline.await(lateClose);
+        KlogException failure = lateClose.isDone() ? lateClose.join() : Failure.of(Status.TIMED_OUT.code());
+        if (failure != null) {
+            throw failure;
+        }
     }
 
     private void release() {

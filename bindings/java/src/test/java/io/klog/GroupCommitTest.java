@@ -12,6 +12,7 @@ import java.nio.ByteBuffer;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
@@ -108,7 +109,7 @@ class GroupCommitTest {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"share", "closeLog", "closeManager", "fail"})
+    @ValueSource(strings = {"share", "closeLog", "closeManager", "closeTimesOut", "fail"})
     @EnabledOnOs(OS.LINUX)
     void appendsWaitForAHeldSync(String scenario) throws Exception {
         String shim = dir.resolve("gated_syncs.so").toString();
@@ -144,6 +145,12 @@ class GroupCommitTest {
             }
             case "closeLog" -> releaseDuring(log::close, held, appends);
             case "closeManager" -> releaseDuring(manager::close, held, appends);
+            case "closeTimesOut" -> {
+                assertFalse(manager.close(Duration.ofMillis(10)));
+                release(held, appends);
+                assertTrue(manager.close(Duration.ofMinutes(1)));
+                KlogManager.open(dir.resolve("data")).close();
+            }
             default -> {
                 Files.createFile(dir.resolve("fail"));
                 Files.delete(held);
