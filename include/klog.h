@@ -3661,7 +3661,7 @@ klog_status klog_cursor_next(klog_cursor cursor,
 /**
  * Like klog_cursor_next, but writes a packed buffer of at most cap bytes. out->bytes is the size written. out->records
  * does not count the batch entries of KLOG_READ_BATCH_INFO. If the first record does not fit, returns
- * KLOG_ERR_BUFFER_TOO_SMALL and sets out->bytes_needed.
+ * KLOG_ERR_BUFFER_TOO_SMALL and sets out->bytes_needed. The contents of buf are unspecified beyond out->bytes.
  *
  * Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, with timeout_ms, C4 (may wait). buf and
  * out are required; err is nullable.

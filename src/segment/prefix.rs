@@ -4,7 +4,7 @@
 
 use super::index::{ClosedIndexes, GrowingIndexes, IndexView};
 use super::open::{Coverage, EntriesDue};
-use super::{BatchScan, IndexCapacity, Segment};
+use super::{BatchScan, IndexCapacity, Segment, is_unusable_index};
 use crate::error::Result;
 use crate::format::names::SegmentFileKind;
 use crate::format::offset_index::{self, OffsetEntry};
@@ -99,6 +99,42 @@ impl Segment {
         let last = times.last_chunk::<{ time_index::ENTRY_BYTES }>();
         let last = last.and_then(|stored| TimeEntry::decode(stored, 0, self.base_offset));
         Ok(last.map_or(self.base_offset, |entry| entry.offset.saturating_next()))
+    }
+
+    /// Whether an index file may have an entry for `offset` or a later one. Reads only the last entry of each file.
+    pub(crate) fn may_index_from(&self, offset: Offset) -> Result<bool> {
+        let base = self.base_offset;
+        let offsets = self.last_indexed::<{ offset_index::ENTRY_BYTES }>(
+            SegmentFileKind::OffsetIndex,
+            |stored| OffsetEntry::decode(stored, 0, base).map(|entry| entry.offset),
+        )?;
+        let times = self
+            .last_indexed::<{ time_index::ENTRY_BYTES }>(SegmentFileKind::TimeIndex, |stored| {
+                TimeEntry::decode(stored, 0, base).map(|entry| entry.offset)
+            })?;
+        Ok(offsets.max(times) >= Some(offset))
+    }
+
+    /// Returns the offset of the last entry in an index file, if it has one. Returns [`Offset::MAX`] if that entry is unreadable, or
+    /// hidden by preallocated zeros.
+    fn last_indexed<const N: usize>(
+        &self,
+        kind: SegmentFileKind,
+        offset_of: impl Fn(&[u8]) -> Option<Offset>,
+    ) -> Result<Option<Offset>> {
+        let file = match self.fs.open(&self.path(kind), OpenMode::Read) {
+            Err(e) if e.is_not_found() => return Ok(None),
+            file => file?,
+        };
+        let Some(position) = file.len()?.checked_sub(N as u64) else {
+            return Ok(None);
+        };
+        let mut stored = [0; N];
+        match file.read_at(&mut stored, position) {
+            Ok(_) if stored != [0; N] => Ok(offset_of(&stored)),
+            Err(e) if !is_unusable_index(&e) => Err(e),
+            _ => Ok(Some(Offset::MAX)),
+        }
     }
 
     /// Reads the entries of an index file until `is_wanted` rejects one, or until the zeros that a broker preallocates.

@@ -1,11 +1,12 @@
 //! Recovery skips the flushed part of a large segment, and leaves the active indexes unsynced. After any crash, it must still arrive at
 //! the state that a scan of every batch finds.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use klog::config::ConfigSet;
 use klog::format::builder::BatchOptions;
-use klog::io::{ManualClock, SimFs};
+use klog::io::{FileSystem, ManualClock, OpenMode, SimFs, read_file};
 use klog::log::{AppendOptions, Log, TimeTarget};
 use klog::manager::{Manager, ManagerOptions, MissingDir};
 use klog::types::{Offset, ProducerId, TimestampMs};
@@ -121,4 +122,62 @@ fn skipping_flushed_batches_gives_the_state_of_a_full_scan() {
         }
     }
     assert!(skips >= 2, "only {skips} recoveries have skipped batches");
+}
+
+/// Returns the content of a file after each of several power cuts.
+fn after_power_cuts(fs: &SimFs, name: &str) -> Vec<Option<Vec<u8>>> {
+    let path = Path::new("/data/t-0").join(name);
+    let read = |seed| read_file(&fs.after_power_cut(seed), &path).unwrap();
+    (0..12).map(read).collect()
+}
+
+#[test]
+fn a_checkpoint_makes_the_transaction_index_of_a_large_segment_durable() {
+    let fs = SimFs::new();
+    let manager = open(&fs, Scan::Default);
+    let log = t0(&manager);
+    log.flush().unwrap();
+    step("T 9/0 0+2").append(&log).unwrap();
+    // This marker leaves no trace in a producer snapshot, so only the file shows that recovery must read the transaction.
+    step("A 9/0 -1").append(&log).unwrap();
+    let mut random = Random::new(1);
+    (0..23).for_each(|_| produce(&log, &mut random));
+    log.flush().unwrap();
+    // The checkpoint files are in another directory, so their syncs do not cover this one.
+    manager.checkpoint().unwrap();
+    let found = after_power_cuts(&fs, "00000000000000000000.txnindex");
+    assert!(found.iter().all(Option::is_some));
+}
+
+#[test]
+fn power_loss_does_not_restore_the_index_entries_of_records_that_recovery_found_lost() {
+    let fs = SimFs::new();
+    let manager = open(&fs, Scan::Default);
+    let log = t0(&manager);
+    let mut random = Random::new(1);
+    produce(&log, &mut random);
+    log.flush().unwrap();
+    manager.checkpoint().unwrap();
+    produce(&log, &mut random);
+    let size_of_two = log.size_bytes();
+    (0..3).for_each(|_| produce(&log, &mut random));
+    // The roll writes the indexes. Then only they, and the first two batches, reach the disk.
+    log.roll().unwrap();
+    let crashed = fs.after_kill();
+    for (path, _) in crashed.files_below(Path::new("/data/t-0")) {
+        if path.to_string_lossy().contains("00000000000000000005") {
+            crashed.remove_file(&path).unwrap();
+        }
+    }
+    let segment = Path::new("/data/t-0/00000000000000000000.log");
+    let segment = crashed.open(segment, OpenMode::ReadWrite).unwrap();
+    segment.set_len(size_of_two).unwrap();
+    crashed.sync_all();
+
+    let recovered = open(&crashed, Scan::Default);
+    assert_eq!(t0(&recovered).end_offset(), Offset(2));
+    for (extension, one_entry) in [("index", 8), ("timeindex", 12)] {
+        let found = after_power_cuts(&crashed, &format!("00000000000000000000.{extension}"));
+        assert!(found.iter().flatten().all(|index| index.len() == one_entry));
+    }
 }

@@ -290,6 +290,10 @@ impl Flusher {
             return Ok(());
         };
         summary.segment.sync_index_files()?;
+        // Recovery skips no batches of a segment with a transaction index, so that file must not vanish.
+        if summary.segment.has_txn_index()? {
+            self.local.sync_dir()?;
+        }
         if let Some(path) = &summary.snapshot {
             sync_if_exists(self.local.fs(), path)?;
         }

@@ -48,15 +48,18 @@ pub(super) struct Recovered {
     needs_sync: bool,
 }
 
-/// As [`finish_recovered`], for the active segment after a crash. Its offset and time indexes stay unsynced until the roll or the
-/// shutdown, as they do between appends: another crash would cause this segment to be recovered again.
-fn finish_active(writer: &mut SegmentWriter, needs_sync: bool) -> Result<()> {
+/// Writes the result of recovery to the files of the active segment. Its offset and time indexes normally stay unsynced until the roll or
+/// the shutdown, as they do between appends.
+fn finish_active(writer: &mut SegmentWriter) -> Result<()> {
+    let segment = Arc::clone(writer.segment());
+    let indexed_lost_records = segment.may_index_from(segment.read_next_offset()?)?;
     writer.finish()?;
     writer.mark_indexes_unsynced();
-    if needs_sync {
-        writer.segment().file().sync()?;
+    // New records take the offsets of lost ones. If power loss restored the old entries, a later recovery could trust them.
+    if indexed_lost_records {
+        segment.sync_index_files()?;
     }
-    writer.segment().sync_index_file(SegmentFileKind::TxnIndex)
+    Ok(())
 }
 
 impl Loader<'_> {
@@ -298,7 +301,7 @@ impl Loader<'_> {
             } = self.recover_segment(segment, limit, "not known to be flushed", scan)?;
             // Only the last segment can be inherited. It has lost no data, so it is finished without the sync of `finish_recovered`.
             if self.files == LoadedFiles::Inherited {
-                writer.finish()?;
+                finish_active(&mut writer)?;
                 return Ok(Some(writer));
             }
             // Zeros after the last batch of the log are unused space.
@@ -318,7 +321,13 @@ impl Loader<'_> {
                 self.fs.sync_dir(self.dir)?;
             }
             if self.segments.last().map(|last| last.base_offset()) == Some(base) {
-                finish_active(&mut writer, needs_sync)?;
+                finish_active(&mut writer)?;
+                if needs_sync {
+                    writer.segment().file().sync()?;
+                }
+                writer
+                    .segment()
+                    .sync_index_file(SegmentFileKind::TxnIndex)?;
                 active = Some(writer);
             } else {
                 finish_recovered(&mut writer)?;

@@ -134,7 +134,8 @@ impl Loader<'_> {
     }
 }
 
-/// Whether the producer snapshot at `end` shows that no transaction was aborted in the part of `segment` before it.
+/// Whether neither the producer snapshot at `end` nor the files of `segment` show a transaction. If an aborted one is missed nevertheless,
+/// for example because its producer has expired, the audit of the first committed read finds it (`src/log/read/txn_audit.rs`).
 fn needs_no_txn_index(segment: &Segment, end: Offset, producers: &ProducerLog) -> Result<bool> {
     if producers.is_snapshot_empty(end)? {
         return Ok(true);

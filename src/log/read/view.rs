@@ -91,7 +91,7 @@ impl View {
         self.first_offset
     }
 
-    /// The offset to read next, after the last whole batch.
+    /// The offset to read next, after the last whole batch. In an unchecked view it may also be after an offset gap that follows.
     #[must_use]
     pub fn next_offset(&self) -> Offset {
         self.next_offset

@@ -200,7 +200,9 @@ fn recovery_syncs_the_log_its_directory_and_a_snapshot_with_producers() {
             }
             manager.flush_all().unwrap();
             manager.checkpoint().unwrap();
-            logs.iter().for_each(|log| append_one(log, 3));
+            for log in &logs {
+                append_one(log, 3);
+            }
             let killed = disk.after_kill();
             let (done, manager) = killed.count(|| killed.open());
             assert_eq!(offsets(&t0(&manager), 0), [0, 1, 2, 3]);
