@@ -34,8 +34,8 @@ def java_calls(data: Path, records: int) -> Iterator[Round]:
     return rounds_of(*JAVA, "-Xmx2g", f"-Djava.io.tmpdir={data}", "Calls", data, records)
 
 
-def first_call(data: Path) -> Iterator[Round]:
-    return rounds_of(BUILT / "jdk22/bin/java", "-cp", f"{BUILT}/first-call:{BUILT}/klog.jar", "FirstCall", data)
+def on_java22(data: Path, program: str) -> Iterator[Round]:
+    return rounds_of(BUILT / "jdk22/bin/java", "-cp", f"{BUILT}/java22:{BUILT}/klog.jar", program, data)
 
 
 def all_parts(records: int) -> dict[str, Part]:
@@ -92,7 +92,11 @@ def all_parts(records: int) -> dict[str, Part]:
                 "Java next(wait), median delay / a semaphore and a cursor": 0.85,
             },
         ),
-        "first-call": Part(["jar", "first_call"], [first_call], {"Java first call, CPU ms / JNI": 1 / 1.2}),
+        "java22": Part(
+            ["jar", "java22"],
+            [partial(on_java22, program="FirstCall"), partial(on_java22, program="SyncedAppends")],
+            {"Java first call, CPU ms / JNI": 1 / 1.2},
+        ),
         "indexes": Part(
             with_kafka,
             [
