@@ -40,7 +40,7 @@
 // Log.Wait waits for an offset. Waiting goroutines hold no threads: one goroutine per manager, started by the first
 // wait, serves them all. Ticket.Wait appends the pending records itself, unless another caller is doing so.
 //
-// Concurrent synced appends and flushes of a Log share a sync. Beyond the first 16, they wait for it without a thread.
+// Concurrent synced appends and flushes of a Log share a sync, and wait for it without a thread each.
 //
 // # Closing
 //

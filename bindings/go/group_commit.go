@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 )
 
-// maxDirectSyncs is how many concurrent callers of a Log sync in the library. Its group commit waits for that many threads,
-// and is then as fast as the one here.
-const maxDirectSyncs = 16
+// maxDirectSyncs is how many concurrent callers of a Log sync in the library. Each keeps one of Go's processors for a while. So
+// with more, the other goroutines would often not run in time to join a sync.
+const maxDirectSyncs = 1
 
 // groupCommit lets further callers share a flush while they wait in Go.
 //
@@ -59,26 +59,22 @@ func (l *Log) append(opts *AppendOptions, result *AppendResult, call appendCall)
 	return err
 }
 
-// appendSynced shares a flush if the log has many callers.
+// appendSynced shares a flush unless the caller is the log's only one.
 func (l *Log) appendSynced(result *AppendResult, call appendCall) error {
 	g := &l.groupCommit
 	defer g.callers.Add(-1)
 	if g.callers.Add(1) <= maxDirectSyncs {
 		return l.appendDirectly(result, call)
 	}
-	if !l.isPrepared() {
+	if version := l.manager.configVersion.Load(); g.preparedAt.Load() < version {
 		g.preparing.Lock()
-		if !l.isPrepared() {
+		if g.preparedAt.Load() < version {
 			defer g.preparing.Unlock()
 			return l.appendDirectly(result, call)
 		}
 		g.preparing.Unlock()
 	}
 	return l.appendAndFlush(result, call)
-}
-
-func (l *Log) isPrepared() bool {
-	return l.groupCommit.preparedAt.Load() == l.manager.configVersion.Load()
 }
 
 // appendDirectly leaves the sync to the library.
