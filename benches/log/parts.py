@@ -35,7 +35,8 @@ def java_calls(data: Path, records: int) -> Iterator[Round]:
 
 
 def on_java22(data: Path, program: str) -> Iterator[Round]:
-    return rounds_of(BUILT / "jdk22/bin/java", "-cp", f"{BUILT}/java22:{BUILT}/klog.jar", program, data)
+    java = BUILT / "jdk22/bin/java", "--enable-native-access=ALL-UNNAMED"
+    return rounds_of(*java, "-cp", f"{BUILT}/java22:{BUILT}/klog.jar", program, data)
 
 
 def all_parts(records: int) -> dict[str, Part]:

@@ -15,10 +15,12 @@ Round = tuple[str, float, float]
 
 
 def rounds_of(*command: object) -> Iterator[Round]:
-    """Runs a program that prints a line "ROW|KLOG|OTHER" for each round."""
+    """Runs a program that prints a line "ROW|KLOG|OTHER" for each round, and perhaps remarks that start with #."""
     done = subprocess.run([str(word) for word in command], stdout=subprocess.PIPE, text=True)
     if done.returncode:
         raise SystemExit(f"{command[0]} failed with status {done.returncode}")
     for line in done.stdout.splitlines():
+        if line.startswith("#"):
+            continue
         row, klog, other = line.split("|")
         yield row, float(klog), float(other)
