@@ -339,16 +339,17 @@ impl<'b> PackedWriter<'b> {
     ) -> bool {
         let place = self.buffer.get_mut(self.at..).unwrap_or_default();
         let Some(bytes) = write_small(place, parts, source, facts) else {
-            return self.push_any_parts(*parts, source, facts);
+            return self.push_apart(&parts.of(source, &facts));
         };
         self.at += bytes;
         self.entries += 1;
         true
     }
 
+    /// [`Self::push`] as a call, so that it takes no registers from the fast path.
     #[inline(never)]
-    fn push_any_parts(&mut self, parts: RecordParts, source: &[u8], facts: BatchFacts) -> bool {
-        self.push(&parts.of(source, &facts))
+    fn push_apart(&mut self, record: &Record<'_>) -> bool {
+        self.push(record)
     }
 
     /// Apart, so that the loops over headers take no registers from records that have none.
@@ -444,7 +445,7 @@ fn write_small(
     source: &[u8],
     facts: BatchFacts,
 ) -> Option<usize> {
-    const KEY_BYTES: usize = 64;
+    const KEY_BYTES: usize = 48;
     const VALUE_BYTES: usize = 128;
     const PLACE_BYTES: usize = ENTRY_HEAD_BYTES + KEY_BYTES + VALUE_BYTES + ALIGNMENT;
     let key_len = parts.key.len as usize;

@@ -512,7 +512,8 @@ impl Segment {
         let headers_bytes = if u64::from(first.size_bytes) > interval {
             0
         } else {
-            interval.min(upto - position)
+            // The check of the last batch also looks at the start of the next.
+            interval.min(upto - position) + u64::from(first.size_bytes)
         };
         let mut scan = BatchScan::headers(Arc::clone(&self.file), position..extent.bytes)
             .expecting(headers_bytes + HEADER_BYTES as u64);
