@@ -92,11 +92,14 @@ func compareCalls(records, perBatch, valueBytes, gets int) {
 			panic("records are missing")
 		}
 	})
-	randomGets := compareReads("random Get", gets, func(side reader) {
+	getAtRandom := func(side reader) {
 		for n := range gets {
 			sink += len(side.get(n * scatter % records))
 		}
-	})
+	}
+	// Otherwise the first side alone would pay for the page faults of a heap that grows for the results.
+	getAtRandom(pebble)
+	randomGets := compareReads("random Get", gets, getAtRandom)
 	compareReads("next Get", gets, func(side reader) {
 		for n := range gets {
 			sink += len(side.get(n % records))
