@@ -27,7 +27,7 @@ static void send_from(klog_log log, int64_t from, int to) {
     klog_view_info info = KLOG_INIT(klog_view_info);
     klog_view view;
     options.max_bytes = 16 * 1024; /* what a socket takes at once */
-    options.flags = KLOG_READ_UNCHECKED; /* reads only the ends, since the receiver validates the batches */
+    options.flags = KLOG_READ_UNCHECKED; /* reads only the ends, since the receiver validates, and asks for its next offset */
     must(klog_view_open(log, from, &options, &view, &info, &err) == KLOG_OK, "view");
     for (off_t at = (off_t)info.position, end = at + (off_t)info.len; at < end;) {
 #ifdef __APPLE__

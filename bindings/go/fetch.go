@@ -5,7 +5,9 @@ import "C"
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"iter"
 	"os"
@@ -30,6 +32,8 @@ type Fetch struct {
 	position int64
 
 	firstOffset, nextOffset, segmentBaseOffset int64
+	// The options Unchecked and Slice.
+	isUnchecked, isSlice bool
 
 	cleanup runtime.Cleanup
 	closed  atomic.Bool
@@ -95,6 +99,9 @@ func (l *Log) fetch(from int64, opts *ReadOptions) (*Fetch, error) {
 		log: l, c: c, fd: int(info.fd), position: int64(info.position),
 		firstOffset: int64(info.first_offset), nextOffset: int64(info.next_offset),
 		segmentBaseOffset: int64(info.segment_base_offset), lent: new(atomic.Bool),
+	}
+	if opts != nil {
+		f.isUnchecked, f.isSlice = opts.Unchecked, opts.Slice
 	}
 	if info.len > 0 {
 		size := int(info.len)
@@ -191,8 +198,46 @@ func (f *Fetch) Records() iter.Seq2[Record, error] {
 			return
 		}
 		defer f.unuse()
-		Decode(f.data, nil)(yield)
+		end, isCorrupt := len(f.data), false
+		if f.isUnchecked {
+			end, isCorrupt = f.checkHeaders()
+		}
+		for record, err := range Decode(f.data[:end], nil) {
+			if !yield(record, err) {
+				return
+			}
+		}
+		if isCorrupt {
+			failed := statusError(C.KLOG_ERR_CORRUPT_MESSAGE).(*Error)
+			failed.Msg = fmt.Sprintf("segment %d has a corrupt batch length or offset near position %d; a Cursor can resume after it",
+				f.segmentBaseOffset, f.position+int64(end))
+			yield(Record{}, f.log.named(failed))
+		}
 	}
+}
+
+// checkHeaders checks what no checksum covers: the length and the base offset of each batch. It returns the size of the batches
+// that pass, and whether corruption follows them.
+func (f *Fetch) checkHeaders() (end int, isCorrupt bool) {
+	const offsetBytes = 8
+	for end < len(f.data) {
+		rest := f.data[end:]
+		batch, later := NextBatch(rest)
+		if batch == nil {
+			// A slice may end inside the batch at NextOffset, or inside its first one.
+			isLast := end == 0 || len(rest) < offsetBytes || int64(binary.BigEndian.Uint64(rest)) >= f.nextOffset
+			return end, !f.isSlice || !isLast
+		}
+		following := f.nextOffset
+		if len(later) >= offsetBytes {
+			following = min(following, int64(binary.BigEndian.Uint64(later)))
+		}
+		if batch.LastOffset() >= following {
+			return end, true
+		}
+		end += len(batch)
+	}
+	return end, false
 }
 
 // WriteTo writes the batches. For a *net.TCPConn, *net.UnixConn or *os.File it uses sendfile.

@@ -34,3 +34,42 @@ func TestOnlyAnUncheckedFetchContainsACorruptHeader(t *testing.T) {
 	expectError(t, errorOf(log.ReadRaw(ctx, 0, make([]byte, 1000), opts)), klog.ErrInvalidArgument)
 	expectError(t, errorOf(log.Cursor(0, opts)), klog.ErrInvalidArgument)
 }
+
+func TestRecordsOfAnUncheckedFetchReportWhatNoChecksumCovers(t *testing.T) {
+	const batches, corrupt, offsetAt, lengthAt = 200, 100, 5, 9
+	for _, position := range []int{offsetAt, lengthAt} {
+		log, _ := withCorruptBatch(t, batches, corrupt, position)
+		for _, slice := range []bool{false, true} {
+			fetch := must[*klog.Fetch](t)(log.Fetch(ctx, 0, &klog.ReadOptions{Unchecked: true, Slice: slice, MaxBytes: 12345}))
+			var next int64
+			var failure error
+			for record, err := range fetch.Records() {
+				if failure = err; err == nil {
+					expectEqual(t, record.Offset, next)
+					next++
+				}
+			}
+			expectEqual(t, next, corrupt)
+			expectError(t, failure, klog.ErrCorruptMessage)
+			fetch.Close()
+		}
+	}
+}
+
+func TestRecordsOfAnIntactUncheckedFetchReachItsNextOffset(t *testing.T) {
+	log := logOf(t, opened(t, nil), klog.Config{"index.interval.bytes": "100"})
+	for range 10 {
+		must[klog.AppendResult](t)(log.Append([]klog.Record{record("k", "v"), record("k", "v")}, nil))
+	}
+	for maxBytes := 1; maxBytes < 900; maxBytes++ {
+		opts := &klog.ReadOptions{Unchecked: true, Slice: maxBytes%3 > 0, NoMinOne: maxBytes%2 == 0, MaxBytes: uint64(maxBytes)}
+		fetch := must[*klog.Fetch](t)(log.Fetch(ctx, 1, opts))
+		next := int64(1)
+		for record, err := range fetch.Records() {
+			expectError(t, err, nil)
+			next = record.Offset + 1
+		}
+		expectEqual(t, next, fetch.NextOffset())
+		fetch.Close()
+	}
+}

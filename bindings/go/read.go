@@ -51,8 +51,9 @@ type ReadOptions struct {
 	// context limits it.
 	MaxWait time.Duration
 	// Unchecked makes Fetch read only the batch headers at both ends, as Kafka does, so that any size costs the same. The
-	// Fetch may then contain a corrupt range, before which it would otherwise end. Set it only if the reader verifies
-	// checksums, as a Kafka consumer, Log.AppendRaw and Fetch.Records do. Other reads return ErrInvalidArgument.
+	// Fetch may then contain a corrupt range, before which it would otherwise end. Fetch.Records reports that. Any other reader
+	// must verify checksums and continue after its last valid batch, not at NextOffset, as a Kafka consumer or follower does.
+	// Other reads return ErrInvalidArgument.
 	Unchecked bool
 }
 

@@ -54,7 +54,7 @@ func catchUp(follower, leader replica, epoch int32) {
 	for {
 		own := must(follower.Info())
 		from := max(own.LogEndOffset, own.LogStartOffset)
-		// Unchecked is right if the reader verifies checksums, as AppendRaw does.
+		// Unchecked is right here: AppendRaw validates the batches, and each fetch starts at the follower's own log end.
 		fetch := must(leader.Fetch(ctx, from, &klog.ReadOptions{LeaderEpoch: &epoch, MaxBytes: 1 << 20, Unchecked: true}))
 		options := klog.AppendOptions{Origin: klog.Replication, LeaderEpoch: &epoch, Durability: klog.Fsync}
 		appended := must(follower.AppendRaw(fetch.Bytes(), &options))

@@ -112,7 +112,8 @@ public final class ReadOptions {
 
     /**
      * Makes a view read only the batch headers at its two ends, as Kafka does for a fetch. Its cost is then the same for any size. The
-     * view may contain a corrupt range, so use this only if its reader validates the batches. Only {@link KlogLog#view} accepts it.
+     * view may contain a corrupt range, so its reader must validate the batches, and continue after its last valid one instead of at
+     * the view's next offset, as a Kafka consumer does. Only {@link KlogLog#view} accepts it.
      *
      * @param on true to enable
      * @return this
