@@ -129,7 +129,8 @@ fn no_position_is_ahead_of_the_records_in_another_log() {
         );
         let fs = watched(&disk, move |operation| {
             if operation == FileOperation::Sync {
-                pay(&owner);
+                // In another thread, because the backup may hold the locks of its own copy.
+                std::thread::scope(|scope| scope.spawn(|| pay(&owner)).join()).unwrap();
             }
         });
         back_up(fs, &["/a", "/b"]);
