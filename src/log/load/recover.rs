@@ -7,8 +7,9 @@
 //! *Helper threads* may scan later segments in advance (`ahead.rs`). The scan of the active segment may skip its *synced part*, which
 //! ends at a producer snapshot at or below the recovery point (`synced.rs`).
 //!
-//! Recovery normally syncs each segment that it scans, and the indexes of all but the active one. It skips the syncs if the log ends exactly where an earlier sync is known to have
-//! reached. The log's files are then *inherited*: used as the previous process has left them.
+//! Recovery normally syncs each segment that it scans, and the indexes of all but the active one. It skips the syncs if the log ends
+//! exactly where an earlier sync is known to have reached. The log's files are then *inherited*: used as the previous process has left
+//! them.
 
 use std::sync::Arc;
 
