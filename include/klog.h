@@ -1527,7 +1527,8 @@ klog_status klog_read(klog_log log,
 
 /**
  * klog_view_open: read only the batch headers at both ends of the view, as Kafka does for a fetch. The cost is then the
- * same for any size. The view may contain a corrupt range, so use this only if its reader validates the batches.
+ * same for any size. The view may contain a corrupt range, so its reader must validate the batches, and continue
+ * after its last valid one instead of at next_offset.
  */
 #define KLOG_READ_UNCHECKED 32
 

@@ -155,7 +155,8 @@ pub const KLOG_READ_BATCH_INFO: u32 = 8;
 /// one KLOG_ERR_UNKNOWN_LEADER_EPOCH.
 pub const KLOG_READ_HAS_EPOCH: u32 = 16;
 /// klog_view_open: read only the batch headers at both ends of the view, as Kafka does for a fetch. The cost is then the
-/// same for any size. The view may contain a corrupt range, so use this only if its reader validates the batches.
+/// same for any size. The view may contain a corrupt range, so its reader must validate the batches, and continue
+/// after its last valid one instead of at next_offset.
 pub const KLOG_READ_UNCHECKED: u32 = 32;
 
 /// As the offset of a cursor, klog_read, klog_view_open or klog_aborted_txns: the log start offset.

@@ -59,7 +59,8 @@ impl Log {
     }
 
     /// As [`Self::view`], but reads only the batch headers at both ends, as Kafka does for a fetch. The cost is then the same for any
-    /// size. The view may contain a corrupt range, so its reader must validate the batches.
+    /// size. The view may contain a corrupt range, so its reader must validate the batches, and continue after its last valid one
+    /// instead of at [`View::next_offset`].
     pub fn view_unchecked(&self, start: Offset, options: &ReadOptions) -> Result<View> {
         self.view_checking(start, options, HeaderCheck::Ends)
     }
