@@ -32,7 +32,7 @@ type Fetch struct {
 	position int64
 
 	firstOffset, nextOffset, segmentBaseOffset int64
-	// The options Unchecked and Slice.
+	// Whether it is from FetchUnchecked, and whether ReadOptions.Slice was set.
 	isUnchecked, isSlice bool
 
 	cleanup runtime.Cleanup
@@ -47,15 +47,27 @@ type Fetch struct {
 // the log end it returns an empty Fetch. With ReadOptions.Follow it waits for MinBytes instead, until ctx is done.
 // from may be FromEarliest; the first batch can still hold records below the log start offset.
 //
-// It reads every batch header, to end before a corrupt one. ReadOptions.Unchecked saves that time.
+// It reads every batch header, to end before a corrupt one. FetchUnchecked saves that time.
 func (l *Log) Fetch(ctx context.Context, from int64, opts *ReadOptions) (*Fetch, error) {
+	return l.fetchWaiting(ctx, from, opts, 0)
+}
+
+// FetchUnchecked is like Fetch, but reads only the batch headers at both ends, as Kafka does, so that any size costs the
+// same. The result may contain a corrupt range, which Fetch.Records reports. Any other reader must verify checksums and
+// continue after its last valid batch, not at NextOffset, as a Kafka consumer or follower does.
+func (l *Log) FetchUnchecked(ctx context.Context, from int64, opts *ReadOptions) (*Fetch, error) {
+	return l.fetchWaiting(ctx, from, opts, C.KLOG_READ_UNCHECKED)
+}
+
+// fetchWaiting adds flags to those of opts.
+func (l *Log) fetchWaiting(ctx context.Context, from int64, opts *ReadOptions, flags C.uint32_t) (*Fetch, error) {
 	if ctx.Err() != nil {
 		return nil, l.named(cancelled(ctx))
 	}
 	// The end of the readable data after the latest wait.
 	end := from
 	for waited := false; ; waited = true {
-		f, err := l.fetch(from, opts)
+		f, err := l.fetch(from, opts, flags)
 		if err != nil || opts == nil || !opts.Follow {
 			return f, err
 		}
@@ -86,9 +98,10 @@ func (l *Log) Fetch(ctx context.Context, from int64, opts *ReadOptions) (*Fetch,
 	}
 }
 
-func (l *Log) fetch(from int64, opts *ReadOptions) (*Fetch, error) {
+func (l *Log) fetch(from int64, opts *ReadOptions, flags C.uint32_t) (*Fetch, error) {
 	defer runtime.KeepAlive(l)
 	with := opts.c()
+	with.flags |= flags
 	info := C.klog_view_info{struct_size: C.sizeof_klog_view_info}
 	err := cError()
 	var c C.klog_view
@@ -99,9 +112,7 @@ func (l *Log) fetch(from int64, opts *ReadOptions) (*Fetch, error) {
 		log: l, c: c, fd: int(info.fd), position: int64(info.position),
 		firstOffset: int64(info.first_offset), nextOffset: int64(info.next_offset),
 		segmentBaseOffset: int64(info.segment_base_offset), lent: new(atomic.Bool),
-	}
-	if opts != nil {
-		f.isUnchecked, f.isSlice = opts.Unchecked, opts.Slice
+		isUnchecked: flags&C.KLOG_READ_UNCHECKED != 0, isSlice: opts != nil && opts.Slice,
 	}
 	if info.len > 0 {
 		size := int(info.len)

@@ -14,8 +14,7 @@ func TestOnlyAnUncheckedFetchContainsACorruptHeader(t *testing.T) {
 	expectEqual(t, checked.Len(), corrupt*batchBytes)
 	expectEqual(t, checked.NextOffset(), corrupt)
 
-	opts := &klog.ReadOptions{Unchecked: true}
-	unchecked := must[*klog.Fetch](t)(log.Fetch(ctx, 0, opts))
+	unchecked := must[*klog.Fetch](t)(log.FetchUnchecked(ctx, 0, nil))
 	defer unchecked.Close()
 	expectEqual(t, unchecked.Len(), batches*batchBytes)
 	expectEqual(t, unchecked.NextOffset(), batches)
@@ -30,9 +29,6 @@ func TestOnlyAnUncheckedFetchContainsACorruptHeader(t *testing.T) {
 	expectError(t, failure, klog.ErrCorruptMessage)
 	_, err := created(t, nil).AppendRaw(unchecked.Bytes(), &klog.AppendOptions{Origin: klog.Replication})
 	expectError(t, err, klog.ErrCorruptMessage)
-
-	expectError(t, errorOf(log.ReadRaw(ctx, 0, make([]byte, 1000), opts)), klog.ErrInvalidArgument)
-	expectError(t, errorOf(log.Cursor(0, opts)), klog.ErrInvalidArgument)
 }
 
 func TestRecordsOfAnUncheckedFetchReportWhatNoChecksumCovers(t *testing.T) {
@@ -40,7 +36,7 @@ func TestRecordsOfAnUncheckedFetchReportWhatNoChecksumCovers(t *testing.T) {
 	for _, position := range []int{offsetAt, lengthAt} {
 		log, _ := withCorruptBatch(t, batches, corrupt, position)
 		for _, slice := range []bool{false, true} {
-			fetch := must[*klog.Fetch](t)(log.Fetch(ctx, 0, &klog.ReadOptions{Unchecked: true, Slice: slice, MaxBytes: 12345}))
+			fetch := must[*klog.Fetch](t)(log.FetchUnchecked(ctx, 0, &klog.ReadOptions{Slice: slice, MaxBytes: 12345}))
 			var next int64
 			var failure error
 			for record, err := range fetch.Records() {
@@ -62,8 +58,8 @@ func TestRecordsOfAnIntactUncheckedFetchReachItsNextOffset(t *testing.T) {
 		must[klog.AppendResult](t)(log.Append([]klog.Record{record("k", "v"), record("k", "v")}, nil))
 	}
 	for maxBytes := 1; maxBytes < 900; maxBytes++ {
-		opts := &klog.ReadOptions{Unchecked: true, Slice: maxBytes%3 > 0, NoMinOne: maxBytes%2 == 0, MaxBytes: uint64(maxBytes)}
-		fetch := must[*klog.Fetch](t)(log.Fetch(ctx, 1, opts))
+		opts := &klog.ReadOptions{Slice: maxBytes%3 > 0, NoMinOne: maxBytes%2 == 0, MaxBytes: uint64(maxBytes)}
+		fetch := must[*klog.Fetch](t)(log.FetchUnchecked(ctx, 1, opts))
 		next := int64(1)
 		for record, err := range fetch.Records() {
 			expectError(t, err, nil)

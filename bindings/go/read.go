@@ -50,11 +50,6 @@ type ReadOptions struct {
 	// MaxWait limits the wait for MinBytes. With no data by then, the read returns ErrTimedOut. By default only the
 	// context limits it.
 	MaxWait time.Duration
-	// Unchecked makes Fetch read only the batch headers at both ends, as Kafka does, so that any size costs the same. The
-	// Fetch may then contain a corrupt range, before which it would otherwise end. Fetch.Records reports that. Any other reader
-	// must verify checksums and continue after its last valid batch, not at NextOffset, as a Kafka consumer or follower does.
-	// Other reads return ErrInvalidArgument.
-	Unchecked bool
 }
 
 // waitKind selects the offset at which the isolation ends a read.
@@ -119,9 +114,6 @@ func (o *ReadOptions) c() C.klog_read_options {
 	}
 	if o.BatchInfo {
 		c.flags |= C.KLOG_READ_BATCH_INFO
-	}
-	if o.Unchecked {
-		c.flags |= C.KLOG_READ_UNCHECKED
 	}
 	if o.Control {
 		c.flags |= C.KLOG_READ_CONTROL

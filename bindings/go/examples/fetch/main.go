@@ -88,8 +88,8 @@ func fetchBatches(ctx context.Context, log *klog.Log) error {
 	}
 	var batches, bytes int64
 	for offset, more := info.LogStartOffset, true; more && offset < info.LogEndOffset; {
-		// Fetch needs no buffer. A broker would send the batches with fetched.WriteTo(connection), and set
-		// ReadOptions.Unchecked, because its consumers verify checksums. This loop verifies none, so it keeps the check.
+		// Fetch needs no buffer. A broker would send the batches with fetched.WriteTo(connection), and call
+		// FetchUnchecked, because its consumers verify checksums. This loop verifies none, so it keeps the check.
 		fetched, err := log.Fetch(ctx, offset, nil)
 		if err != nil {
 			return err

@@ -55,7 +55,7 @@ func catchUp(follower, leader replica, epoch int32) {
 		own := must(follower.Info())
 		from := max(own.LogEndOffset, own.LogStartOffset)
 		// Unchecked is right here: AppendRaw validates the batches, and each fetch starts at the follower's own log end.
-		fetch := must(leader.Fetch(ctx, from, &klog.ReadOptions{LeaderEpoch: &epoch, MaxBytes: 1 << 20, Unchecked: true}))
+		fetch := must(leader.FetchUnchecked(ctx, from, &klog.ReadOptions{LeaderEpoch: &epoch, MaxBytes: 1 << 20}))
 		options := klog.AppendOptions{Origin: klog.Replication, LeaderEpoch: &epoch, Durability: klog.Fsync}
 		appended := must(follower.AppendRaw(fetch.Bytes(), &options))
 		check(fetch.Close())
