@@ -25,7 +25,9 @@ use super::producer_changes::{self, Changes, Outcome};
 use super::{RollInput, RollStep, Witness, WriterGuard, should_roll};
 use crate::config::LogConfig;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::batch::{self, BatchHeader};
+use crate::format::batch::{self, Batch, BatchHeader};
+use crate::format::codec::Decompressor;
+use crate::format::legacy;
 use crate::io::Rank;
 use crate::log::append_options::{
     AppendOptions, AppendResult, Blocking, LeaderEpochRule, WriteDurability,
@@ -165,6 +167,9 @@ impl WriterGuard<'_> {
                     for header in &kept {
                         ensure_leader_epoch(header, epoch)?;
                     }
+                }
+                if let Some((range, header)) = batches.first() {
+                    check_follower_start(&bytes[range.clone()], header, end)?;
                 }
                 check_follower_batches(&kept, end)?;
                 Stamped {
@@ -521,24 +526,25 @@ pub(crate) fn check_expected_end(
     Err(local.error(ErrorKind::LogEndMismatch, text).at_offset(end))
 }
 
-/// Checks a follower's offsets and epochs against the log (tests/spec/state.md 2.6, 7.3, tests/spec/log.md 3.10).
-fn check_follower_batches(headers: &[BatchHeader], end: Offset) -> Result<()> {
-    let Some(first) = headers.first() else {
-        return Ok(());
-    };
-    // With magic 0 or 1, the header has only the last offset. The first offset is inside the compressed data.
-    let offset = if first.is_v2() {
-        first.base_offset
+/// Fails with UNEXPECTED_APPEND_OFFSET if a follower's first batch is below the log end offset (tests/spec/state.md 2.6).
+fn check_follower_start(bytes: &[u8], header: &BatchHeader, end: Offset) -> Result<()> {
+    // With magic 0 or 1, the header has only the last offset, and Kafka compares that.
+    let compared = if header.is_v2() {
+        header.base_offset
     } else {
-        first.last_offset
+        header.last_offset
     };
-    if offset < end {
-        return Err(Error::new(
-            ErrorKind::UnexpectedAppendOffset,
-            format!("an append of a follower begins at {offset}, below the log end {end}"),
-        )
-        .at_offset(offset));
+    if compared >= end {
+        return Ok(());
     }
+    // The follower restarts its log at this offset, so it must be the first one, even if that is inside compressed data.
+    let first = legacy::base_offset(&Batch::new(bytes)?, &mut Decompressor::new())?;
+    let text = format!("an append of a follower begins at {first}, below the log end {end}");
+    Err(Error::new(ErrorKind::UnexpectedAppendOffset, text).at_offset(first))
+}
+
+/// Checks that a follower's offsets rise, and that its batches have epochs (tests/spec/state.md 7.3, tests/spec/log.md 3.10).
+fn check_follower_batches(headers: &[BatchHeader], end: Offset) -> Result<()> {
     let mut expected = end;
     for header in headers {
         // `follows` requires the whole batch to be at or above `expected`. Kafka compares last offsets only. klog is stricter, because
