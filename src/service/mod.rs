@@ -16,6 +16,7 @@ mod shortcuts;
 mod sleepers;
 mod space;
 mod tables;
+pub(crate) mod tail;
 mod wait;
 mod wait_line;
 mod waiter;

@@ -13,6 +13,7 @@ use klog::io::{Clock, SystemClock};
 use klog::log::{ControlRecords, CursorOptions, Isolation, Log};
 use klog::store::admin;
 use klog::types::{Offset, TimestampMs};
+use klog::unstable::start_of_tail;
 
 use super::args::CatArgs;
 use crate::options::args::Place;
@@ -79,8 +80,7 @@ impl Range {
         self.since.is_none_or(|since| time >= since) && self.until.is_none_or(|until| time < until)
     }
 
-    /// Raises the first offset so that the range holds only the last `count` records that are `wanted`. Reads backwards in
-    /// windows of doubling size, because markers, compaction and filters leave offsets without a record.
+    /// Raises the first offset so that the range holds only the last `count` records that are `wanted`.
     pub(crate) fn keep_last(
         &mut self,
         log: &Arc<Log>,
@@ -92,38 +92,10 @@ impl Range {
             Isolation::TxnCommitted => log.last_stable_offset(),
             _ => log.end_offset(),
         };
-        // Returns the offset of the wanted record with this index in a window, and how many came before it.
-        let find = |window: std::ops::Range<Offset>, index: u64| {
-            let (mut offset, mut before) = (window.end, 0);
-            scan(log, options, window, |seen| {
-                if let Seen::Record(record) = seen
-                    && self.has_time(record.timestamp)
-                    && wanted(record)
-                {
-                    if before == index {
-                        offset = record.offset;
-                        return ControlFlow::Break(());
-                    }
-                    before += 1;
-                }
-                ControlFlow::Continue(())
-            })
-            .map(|()| (offset, before))
-        };
-        let lowest = self.from.max(log.start_offset());
-        let (mut first, mut missing) = (self.upto.min(readable), count);
-        let mut width = i64::try_from(count).unwrap_or(i64::MAX);
-        while missing > 0 && first > lowest {
-            let window = Offset(first.0.saturating_sub(width)).max(lowest)..first;
-            let (_, found) = find(window.clone(), u64::MAX)?;
-            first = match found.saturating_sub(missing) {
-                0 => window.start,
-                excess => find(window, excess)?.0,
-            };
-            missing = missing.saturating_sub(found);
-            width = width.saturating_mul(2);
-        }
-        self.from = self.from.max(first);
+        let mut cursor = log.cursor(self.from, options);
+        let offsets = self.from..self.upto.min(readable);
+        let is_wanted = |record: &Record<'_>| self.has_time(record.timestamp) && wanted(record);
+        self.from = start_of_tail(&mut cursor, offsets, count, &is_wanted)?;
         Ok(())
     }
 
