@@ -156,7 +156,7 @@ pub use {
         AppendOptions, AppendResult, Condition, ControlRecords, Cursor, CursorOptions, Event,
         EventKind, Finding, FindingKind, FirstBatch, HighWatermark, Isolation, LeaderEpochRule,
         Log, LogInfo, Origin, ProducerStamp, ReadCut, ReadOptions, ReadResult, RecordSlice,
-        TimeTarget, TxnMarker, View, WaitKind, WriteDurability,
+        SegmentInfo, TimeTarget, TxnMarker, View, WaitKind, WriteDurability,
     },
     log_table::{Table, TableCursor, TableRecord},
     long_call::{Job, JobProgress},

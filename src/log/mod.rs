@@ -72,7 +72,7 @@ pub(crate) use api::{
     Admitted, AppendContext, Consumers, LogListener, Losses, Need, Outcome, OwnerDirs,
     Precondition, Refusal, Refused, WriteItem, write_atomically,
 };
-pub use api::{CopyStep, Frozen, LastOfProducer, LastOfProducers, LogInfo};
+pub use api::{CopyStep, Frozen, LastOfProducer, LastOfProducers, LogInfo, SegmentInfo};
 pub(crate) use append_options::Blocking;
 pub use append_options::{
     AppendOptions, AppendResult, LeaderEpochRule, ProducerStamp, TxnMarker, WriteDurability,

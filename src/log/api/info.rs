@@ -4,6 +4,7 @@
 //!
 //! Implements tests/spec/log.md 1.5-1.7 and tests/spec/state.md 7.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
@@ -319,6 +320,12 @@ impl Log {
     #[doc(hidden)]
     pub fn writer_history(&self) -> Result<WriterHistory> {
         writer_history::load(&self.local)
+    }
+
+    /// Returns the state of one producer, with its open transaction, or `None` if the log does not know it.
+    #[must_use]
+    pub fn producer(&self, id: ProducerId) -> Option<Producer> {
+        self.writer.lock().producers().get(id).map(Cow::into_owned)
     }
 
     /// Returns every producer, by ascending id.

@@ -15,6 +15,7 @@ mod link;
 mod read;
 mod refresh;
 mod remove;
+mod segment_info;
 mod space;
 
 pub(crate) use append::{AppendContext, Precondition};
@@ -24,4 +25,5 @@ pub use freeze::Frozen;
 pub use info::{LastOfProducer, LastOfProducers, LogInfo};
 pub(super) use link::Link;
 pub(crate) use link::{Consumers, LogListener, OwnerDirs};
+pub use segment_info::SegmentInfo;
 pub(crate) use space::{Admitted, Losses, Need, Refused};
