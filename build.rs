@@ -53,6 +53,7 @@ mod header {
         "config.rs",
         "manager.rs",
         "log.rs",
+        "segments.rs",
         "append.rs",
         "many.rs",
         "write.rs",

@@ -994,7 +994,7 @@ typedef struct {
      */
     klog_config config;
     /**
-     * The directory in which to create the log. Default: the one with the fewest logs.
+     * The directory in which to create the log. Default: the one with the fewest logs, or the next if that fails.
      */
     const char *dir;
     /**
@@ -1022,6 +1022,9 @@ typedef struct {
  * loss once it has been flushed (even if empty) or the manager has been closed. Returns
  * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the log does not exist, or the error with which it failed to load. Creating
  * __cluster_metadata returns KLOG_ERR_INVALID_TOPIC_EXCEPTION.
+ *
+ * While a log directory is offline, the log may be in it, so KLOG_LOG_CREATE returns KLOG_ERR_KAFKA_STORAGE_ERROR. A
+ * caller that knows the log to be new passes KLOG_LOG_NEW.
  *
  * Without KLOG_OPEN_APPLICATION, passing opts->config turns on Kafka's default retention of 7 days, unless retention.ms
  * is set.
@@ -1061,6 +1064,19 @@ klog_status klog_log_open(klog_manager manager,
  * so that retention and compaction keep to the checkpoint until the log is opened again.
  */
 #define KLOG_LOG_MANUAL_HW 4
+
+/**
+ * klog_log_open: like KLOG_LOG_CREATE, but also while a log directory is offline. The caller guarantees that no earlier
+ * run has created the log, or tried to, unless it was deleted since. Otherwise it may exist twice when the directory is
+ * back. Pass the topic's config too, because its stored overrides may be offline. Kafka calls this isNew.
+ */
+#define KLOG_LOG_NEW 8
+
+/**
+ * klog_log_open: klog_log_options.dir points to a directory id (klog_manager_dir_id) instead of a path, and dir_len is 16.
+ * As in Kafka, an id that no directory has is ignored.
+ */
+#define KLOG_LOG_DIR_ID 16
 
 /**
  * The error for one rejected record of an append.
@@ -1497,7 +1513,8 @@ klog_status klog_read(klog_log log,
                       klog_error *err);
 
 /**
- * Read: return the first batch only if it fits in max_bytes (Kafka's minOneMessage = false).
+ * Read: return the first batch only if it fits in max_bytes (Kafka's minOneMessage = false). A max_bytes of 0 still
+ * selects the default, so skip the read when a fetch has no bytes left.
  */
 #define KLOG_READ_NO_MIN_ONE 1
 
@@ -3166,6 +3183,28 @@ klog_status klog_append_marker(klog_log log,
                                klog_error *err);
 
 /**
+ * Like klog_append_marker, with options: the leader epoch, KLOG_APPEND_TXN_V2 for transaction version 2, the durability
+ * and the expected log end. Options that do not apply to a marker, such as a producer or a codec, return
+ * KLOG_ERR_INVALID_ARGUMENT.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+ * disk I/O). opts, out and err are nullable.
+ *
+ * # Safety
+ *
+ * opts must be null or valid for reading, and out and err null or valid for writing.
+ */
+KLOG_NODISCARD
+klog_status klog_append_marker_with(klog_log log,
+                                    int64_t producer_id,
+                                    int32_t producer_epoch,
+                                    uint32_t commit,
+                                    int32_t coordinator_epoch,
+                                    const klog_append_options *opts,
+                                    klog_append_result *out,
+                                    klog_error *err);
+
+/**
  * Appends to many logs of a manager in one call. Each item becomes one batch, as with klog_append, and gets its own
  * status. Items are appended in order, and a failure does not stop the rest. With KLOG_DURABILITY_FSYNC each log is
  * synced once, at the end.
@@ -3685,6 +3724,22 @@ KLOG_NODISCARD
 klog_status klog_cursor_seek(klog_cursor cursor,
                              int64_t offset,
                              klog_error *err);
+
+/**
+ * Moves the cursor to the first of the last count records that it can return, or to the log start offset if there are
+ * fewer. It counts records, so the offsets that compaction, markers and its isolation leave out do not matter. Corrupt
+ * records are not counted, and the read that reaches them reports them. Otherwise it acts like klog_cursor_seek.
+ *
+ * Thread class T1 (one thread at a time), cost class C2 (page cache I/O). err is nullable.
+ *
+ * # Safety
+ *
+ * err must be null or valid for writing.
+ */
+KLOG_NODISCARD
+klog_status klog_cursor_seek_tail(klog_cursor cursor,
+                                  uint64_t count,
+                                  klog_error *err);
 
 /**
  * Returns the offset at which the next read continues.
@@ -4435,6 +4490,71 @@ klog_status klog_log_get_info(klog_log log,
                               klog_error *err);
 
 /**
+ * A segment of a log: an entry of klog_segments.
+ */
+typedef struct {
+    /**
+     * No record of the segment has a lower offset. In the first segment, it may be below the log start offset.
+     */
+    int64_t base_offset;
+    /**
+     * The base offset of the next segment or, for the active segment, the log end offset.
+     */
+    int64_t end_offset;
+    /**
+     * The size of its batches. A preallocated file is longer.
+     */
+    uint64_t bytes;
+    /**
+     * The largest timestamp of its records, or -1 if they have none.
+     */
+    int64_t max_timestamp_ms;
+    /**
+     * Its .log file. The text ends with a NUL, and is stored in the caller's buffer.
+     */
+    const char *path;
+    /**
+     * Bytes of path, without the NUL.
+     */
+    uint64_t path_len;
+    /**
+     * 1 for the segment that receives the appends, which is the last; otherwise 0.
+     */
+    uint32_t is_active;
+    /**
+     * Reserved; 0.
+     */
+    uint32_t reserved0;
+    /**
+     * Reserved; 0.
+     */
+    uint64_t reserved[2];
+} klog_segment;
+
+/**
+ * Lists the log's segments as of one moment, by ascending offset. buf receives *count entries, followed by their paths,
+ * so cap and *needed are in bytes. If cap is less than *needed, returns KLOG_ERR_BUFFER_TOO_SMALL. The log may roll
+ * before the next call, so repeat until the list fits.
+ *
+ * Retention, compaction, a truncation or a move may change the files afterwards. klog_clean_pause prevents the first
+ * two, and klog_flush makes the files durable.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). buf may be null with cap 0; count is required; needed
+ * and err are nullable.
+ *
+ * # Safety
+ *
+ * Each pointer that is not null must be valid for writing; buf for cap bytes.
+ */
+KLOG_NODISCARD
+klog_status klog_segments(klog_log log,
+                          klog_segment *buf,
+                          size_t cap,
+                          size_t *count,
+                          size_t *needed,
+                          klog_error *err);
+
+/**
  * The result of a lookup by timestamp.
  */
 typedef struct {
@@ -4537,6 +4657,79 @@ klog_status klog_high_watermark_set(klog_log log,
                                     int64_t hw,
                                     int64_t *out,
                                     klog_error *err);
+
+/**
+ * Like klog_high_watermark_set, but never lowers the high watermark, even if several threads call it at once. A leader
+ * uses it when its followers report their progress. The resulting high watermark is written to *out. As in Kafka, an hw
+ * beyond the log end offset returns KLOG_ERR_INVALID_ARGUMENT.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out and err are
+ * nullable.
+ *
+ * # Safety
+ *
+ * Each pointer that is not null must be valid for writing.
+ */
+KLOG_NODISCARD
+klog_status klog_high_watermark_raise(klog_log log,
+                                      int64_t hw,
+                                      int64_t *out,
+                                      klog_error *err);
+
+/**
+ * The state of a producer in one log, as in Kafka's DescribeProducers.
+ */
+typedef struct {
+    /**
+     * In: sizeof(klog_producer_state).
+     */
+    uint32_t struct_size;
+    /**
+     * Its current epoch.
+     */
+    int32_t producer_epoch;
+    /**
+     * The last sequence number of its last batch, or -1 if it has none in this epoch.
+     */
+    int32_t last_sequence;
+    /**
+     * The coordinator epoch of its last transaction marker, or -1 if it has none.
+     */
+    int32_t coordinator_epoch;
+    /**
+     * The last offset of its last batch, or -1 if it has none in this epoch.
+     */
+    int64_t last_offset;
+    /**
+     * The timestamp of its last batch or marker.
+     */
+    int64_t last_timestamp_ms;
+    /**
+     * The first offset of its open transaction, or -1 if it has none.
+     */
+    int64_t txn_first_offset;
+    /**
+     * Reserved; 0.
+     */
+    uint64_t reserved[3];
+} klog_producer_state;
+
+/**
+ * Returns the state of one producer, with its open transaction. Returns KLOG_ERR_END if the log does not know the
+ * producer, or its id has expired.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out is required; err is
+ * nullable.
+ *
+ * # Safety
+ *
+ * Each pointer that is not null must be valid for writing.
+ */
+KLOG_NODISCARD
+klog_status klog_producer_get(klog_log log,
+                              int64_t producer_id,
+                              klog_producer_state *out,
+                              klog_error *err);
 
 /**
  * Lists the log's producers by ascending id, each with its most recent batches:
@@ -4821,8 +5014,8 @@ klog_status klog_clean_get_progress(klog_log log,
                                     klog_error *err);
 
 /**
- * Pauses compaction of a log. Aborts a running pass and waits for it to stop. Pauses nest: each needs a
- * klog_clean_resume. They do not persist after the manager is closed.
+ * Pauses compaction and retention of a log. Aborts a running pass and waits for it to stop. Pauses nest: each needs a
+ * klog_clean_resume. They end when the log is deleted or the manager is closed.
  *
  * Thread class T0 (thread-safe), cost class C4 (may wait). err is nullable.
  */
@@ -5009,6 +5202,23 @@ klog_status klog_manager_dir_info(klog_manager manager,
                                   size_t *needed,
                                   klog_status *state,
                                   klog_error *err);
+
+/**
+ * Writes the id of the directory at index to the 16 bytes at id: the directory.id of its meta.properties. They are all
+ * zero if it has none (klog_meta_create assigns one), or if that file could not be read. Returns KLOG_ERR_END after the
+ * last directory.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). id is required; err is nullable.
+ *
+ * # Safety
+ *
+ * id must be valid for writing 16 bytes, and err null or valid for writing.
+ */
+KLOG_NODISCARD
+klog_status klog_manager_dir_id(klog_manager manager,
+                                uint32_t index,
+                                uint8_t *id,
+                                klog_error *err);
 
 /**
  * The progress of loading a log directory.
@@ -5702,7 +5912,7 @@ klog_status klog_abi_check(uint32_t abi,
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 4468540244500889927
+#define KLOG_LAYOUT_HASH 8261190019004695908
 
 /* ==============================================================================================================
  * 26. Statuses and error flags

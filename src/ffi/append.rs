@@ -7,7 +7,7 @@ use super::args::{
     check_reserved, copy_growable, read_input, size,
 };
 use super::constants::*;
-use super::guard::{guard, panic_if_told};
+use super::guard::{Call, guard, panic_if_told};
 use super::handles::{self, Access};
 use super::types::{
     klog_append_options, klog_append_result, klog_error, klog_header, klog_log, klog_record,
@@ -225,25 +225,81 @@ pub extern "C" fn klog_append_marker(
     err: *mut klog_error,
 ) -> klog_status {
     guard("klog_append_marker", err, |call| {
-        if !out.is_null() {
-            check_output(out, "out")?;
+        let marker = txn_marker(producer_id, producer_epoch, commit, coordinator_epoch)?;
+        append_marker(call, log, &marker, &AppendOptions::default(), out)
+    })
+}
+
+/// Like klog_append_marker, with options: the leader epoch, KLOG_APPEND_TXN_V2 for transaction version 2, the durability
+/// and the expected log end. Options that do not apply to a marker, such as a producer or a codec, return
+/// KLOG_ERR_INVALID_ARGUMENT.
+///
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+/// disk I/O). opts, out and err are nullable.
+///
+/// # Safety
+///
+/// opts must be null or valid for reading, and out and err null or valid for writing.
+#[unsafe(no_mangle)]
+#[must_use]
+pub unsafe extern "C" fn klog_append_marker_with(
+    log: klog_log,
+    producer_id: i64,
+    producer_epoch: i32,
+    commit: u32,
+    coordinator_epoch: i32,
+    opts: *const klog_append_options,
+    out: *mut klog_append_result,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_append_marker_with", err, |call| {
+        let marker = txn_marker(producer_id, producer_epoch, commit, coordinator_epoch)?;
+        let given = read_input(opts)?;
+        let known = KLOG_APPEND_HAS_EPOCH
+            | KLOG_APPEND_ANY_EPOCH
+            | KLOG_APPEND_IF_LOG_END
+            | KLOG_APPEND_TXN_V2;
+        check_flags(given.flags, known, "opts.flags")?;
+        let options = append_options(&given)?;
+        let has_other_origin = !matches!(options.origin, Origin::Client | Origin::Coordinator);
+        if has_other_origin || options.codec.is_some() || options.level.is_some() {
+            return Err(Error::invalid_argument(
+                "a transaction marker comes from a coordinator and is never compressed; leave opts.origin, opts.compression and \
+                 opts.compression_level at 0",
+            ));
         }
-        if commit > 1 {
-            return Err(Error::invalid_argument(format!(
-                "commit is {commit}; 1 commits, 0 aborts"
-            )));
-        }
-        let marker = TxnMarker {
-            producer_id: ProducerId(producer_id),
-            producer_epoch: producer_epoch_of(producer_epoch, "producer_epoch")?,
-            commit: commit == 1,
-            coordinator_epoch,
-        };
-        handles::with_log(call, log, Access::Change, |open| {
-            let result = open.log.append_marker(&marker, &AppendOptions::default())?;
-            give_result(out, &result, 0);
-            Ok(())
-        })
+        append_marker(call, log, &marker, &options, out)
+    })
+}
+
+fn txn_marker(id: i64, epoch: i32, commit: u32, coordinator_epoch: i32) -> Result<TxnMarker> {
+    if commit > 1 {
+        return Err(Error::invalid_argument(format!(
+            "commit is {commit}; 1 commits, 0 aborts"
+        )));
+    }
+    Ok(TxnMarker {
+        producer_id: ProducerId(id),
+        producer_epoch: producer_epoch_of(epoch, "producer_epoch")?,
+        commit: commit == 1,
+        coordinator_epoch,
+    })
+}
+
+fn append_marker(
+    call: &Call,
+    log: klog_log,
+    marker: &TxnMarker,
+    options: &AppendOptions,
+    out: *mut klog_append_result,
+) -> Result<()> {
+    if !out.is_null() {
+        check_output(out, "out")?;
+    }
+    handles::with_log(call, log, Access::Change, |open| {
+        let result = open.log.append_marker(marker, options)?;
+        give_result(out, &result, 0);
+        Ok(())
     })
 }
 

@@ -43,7 +43,7 @@ growable! {
     klog_clean_options klog_clean_result klog_clean_progress
     klog_view_info klog_job_progress klog_table_options klog_table_result
     klog_wait_options klog_appender_options klog_store_options klog_topic_options klog_subscribe_options
-    klog_when klog_job_filter klog_key_range
+    klog_when klog_job_filter klog_key_range klog_producer_state
 }
 
 /// The size that the caller wrote into its struct, which is not null.

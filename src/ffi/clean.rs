@@ -235,8 +235,8 @@ pub extern "C" fn klog_clean_get_progress(
     })
 }
 
-/// Pauses compaction of a log. Aborts a running pass and waits for it to stop. Pauses nest: each needs a
-/// klog_clean_resume. They do not persist after the manager is closed.
+/// Pauses compaction and retention of a log. Aborts a running pass and waits for it to stop. Pauses nest: each needs a
+/// klog_clean_resume. They end when the log is deleted or the manager is closed.
 ///
 /// Thread class T0 (thread-safe), cost class C4 (may wait). err is nullable.
 #[unsafe(no_mangle)]
@@ -244,7 +244,7 @@ pub extern "C" fn klog_clean_get_progress(
 pub extern "C" fn klog_clean_pause(log: klog_log, err: *mut klog_error) -> klog_status {
     guard("klog_clean_pause", err, |call| {
         handles::with_log(call, log, Access::Change, |open| {
-            manager_of(open)?.pause_cleaning(open.log.partition())
+            manager_of(open)?.pause_log(&open.log)
         })
     })
 }
@@ -257,7 +257,7 @@ pub extern "C" fn klog_clean_pause(log: klog_log, err: *mut klog_error) -> klog_
 pub extern "C" fn klog_clean_resume(log: klog_log, err: *mut klog_error) -> klog_status {
     guard("klog_clean_resume", err, |call| {
         handles::with_log(call, log, Access::Change, |open| {
-            manager_of(open)?.resume_cleaning(open.log.partition())
+            manager_of(open)?.resume_log(&open.log)
         })
     })
 }

@@ -62,6 +62,13 @@ pub const KLOG_LOG_HAS_TOPIC_ID: u32 = 2;
 /// KLOG_OPEN_HW_FROM_CHECKPOINT raises it to the log end offset for good. A log that klog has created stores the choice,
 /// so that retention and compaction keep to the checkpoint until the log is opened again.
 pub const KLOG_LOG_MANUAL_HW: u32 = 4;
+/// klog_log_open: like KLOG_LOG_CREATE, but also while a log directory is offline. The caller guarantees that no earlier
+/// run has created the log, or tried to, unless it was deleted since. Otherwise it may exist twice when the directory is
+/// back. Pass the topic's config too, because its stored overrides may be offline. Kafka calls this isNew.
+pub const KLOG_LOG_NEW: u32 = 8;
+/// klog_log_open: klog_log_options.dir points to a directory id (klog_manager_dir_id) instead of a path, and dir_len is 16.
+/// As in Kafka, an id that no directory has is ignored.
+pub const KLOG_LOG_DIR_ID: u32 = 16;
 
 /// klog_retain, klog_clean: report what would be removed, and change nothing.
 pub const KLOG_DRY_RUN: u32 = 1;
@@ -140,7 +147,8 @@ pub const KLOG_ISOLATION_HIGH_WATERMARK: u32 = 1;
 /// Isolation: read up to the last stable offset (read_committed).
 pub const KLOG_ISOLATION_TXN_COMMITTED: u32 = 2;
 
-/// Read: return the first batch only if it fits in max_bytes (Kafka's minOneMessage = false).
+/// Read: return the first batch only if it fits in max_bytes (Kafka's minOneMessage = false). A max_bytes of 0 still
+/// selects the default, so skip the read when a fetch has no bytes left.
 pub const KLOG_READ_NO_MIN_ONE: u32 = 1;
 /// Cursor: also return control records.
 pub const KLOG_READ_CONTROL: u32 = 2;

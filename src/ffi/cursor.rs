@@ -407,14 +407,44 @@ pub extern "C" fn klog_cursor_seek(
     err: *mut klog_error,
 ) -> klog_status {
     guard("klog_cursor_seek", err, |call| {
-        handles::with_cursor(call, cursor, |open, _| {
-            open.log.check_open()?;
-            seek(&mut open.cursor, offset)?;
-            if let Some(told) = &mut open.batches {
-                *told = ToldBatches::default();
-            }
-            Ok(())
-        })
+        reposition(call, cursor, |cursor| seek(cursor, offset))
+    })
+}
+
+/// Moves the cursor to the first of the last count records that it can return, or to the log start offset if there are
+/// fewer. It counts records, so the offsets that compaction, markers and its isolation leave out do not matter. Corrupt
+/// records are not counted, and the read that reaches them reports them. Otherwise it acts like klog_cursor_seek.
+///
+/// Thread class T1 (one thread at a time), cost class C2 (page cache I/O). err is nullable.
+///
+/// # Safety
+///
+/// err must be null or valid for writing.
+#[unsafe(no_mangle)]
+#[must_use]
+pub unsafe extern "C" fn klog_cursor_seek_tail(
+    cursor: klog_cursor,
+    count: u64,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_cursor_seek_tail", err, |call| {
+        reposition(call, cursor, |cursor| cursor.seek_to_tail(count))
+    })
+}
+
+/// Moves a cursor with `seek`. It then reports the batch at its new position, even if it has done so before.
+fn reposition(
+    call: &Call,
+    cursor: klog_cursor,
+    seek: impl FnOnce(&mut Cursor) -> Result<()>,
+) -> Result<()> {
+    handles::with_cursor(call, cursor, |open, _| {
+        open.log.check_open()?;
+        seek(&mut open.cursor)?;
+        if let Some(told) = &mut open.batches {
+            *told = ToldBatches::default();
+        }
+        Ok(())
     })
 }
 

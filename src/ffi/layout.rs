@@ -67,6 +67,11 @@ layout! {
         struct_size, flags, partition, latest_epoch, topic_id, log_start_offset, high_watermark, last_stable_offset,
         log_end_offset, recovery_point, first_dirty_offset, segments, bytes, producers, reserved,
     }
+    klog_segment { base_offset, end_offset, bytes, max_timestamp_ms, path, path_len, is_active, reserved0, reserved }
+    klog_producer_state {
+        struct_size, producer_epoch, last_sequence, coordinator_epoch, last_offset, last_timestamp_ms, txn_first_offset,
+        reserved,
+    }
     klog_record_error { record_index, kafka_code }
     klog_append_options {
         struct_size, flags, reserved0, origin, leader_epoch, compression, compression_level, base_sequence,

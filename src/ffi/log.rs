@@ -20,13 +20,19 @@ use crate::error::{Error, Result};
 use crate::format::names::{check_partition, check_topic};
 use crate::format::uuid::Uuid;
 use crate::log::{Log, TimeTarget};
-use crate::manager::CreateOptions;
+use crate::manager::{CreateOptions, History};
 use crate::types::{Offset, TopicPartition};
+
+/// The flags with which klog_log_open creates a log.
+const CREATING_FLAGS: u32 = KLOG_LOG_CREATE | KLOG_LOG_NEW;
 
 /// Opens a log, or creates it with KLOG_LOG_CREATE. All handles of a partition share one log. A new log survives power
 /// loss once it has been flushed (even if empty) or the manager has been closed. Returns
 /// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the log does not exist, or the error with which it failed to load. Creating
 /// __cluster_metadata returns KLOG_ERR_INVALID_TOPIC_EXCEPTION.
+///
+/// While a log directory is offline, the log may be in it, so KLOG_LOG_CREATE returns KLOG_ERR_KAFKA_STORAGE_ERROR. A
+/// caller that knows the log to be new passes KLOG_LOG_NEW.
 ///
 /// Without KLOG_OPEN_APPLICATION, passing opts->config turns on Kafka's default retention of 7 days, unless retention.ms
 /// is set.
@@ -56,7 +62,7 @@ pub extern "C" fn klog_log_open(
             let options = read_input(opts)?;
             check_flags(
                 options.flags,
-                KLOG_LOG_CREATE | KLOG_LOG_HAS_TOPIC_ID | KLOG_LOG_MANUAL_HW,
+                CREATING_FLAGS | KLOG_LOG_HAS_TOPIC_ID | KLOG_LOG_MANUAL_HW | KLOG_LOG_DIR_ID,
                 "opts.flags",
             )?;
             check_reserved(&options.reserved, "opts")?;
@@ -64,7 +70,7 @@ pub extern "C" fn klog_log_open(
             check_topic(topic)?;
             check_partition(partition)?;
             let partition = TopicPartition::new(topic, partition);
-            let access = if options.flags & KLOG_LOG_CREATE == 0 {
+            let access = if options.flags & CREATING_FLAGS == 0 {
                 Access::Look
             } else {
                 Access::Change
@@ -127,7 +133,7 @@ fn open_log(
     if let Some(overrides) = &overrides {
         manager.config().topic_defaults.overlaid(overrides)?;
     }
-    let log = if options.flags & KLOG_LOG_CREATE == 0 {
+    let log = if options.flags & CREATING_FLAGS == 0 {
         let options = CreateOptions {
             topic_id,
             is_watermark_manual: is_manual,
@@ -135,31 +141,40 @@ fn open_log(
         };
         manager.open_log(partition, &options)?
     } else {
-        let dir = if options.dir.is_null() && options.dir_len == 0 {
-            None
-        } else {
-            Some(absolute(&path(
-                options.dir,
-                size(options.dir_len, "opts.dir_len")?,
-                "opts.dir",
-            )?)?)
+        let mut create = CreateOptions {
+            topic_id,
+            is_watermark_manual: is_manual,
+            ..CreateOptions::default()
         };
-        manager.get_or_create_with(
-            partition,
-            &CreateOptions {
-                topic_id,
-                dir,
-                directory_id: None,
-                is_watermark_manual: is_manual,
-            },
-            overrides.as_ref(),
-        )?
+        if options.flags & KLOG_LOG_DIR_ID != 0 {
+            create.directory_id = Some(directory_id(options)?);
+        } else if !options.dir.is_null() || options.dir_len != 0 {
+            let len = size(options.dir_len, "opts.dir_len")?;
+            create.dir = Some(absolute(&path(options.dir, len, "opts.dir")?)?);
+        }
+        let history = match options.flags & KLOG_LOG_NEW {
+            0 => History::Unknown,
+            _ => History::IsNew,
+        };
+        manager.get_or_create_with(partition, &create, overrides.as_ref(), history)?
     };
     if let Some(overrides) = overrides {
         manager.set_topic_config(&partition.topic, &overrides)?;
     }
     manager.log_opened(&log);
     Ok(log)
+}
+
+fn directory_id(options: &klog_log_options) -> Result<Uuid> {
+    if options.dir_len != 16 {
+        return Err(Error::invalid_argument(format!(
+            "opts.dir_len is {}; with KLOG_LOG_DIR_ID, opts.dir must point to an id of 16 bytes",
+            options.dir_len
+        )));
+    }
+    check_required(options.dir, "opts.dir")?;
+    // SAFETY: not null, and the header requires dir_len bytes there.
+    Ok(Uuid(unsafe { options.dir.cast::<[u8; 16]>().read() }))
 }
 
 /// Replaces all overrides of the log's topic with the given topic config. They apply to every partition of the topic,

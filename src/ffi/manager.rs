@@ -14,7 +14,7 @@ use super::args::{
 };
 use super::config::put_handle;
 use super::constants::*;
-use super::guard::guard;
+use super::guard::{Call, guard};
 use super::handles::{self, Access, OpenManager};
 use super::metrics::Opening;
 use super::types::{
@@ -27,7 +27,7 @@ use crate::format::uuid::Uuid;
 use crate::io::{Clock, Deadline, ManualClock, SystemClock, UnmappedFs};
 use crate::log::Log;
 use crate::log::escape;
-use crate::manager::{self, HighWatermarks, Manager, ManagerOptions, MissingDir};
+use crate::manager::{self, DirInfo, HighWatermarks, Manager, ManagerOptions, MissingDir};
 use crate::service::{Background, WarningPrinter};
 use crate::sorted::OrderBy;
 use crate::types::TimestampMs;
@@ -342,14 +342,7 @@ pub extern "C" fn klog_manager_dir_info(
     err: *mut klog_error,
 ) -> klog_status {
     guard("klog_manager_dir_info", err, |call| {
-        let dirs =
-            handles::with_manager(call, manager, Access::Look, |open| Ok(open.manager.dirs()))?;
-        let dir = dirs.get(index as usize).ok_or_else(|| {
-            Error::new(
-                ErrorKind::End,
-                format!("there is no directory number {index}"),
-            )
-        })?;
+        let dir = dir_at(call, manager, index)?;
         give_text(&dir.path.to_string_lossy(), buf, cap, needed)?;
         if !state.is_null() {
             let status = dir.failure.as_ref().map_or(KLOG_OK, |e| e.kind().status());
@@ -357,6 +350,40 @@ pub extern "C" fn klog_manager_dir_info(
             unsafe { state.write_unaligned(status) };
         }
         Ok(())
+    })
+}
+
+/// Writes the id of the directory at index to the 16 bytes at id: the directory.id of its meta.properties. They are all
+/// zero if it has none (klog_meta_create assigns one), or if that file could not be read. Returns KLOG_ERR_END after the
+/// last directory.
+///
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). id is required; err is nullable.
+///
+/// # Safety
+///
+/// id must be valid for writing 16 bytes, and err null or valid for writing.
+#[unsafe(no_mangle)]
+#[must_use]
+pub unsafe extern "C" fn klog_manager_dir_id(
+    manager: klog_manager,
+    index: u32,
+    id: *mut u8,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_manager_dir_id", err, |call| {
+        check_required(id, "id")?;
+        let found = dir_at(call, manager, index)?.meta.directory_id;
+        // SAFETY: not null, and the header requires 16 bytes there.
+        unsafe { id.cast::<[u8; 16]>().write(found.unwrap_or(Uuid::ZERO).0) };
+        Ok(())
+    })
+}
+
+fn dir_at(call: &Call, manager: klog_manager, index: u32) -> Result<DirInfo> {
+    let dirs = handles::with_manager(call, manager, Access::Look, |open| Ok(open.manager.dirs()))?;
+    dirs.into_iter().nth(index as usize).ok_or_else(|| {
+        let text = format!("there is no directory number {index}");
+        Error::new(ErrorKind::End, text)
     })
 }
 

@@ -42,6 +42,7 @@ pub mod metrics;
 pub mod moving;
 pub mod offsets;
 pub mod read;
+pub mod segments;
 pub mod store;
 pub mod table;
 #[cfg(feature = "test-hooks")]

@@ -6,9 +6,12 @@ use super::args::{check_output, copy_growable, give_array, give_text};
 use super::guard::guard;
 use super::handles::{self, Access};
 use super::maintain::manager_of;
-use super::types::{klog_aborted_txn, klog_epoch_offset, klog_error, klog_log, klog_status};
+use super::types::{
+    klog_aborted_txn, klog_epoch_offset, klog_error, klog_log, klog_producer_state, klog_status,
+};
+use crate::error::{Error, ErrorKind};
 use crate::inspect::producer_lines;
-use crate::types::{LeaderEpoch, Offset};
+use crate::types::{LeaderEpoch, Offset, ProducerId};
 
 /// Writes an offset where the caller wants one.
 fn give_offset(out: *mut i64, offset: Offset) {
@@ -96,6 +99,33 @@ pub extern "C" fn klog_high_watermark_set(
     })
 }
 
+/// Like klog_high_watermark_set, but never lowers the high watermark, even if several threads call it at once. A leader
+/// uses it when its followers report their progress. The resulting high watermark is written to *out. As in Kafka, an hw
+/// beyond the log end offset returns KLOG_ERR_INVALID_ARGUMENT.
+///
+/// Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out and err are
+/// nullable.
+///
+/// # Safety
+///
+/// Each pointer that is not null must be valid for writing.
+#[unsafe(no_mangle)]
+#[must_use]
+pub unsafe extern "C" fn klog_high_watermark_raise(
+    log: klog_log,
+    hw: i64,
+    out: *mut i64,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_high_watermark_raise", err, |call| {
+        handles::with_log(call, log, Access::Change, |open| {
+            let now = open.log.raise_high_watermark(Offset(hw))?;
+            give_offset(out, now);
+            Ok(())
+        })
+    })
+}
+
 /// Durably advances the log start offset to before_offset (-1: the high watermark), like DeleteRecords, and writes the
 /// result to *log_start_offset. Retention frees the space later. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE above the high
 /// watermark.
@@ -116,6 +146,51 @@ pub extern "C" fn klog_delete_records(
         handles::with_log(call, log, Access::Change, |open| {
             let start = manager_of(open)?.delete_records(&open.log, Offset(before_offset))?;
             give_offset(log_start_offset, start);
+            Ok(())
+        })
+    })
+}
+
+/// Returns the state of one producer, with its open transaction. Returns KLOG_ERR_END if the log does not know the
+/// producer, or its id has expired.
+///
+/// Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out is required; err is
+/// nullable.
+///
+/// # Safety
+///
+/// Each pointer that is not null must be valid for writing.
+#[unsafe(no_mangle)]
+#[must_use]
+pub unsafe extern "C" fn klog_producer_get(
+    log: klog_log,
+    producer_id: i64,
+    out: *mut klog_producer_state,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_producer_get", err, |call| {
+        check_output(out, "out")?;
+        let id = ProducerId(producer_id);
+        handles::with_log(call, log, Access::Look, |open| {
+            open.log.check_open()?;
+            let Some(producer) = open.log.producer(id) else {
+                let text = format!("{} has no producer {id}", open.log.partition());
+                return Err(Error::new(ErrorKind::End, text));
+            };
+            let last = producer.snapshot_entry(id);
+            copy_growable(
+                out,
+                klog_producer_state {
+                    struct_size: 0,
+                    producer_epoch: last.epoch.into(),
+                    last_sequence: last.last_sequence,
+                    coordinator_epoch: last.coordinator_epoch,
+                    last_offset: last.last_offset.0,
+                    last_timestamp_ms: last.timestamp.0,
+                    txn_first_offset: last.txn_first_offset.map_or(-1, |offset| offset.0),
+                    reserved: [0; 3],
+                },
+            );
             Ok(())
         })
     })

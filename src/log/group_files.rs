@@ -7,8 +7,8 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::error::Result;
-use crate::format::group_file::{self, Content, FILE_BYTES, Slot};
+use crate::error::{Error, Result};
+use crate::format::group_file::{self, Content, FILE_BYTES, NAME_BYTES_MAX, Slot};
 use crate::io::{
     DirEntry, EntryKind, File, FileSystem, OpenMode, remove_file_if_exists, replace_file,
 };
@@ -23,6 +23,17 @@ pub(crate) type Commits = SortedMap<String, Option<Slot>>;
 /// Returns the path of a group's file, or `None` if the group's name is too long for a file name.
 pub(crate) fn path(dir: &Path, group: &str) -> Option<PathBuf> {
     group_file::name(group).map(|name| dir.join(name))
+}
+
+/// As [`path`], but fails if the name is too long. `when` completes "is too long", and says why the commit needs a file.
+pub(crate) fn required_path(dir: &Path, group: &str, when: &str) -> Result<PathBuf> {
+    path(dir, group).ok_or_else(|| {
+        Error::invalid_argument(format!(
+            "the group name of {} bytes is too long {when}: use at most {NAME_BYTES_MAX}, where each byte other than a-z, 0-9, '.', \
+             '_' and '-' counts as 3",
+            group.len()
+        ))
+    })
 }
 
 /// Returns the groups that have a file among these directory entries.

@@ -10,7 +10,8 @@ use super::registry::contains;
 use super::retention::PartialBatch;
 use super::{
     Access, Adopted, CleanOptions, CleanedLog, CleanerGauges, CreateOptions, DirInfo, DirStats,
-    Erased, FailedLog, GroupOffset, Manager, OffsetReset, OpenCounts, Pass, Retained, Snapshot,
+    Erased, FailedLog, GroupOffset, History, Manager, OffsetReset, OpenCounts, Pass, Retained,
+    Snapshot,
 };
 use crate::cleaner::stats::Cleaned;
 use crate::cleaner::watch::{CancelCheck, Progress};
@@ -101,15 +102,43 @@ impl Manager {
 
     /// Returns the log of a partition, and creates it if necessary. If a topic id is given, an existing log must have that
     /// id, or takes it if it has none. With `klog.retention.on.roll` the first call for a loaded log runs its retention, so
-    /// call [`Self::set_topic_config`] before it. INVALID_TOPIC for a broker's `__cluster_metadata`.
+    /// call [`Self::set_topic_config`] before it. INVALID_TOPIC for a broker's `__cluster_metadata`. While a log
+    /// directory is offline the log may be in it, so creating fails with KAFKA_STORAGE_ERROR: see [`Self::get_or_create_new_log`].
     pub fn get_or_create_log(
         &self,
         partition: &TopicPartition,
         options: &CreateOptions,
     ) -> Result<Arc<Log>> {
-        let log = self.get_or_create_with(partition, options, None)?;
+        let log = self.get_or_create_with(partition, options, None, History::Unknown)?;
         self.log_opened(&log);
         Ok(log)
+    }
+
+    /// As [`Self::get_or_create_log`], but also while a log directory is offline: Kafka's `isNew`. The caller guarantees that no earlier
+    /// run has created the log, or tried to, unless it was deleted since. Otherwise it may exist twice when the directory is back.
+    /// The topic's stored overrides may be offline too, so call [`Self::set_topic_config`] first.
+    pub fn get_or_create_new_log(
+        &self,
+        partition: &TopicPartition,
+        options: &CreateOptions,
+    ) -> Result<Arc<Log>> {
+        let log = self.get_or_create_with(partition, options, None, History::IsNew)?;
+        self.log_opened(&log);
+        Ok(log)
+    }
+
+    /// Returns one of klog's own logs, and creates it in `dir`, or in any directory, if necessary.
+    pub(super) fn get_or_create_internal(
+        &self,
+        partition: &TopicPartition,
+        dir: Option<&LogDir>,
+        overrides: &TopicOverrides,
+    ) -> Result<Arc<Log>> {
+        let options = CreateOptions {
+            dir: dir.map(|dir| dir.path().to_owned()),
+            ..CreateOptions::default()
+        };
+        self.get_or_create_with(partition, &options, Some(overrides), History::Internal)
     }
 
     /// Records that the program has opened a log and that its configuration is applied.
@@ -124,8 +153,10 @@ impl Manager {
         partition: &TopicPartition,
         options: &CreateOptions,
         overrides: Option<&TopicOverrides>,
+        history: History,
     ) -> Result<Arc<Log>> {
-        self.lifecycle.get_or_create(partition, options, overrides)
+        self.lifecycle
+            .get_or_create(partition, options, overrides, history)
     }
 
     /// As [`Self::get_or_create_log`], for a log that must exist.
@@ -141,13 +172,19 @@ impl Manager {
     /// UNKNOWN_TOPIC_OR_PARTITION; running reads continue. Its files are removed after the default `file.delete.delay.ms`,
     /// by this manager or the one that opens the directory next; on a full disk, at once.
     pub fn delete_log(&self, partition: &TopicPartition) -> Result<()> {
-        self.sweep().after(self.lifecycle.delete_log(partition))
+        self.delete_logs(std::slice::from_ref(partition))
     }
 
     /// As [`Self::delete_log`] for each of `partitions`, but writes each directory's checkpoints only once. If one of them has
     /// no log, none is deleted. Any other failure ends the call.
     pub fn delete_logs(&self, partitions: &[TopicPartition]) -> Result<()> {
-        self.sweep().after(self.lifecycle.delete_logs(partitions))
+        let deleted = self.lifecycle.delete_logs(partitions);
+        // These are only estimates, so it is harmless to forget those of a log that was not deleted, or was re-created meanwhile.
+        for partition in partitions {
+            self.compaction.forget_measurement(partition);
+            self.reclaim.queues().forget(partition);
+        }
+        self.sweep().after(deleted)
     }
 
     /// Removes the directories of deleted logs whose delay has passed: the task `kafka-delete-logs`. Returns when the next one
@@ -511,18 +548,42 @@ impl Manager {
         self.dirs.cleaner_offset(log).unwrap_or_default()
     }
 
-    /// Prevents passes over a log until [`Self::resume_cleaning`]. Aborts a running pass and waits for it. Pauses nest.
+    /// Prevents compaction and retention of a log until [`Self::resume_cleaning`], or until the log is deleted. Aborts a running pass
+    /// and waits for it. Pauses nest.
     pub fn pause_cleaning(&self, partition: &TopicPartition) -> Result<()> {
-        self.cleaning.pause(partition)
+        self.cleaning.pause_for_program(partition, || Ok(()))
     }
 
-    /// Ends one pause. INVALID_ARGUMENT if there is none.
+    /// Ends one pause. INVALID_ARGUMENT if the log has none. Does nothing after the log's deletion, which has ended its pauses.
     pub fn resume_cleaning(&self, partition: &TopicPartition) -> Result<()> {
-        self.cleaning.resume(partition)?;
-        // Retention has skipped the log meanwhile.
-        if let Ok(log) = self.log(partition) {
-            log.check_size(&log.config());
+        match self.log(partition) {
+            Ok(log) => self.resume_log(&log),
+            Err(_) => self
+                .cleaning
+                .resume_for_program(partition, || Ok(()))
+                .map(drop),
         }
+    }
+
+    /// As [`Self::pause_cleaning`], but never pauses a later log of the same name.
+    pub(crate) fn pause_log(&self, log: &Log) -> Result<()> {
+        self.cleaning
+            .pause_for_program(log.partition(), || log.check_open())
+    }
+
+    /// As [`Self::resume_cleaning`], but never resumes a later log of the same name.
+    pub(crate) fn resume_log(&self, log: &Log) -> Result<()> {
+        let partition = log.partition();
+        if !self
+            .cleaning
+            .resume_for_program(partition, || log.check_open())?
+        {
+            let text =
+                format!("the cleaning of {partition} cannot be resumed, because it is not paused");
+            return Err(Error::invalid_argument(text).in_partition(partition.partition));
+        }
+        // Retention has skipped the log meanwhile.
+        log.check_size(&log.config());
         Ok(())
     }
 
@@ -604,10 +665,8 @@ impl Manager {
         offset: Option<Offset>,
         durability: WriteDurability,
     ) -> Result<()> {
-        let options = CreateOptions::default();
-        let create = |partition: &_, overrides: &_| {
-            self.get_or_create_with(partition, &options, Some(overrides))
-        };
+        let create =
+            |partition: &_, overrides: &_| self.get_or_create_internal(partition, None, overrides);
         let store = || {
             if let Some(offsets) = self.groups.commit(log, group, offset, durability, create)? {
                 self.compaction.compact_now(&offsets);

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use super::Manager;
 use super::dirs::LogDir;
 use super::write_batch::{Item, QueuedItems, WriteBatch};
-use super::{CreateOptions, Manager};
 use crate::error::SpaceBound;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Rank, Request};
@@ -201,15 +201,7 @@ impl Manager {
         if let Some(commit) = &item.commit {
             let consumed = self.dir_of(&commit.log)?;
             let create = |partition: &_, overrides: &_| {
-                let dir = Some(home.unwrap_or(consumed).path().to_owned());
-                self.get_or_create_with(
-                    partition,
-                    &CreateOptions {
-                        dir,
-                        ..CreateOptions::default()
-                    },
-                    Some(overrides),
-                )
+                self.get_or_create_internal(partition, Some(home.unwrap_or(consumed)), overrides)
             };
             item.part.log = self.groups.offsets_log_for(commit, create)?;
             if !(consumed.holds(&item.part.log)

@@ -45,6 +45,8 @@ pub(super) struct Cleaning {
     changed: Condvar,
     /// The threads that have a [`Work`] or a [`Paused`] of each log. Unlike the program's own pause, these end by themselves.
     users: Mutex<SortedMap<TopicPartition, Vec<ThreadId>>>,
+    /// How often the program has paused each log. `states` counts these pauses too. Locked before `states`.
+    program_pauses: Mutex<SortedMap<TopicPartition, u32>>,
     /// The logs that a move has paused.
     moving: Mutex<SortedSet<TopicPartition>>,
     /// The work that uses the headroom of each directory with a size limit.
@@ -66,6 +68,7 @@ impl Cleaning {
             states: Mutex::default(),
             changed: Condvar::default(),
             users: Mutex::default(),
+            program_pauses: Mutex::default(),
             moving: Mutex::default(),
             rewrites: Mutex::default(),
             uncleanable: Mutex::default(),
@@ -230,7 +233,49 @@ impl Cleaning {
         outcome
     }
 
-    pub(super) fn pause(&self, partition: &TopicPartition) -> Result<()> {
+    /// Pauses a partition for the program, until [`Self::resume_for_program`] or the deletion of its log. `check_log` fails if the
+    /// caller's log is deleted. It runs under the lock that [`Self::forget`] takes, so no pause can outlast a deletion.
+    pub(super) fn pause_for_program(
+        &self,
+        partition: &TopicPartition,
+        check_log: impl Fn() -> Result<()>,
+    ) -> Result<()> {
+        let _held = self.hold(partition)?;
+        let mut pauses = self.program_pauses.lock();
+        check_log()?;
+        // The log is held, so this does not wait.
+        self.pause(partition)?;
+        *pauses.entry(partition.clone()).or_default() += 1;
+        Ok(())
+    }
+
+    /// Ends one of the program's pauses. Returns false if it has none: a pause of klog's own is not the program's to end.
+    pub(super) fn resume_for_program(
+        &self,
+        partition: &TopicPartition,
+        check_log: impl Fn() -> Result<()>,
+    ) -> Result<bool> {
+        let mut pauses = self.program_pauses.lock();
+        check_log()?;
+        match pauses.get_mut(partition) {
+            None => return Ok(false),
+            Some(1) => _ = pauses.remove(partition),
+            Some(count) => *count -= 1,
+        }
+        self.resume(partition).map(|()| true)
+    }
+
+    /// Ends the program's pauses of a deleted log, and forgets that it was uncleanable.
+    pub(super) fn forget(&self, partition: &TopicPartition) {
+        let pauses = self.program_pauses.lock().remove(partition);
+        for _ in 0..pauses.unwrap_or(0) {
+            let resumed = self.resume(partition);
+            debug_assert!(resumed.is_ok(), "`states` counts each pause of the program");
+        }
+        self.clear_uncleanable(partition);
+    }
+
+    fn pause(&self, partition: &TopicPartition) -> Result<()> {
         let mut states = self.states.lock();
         // Another thread is already waiting for the end of the same pass. This call adds a pause after it.
         while states.is_aborted(partition) {
@@ -243,7 +288,7 @@ impl Cleaning {
         Ok(())
     }
 
-    pub(super) fn resume(&self, partition: &TopicPartition) -> Result<()> {
+    fn resume(&self, partition: &TopicPartition) -> Result<()> {
         let resumed = self.states.lock().resume(partition);
         self.notify();
         resumed

@@ -87,6 +87,12 @@ impl OnRoll {
         }
     }
 
+    /// Forgets a deleted log.
+    pub(super) fn forget(&self, partition: &TopicPartition) {
+        self.unopened.lock().remove(partition);
+        self.requested.lock().remove(partition);
+    }
+
     /// The part that removes deleted files, after rolls and other calls.
     pub(super) fn sweep(&self) -> &Sweep {
         &self.sweep

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::registry::for_each;
 use super::schedule::later;
 use super::sweep::Sweep;
-use super::{Access, CreateOptions, Manager, Pass, Task};
+use super::{Access, Manager, Pass, Task};
 use crate::error::Result;
 use crate::io::{Bell, wall_time};
 use crate::log::{Log, Urgency};
@@ -144,9 +144,8 @@ impl Manager {
     /// Copies the offsets of consumers in other processes into `__consumer_offsets`. They count without that, so a failure is only
     /// an event.
     pub(super) fn fold_group_files(&self) {
-        let create = |partition: &_, overrides: &_| {
-            self.get_or_create_with(partition, &CreateOptions::default(), Some(overrides))
-        };
+        let create =
+            |partition: &_, overrides: &_| self.get_or_create_internal(partition, None, overrides);
         let folded = self.context.check_writable().and_then(|()| {
             for_each(self.logs(), |log| {
                 for offsets in self.groups.fold(log, &create)? {

@@ -140,6 +140,13 @@ impl Unattended {
         }
     }
 
+    /// Forgets the warnings about a deleted topic, so that the next topic of that name gets its own.
+    pub(super) fn forget_topic(&self, topic: &str) {
+        if let Some(reported) = &self.reported {
+            reported.lock().retain(|(name, _)| name != topic);
+        }
+    }
+
     fn reports(&self, log: &Log) -> bool {
         self.reported.is_some() && !log.config().rules.leaves_warnings_to_store
     }

@@ -71,12 +71,58 @@ pub struct klog_log_options {
     pub topic_id: [u8; 16],
     /// A topic config that replaces the topic's overrides; null leaves them. It is copied.
     pub config: klog_config,
-    /// The directory in which to create the log. Default: the one with the fewest logs.
+    /// The directory in which to create the log. Default: the one with the fewest logs, or the next if that fails.
     pub dir: *const c_char,
     /// Bytes of dir, or KLOG_NTS.
     pub dir_len: u64,
     /// Reserved; must be 0.
     pub reserved: [u64; 4],
+}
+
+/// A segment of a log: an entry of klog_segments.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+pub struct klog_segment {
+    /// No record of the segment has a lower offset. In the first segment, it may be below the log start offset.
+    pub base_offset: i64,
+    /// The base offset of the next segment or, for the active segment, the log end offset.
+    pub end_offset: i64,
+    /// The size of its batches. A preallocated file is longer.
+    pub bytes: u64,
+    /// The largest timestamp of its records, or -1 if they have none.
+    pub max_timestamp_ms: i64,
+    /// Its .log file. The text ends with a NUL, and is stored in the caller's buffer.
+    pub path: *const c_char,
+    /// Bytes of path, without the NUL.
+    pub path_len: u64,
+    /// 1 for the segment that receives the appends, which is the last; otherwise 0.
+    pub is_active: u32,
+    /// Reserved; 0.
+    pub reserved0: u32,
+    /// Reserved; 0.
+    pub reserved: [u64; 2],
+}
+
+/// The state of a producer in one log, as in Kafka's DescribeProducers.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+pub struct klog_producer_state {
+    /// In: sizeof(klog_producer_state).
+    pub struct_size: u32,
+    /// Its current epoch.
+    pub producer_epoch: i32,
+    /// The last sequence number of its last batch, or -1 if it has none in this epoch.
+    pub last_sequence: i32,
+    /// The coordinator epoch of its last transaction marker, or -1 if it has none.
+    pub coordinator_epoch: i32,
+    /// The last offset of its last batch, or -1 if it has none in this epoch.
+    pub last_offset: i64,
+    /// The timestamp of its last batch or marker.
+    pub last_timestamp_ms: i64,
+    /// The first offset of its open transaction, or -1 if it has none.
+    pub txn_first_offset: i64,
+    /// Reserved; 0.
+    pub reserved: [u64; 3],
 }
 
 /// A consistent snapshot of a log's offsets and sizes.

@@ -93,6 +93,10 @@ impl Compaction {
         }
     }
 
+    pub(in crate::manager) fn forget_measurement(&self, partition: &TopicPartition) {
+        self.measurements.lock().by_log.remove(partition);
+    }
+
     fn record(&self, log: &Log, measurement: Measurement) {
         let by_log = &mut self.measurements.lock().by_log;
         by_log.insert(log.partition().clone(), measurement);

@@ -88,8 +88,7 @@ impl Dirs {
             Err(e) => return Err(e),
         };
         let removing = self.removing_future.lock();
-        let registered = self.registry.future(partition);
-        if !registered.is_some_and(|registered| std::ptr::eq(&raw const *registered, future)) {
+        if !self.is_registered_future(future) {
             return Ok(());
         }
         self.remove_copy(dir, partition, &future.dir())?;
@@ -99,6 +98,25 @@ impl Dirs {
         self.registry.remove_future(partition);
         drop(removing);
         self.checkpoint(dir, Urgency::BeforeAppend)
+    }
+
+    /// Deletes a future log, or forgets it if its directory is offline, so that a bad disk keeps no log from being moved or deleted.
+    /// The caller blocks swaps.
+    pub(crate) fn give_up_future(&self, future: &Log) -> Result<()> {
+        if future.is_online() {
+            return self.delete_future(future);
+        }
+        let _removing = self.removing_future.lock();
+        if self.is_registered_future(future) {
+            future.abandon();
+            self.registry.remove_future(future.partition());
+        }
+        Ok(())
+    }
+
+    fn is_registered_future(&self, future: &Log) -> bool {
+        let registered = self.registry.future(future.partition());
+        registered.is_some_and(|registered| std::ptr::eq(&raw const *registered, future))
     }
 
     /// Marks the future logs of a partition without a log as `-stray`, in the log directory `only` or in all. A new log beside
@@ -117,39 +135,67 @@ impl Dirs {
             let all = failed.map(|log| (log.dir, None)).chain(loaded);
             all.filter(|(path, _)| only.is_none() || path.parent() == only)
         };
-        if orphans().next().is_none() || !self.all().iter().all(LogDir::is_online) {
+        if orphans().next().is_none() || !self.are_all_online() {
             return Ok(());
         }
         let _swapping = self.registry.begin_swap();
         for (path, future) in orphans().filter(|_| self.registry.log(partition).is_err()) {
-            let Some(dir) = self.parent_of(&path) else {
-                continue;
-            };
-            let stray = dir
-                .path()
-                .join(marked_dir_name(partition, Uuid::random()?, "stray"));
-            dir.context
-                .fs()
-                .rename(&path, &stray)
-                .map_err(|e| dir.record_error(e))?;
-            dir.health().name_removed();
-            if let Some(future) = future {
-                future.mark_deleted();
-                self.registry.remove_future(partition);
-            }
-            self.registry.remove_failed_if(|log| log.dir == path);
-            dir.context.emit(EventKind::Repaired, |event| Event {
-                dir: Some(dir.path().to_owned()),
-                partition: Some(partition.clone()),
-                text: format!(
-                    "an unfinished copy of an earlier log of this name is kept in {}; remove it if its records are not needed",
-                    stray.display()
-                ),
-                ..event
-            });
-            self.checkpoint(dir, Urgency::BeforeAppend)?;
+            self.set_aside(partition, &path, future.as_deref())?;
         }
         Ok(())
+    }
+
+    /// Sets the future log of a loaded log aside if it is the copy of an earlier log of that name, which was deleted while the copy's
+    /// directory was offline. Otherwise a move would resume it, or a promotion would bring the deleted records back.
+    pub(crate) fn set_foreign_future_aside(&self, log: &Log) -> Result<()> {
+        let Some(future) = self.registry.future(log.partition()) else {
+            return Ok(());
+        };
+        // The zero id stands for a corrupt file.
+        let id_of = |log: &Log| log.identity().ok()??.log_id.filter(|id| *id != Uuid::ZERO);
+        if id_of(log)
+            .zip(id_of(&future))
+            .is_some_and(|(own, copied)| own != copied)
+        {
+            let _swapping = self.registry.begin_swap();
+            self.set_aside(log.partition(), &future.dir(), Some(&future))?;
+        }
+        Ok(())
+    }
+
+    /// Marks the future log in `path` as `-stray`. The caller holds the swap lock exclusively.
+    fn set_aside(
+        &self,
+        partition: &TopicPartition,
+        path: &Path,
+        future: Option<&Log>,
+    ) -> Result<()> {
+        let Some(dir) = self.parent_of(path) else {
+            return Ok(());
+        };
+        let stray = dir
+            .path()
+            .join(marked_dir_name(partition, Uuid::random()?, "stray"));
+        dir.context
+            .fs()
+            .rename(path, &stray)
+            .map_err(|e| dir.record_error(e))?;
+        dir.health().name_removed();
+        if let Some(future) = future {
+            future.mark_deleted();
+            self.registry.remove_future(partition);
+        }
+        self.registry.remove_failed_if(|log| log.dir == path);
+        dir.context.emit(EventKind::Repaired, |event| Event {
+            dir: Some(dir.path().to_owned()),
+            partition: Some(partition.clone()),
+            text: format!(
+                "an unfinished copy of an earlier log of this name is kept in {}; remove it if its records are not needed",
+                stray.display()
+            ),
+            ..event
+        });
+        self.checkpoint(dir, Urgency::BeforeAppend)
     }
 
     pub(crate) fn remove_copy(

@@ -8,11 +8,13 @@ mod foreign_checkpoint;
 mod futures;
 mod meta;
 mod move_intent;
+mod offline;
 mod open;
 mod outdated;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::DirInfo;
 use super::context::Context;
@@ -43,6 +45,8 @@ pub(super) use deletions::{BORROWED_MAX, Deletions, delete_path, remove_oldest};
 pub(crate) use foreign_checkpoint::ForeignCheckpoint;
 pub(super) use move_intent::MoveIntent;
 pub(crate) use move_intent::has_moved;
+pub(crate) use offline::History;
+use offline::Unserved;
 pub use open::MissingDir;
 pub(crate) use open::{count_files, read_incomplete};
 pub(super) use open::{ensure_any_online, open_dirs};
@@ -68,6 +72,10 @@ impl Dirs {
     pub(super) fn new(mut all: Vec<LogDir>, deletions: Deletions, logs: &Arc<Registry>) -> Self {
         for dir in &mut all {
             dir.prune_checkpoints(logs);
+            dir.was_loaded = dir.is_online();
+            if !dir.was_loaded {
+                dir.list_unserved(dir.context.fs());
+            }
         }
         Self {
             all,
@@ -155,6 +163,11 @@ pub(super) struct LogDir {
     /// The content of its `meta.properties`.
     meta: RwLock<MetaProperties>,
     was_clean: bool,
+    /// Whether it was online at the end of startup, so that the manager knows all its logs.
+    was_loaded: bool,
+    unserved: Unserved,
+    /// Whether it has rejected the last attempt to create a log in it.
+    rejects_logs: AtomicBool,
     /// Held from startup to the close.
     lock: Mutex<Option<Arc<dyn FileLock>>>,
     /// The checkpoints read at startup. Afterwards only the entries of the logs that failed to load remain.
@@ -178,6 +191,9 @@ impl LogDir {
             path,
             meta: RwLock::default(),
             was_clean: false,
+            was_loaded: false,
+            unserved: Unserved::default(),
+            rejects_logs: AtomicBool::new(false),
             lock: Mutex::new(None),
             checkpoints: Checkpoints::default(),
             had_stale_checkpoints: false,
@@ -196,6 +212,15 @@ impl LogDir {
 
     pub(super) fn health(&self) -> &Arc<DirHealth> {
         &self.health
+    }
+
+    pub(super) fn unserved(&self) -> &Unserved {
+        &self.unserved
+    }
+
+    /// Records whether the directory has accepted a new log. Returns whether it had rejected the one before.
+    pub(super) fn set_rejects_logs(&self, rejects: bool) -> bool {
+        self.rejects_logs.swap(rejects, Ordering::SeqCst)
     }
 
     pub(super) fn writes(&self) -> &WriteQueue<Vec<Item>, Outcome<()>> {

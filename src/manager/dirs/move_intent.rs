@@ -2,8 +2,8 @@
 //!
 //! For a moment both log directories have the partition. Before that, while the copy is complete and appends wait, the old one
 //! gets a `-delete` directory, which Kafka removes too, with the new path in it. A startup that finds the note and both copies
-//! keeps the new one. Otherwise it removes the note before any append can make it wrong. While the new directory is
-//! offline, the note stays and the log is not served.
+//! keeps the new one. Otherwise it removes the note before any append can make it wrong. While an offline directory
+//! may hold the new one, the note stays and the log is not served: see `startup/moves.rs`.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;

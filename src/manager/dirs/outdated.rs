@@ -20,7 +20,7 @@ use crate::types::{Offset, TopicPartition};
 impl Dirs {
     /// Whether the partition may have a future log that is out of reach: offline, not loaded, or in use by a move that may be killed.
     fn may_miss_future(&self, partition: &TopicPartition) -> bool {
-        !self.all().iter().all(LogDir::is_online)
+        !self.are_all_online()
             || !self.registry.failed(partition, Role::Future).is_empty()
             || self.registry.is_outdated(partition)
     }

@@ -17,7 +17,7 @@ use crate::log::{DirHealth, Log, LogListener, Need, with_limits};
 use crate::manager::cleaning::{Availability, Work};
 use crate::manager::compaction::Roll;
 use crate::manager::reclaim::{TopicNeed, remove_below};
-use crate::manager::{CreateOptions, Manager, Pass};
+use crate::manager::{Manager, Pass};
 use crate::types::{Offset, TopicPartition};
 
 impl Manager {
@@ -129,7 +129,7 @@ impl Manager {
         notes: &[Note],
     ) -> Result<Arc<Log>> {
         let create = |partition: &TopicPartition, overrides: &TopicOverrides| {
-            self.get_or_create_with(partition, &CreateOptions::default(), Some(overrides))
+            self.get_or_create_internal(partition, None, overrides)
         };
         let store = || {
             let (offsets, is_due) = self

@@ -144,6 +144,10 @@ impl Queues {
         }
     }
 
+    pub(in crate::manager) fn forget(&self, partition: &TopicPartition) {
+        self.memory.lock().remove(partition);
+    }
+
     fn with_memory<T>(&self, log: &Log, work: impl FnOnce(&mut Memory) -> T) -> T {
         work(
             self.memory

@@ -14,7 +14,7 @@ use std::time::Duration;
 use super::locked::{LockedFile, in_use};
 use super::{Groups, is_offsets, out_of_range};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::group_file::{FILE_BYTES, MOVE_LOCK, NAME_BYTES_MAX};
+use crate::format::group_file::{FILE_BYTES, MOVE_LOCK};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::io::changes::AsOf;
 use crate::io::sync::Mutex;
@@ -197,13 +197,11 @@ impl Groups {
     fn lock_file(&self, consumer: &Consumer, log: &Log, group: &str) -> Result<LockedFile> {
         self.store.lock().check_not_shared()?;
         let (fs, dir) = (&consumer.fs, log.dir());
-        let path = group_files::path(&dir, group).ok_or_else(|| {
-            Error::invalid_argument(format!(
-                "the group name of {} bytes is too long for a consumer that does not own the directory: use at most \
-                 {NAME_BYTES_MAX}, where each byte other than a-z, 0-9, '.', '_' and '-' counts as 3",
-                group.len()
-            ))
-        })?;
+        let path = group_files::required_path(
+            &dir,
+            group,
+            "for a consumer that does not own the directory",
+        )?;
         let with_space = |write: &dyn Fn() -> Result<()>| {
             let root = dir.parent().unwrap_or(&dir);
             borrowing_reserve(fs, root, Some(&path), FILE_BYTES as u64, write).map_err(|e| match e.os_errno() {

@@ -22,7 +22,8 @@ impl Groups {
 
     /// Copies the positions in a log's group files. Returns the offsets logs that the caller should compact.
     pub(crate) fn fold(&self, log: &Log, create: &impl CreateOffsets) -> Result<Vec<Arc<Log>>> {
-        let groups = groups_of(&**self.context.disk(), log)?;
+        let mut groups = groups_of(&**self.context.disk(), log)?;
+        groups.retain(|group| !self.is_cut_off(group));
         // A broker would discard an offsets log that klog has created.
         if groups.is_empty()
             || self.store.lock().is_shared()

@@ -8,13 +8,15 @@
 //! a position checks them against the log (`position`).
 //!
 //! A consumer in another process commits to a *group file* in the partition directory instead (`consumer`). Every manager reads
-//! these files (`files`), and the owner copies them into `__consumer_offsets` (`fold`).
+//! these files (`files`), and the owner copies them into `__consumer_offsets` (`fold`). The owner commits to them too while
+//! `__consumer_offsets` is offline (`outage`).
 
 mod atomic;
 mod consumer;
 mod files;
 mod fold;
 mod locked;
+mod outage;
 mod position;
 mod shard;
 mod store;
@@ -23,7 +25,7 @@ use std::ops::DerefMut;
 use std::sync::{Arc, OnceLock};
 
 use super::context::Context;
-use super::dirs::Dirs;
+use super::dirs::{Dirs, LogDir};
 use super::for_store::absent::AbsentFiles;
 use super::for_store::notes::Noted;
 use super::registry::Registry;
@@ -125,12 +127,18 @@ impl Groups {
 
     pub(super) fn committed_offset(&self, log: &Log, group: &str) -> Result<Option<Offset>> {
         self.check_consumer(log, group)?;
-        self.check_offsets_online()?;
-        self.store.lock().position(log, group)
+        let mut state = self.store.lock();
+        if let Some((position, _)) = state.file_position(log, group)? {
+            return Ok(position);
+        }
+        if !state.is_created_without_offsets(log.partition()) {
+            self.check_offsets_found(&state)?;
+        }
+        state.logged_position(log, group)
     }
 
     pub(super) fn list(&self, group: Option<&str>) -> Result<Vec<GroupOffset>> {
-        self.check_offsets_online()?;
+        self.check_offsets_found(&self.store.lock())?;
         let logs = self.registry.logs();
         let mut files = Vec::new();
         for log in &logs {
@@ -220,17 +228,6 @@ impl Groups {
         )))
     }
 
-    /// Fails if the offsets topic may be in a directory that could not be opened.
-    fn check_offsets_online(&self) -> Result<()> {
-        let mut dirs = self.dirs.all().iter();
-        match dirs.find_map(|dir| dir.health().check().err()) {
-            Some(e) if self.store.lock().is_empty() => {
-                Err(e.context(format_args!("cannot look for {OFFSETS_TOPIC}")))
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Commits a position, or deletes it for `None`. Calls `create` if the offsets topic does not exist yet. Returns the
     /// offsets log if the caller should compact it.
     pub(super) fn commit(
@@ -258,9 +255,14 @@ impl Groups {
         if let (Some(offset), WriteDurability::Synced) = (offset, durability) {
             log.flush_appended(offset)?;
         }
+        if self.is_cut_off(group) {
+            return self
+                .commit_to_file(log, group, offset, durability, check_range)
+                .map(|()| None);
+        }
         self.take_over(log, group, &create)?;
         if offset.is_none() && !self.has_offsets_log() {
-            return self.check_offsets_online().map(|()| None);
+            return Ok(None);
         }
         self.ensure_offsets_log(log, &create)?;
         let mut state = self.store.lock();
@@ -393,7 +395,9 @@ impl Groups {
         let mut state = self.store.lock();
         state.set_broker(broker);
         for log in failed {
-            if is_offsets(&log.partition) && log.role == Role::Current {
+            // An offsets log in an offline directory must not stop the logs in the others.
+            let is_online = self.dirs.parent_of(&log.dir).is_some_and(LogDir::is_online);
+            if is_offsets(&log.partition) && log.role == Role::Current && is_online {
                 let is_created = !matches!(stored_log_id(self.context.fs(), &log.dir), Ok(None));
                 state.add_failed(log.partition.partition, log.error, is_created);
             }
@@ -418,6 +422,18 @@ impl Groups {
         }
         state.files().forget(partition);
         state.rewind(partition, None)
+    }
+
+    /// Records that a log was created. An offline offsets log can only have positions of an earlier log of that name.
+    pub(super) fn note_created(&self, partition: &TopicPartition) {
+        if self.dirs.are_all_online() {
+            return;
+        }
+        let mut state = self.store.lock();
+        let is_offline = state.shards().any(|(offsets, _)| !offsets.is_online());
+        if is_offline || self.dir_hiding_offsets(&state).is_some() {
+            state.add_created_without_offsets(partition);
+        }
     }
 
     /// Lowers the log's positions to `target`, and runs `truncate` before any further commit.

@@ -38,6 +38,8 @@ pub(in crate::manager) struct State {
     /// The partition count that was inferred without metadata.
     inferred: Option<i32>,
     files: Files,
+    /// The logs that this manager has created while the offsets log was, or may have been, offline.
+    created_without_offsets: SortedSet<TopicPartition>,
 }
 
 impl fmt::Debug for Store {
@@ -54,6 +56,7 @@ impl Store {
             shards: SortedMap::new(),
             inferred: None,
             files: Files::new(fs),
+            created_without_offsets: SortedSet::new(),
         };
         Self {
             state: Mutex::new(state),
@@ -155,6 +158,14 @@ impl State {
 
     pub(super) fn files(&mut self) -> &mut Files {
         &mut self.files
+    }
+
+    pub(super) fn add_created_without_offsets(&mut self, partition: &TopicPartition) {
+        self.created_without_offsets.insert(partition.clone());
+    }
+
+    pub(super) fn is_created_without_offsets(&self, partition: &TopicPartition) -> bool {
+        self.created_without_offsets.contains(partition)
     }
 
     /// Whether no partition of the offsets topic is known.
@@ -328,8 +339,20 @@ impl State {
         })
     }
 
-    fn logged_position(&mut self, log: &Log, group: &str) -> Result<Option<Offset>> {
-        if self.is_empty() {
+    /// Whether the group's offsets log has been offline since before the log was created, and so has no position in it.
+    fn is_only_in_files(&mut self, partition: &TopicPartition, group: &str) -> bool {
+        self.created_without_offsets.contains(partition) && !self.is_online_for(group)
+    }
+
+    /// Whether the partition that stores a group can be written.
+    pub(super) fn is_online_for(&mut self, group: &str) -> bool {
+        self.home(group)
+            .is_ok_and(|(offsets, _)| offsets.is_online())
+    }
+
+    /// The position in `__consumer_offsets`.
+    pub(super) fn logged_position(&mut self, log: &Log, group: &str) -> Result<Option<Offset>> {
+        if self.is_empty() || self.is_only_in_files(log.partition(), group) {
             return Ok(None);
         }
         let broker = self.broker;
@@ -440,6 +463,8 @@ impl State {
             }
             log.essential(|| shard.rewind(&log, partition, limit))
         };
-        self.shards().try_for_each(rewind).map_err(explain)
+        // The positions in an offline offsets log stay. Their commits name their records, so each use corrects them.
+        let mut online = self.shards().filter(|(offsets, _)| offsets.is_online());
+        online.try_for_each(rewind).map_err(explain)
     }
 }

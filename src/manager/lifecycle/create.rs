@@ -12,12 +12,14 @@ use crate::format::names::{CLUSTER_METADATA_TOPIC, check_partition, check_topic}
 use crate::format::partition_metadata;
 use crate::format::uuid::Uuid;
 use crate::io::{exists, replace_file};
-use crate::log::{EventKind, HighWatermark, LoadOptions, Log, LogPlace, PropertiesFile, Shutdown};
-use crate::manager::HighWatermarks;
+use crate::log::{
+    Event, EventKind, HighWatermark, LoadOptions, Log, LogPlace, PropertiesFile, Shutdown,
+};
 use crate::manager::dirs::{
     Checkpoints, LogDir, check_topic_case, delete_path, load_options, remove_tree,
 };
 use crate::manager::registry::Logs;
+use crate::manager::{HighWatermarks, History};
 use crate::types::TopicPartition;
 
 /// How a log is created.
@@ -25,7 +27,7 @@ use crate::types::TopicPartition;
 pub struct CreateOptions {
     /// The topic's id. A broker treats a log without one as stray.
     pub topic_id: Option<Uuid>,
-    /// The log directory to create it in; `None` is the online one with the fewest logs.
+    /// The log directory to create it in; `None` is the online one with the fewest logs, or the next if that fails.
     pub dir: Option<PathBuf>,
     /// The `directory.id` of the log directory to create it in, if `dir` is `None`. An id that no directory has is ignored.
     pub directory_id: Option<Uuid>,
@@ -39,6 +41,7 @@ impl Lifecycle {
         partition: &TopicPartition,
         options: &CreateOptions,
         overrides: Option<&TopicOverrides>,
+        history: History,
     ) -> Result<Arc<Log>> {
         self.context.check_open()?;
         check_topic(&partition.topic)?;
@@ -57,7 +60,7 @@ impl Lifecycle {
                 ),
             ));
         }
-        let create = || self.create_log(partition, options, overrides);
+        let create = || self.create_log(partition, options, overrides, history);
         // The overrides have not reached the other partitions of the topic yet.
         let spared = overrides.map(|_| &*partition.topic);
         self.on_roll.retrying_if_full(spared, create)
@@ -68,6 +71,7 @@ impl Lifecycle {
         partition: &TopicPartition,
         options: &CreateOptions,
         overrides: Option<&TopicOverrides>,
+        history: History,
     ) -> Result<Arc<Log>> {
         self.dirs
             .set_orphans_aside(partition, options.dir.as_deref())?;
@@ -78,18 +82,14 @@ impl Lifecycle {
         if let Some(log) = update.logs().get(partition) {
             return self.existing(Arc::clone(log), options);
         }
-        if let Some(offline) = self.dirs.all().iter().find(|dir| !dir.is_online()) {
-            let text = format!(
-                "cannot create the log {partition}: it may be in the directory {}, which is offline",
-                offline.path().display()
-            );
-            return Err(Error::new(ErrorKind::KafkaStorage, text).in_partition(partition.partition));
-        }
+        self.dirs.check_absent(partition, history)?;
         self.groups.forget_positions(partition)?;
         let create = |dir: &LogDir| self.create_in(dir, partition, options, overrides);
         let log = Arc::new(self.create_somewhere(partition, options, update.logs(), create)?);
         update.add(&log);
+        self.groups.note_created(partition);
         if let Some(dir) = self.dirs.of(&log) {
+            dir.set_rejects_logs(false);
             dir.emit(EventKind::LogCreated, partition);
         }
         self.admit(&log);
@@ -126,17 +126,42 @@ impl Lifecycle {
             is_cordoned: config.broker.is_cordoned(dir.path()),
         };
         let order = by_preference(&dirs.iter().map(candidate).collect::<Vec<_>>());
-        let mut last = Error::new(ErrorKind::KafkaStorage, "no log directory is left");
+        let mut rejections: Vec<(&LogDir, Error)> = Vec::new();
         for dir in order.into_iter().filter_map(|at| dirs.get(at)) {
-            let has_remains =
-                || exists(self.context.fs(), &dir.partition_path(partition)).unwrap_or(true);
             match create(dir) {
-                // The directory failed, not the log. What remains there would be a second copy at the next startup.
-                Err(e) if !dir.is_online() && !has_remains() => last = e,
-                other => return other,
+                Ok(log) => {
+                    for (rejecting, error) in &rejections {
+                        self.warn_of_rejection(rejecting, partition, error);
+                    }
+                    return Ok(log);
+                }
+                // What remains in this directory would be a second copy at the next startup.
+                Err(e) if dir.unserved().contains(partition) => return Err(e),
+                Err(e) if is_fault_of_dir(&e) => rejections.push((dir, e)),
+                Err(e) => return Err(e),
             }
         }
-        Err(last)
+        // The caller can free space in a full directory and try again, so that error comes first.
+        let full = rejections.iter().find(|(_, error)| error.lacks_space());
+        Err(match full.or(rejections.last()) {
+            Some((_, error)) => error.clone(),
+            None => Error::new(ErrorKind::KafkaStorage, "no log directory is left"),
+        })
+    }
+
+    /// Reports that new logs bypass a directory, once until it accepts one again. An offline directory has its own event.
+    fn warn_of_rejection(&self, dir: &LogDir, partition: &TopicPartition, error: &Error) {
+        if dir.is_online() && !dir.set_rejects_logs(true) {
+            self.context.emit(EventKind::TaskFailed, |event| Event {
+                dir: Some(dir.path().to_owned()),
+                partition: Some(partition.clone()),
+                text: format!(
+                    "new logs go to other log directories while {} rejects them: {error}",
+                    dir.path().display()
+                ),
+                ..event.with_error(error)
+            });
+        }
     }
 
     fn create_in(
@@ -174,7 +199,7 @@ impl Lifecycle {
     }
 
     /// Creates the partition directory `path` in `dir`, and calls `open`. A failure leaves nothing, so that the partition can
-    /// be created in another log directory.
+    /// be created in another log directory, or else the partition stays among the directory's unserved ones.
     pub(super) fn create_at(
         &self,
         dir: &LogDir,
@@ -192,11 +217,16 @@ impl Lifecycle {
         let mut others = self.dirs.online();
         others.try_for_each(|other| other.health().sync_removed_names(fs))?;
         let existed = exists(fs, path);
+        let is_current = path == dir.partition_path(partition);
+        let mut is_made = false;
         let create = |_| {
             check_topic_case(fs, dir.path(), &partition.topic)?;
             dir.health().space().check_new_log()?;
             dir.health().write_postponed(fs)?;
-            fs.create_dir(path)?;
+            let made = fs.create_dir(path);
+            // A call that fails may still have created it.
+            is_made = made.is_ok() || exists(fs, path).unwrap_or(true);
+            made?;
             // Nothing is known about the files in a directory that appeared after startup, so they are recovered (manager.md 3.4).
             if fs
                 .list(path)?
@@ -214,27 +244,47 @@ impl Lifecycle {
             }
             open(dir.place(partition, path), load)
         };
-        existed.clone().and_then(create).map_err(|e| {
-            let error = dir.record_error(e);
-            if matches!(existed, Ok(false))
-                && dir.is_online()
-                && let Err(e) = self.remove_remains(dir, path, partition)
-            {
-                // The remaining files would be a second log of the partition.
-                let e = e.context("the remains of a log that could not be created");
-                let _ = dir.health().fail(e);
+        let error = match existed.clone().and_then(create) {
+            Ok(log) => {
+                if is_current {
+                    dir.unserved().remove(partition);
+                }
+                return Ok(log);
             }
-            error.context(format_args!("create {partition}"))
-        })
+            Err(e) => dir.record_error(e),
+        };
+        let may_remain = match existed {
+            Ok(true) => true,
+            _ => is_made && !self.remove_new_dir(dir, path, partition),
+        };
+        if may_remain && is_current {
+            dir.unserved().add(partition);
+        }
+        Err(error.context(format_args!("create {partition}")))
     }
 
-    /// Removes a log that could not be created. Without descriptors, its files and the sync are left for later.
-    fn remove_remains(&self, dir: &LogDir, path: &Path, partition: &TopicPartition) -> Result<()> {
-        let fs = self.context.fs();
-        match remove_tree(fs, path).and_then(|()| dir.sync()) {
-            Err(e) if e.kind() == ErrorKind::NoFiles => {}
-            other => return other,
+    /// Removes the directory of a log that could not be created. Returns whether it is durably gone.
+    fn remove_new_dir(&self, dir: &LogDir, path: &Path, partition: &TopicPartition) -> bool {
+        if !dir.is_online() {
+            return false;
         }
+        let removed = match remove_tree(self.context.fs(), path).and_then(|()| dir.sync()) {
+            Ok(()) => return true,
+            Err(e) if e.kind() == ErrorKind::NoFiles => self.remove_later(dir, path, partition),
+            failed => failed,
+        };
+        if let Err(e) = removed {
+            // The remaining files would be a second log of the partition.
+            let _ = dir
+                .health()
+                .fail(e.context("the remains of a log that could not be created"));
+        }
+        false
+    }
+
+    /// Takes the partition's name from a directory without using a descriptor. Its files and the sync are left for later.
+    fn remove_later(&self, dir: &LogDir, path: &Path, partition: &TopicPartition) -> Result<()> {
+        let fs = self.context.fs();
         if fs.remove_dir(path).is_err_and(|e| !e.is_not_found()) {
             let marked = delete_path(dir.path(), partition)?;
             fs.rename(path, &marked)?;
@@ -257,4 +307,10 @@ impl Lifecycle {
             .choose_watermark(&log, options.is_watermark_manual)?;
         Ok(log)
     }
+}
+
+/// Whether another log directory may accept a log that one has rejected with `error`.
+fn is_fault_of_dir(error: &Error) -> bool {
+    let is_io = error.is_io() && error.kind() != ErrorKind::NoFiles;
+    is_io || error.lacks_space() || error.took_dir_offline()
 }

@@ -13,10 +13,6 @@ use crate::manager::registry::contains;
 use crate::types::TopicPartition;
 
 impl Lifecycle {
-    pub(crate) fn delete_log(&self, partition: &TopicPartition) -> Result<()> {
-        self.delete_logs(std::slice::from_ref(partition))
-    }
-
     pub(crate) fn delete_logs(&self, partitions: &[TopicPartition]) -> Result<()> {
         self.context.check_writable()?;
         let _no_swap = self.registry.block_swaps();
@@ -47,10 +43,9 @@ impl Lifecycle {
                 let _ = self.dirs.delete_future(&future);
             }
             self.unregister_and_rename(log, dir)?;
-            self.cleaning.clear_uncleanable(partition);
             dir.emit(EventKind::LogDeleted, partition);
             let future = self.registry.future(partition);
-            future.map_or(Ok(()), |future| self.dirs.delete_future(&future))
+            future.map_or(Ok(()), |future| self.dirs.give_up_future(&future))
         });
         if !dir.is_online() || !logs.iter().any(|log| log.is_deleted()) {
             return deleted;
@@ -101,7 +96,8 @@ impl Lifecycle {
         frozen.mark_deleted();
         drop(frozen);
         update.remove_deleted(log);
-        self.topics.delete_partition(partition);
+        self.forget(partition);
+        dir.unserved().add(partition);
         if is_renamed {
             dir.health().name_removed();
             let log = Arc::downgrade(log);
@@ -114,9 +110,21 @@ impl Lifecycle {
                 .add_failed(partition, Role::Current, &log.dir(), error.clone());
             return Err(error);
         }
+        dir.unserved().remove(partition);
         // Deleting must work on a full disk. If this fails, creating the partition again repeats it.
         let _ = self.groups.forget_positions(partition);
         Ok(())
+    }
+
+    /// Ends the state that is kept under the name of a deleted log. The caller has locked the current logs for an update, so the next
+    /// log of that name does not exist yet.
+    fn forget(&self, partition: &TopicPartition) {
+        self.cleaning.forget(partition);
+        self.on_roll.forget(partition);
+        let is_topic_deleted = self.topics.delete_partition(partition);
+        if is_topic_deleted {
+            self.unattended.forget_topic(&partition.topic);
+        }
     }
 
     /// Removes a log under its own name, the oldest segment first, so that a crash leaves a log without gaps.

@@ -19,6 +19,7 @@ use super::on_roll::OnRoll;
 use super::registry::Registry;
 use super::report::{Report, log_in};
 use super::topics::Topics;
+use super::unattended::Unattended;
 use super::{Access, LowerParts, ManagerOptions};
 use crate::error::Result;
 use crate::io::thread;
@@ -38,6 +39,7 @@ pub(super) struct Lifecycle {
     registry: Arc<Registry>,
     dirs: Arc<Dirs>,
     cleaning: Arc<Cleaning>,
+    unattended: Arc<Unattended>,
     on_roll: Arc<OnRoll>,
     topics: Arc<Topics>,
     groups: Arc<Groups>,
@@ -59,6 +61,7 @@ impl Lifecycle {
             registry: Arc::clone(&lower.registry),
             dirs: Arc::clone(&lower.dirs),
             cleaning: Arc::clone(&lower.cleaning),
+            unattended: Arc::clone(&lower.unattended),
             on_roll: Arc::clone(&lower.on_roll),
             topics: Arc::clone(topics),
             groups: Arc::clone(groups),
@@ -76,6 +79,14 @@ impl Lifecycle {
         }
         self.dirs.rewrite_stale_checkpoints()?;
         for log in self.registry.logs() {
+            if let Err(e) = self.dirs.set_foreign_future_aside(&log) {
+                let text = format!("cannot set the copy of an earlier log of this name aside: {e}");
+                report.add(
+                    FindingKind::Ignored,
+                    log_in(&log.dir(), log.partition()),
+                    text,
+                );
+            }
             self.topics.hold_replica(&log);
             self.on_roll.admit(&log, true);
             self.topics.admit_loaded(&log, report);

@@ -193,8 +193,11 @@ impl Lifecycle {
         self.context.check_open()?;
         let partition = log.partition();
         for failed in self.registry.failed(partition, Role::Future) {
-            if let Some(dir) = self.dirs.parent_of(&failed.dir) {
-                dir.health().check()?;
+            if let Some(dir) = self
+                .dirs
+                .parent_of(&failed.dir)
+                .filter(|dir| dir.is_online())
+            {
                 self.dirs.remove_copy(dir, partition, &failed.dir)?;
             }
             self.registry.remove_failed_if(|log| log.dir == failed.dir);
@@ -203,7 +206,7 @@ impl Lifecycle {
             Some(future) if to.holds(&future) && !to.holds(log) && future.check_open().is_ok() => {
                 return Ok(Some(future));
             }
-            Some(future) => self.dirs.delete_future(&future)?,
+            Some(future) => self.dirs.give_up_future(&future)?,
             None => {}
         }
         if to.holds(log) {
@@ -303,6 +306,7 @@ impl Lifecycle {
             return Err(e);
         }
         self.registry.remove_future(partition);
+        from.unserved().add(partition);
         // Before the next append, which a reader in another process would miss while the old directory has its name.
         let removed = self.context.essential(|| intent.put_away(fs, partition));
         drop((no_commits, frozen));
@@ -341,6 +345,7 @@ impl Lifecycle {
         from.health().name_removed();
         deletions.schedule(from, removed.to_owned(), Weak::new());
         let cleared = (from.health().sync_removed_names(fs))
+            .inspect(|()| from.unserved().remove(partition))
             .and_then(|()| intent.clear(fs))
             .map_err(failed)
             .inspect_err(|_| intent.clear_later(from, deletions));

@@ -1,5 +1,6 @@
 //! Startup: opens the directories, then loads every log in them, in parallel. Implements manager.md 2.
 
+mod moves;
 mod planning;
 mod progress;
 mod second_offsets;
@@ -63,12 +64,7 @@ pub(super) fn load(
         }
     }
     ensure_any_online(&dirs)?;
-    for (index, dir) in dirs.iter().enumerate().filter(|(_, dir)| dir.is_online()) {
-        if let Err(e) = plan.complete_moves(dir, &dirs, &mut jobs, &registry, report) {
-            jobs.retain(|job| job.dir != index);
-            dir.fail(e, report);
-        }
-    }
+    plan.complete_moves(&dirs, &mut jobs, &registry, report);
     ensure_any_online(&dirs)?;
     if !is_owner {
         // Only the owner uses future logs.

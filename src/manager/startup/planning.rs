@@ -1,5 +1,5 @@
-//! Decides which logs startup loads, and with which configuration. Completes moves that a crash interrupted, and sets aside
-//! partitions that exist twice. Implements manager.md 2.3, 2.6, 2.8, 9.5, 10.7.
+//! Decides which logs startup loads, and with which configuration. Sets aside partitions that exist twice. Implements
+//! manager.md 2.3, 2.6, 2.8, 10.7.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use crate::format::names::{DirKind, classify_dir};
 use crate::format::{incomplete, journal};
 use crate::io::{DirEntry, EntryKind, FileSystem};
 use crate::log::{FindingKind, LoadOptions, SpareThreads, check_link};
-use crate::manager::dirs::{Deletions, LogDir, MoveIntent, load_options, read_incomplete};
+use crate::manager::dirs::{Deletions, LogDir, load_options, read_incomplete};
 use crate::manager::registry::Registry;
 use crate::manager::report::{Report, log_in};
 use crate::manager::topics::{BrokerView, REPLAYED_MAX, StoredTopics, unmanaged_warning};
@@ -124,57 +124,6 @@ impl Plan<'_> {
             partition,
         });
         Ok((jobs.collect(), progress))
-    }
-
-    /// Completes the interrupted moves out of `dir` for which both directories hold the log: the old one is deleted. A
-    /// move to an offline directory stays undecided, and its log fails to load.
-    pub(super) fn complete_moves(
-        &self,
-        dir: &LogDir,
-        all: &[LogDir],
-        jobs: &mut Vec<Job>,
-        registry: &Registry,
-        report: &mut Report,
-    ) -> Result<()> {
-        let fs = &*self.options.fs;
-        for intent in MoveIntent::find_all(fs, dir.path())? {
-            let job_at = |path: &Path| {
-                jobs.iter()
-                    .find(|job| job.path == path && job.role == Role::Current)
-            };
-            let target = all.iter().find(|other| other.is_parent_of(&intent.to));
-            if let (Some(old), Some(target)) = (job_at(&intent.from), target)
-                && !target.is_online()
-                && self.options.access == Access::Own
-            {
-                let text = format!(
-                    "the move of {} to {} was interrupted, and that directory is offline and may hold newer records; \
-                     open again once it works, or without it if it is lost",
-                    old.partition,
-                    target.path().display()
-                );
-                old.fail(
-                    Error::new(ErrorKind::DirOffline, text),
-                    dir.path(),
-                    registry,
-                    report,
-                );
-                jobs.retain(|job| job.path != intent.from);
-                intent.keep(&self.deletions);
-                continue;
-            }
-            if let (Some(old), Some(_)) = (job_at(&intent.from), job_at(&intent.to)) {
-                let (to, subject) = (intent.to.display(), (dir.path(), Some(&old.partition)));
-                let text = format!("its move to {to} was interrupted, and is now complete");
-                report.add(FindingKind::Repaired, subject, text);
-                let removed = intent.put_away(fs, &old.partition)?;
-                dir.sync()?;
-                self.deletions.schedule(dir, removed, Weak::new());
-                jobs.retain(|job| job.path != intent.from);
-            }
-            intent.clear(fs)?;
-        }
-        Ok(())
     }
 }
 

@@ -46,13 +46,21 @@ pub(super) struct Topics {
     reconfiguring: Mutex<()>,
     /// Locked after the current logs, and before the locks of a log.
     stored: Mutex<StoredTopics>,
-    /// The configuration warnings that were published, as topic and text.
-    warned: Mutex<SortedSet<(String, String)>>,
+    warned: Mutex<Warned>,
     context: Arc<Context>,
     registry: Arc<Registry>,
     dirs: Arc<Dirs>,
     cleaning: Arc<Cleaning>,
     on_roll: Arc<OnRoll>,
+}
+
+/// The configuration warnings that were published.
+#[derive(Default)]
+struct Warned {
+    /// Those about existing topics, as topic and text.
+    texts: SortedSet<(String, String)>,
+    /// Their number, including those about deleted topics.
+    total: usize,
 }
 
 impl Topics {
@@ -155,17 +163,22 @@ impl Topics {
         self.stored.lock().remove(partition);
     }
 
-    /// Forgets a deleted partition, and with its last partition a topic's overrides. Those passed at open stay. The
-    /// caller has locked the current logs for an update.
-    pub(super) fn delete_partition(&self, partition: &TopicPartition) {
+    /// Forgets a deleted partition, and with its last partition a topic's warnings and overrides. Those passed at open stay. Returns
+    /// whether it was the last. The caller has locked the current logs for an update.
+    pub(super) fn delete_partition(&self, partition: &TopicPartition) -> bool {
+        if !self.stored.lock().remove(partition) {
+            return false;
+        }
         let (topic, config) = (&*partition.topic, self.config());
+        self.warned.lock().texts.retain(|(name, _)| name != topic);
         let at_open = self.config_at_open.overrides_for(topic);
-        if self.stored.lock().remove(partition) && config.overrides_for(topic) != at_open {
+        if config.overrides_for(topic) != at_open {
             let restored = at_open.and_then(|overrides| config.with_topic(topic, overrides).ok());
             self.config.store(Arc::new(
                 restored.unwrap_or_else(|| config.without_topic(topic)),
             ));
         }
+        true
     }
 
     /// Stores the configuration of a log that startup has loaded. A failure, on a full disk for example, is reported, and
@@ -303,16 +316,17 @@ impl Topics {
 
     fn warn_of_topic(&self, topic: &str, partition: Option<&TopicPartition>, text: &str) {
         let mut warned = self.warned.lock();
-        if !warned.insert((topic.to_owned(), text.to_owned())) {
+        if !warned.texts.insert((topic.to_owned(), text.to_owned())) {
             return;
         }
+        warned.total += 1;
         let monitor = self.context.monitor();
         let event = Event {
             partition: partition.cloned(),
             text: text.to_owned(),
             ..Event::new(EventKind::Config, monitor.now())
         };
-        if warned.len() <= REPLAYED_MAX {
+        if warned.total <= REPLAYED_MAX {
             monitor.events().publish_standing(event);
         } else {
             monitor.events().publish(EventKind::Config, || event);

@@ -14,7 +14,7 @@ use crate::config::{ConfigSet, Declared, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Request;
 use crate::log::Log;
-use crate::manager::CreateOptions;
+use crate::manager::{CreateOptions, History};
 use crate::store::owner::context::Context;
 use crate::store::owner::sessions::Session;
 use crate::store::owner::space::WriteKind;
@@ -287,7 +287,12 @@ fn create_partitions(
         let logs = (0..count).map(|number| {
             let partition = TopicPartition::new(name, number);
             let initial = declared.kind.initial_overrides();
-            manager.get_or_create_with(&partition, &CreateOptions::default(), Some(&initial))
+            manager.get_or_create_with(
+                &partition,
+                &CreateOptions::default(),
+                Some(&initial),
+                History::Unknown,
+            )
         });
         let logs = logs.collect::<Result<Vec<_>>>()?;
         for log in &logs {

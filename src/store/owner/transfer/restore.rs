@@ -23,7 +23,9 @@ use crate::format::incomplete::{FILE, Incomplete, RESTORE};
 use crate::format::store_file::StoreFile;
 use crate::io::{FileSystem, remove_file_if_exists, replace_file};
 use crate::log::Log;
-use crate::manager::{CreateOptions, Manager, ManagerOptions, read_incomplete, read_store_file};
+use crate::manager::{
+    CreateOptions, History, Manager, ManagerOptions, read_incomplete, read_store_file,
+};
 use crate::store::owner::commits::marks_in;
 use crate::store::owner::queue::SourceState;
 use crate::store::owner::topics::TABLE_BATCH_BYTES;
@@ -85,8 +87,14 @@ pub fn prepare_topic(
     max_bytes: Option<u64>,
 ) -> Result<Layout> {
     let initial = declaration.kind.map(TopicKind::initial_overrides);
-    let create =
-        |name| manager.get_or_create_with(name, &CreateOptions::default(), initial.as_ref());
+    let create = |name| {
+        manager.get_or_create_with(
+            name,
+            &CreateOptions::default(),
+            initial.as_ref(),
+            History::Unknown,
+        )
+    };
     let logs = partitions.iter().map(create).collect::<Result<Vec<_>>>()?;
     let Some(first) = logs.first() else {
         return Err(Error::invalid_argument("a topic needs a partition"));

@@ -1,0 +1,119 @@
+//! Commits while the offsets log is, or may be, in an offline log directory.
+//!
+//! A second offsets log would make both unusable. So the owner commits to the group's file in the consumed log, as a consumer in
+//! another process does. That file takes precedence over the offsets log, and is copied into it once its directory is back (`fold`).
+
+use super::Groups;
+use super::locked::{LockedFile, in_use};
+use super::position::Consumed;
+use super::store::State;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::group_file::FILE_BYTES;
+use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::io::{OpenMode, borrowing_reserve};
+use crate::log::{Log, WriteDurability, group_files};
+use crate::manager::History;
+use crate::manager::dirs::LogDir;
+use crate::types::{Offset, TopicPartition};
+
+impl Groups {
+    /// Returns the offline directory that may hold the offsets log, if the manager has none.
+    pub(super) fn dir_hiding_offsets(&self, state: &State) -> Option<&LogDir> {
+        if !state.is_empty() {
+            return None;
+        }
+        self.dirs
+            .hiding(&TopicPartition::new(OFFSETS_TOPIC, 0), History::Internal)
+    }
+
+    /// Whether an offline directory keeps the group's commits from the offsets log.
+    pub(super) fn is_cut_off(&self, group: &str) -> bool {
+        if self.dirs.are_all_online() {
+            return false;
+        }
+        let mut state = self.store.lock();
+        if state.is_empty() {
+            return self.dir_hiding_offsets(&state).is_some();
+        }
+        !state.is_online_for(group)
+    }
+
+    /// Fails if the offsets log may be in a directory that could not be opened.
+    pub(super) fn check_offsets_found(&self, state: &State) -> Result<()> {
+        let Some(dir) = self.dir_hiding_offsets(state) else {
+            return Ok(());
+        };
+        dir.health().check().map_err(|e| {
+            e.context(format_args!(
+                "cannot look for {OFFSETS_TOPIC}, so the committed offset is unknown until the group commits again"
+            ))
+        })
+    }
+
+    /// Commits a position to the group's file, or deletes it for `None`. `check` runs once no truncation can intervene.
+    pub(super) fn commit_to_file(
+        &self,
+        log: &Log,
+        group: &str,
+        offset: Option<Offset>,
+        durability: WriteDurability,
+        check: impl Fn() -> Result<()>,
+    ) -> Result<()> {
+        let _no_move = self.registry.block_swaps();
+        let mut state = self.store.lock();
+        state.check_not_shared()?;
+        check()?;
+        let health = log.dir_health();
+        health.check()?;
+        let committed = self.write_file(
+            &mut state,
+            log,
+            group,
+            offset.unwrap_or(Offset::NONE),
+            durability,
+        );
+        // The log may have been deleted meanwhile.
+        committed.or_else(|e| log.check_open().and_then(|()| Err(health.judge(e))))
+    }
+
+    fn write_file(
+        &self,
+        state: &mut State,
+        log: &Log,
+        group: &str,
+        offset: Offset,
+        durability: WriteDurability,
+    ) -> Result<()> {
+        let fs = self.context.disk();
+        let path =
+            group_files::required_path(&log.dir(), group, "while a log directory is offline")?;
+        let is_first = state.files().read(log, group)?.is_none();
+        // A commit must work on a full disk, because it lets retention delete records.
+        let with_space = |write: &dyn Fn() -> Result<()>| {
+            borrowing_reserve(
+                fs,
+                log.dir_health().path(),
+                Some(&path),
+                FILE_BYTES as u64,
+                write,
+            )
+        };
+        if is_first {
+            with_space(&|| fs.open(&path, OpenMode::Create).map(drop))?;
+        }
+        let file = LockedFile::lock(fs, &path)?.ok_or_else(|| in_use(log, group, &path))?;
+        if is_first {
+            with_space(&|| file.allocate())?;
+        }
+        let identity = Consumed::new(log).identify(offset)?.ok_or_else(|| {
+            let text = format!("the directory of {} is offline or missing", log.partition());
+            Error::new(ErrorKind::KafkaStorage, text)
+        })?;
+        // This commit must precede a Kafka client's, even if the broker's clock was ahead.
+        let earliest = state.foreign_commit_time(log, group);
+        let time = earliest.map_or(log.now(), |earliest| earliest.max(log.now()));
+        file.commit(offset, identity, time, durability)?;
+        // Reading the file adds it to the space that the directory uses.
+        state.files().read(log, group).map(drop)
+    }
+}

@@ -1,0 +1,159 @@
+//! Completes or cancels the moves whose last step was interrupted, so that each partition is loaded from one directory. Implements
+//! tests/spec/manager.md 9.5.
+//!
+//! The source of such a move has a [`MoveIntent`] and the old log. The source may have been offline since, so the log may have moved
+//! again, or may have been deleted and re-created. The old log is served only if no directory can hold a newer one.
+
+use std::path::Path;
+use std::sync::Weak;
+
+use super::planning::{Job, Plan};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::names::marked_dir_name;
+use crate::format::uuid::Uuid;
+use crate::log::FindingKind;
+use crate::manager::dirs::{LogDir, MoveIntent};
+use crate::manager::registry::Registry;
+use crate::manager::report::Report;
+use crate::manager::topics::stored_log_id;
+use crate::manager::{Access, Role};
+
+/// What startup does with the old log of a move.
+enum Decision<'a> {
+    /// The move has not taken place, or the old log is already gone.
+    Cancel,
+    /// This log has replaced it.
+    Replace { old: &'a Job, newer: &'a Job },
+    /// This directory may hold a newer log.
+    Postpone { old: &'a Job, offline: &'a LogDir },
+}
+
+impl Plan<'_> {
+    /// Removes the jobs of the old logs that must not be served. A directory in which that fails goes offline.
+    pub(super) fn complete_moves(
+        &self,
+        dirs: &[LogDir],
+        jobs: &mut Vec<Job>,
+        registry: &Registry,
+        report: &mut Report,
+    ) {
+        let fail = |index: usize, error, jobs: &mut Vec<Job>, report: &mut Report| {
+            jobs.retain(|job| job.dir != index);
+            dirs[index].fail(error, report);
+        };
+        // All intents are read before any is cleared, because each decision depends on the others.
+        let mut intents = Vec::new();
+        for (index, dir) in dirs.iter().enumerate().filter(|(_, dir)| dir.is_online()) {
+            match MoveIntent::find_all(&*self.options.fs, dir.path()) {
+                Ok(found) => intents.extend(found.into_iter().map(|intent| (index, intent))),
+                Err(e) => fail(index, e, jobs, report),
+            }
+        }
+        let sources: Vec<&Path> = intents.iter().map(|(_, intent)| &*intent.from).collect();
+        for (index, intent) in intents.iter().filter(|(index, _)| dirs[*index].is_online()) {
+            let decision = self.decide(intent, &sources, dirs, jobs);
+            let is_served = matches!(decision, Decision::Cancel);
+            match self.apply(&decision, intent, &dirs[*index], registry, report) {
+                Ok(()) => jobs.retain(|job| is_served || job.path != intent.from),
+                Err(e) => fail(*index, e, jobs, report),
+            }
+        }
+    }
+
+    /// `sources` are the old logs of all intents. Any of them may be outdated, so it replaces only a log that was moved to it.
+    fn decide<'a>(
+        &self,
+        intent: &MoveIntent,
+        sources: &[&Path],
+        dirs: &'a [LogDir],
+        jobs: &'a [Job],
+    ) -> Decision<'a> {
+        let current = || jobs.iter().filter(|job| job.role == Role::Current);
+        let Some(old) = current().find(|job| job.path == intent.from) else {
+            return Decision::Cancel;
+        };
+        let replaces_old = |job: &&Job| {
+            job.path == intent.to
+                || job.partition == old.partition && !sources.contains(&&*job.path)
+        };
+        if let Some(newer) = current().find(replaces_old) {
+            return Decision::Replace { old, newer };
+        }
+        let mut offline = dirs.iter().filter(|dir| !dir.is_online());
+        let target = offline.clone().find(|dir| dir.is_parent_of(&intent.to));
+        match target.or_else(|| offline.next()) {
+            Some(offline) if self.options.access == Access::Own => {
+                Decision::Postpone { old, offline }
+            }
+            _ => Decision::Cancel,
+        }
+    }
+
+    fn apply(
+        &self,
+        decision: &Decision<'_>,
+        intent: &MoveIntent,
+        dir: &LogDir,
+        registry: &Registry,
+        report: &mut Report,
+    ) -> Result<()> {
+        match decision {
+            Decision::Cancel => {}
+            Decision::Replace { old, newer } => {
+                let text = self.remove_old(intent, dir, old, newer)?;
+                report.add(
+                    FindingKind::Repaired,
+                    (dir.path(), Some(&old.partition)),
+                    text,
+                );
+            }
+            Decision::Postpone { old, offline } => {
+                let text = format!(
+                    "the move of {} was interrupted, and the directory {} is offline and may hold newer records; \
+                     open again once it works, or without it if it is lost",
+                    old.partition,
+                    offline.path().display()
+                );
+                old.fail(
+                    Error::new(ErrorKind::DirOffline, text),
+                    dir.path(),
+                    registry,
+                    report,
+                );
+                intent.keep(&self.deletions);
+                return Ok(());
+            }
+        }
+        intent.clear(&*self.options.fs)
+    }
+
+    /// Deletes the old log if `newer` is its copy, and otherwise keeps it as a stray. Returns what to report.
+    fn remove_old(
+        &self,
+        intent: &MoveIntent,
+        dir: &LogDir,
+        old: &Job,
+        newer: &Job,
+    ) -> Result<String> {
+        let (fs, place) = (&*self.options.fs, newer.path.display());
+        let ids = [old, newer].map(|job| stored_log_id(fs, &job.path));
+        if matches!(ids, [Ok(old_id), Ok(newer_id)] if old_id != newer_id) {
+            let stray = dir
+                .path()
+                .join(marked_dir_name(&old.partition, Uuid::random()?, "stray"));
+            fs.rename(&old.path, &stray)?;
+            dir.sync()?;
+            return Ok(format!(
+                "its move was interrupted, and {place} is a later log of this name; the earlier one is kept in {}; remove it if its \
+                 records are not needed",
+                stray.display()
+            ));
+        }
+        let removed = intent.put_away(fs, &old.partition)?;
+        dir.sync()?;
+        self.deletions.schedule(dir, removed, Weak::new());
+        Ok(format!(
+            "its move to {place} was interrupted, and is now complete"
+        ))
+    }
+}
