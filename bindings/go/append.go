@@ -85,7 +85,7 @@ type AppendOptions struct {
 	ExpectedLogEnd *int64
 	// Origin is the source of encoded batches.
 	Origin Origin
-	// TxnV2 means that markers in encoded batches use transaction version 2.
+	// TxnV2 means that markers in encoded batches, and that of EndTransactionWith, use transaction version 2.
 	TxnV2 bool
 }
 
@@ -292,4 +292,22 @@ func (l *Log) EndTransaction(producerID int64, producerEpoch int16, commit bool,
 		return AppendResult{FirstOffset: -1, LastOffset: -1}, l.failed(status, &err)
 	}
 	return appendResult(&result), nil
+}
+
+// EndTransactionWith is like EndTransaction, with the options that apply to a marker: LeaderEpoch, AnyLeaderEpoch,
+// TxnV2, Durability and ExpectedLogEnd. Others, such as Producer or Compression, return ErrInvalidArgument.
+func (l *Log) EndTransactionWith(
+	producerID int64, producerEpoch int16, commit bool, coordinatorEpoch int32, opts *AppendOptions,
+) (result AppendResult, err error) {
+	defer runtime.KeepAlive(l)
+	var how C.uint32_t
+	if commit {
+		how = 1
+	}
+	err = l.append(opts, &result, func(durability Durability) error {
+		a := newAppendArgs(opts, durability)
+		return a.finish(l, &result, C.klog_append_marker_with(l.c, C.int64_t(producerID), C.int32_t(producerEpoch), how,
+			C.int32_t(coordinatorEpoch), &a.with, &a.result, &a.err))
+	})
+	return result, err
 }

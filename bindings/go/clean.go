@@ -177,8 +177,8 @@ func (l *Log) CleanProgress() (CleanProgress, error) {
 	}, nil
 }
 
-// PauseCleaning pauses compaction of the log, and aborts and waits for a running pass. Each call needs a
-// ResumeCleaning.
+// PauseCleaning pauses compaction and retention of the log, and aborts and waits for a running pass. Each call needs a
+// ResumeCleaning. Pauses end when the log is deleted or the manager is closed.
 func (l *Log) PauseCleaning() error {
 	defer runtime.KeepAlive(l)
 	err := cError()

@@ -98,8 +98,8 @@ func position(c C.klog_cursor, offset int64) int64 {
 	return int64(resolved)
 }
 
-// Next returns the next record. Its key, value and headers are valid until the next call of Next, SeekTo or Close; use
-// Record.Clone to keep it.
+// Next returns the next record. Its key, value and headers are valid until the next call of Next, SeekTo, SeekTail or
+// Close; use Record.Clone to keep it.
 //
 // At the log end it returns io.EOF, and a later call returns newer records. With ReadOptions.Follow it waits instead,
 // without holding a thread, until a record arrives, ctx is done, or the cursor or log is closed. The cursor keeps its
@@ -248,6 +248,19 @@ func (c *Cursor) SeekTo(offset int64) error {
 	}
 	c.packed.left, c.awaited = 0, 0
 	c.next = position(c.c, offset)
+	return nil
+}
+
+// SeekTail moves the cursor to the first of the last count records that it can return, or to the log start offset if
+// there are fewer. It counts records, so the offsets that compaction, markers and its isolation leave out do not matter.
+func (c *Cursor) SeekTail(count uint64) error {
+	defer runtime.KeepAlive(c)
+	err := cError()
+	if status := C.klog_cursor_seek_tail(c.c, C.uint64_t(count), &err); status != C.KLOG_OK {
+		return c.log.failed(status, &err)
+	}
+	c.packed.left, c.awaited = 0, 0
+	c.next = position(c.c, -1)
 	return nil
 }
 

@@ -75,3 +75,14 @@ func IsClosing(l *Log) bool {
 	}
 	return false
 }
+
+// SegmentsWith is Log.Segments, but calls afterTooSmall each time that the list has not fit.
+func SegmentsWith(l *Log, afterTooSmall func()) ([]Segment, error) {
+	return listSegments(func(size int) ([]Segment, int, error) {
+		segments, needed, err := l.readSegments(size)
+		if needed > size {
+			afterTooSmall()
+		}
+		return segments, needed, err
+	})
+}

@@ -35,17 +35,62 @@ type LogOptions struct {
 	// Options.HighWatermarkFromCheckpoint raises it to the log end for good. A log that klog has created
 	// stores the choice, so that retention and compaction keep to the checkpoint until it is opened again.
 	ManualHighWatermark bool
-	// Dir is the directory in which to create the log. The default is the one with the fewest logs.
+	// Dir is the directory in which to create the log. The default is the one with the fewest logs, or the next if that
+	// fails.
 	Dir string
 }
 
 // Log opens a log. It returns ErrUnknownTopicOrPartition if the log does not exist and Create is not set. All handles
 // of a partition share one log.
+//
+// While a log directory is offline, the log may be in it, so creating one returns ErrKafkaStorage. See CreateOptions.New.
 func (m *Manager) Log(topic string, partition int32, opts *LogOptions) (*Log, error) {
 	if opts == nil {
 		opts = &LogOptions{}
 	}
-	with := C.klog_log_options{struct_size: C.sizeof_klog_log_options}
+	return m.openLog(topic, partition, opts, 0)
+}
+
+// CreateOptions configure Manager.CreateLog. nil and the zero value select the defaults.
+type CreateOptions struct {
+	// New creates the log even while a log directory is offline, like Kafka's isNew. The caller guarantees that no
+	// earlier run has created the log, or tried to, unless it was deleted since. Otherwise it may exist twice when the
+	// directory is back. Set Config too, because the topic's stored overrides may be offline.
+	New bool
+	// DirectoryID, if Dir is empty, selects the directory by its id; see Manager.DirID. As in Kafka, an id that no
+	// directory has is ignored. Neither it nor Dir implies New.
+	DirectoryID *[16]byte
+
+	// The other fields are those of LogOptions.
+	Dir                 string
+	Config              Config
+	TopicID             *[16]byte
+	ManualHighWatermark bool
+}
+
+// CreateLog is like Log with LogOptions.Create, but has more options. If the log exists, it opens it.
+func (m *Manager) CreateLog(topic string, partition int32, opts *CreateOptions) (*Log, error) {
+	if opts == nil {
+		opts = &CreateOptions{}
+	}
+	with := LogOptions{
+		Create: true, Config: opts.Config, TopicID: opts.TopicID, ManualHighWatermark: opts.ManualHighWatermark, Dir: opts.Dir,
+	}
+	var flags C.uint32_t
+	if opts.New {
+		flags |= C.KLOG_LOG_NEW
+	}
+	if opts.DirectoryID != nil && opts.Dir == "" {
+		// The library takes the id in place of the path.
+		flags |= C.KLOG_LOG_DIR_ID
+		with.Dir = string(opts.DirectoryID[:])
+	}
+	return m.openLog(topic, partition, &with, flags)
+}
+
+// openLog opens a log with opts and further KLOG_LOG_ flags.
+func (m *Manager) openLog(topic string, partition int32, opts *LogOptions, flags C.uint32_t) (*Log, error) {
+	with := C.klog_log_options{struct_size: C.sizeof_klog_log_options, flags: flags}
 	if opts.Create {
 		with.flags |= C.KLOG_LOG_CREATE
 	}

@@ -7,6 +7,7 @@ import "C"
 import (
 	"context"
 	"errors"
+	"math"
 	"strconv"
 	"strings"
 	"sync"
@@ -326,6 +327,25 @@ func (m *Manager) Dirs() ([]Dir, error) {
 		}
 		dirs = append(dirs, dir)
 	}
+}
+
+// DirID returns the id of the directory at an index of Dirs: the directory.id of its meta.properties. It returns nil if
+// the directory has none (WriteMeta assigns one), or if that file could not be read. An index outside Dirs returns
+// ErrLogDirNotFound.
+func (m *Manager) DirID(dir int) (*[16]byte, error) {
+	var id [16]byte
+	err := cError()
+	index := C.uint32_t(min(uint64(dir), math.MaxUint32))
+	status := C.klog_manager_dir_id(m.c, index, (*C.uint8_t)(&id[0]), &err)
+	if status == C.KLOG_ERR_END {
+		failed := statusError(C.KLOG_ERR_LOG_DIR_NOT_FOUND).(*Error)
+		failed.Msg = "no log directory has the index " + strconv.Itoa(dir)
+		return nil, failed
+	}
+	if status != C.KLOG_OK || id == [16]byte{} {
+		return nil, newError(status, &err)
+	}
+	return &id, nil
 }
 
 // Refresh updates a read-only manager with the owner's changes. Deleted logs then return ErrUnknownTopicOrPartition.

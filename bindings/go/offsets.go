@@ -71,6 +71,16 @@ func (l *Log) SetHighWatermark(offset int64) (int64, error) {
 	return int64(now), l.failed(status, &err)
 }
 
+// RaiseHighWatermark is like SetHighWatermark, but never lowers the high watermark, even if several goroutines call it
+// at once. As in Kafka, an offset beyond the log end offset returns ErrInvalidArgument.
+func (l *Log) RaiseHighWatermark(offset int64) (int64, error) {
+	defer runtime.KeepAlive(l)
+	var now C.int64_t
+	err := cError()
+	status := C.klog_high_watermark_raise(l.c, C.int64_t(offset), &now, &err)
+	return int64(now), l.failed(status, &err)
+}
+
 // AbortedTransaction is a transaction that was aborted.
 type AbortedTransaction struct {
 	ProducerID       int64
@@ -103,6 +113,41 @@ func (l *Log) AbortedTransactions(from, upto int64) ([]AbortedTransaction, error
 		}
 		return all, nil
 	}
+}
+
+// ProducerState is the state of a producer in one log, as in Kafka's DescribeProducers.
+type ProducerState struct {
+	// Epoch is the producer's current epoch.
+	Epoch int16
+	// LastSequence and LastOffset are those of its last batch, or -1 if it has none in this epoch.
+	LastSequence int32
+	LastOffset   int64
+	// LastTimestamp is the timestamp of its last batch or marker.
+	LastTimestamp time.Time
+	// CoordinatorEpoch is that of its last transaction marker, or -1 if it has none.
+	CoordinatorEpoch int32
+	// TxnFirstOffset is the first offset of its open transaction, or -1 if it has none.
+	TxnFirstOffset int64
+}
+
+// Producer returns the state of one producer. It returns nil if the log does not know the producer, or its id has
+// expired.
+func (l *Log) Producer(id int64) (*ProducerState, error) {
+	defer runtime.KeepAlive(l)
+	c := C.klog_producer_state{struct_size: C.sizeof_klog_producer_state}
+	err := cError()
+	status := C.klog_producer_get(l.c, C.int64_t(id), &c, &err)
+	if status == C.KLOG_ERR_END {
+		return nil, nil
+	}
+	if status != C.KLOG_OK {
+		return nil, l.failed(status, &err)
+	}
+	return &ProducerState{
+		Epoch: int16(c.producer_epoch), LastSequence: int32(c.last_sequence), LastOffset: int64(c.last_offset),
+		LastTimestamp: time.UnixMilli(int64(c.last_timestamp_ms)), CoordinatorEpoch: int32(c.coordinator_epoch),
+		TxnFirstOffset: int64(c.txn_first_offset),
+	}, nil
 }
 
 // Producers lists the log's producers and their most recent batches, as text:

@@ -30,7 +30,8 @@ type ReadOptions struct {
 	MaxBytes uint64
 	// MaxRecords limits the records that a Cursor fetches at a time. The default is no limit.
 	MaxRecords uint32
-	// NoMinOne makes ReadRaw return the first batch only if it fits in MaxBytes.
+	// NoMinOne makes ReadRaw return the first batch only if it fits in MaxBytes. Without Slice, a MaxBytes of 0 still
+	// selects the default and does not mean "no bytes", so a broker that has spent its budget must skip the read.
 	NoMinOne bool
 	// Slice makes ReadRaw and Fetch return exactly the bytes that Kafka's log would. MaxBytes is taken literally, even
 	// 0, so the last batch may be partial.
