@@ -210,6 +210,17 @@ public:
         if (!made) return made.error();
         return Log(log);
     }
+    /** Like log() with KLOG_LOG_CREATE, but can select the directory by its id. If the log exists, it opens it. */
+    Result<Log> create_log(std::string_view topic, std::int32_t partition, const CreateOptions &options = {}) {
+        LogOptions with = options.log;
+        with.flags |= options.is_new ? KLOG_LOG_NEW : KLOG_LOG_CREATE;
+        if (options.directory_id && with.dir.empty()) {
+            // The library takes the id in place of the path.
+            with.flags |= KLOG_LOG_DIR_ID;
+            with.dir.assign(options.directory_id->begin(), options.directory_id->end());
+        }
+        return log(topic, partition, with);
+    }
     /** Reads a partition or a whole topic, and indexes its keys in memory. */
     Result<Table> table(std::string_view topic, std::int32_t partition = KLOG_ALL_PARTITIONS, const TableOptions &options = {}) {
         auto opts = klog_init<klog_table_options>();
@@ -357,6 +368,13 @@ public:
         });
         if (!path) return path.error();
         return std::make_pair(std::filesystem::path(*path), state);
+    }
+    /** Returns a directory's id, or std::nullopt if it has none; KLOG_ERR_END after the last directory. See klog_manager_dir_id. */
+    Result<std::optional<DirectoryId>> dir_id(std::uint32_t index) const {
+        DirectoryId id{};
+        auto done = detail::call([&](klog_error *err) { return klog_manager_dir_id(raw(), index, id.data(), err); });
+        if (!done) return done.error();
+        return id == DirectoryId{} ? std::nullopt : std::optional<DirectoryId>(id);
     }
     /** Writes meta.properties; see klog_meta_create. The id has 16 bytes and defaults to a random one. */
     Result<void> own(std::uint32_t dir, std::string_view cluster_id, std::int32_t node_id,

@@ -79,6 +79,10 @@ struct AppendOptions {
 struct ReadOptions {
     std::uint32_t flags = 0;
     std::uint32_t isolation = KLOG_ISOLATION_LOG_END;
+    /**
+     * 0 selects the default, also with KLOG_READ_NO_MIN_ONE. It does not mean "no bytes", so a broker that has spent its
+     * budget must skip the read. Only KLOG_READ_SLICE takes 0 literally.
+     */
     std::uint64_t max_bytes = 0;
     /** Maximum records per cursor call. Default: 1,000. */
     std::uint32_t max_records = 0;
@@ -135,6 +139,11 @@ public:
     Result<void> seek(std::int64_t offset) {
         forget();
         return detail::call([&](klog_error *err) { return klog_cursor_seek(raw(), offset, err); });
+    }
+    /** Moves to the first of the last count records, or to the log start offset if there are fewer. See klog_cursor_seek_tail. */
+    Result<void> seek_tail(std::uint64_t count) {
+        forget();
+        return detail::call([&](klog_error *err) { return klog_cursor_seek_tail(raw(), count, err); });
     }
     /** Returns the record at an offset or KLOG_OFFSET_LAST, valid until the next call; std::nullopt if there is none. */
     Result<std::optional<RecordRef>> get(std::int64_t offset) {

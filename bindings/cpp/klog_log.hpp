@@ -2,6 +2,7 @@
 #ifndef KLOG_LOG_HPP
 #define KLOG_LOG_HPP
 
+#include <array>
 #include <memory>
 
 #include "klog_data.hpp"
@@ -79,12 +80,42 @@ struct LogOptions {
      * checkpoint, clamped to the log, or from the log start if it has none. Opening the log with neither this nor
      * KLOG_OPEN_HW_FROM_CHECKPOINT raises it to the log end for good. A log that klog has created
      * stores the choice, so that retention and compaction keep to the checkpoint until it is opened again.
+     *
+     * KLOG_LOG_NEW is like KLOG_LOG_CREATE, but also works while a log directory is offline. See klog.h for what the
+     * caller must guarantee.
      */
     std::uint32_t flags = 0;
     /** Replaces the topic's overrides; see Config::topic(). */
     const Config *config = nullptr;
-    /** The directory in which to create the log. Default: the one with the fewest logs. */
+    /** The directory in which to create the log. Default: the one with the fewest logs, or the next if that fails. */
     std::string dir = {};
+};
+
+/** The directory.id of a log directory. */
+using DirectoryId = std::array<std::uint8_t, 16>;
+
+/** Options of Manager::create_log. */
+struct CreateOptions {
+    /** Creates the log even while a log directory is offline. See KLOG_LOG_NEW for what the caller must guarantee. */
+    bool is_new = false;
+    /** Selects the directory, if log.dir is empty. As in Kafka, an id that no directory has is ignored. */
+    std::optional<DirectoryId> directory_id = std::nullopt;
+    /** The options of Manager::log. KLOG_LOG_CREATE is implied. */
+    LogOptions log = {};
+};
+
+/** A segment of a log. See klog_segment. */
+struct Segment {
+    std::int64_t base_offset = 0;
+    /** The base offset of the next segment or, for the active segment, the log end offset. */
+    std::int64_t end_offset = 0;
+    /** The size of its batches. A preallocated file is longer. */
+    std::uint64_t bytes = 0;
+    /** -1 if its records have no timestamp. */
+    std::int64_t max_timestamp_ms = -1;
+    /** Its .log file. */
+    std::filesystem::path path = {};
+    bool is_active = false;
 };
 
 /** Wait options. See klog_wait_options. */
@@ -251,6 +282,14 @@ public:
             return klog_append_marker(raw(), producer_id, producer_epoch, commit ? 1U : 0U, coordinator_epoch, out, err);
         });
     }
+    /** Like append_marker(), with the leader epoch, KLOG_APPEND_TXN_V2 and other options. See klog_append_marker_with. */
+    Result<klog_append_result> append_marker_with(std::int64_t producer_id, std::int32_t producer_epoch, bool commit,
+                                                  std::int32_t coordinator_epoch, const AppendOptions &options) {
+        const klog_append_options opts = options.raw();
+        return detail::call_for(klog_init<klog_append_result>(), [&](klog_append_result *out, klog_error *err) {
+            return klog_append_marker_with(raw(), producer_id, producer_epoch, commit ? 1U : 0U, coordinator_epoch, &opts, out, err);
+        });
+    }
 
     /** Opens an Appender for this log. */
     Result<Appender> appender(const AppenderOptions &options = {}) {
@@ -372,6 +411,27 @@ public:
         return detail::call_for(klog_init<klog_log_info>(),
                                 [&](klog_log_info *out, klog_error *err) { return klog_log_get_info(raw(), out, err); });
     }
+    /** Lists the segments as of one moment, by ascending offset. See klog_segments for what may change the files afterwards. */
+    Result<std::vector<Segment>> segments() const {
+        // The buffer receives the entries, followed by their paths.
+        std::vector<klog_segment> buffer;
+        std::size_t count = 0;
+        for (;;) {
+            detail::ErrorPlace err;
+            std::size_t needed = 0;
+            const klog_status status =
+                klog_segments(raw(), buffer.data(), buffer.size() * sizeof(klog_segment), &count, &needed, &err.raw);
+            if (status == KLOG_OK) break;
+            if (status != KLOG_ERR_BUFFER_TOO_SMALL) return Error(err.raw);
+            buffer.resize(needed / sizeof(klog_segment) + 1);
+        }
+        std::vector<Segment> found;
+        found.reserve(count);
+        for (const klog_segment &entry : span<const klog_segment>(buffer.data(), count)) {
+            found.push_back({entry.base_offset, entry.end_offset, entry.bytes, entry.max_timestamp_ms, entry.path, entry.is_active != 0});
+        }
+        return found;
+    }
     /** Finds the first record at or after a timestamp or KLOG_TIMESTAMP_ constant; offset -1 if there is none. */
     Result<klog_timestamp_offset> offset_for_time(std::int64_t timestamp_ms) const {
         return detail::call_for(klog_init<klog_timestamp_offset>(), [&](klog_timestamp_offset *out, klog_error *err) {
@@ -400,6 +460,15 @@ public:
             return klog_high_watermark_set(raw(), offset, out, err);
         });
     }
+    /**
+     * Like set_high_watermark(), but never lowers it, even if several threads call it at once. An offset beyond the log
+     * end offset returns KLOG_ERR_INVALID_ARGUMENT.
+     */
+    Result<std::int64_t> raise_high_watermark(std::int64_t offset) {
+        return detail::call_for(std::int64_t{-1}, [&](std::int64_t *out, klog_error *err) {
+            return klog_high_watermark_raise(raw(), offset, out, err);
+        });
+    }
     /** Returns the transactions that a read_committed reader of raw batches must skip. from may be KLOG_OFFSET_EARLIEST. */
     Result<std::vector<klog_aborted_txn>> aborted_txns(std::int64_t from, std::int64_t upto) const {
         std::vector<klog_aborted_txn> found;
@@ -412,6 +481,15 @@ public:
             found.resize(needed);
             if (status == KLOG_OK) return found;
         }
+    }
+    /** Returns the state of one producer; std::nullopt if the log does not know it, or its id has expired. */
+    Result<std::optional<klog_producer_state>> producer(std::int64_t id) const {
+        auto state = klog_init<klog_producer_state>();
+        detail::ErrorPlace err;
+        const klog_status status = klog_producer_get(raw(), id, &state, &err.raw);
+        if (status == KLOG_ERR_END) return std::optional<klog_producer_state>();
+        if (status != KLOG_OK) return Error(err.raw);
+        return std::optional<klog_producer_state>(state);
     }
     Result<std::string> producers() const {
         return detail::call_for_text([&](char *buf, std::size_t cap, std::size_t *needed, klog_error *err) {
@@ -491,7 +569,7 @@ public:
             return klog_log_move(raw(), dir, timeout.count(), detail::cancel_of(cancel), err);
         });
     }
-    /** Pauses compaction. Each pause needs its own resume. */
+    /** Pauses compaction and retention. Each pause needs its own resume, and ends when the log is deleted. */
     Result<void> pause_cleaning() {
         return detail::call([&](klog_error *err) { return klog_clean_pause(raw(), err); });
     }

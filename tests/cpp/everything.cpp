@@ -92,6 +92,123 @@ void exact_truncation(const std::filesystem::path &dir) {
     CHECK(MUST(log.truncate_exactly(2)) && MUST(log.end_offset()) == 2);
 }
 
+void segments(const std::filesystem::path &dir) {
+    klog::Manager manager = MUST(klog::Manager::open(dir / "segments", {KLOG_OPEN_CREATE_DIRS}));
+    klog::Log log = MUST(manager.create_log("t", 0));
+    MUST(log.append("k", "v", base_time + 5));
+    MUST(log.append("k", "v", base_time + 1));
+    MUST(log.roll());
+    const std::vector<klog::Segment> listed = MUST(log.segments());
+    CHECK(listed.size() == 2);
+    const klog::Segment &closed = listed[0], &active = listed[1];
+    CHECK(closed.base_offset == 0 && closed.end_offset == 2 && closed.max_timestamp_ms == base_time + 5 && !closed.is_active);
+    CHECK(closed.path == dir / "segments/t-0/00000000000000000000.log");
+    CHECK(closed.bytes == 140 && std::filesystem::file_size(closed.path) == 140);
+    CHECK(active.base_offset == 2 && active.end_offset == 2 && active.bytes == 0 && active.max_timestamp_ms == -1 && active.is_active);
+    CHECK(active.path.filename() == "00000000000000000002.log");
+
+    /* A list is complete also while the log rolls. */
+    constexpr std::size_t rolls = 20;
+    std::thread roller([&] {
+        for (std::size_t n = 0; n < rolls; n++) {
+            MUST(log.append("k", "v"));
+            MUST(log.roll());
+        }
+    });
+    bool is_complete = true;
+    for (std::size_t count = 0; count < listed.size() + rolls; std::this_thread::yield()) {
+        const std::vector<klog::Segment> now = MUST(log.segments());
+        is_complete = is_complete && now.size() >= count && now.front().base_offset == 0 && now.back().is_active;
+        count = now.size();
+    }
+    roller.join();
+    CHECK(is_complete);
+    MUST(manager.close());
+    CHECK(log.segments().status() == KLOG_ERR_CLOSED);
+}
+
+void producer_state(const std::filesystem::path &dir) {
+    klog::Manager manager = MUST(klog::Manager::open(dir / "producer", {KLOG_OPEN_CREATE_DIRS}));
+    klog::Log log = MUST(manager.create_log("t", 0));
+    MUST(log.truncate_fully(10));
+    klog::Batch pair;
+    pair.add("k", "a", base_time);
+    pair.add("k", "b", base_time);
+    klog::AppendOptions transactional{KLOG_APPEND_TRANSACTIONAL};
+    transactional.producer_id = 7;
+    transactional.producer_epoch = 3;
+    MUST(log.append(pair, transactional));
+    const klog_producer_state open = MUST(log.producer(7)).value_or(klog_producer_state{});
+    CHECK(open.producer_epoch == 3 && open.last_sequence == 1 && open.last_offset == 11 && open.last_timestamp_ms == base_time);
+    CHECK(open.coordinator_epoch == -1 && open.txn_first_offset == 10);
+    CHECK(MUST(log.producer(8)) == std::nullopt);
+
+    /* In transaction version 2, a marker must raise the producer epoch. */
+    klog::AppendOptions marker{KLOG_APPEND_TXN_V2};
+    marker.leader_epoch = 5;
+    CHECK(log.append_marker_with(7, 3, false, 9, marker).status() == KLOG_ERR_INVALID_PRODUCER_EPOCH);
+    CHECK(log.append_marker_with(7, 4, false, 9, transactional).status() == KLOG_ERR_INVALID_ARGUMENT);
+    CHECK(MUST(log.append_marker_with(7, 4, false, 9, marker)).last_offset == 12);
+    CHECK(MUST(log.info()).latest_epoch == 5 && MUST(log.aborted_txns(10, 13)).size() == 1);
+    const klog_producer_state ended = MUST(log.producer(7)).value_or(klog_producer_state{});
+    CHECK(ended.producer_epoch == 4 && ended.coordinator_epoch == 9 && ended.txn_first_offset == -1);
+    MUST(manager.close());
+    CHECK(log.producer(7).status() == KLOG_ERR_CLOSED);
+}
+
+void rising_high_watermark(const std::filesystem::path &dir) {
+    klog::Manager manager = MUST(klog::Manager::open(dir / "rising", {KLOG_OPEN_CREATE_DIRS}));
+    klog::CreateOptions manual;
+    manual.log.flags = KLOG_LOG_MANUAL_HW;
+    klog::Log log = MUST(manager.create_log("t", 0, manual));
+    for (int n = 0; n < 3; n++) MUST(log.append("k", "v"));
+    CHECK(MUST(log.raise_high_watermark(2)) == 2 && MUST(log.raise_high_watermark(1)) == 2);
+    CHECK(log.raise_high_watermark(4).status() == KLOG_ERR_INVALID_ARGUMENT && MUST(log.info()).high_watermark == 2);
+}
+
+void tail(const std::filesystem::path &dir) {
+    klog::Manager manager = MUST(klog::Manager::open(dir / "tail", {KLOG_OPEN_CREATE_DIRS}));
+    klog::Config compacted = MUST(klog::Config::topic());
+    MUST(compacted.set("cleanup.policy", "compact"));
+    klog::Log log = MUST(manager.log("t", 0, {KLOG_LOG_CREATE, &compacted}));
+    for (const char *key : {"a", "b", "c", "c", "c", "d"}) MUST(log.append(key, "v"));
+    MUST(manager.clean(&log, {KLOG_CLEAN_ROLL}));
+    klog::Cursor cursor = MUST(log.cursor(KLOG_OFFSET_LATEST));
+    const auto last = [&](std::uint64_t count) {
+        MUST(cursor.seek_tail(count));
+        std::string keys;
+        for (auto records = MUST(cursor.next()); !records.empty(); records = MUST(cursor.next())) {
+            for (const klog::RecordRef record : records) keys += record.key_text();
+        }
+        return keys;
+    };
+    CHECK(last(3) == "bcd" && last(9) == "abcd" && last(0).empty());
+    MUST(manager.close());
+    CHECK(cursor.seek_tail(1).status() == KLOG_ERR_CLOSED);
+}
+
+void directories(const std::filesystem::path &dir) {
+    const std::vector<std::filesystem::path> dirs = {dir / "dead", dir / "first", dir / "second"};
+    std::ofstream(dirs[0]) << "not a directory";
+    klog::Manager manager = MUST(klog::Manager::open(dirs, {KLOG_OPEN_CREATE_DIRS}));
+    const klog::DirectoryId id = {0, 0xff, 0, 7};
+    MUST(manager.own(2, "cluster", 1, id.data()));
+    CHECK(MUST(manager.dir_id(1)) == std::nullopt && MUST(manager.dir_id(2)) == id);
+    CHECK(manager.dir_id(3).status() == KLOG_ERR_END);
+
+    klog::CreateOptions options;
+    options.directory_id = id;
+    CHECK(manager.create_log("t", 0, options).status() == KLOG_ERR_KAFKA_STORAGE_ERROR);
+    options.is_new = true;
+    MUST(manager.create_log("t", 0, options));
+    MUST(manager.create_log("t", 1, options));
+    CHECK(std::filesystem::exists(dirs[2] / "t-0") && std::filesystem::exists(dirs[2] / "t-1"));
+    options.log.dir = dirs[1];
+    MUST(manager.create_log("t", 2, options));
+    CHECK(std::filesystem::exists(dirs[1] / "t-2"));
+    CHECK(MUST(MUST(manager.log("t", 3, {KLOG_LOG_NEW})).append("k", "v")) == 0);
+}
+
 void tables(const std::filesystem::path &dir) {
     klog::Manager manager = MUST(klog::Manager::open(dir / "tables", {KLOG_OPEN_CREATE_DIRS}));
     klog::Log log = MUST(manager.log("t", 3, {KLOG_LOG_CREATE}));
@@ -613,6 +730,11 @@ int main(int argc, char **argv) {
     statuses();
     earliest(dir);
     exact_truncation(dir);
+    segments(dir);
+    producer_state(dir);
+    rising_high_watermark(dir);
+    tail(dir);
+    directories(dir);
     tables(dir);
     queue(dir);
     jobs(dir);
