@@ -3,7 +3,7 @@
 use super::header::{Function, HANDLES, Parameter, growable, uses_store};
 
 /// Functions that answer something else than KLOG_OK when all is well with their arguments.
-const ANSWERS: [(&str, &str); 8] = [
+const ANSWERS: [(&str, &str); 9] = [
     // The group has a member.
     ("klog_store_rename_group", "KLOG_ERR_BUSY"),
     ("klog_manager_open_progress", "KLOG_ERR_END"),
@@ -15,6 +15,8 @@ const ANSWERS: [(&str, &str); 8] = [
     ("klog_clean_resume", "KLOG_ERR_INVALID_ARGUMENT"),
     // No cleaner runs.
     ("klog_clean_await", "KLOG_ERR_TIMED_OUT"),
+    // The log has no producer.
+    ("klog_producer_get", "KLOG_ERR_END"),
 ];
 
 /// Functions that do not return KLOG_ERR_CLOSED after the close of the manager or the store: what is known stays known.
@@ -109,6 +111,8 @@ pub(super) fn argument(function: &Function, parameter: &Parameter) -> String {
         "aborted_txns.upto" => "2",
         "epoch_assign.start_offset" | "epoch_assign.epoch" => "2",
         "high_watermark_set.hw" | "append_marker.producer_id" => "1",
+        "high_watermark_raise.hw" | "append_marker_with.producer_id" => "1",
+        "cursor_seek_tail.count" => "1",
         "flush.upto_offset" | "truncate_fully.log_start_offset" | "tick.now_ms" => "-1",
         "manager_close.timeout_ms" | "log_move.timeout_ms" => "-1",
         "append_packed.len" | "appender_add_packed.len" | "encode_packed.len" => "packed_len",
@@ -158,6 +162,7 @@ pub(super) fn argument(function: &Function, parameter: &Parameter) -> String {
         ("values", _) => "(uint64_t *)large".to_owned(),
         ("buf", "klog_ready *") => "(klog_ready *)large".to_owned(),
         ("buf", "klog_aborted_txn *") => "(klog_aborted_txn *)large".to_owned(),
+        ("buf", "klog_segment *") => "(klog_segment *)large".to_owned(),
         ("buf", "char *") => "large".to_owned(),
         ("buf", _) => "buf".to_owned(),
         ("cap", _) if function.name == "klog_aborted_txns" => "16".to_owned(),

@@ -42,6 +42,7 @@ pub(super) fn growable(of: &str) -> Option<&str> {
         "klog_record",
         "klog_header",
         "klog_aborted_txn",
+        "klog_segment",
         "klog_record_error",
         "klog_append_item",
         "klog_packed_item",
