@@ -117,6 +117,9 @@ func logByteCalls(t *testing.T) byteCalls {
 			read := must[klog.ReadResult](t)(source.ReadRaw(ctx, 0, dst, nil))
 			return expectItems(t, klog.Decode(dst[:read.Bytes], nil), 3)
 		},
+		"Manager.CreateLog": func() error {
+			return errorOf(opened(t, nil).CreateLog("other", 0, &klog.CreateOptions{TopicID: id, DirectoryID: id}))
+		},
 		"Manager.Log": func() error {
 			return must[*klog.Log](t)(manager.Log("other", 0, &klog.LogOptions{Create: true, TopicID: id})).Close()
 		},
