@@ -35,7 +35,10 @@ public final class ReadOptions {
     }
 
     /**
-     * Limits the size of a read. The first batch is returned even if it is larger.
+     * Limits the size of a read. The first batch is returned even if it is larger, unless {@link #strictMaxBytes} is set.
+     *
+     * <p>Unlike in Kafka, 0 means no limit, even with {@link #strictMaxBytes}. When a fetch has no bytes left, skip the read, or
+     * pass 1 with {@link #strictMaxBytes} to get the log's offsets without a batch. Only {@link #slice} takes 0 as a limit.
      *
      * @param bytes 0 is what the buffer holds
      * @return this
@@ -91,6 +94,9 @@ public final class ReadOptions {
 
     /**
      * Makes a read omit the first batch if it is larger than {@link #maxBytes}.
+     *
+     * <p>{@code maxBytes(0)} still means no limit, unless {@link #slice} is set. When a fetch has no bytes left, skip the read, or
+     * pass {@code maxBytes(1)} to get the log's offsets without a batch.
      *
      * @param on true to enable
      * @return this
