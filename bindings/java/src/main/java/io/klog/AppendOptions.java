@@ -117,7 +117,8 @@ public final class AppendOptions {
     }
 
     /**
-     * Declares that markers in encoded batches use transaction version 2, which bumps the epoch with each transaction.
+     * Declares that markers use transaction version 2, which bumps the producer epoch with each transaction. It applies to encoded
+     * batches and to {@link KlogLog#endTransaction(long, int, boolean, int, AppendOptions)}.
      *
      * @return this
      */

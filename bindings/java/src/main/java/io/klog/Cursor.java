@@ -279,14 +279,43 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
         Frame frame = Frame.take();
         try {
             frame.check(Library.calls().cursorSeek(handle.id, target, frame.error()));
-            at = 0;
-            end = 0;
-            awaited = 0;
+            discardBuffer();
             position = resolve(target);
         } finally {
             frame.give();
             busy.set(false);
         }
+    }
+
+    /**
+     * Moves the cursor to the first of the last records that it can return, or to the log start offset if there are fewer.
+     * It counts records, so the offsets that compaction, markers and the isolation level leave out do not matter.
+     * Corrupt records are not counted, and the read that reaches them reports them.
+     *
+     * @param count the number of records; 0 moves to the end of what the cursor can read
+     * @throws IllegalArgumentException if the count is negative
+     */
+    public void seekTail(long count) {
+        if (count < 0) {
+            throw new IllegalArgumentException("invalid count " + count + ": the number of records must not be negative");
+        }
+        enter();
+        Frame frame = Frame.take();
+        try {
+            frame.check(Library.calls().cursorSeekTail(handle.id, count, frame.error()));
+            discardBuffer();
+            frame.check(Library.calls().cursorPosition(handle.id, frame.number(), frame.error()));
+            position = frame.numberValue();
+        } finally {
+            frame.give();
+            busy.set(false);
+        }
+    }
+
+    private void discardBuffer() {
+        at = 0;
+        end = 0;
+        awaited = 0;
     }
 
     /**

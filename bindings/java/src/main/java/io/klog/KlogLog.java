@@ -146,6 +146,32 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
+     * Appends the marker that commits or aborts a producer's transaction, with a leader epoch or a transaction version.
+     *
+     * <p>With {@link AppendOptions#transactionVersion2}, the marker of an open transaction must have a higher producer epoch than
+     * the transaction's batches. The leader epoch, the durability and the expected log end apply as in any append.
+     *
+     * @param producerId the producer
+     * @param producerEpoch the producer epoch of the marker
+     * @param commit false aborts
+     * @param coordinatorEpoch the epoch of the coordinator
+     * @param options the options; null for the defaults, which are the log's latest leader epoch and transaction version 1
+     * @return the offset of the marker
+     * @throws io.klog.errors.InvalidProducerEpochException if the producer epoch is too low
+     * @throws io.klog.errors.InvalidArgumentException if an option does not apply to a marker, such as a producer or a codec
+     */
+    public AppendResult endTransaction(long producerId, int producerEpoch, boolean commit, int coordinatorEpoch, AppendOptions options) {
+        Frame frame = Frame.take();
+        try {
+            frame.check(Library.calls().appendMarkerWith(id(frame), producerId, producerEpoch, commit ? 1 : 0, coordinatorEpoch,
+                    AppendOptions.inOfMany(frame, options), frame.out(Layout.APPEND_RESULT_SIZE), frame.error()));
+            return new AppendResult(frame);
+        } finally {
+            frame.give();
+        }
+    }
+
+    /**
      * Reads complete batches from one segment, starting with the one that contains the offset. They are written at the
      * buffer's position, which advances. At the log end the result is empty. The first batch can hold records below the
      * log start offset.
@@ -407,6 +433,16 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
+     * Lists the log's segments as of one moment. Retention, compaction, a truncation or a move may change their files afterwards.
+     * {@link #pauseCleaning()} prevents the first two, and {@link #flush()} makes the files durable.
+     *
+     * @return the segments by ascending offset; the last is the active one
+     */
+    public List<SegmentInfo> segments() {
+        return SegmentInfo.list(this);
+    }
+
+    /**
      * Finds the first record at or after a timestamp, in the first segment whose largest timestamp reaches it.
      *
      * @param timestamp in ms since 1970, or {@link #LATEST}, {@link #EARLIEST}, {@link #MAX_TIMESTAMP}. {@link
@@ -466,6 +502,18 @@ public final class KlogLog implements AutoCloseable {
      */
     public long setHighWatermark(long offset) {
         return Call.number((calls, frame) -> calls.highWatermarkSet(id(frame), offset, frame.number(), frame.error()));
+    }
+
+    /**
+     * Like {@link #setHighWatermark}, but never lowers the high watermark, even if several threads call it at once. A leader uses
+     * it when its followers report their progress.
+     *
+     * @param offset the new value; one at or below the current value changes nothing
+     * @return the resulting high watermark
+     * @throws io.klog.errors.InvalidArgumentException if the offset is beyond the log end offset
+     */
+    public long raiseHighWatermark(long offset) {
+        return Call.number((calls, frame) -> calls.highWatermarkRaise(id(frame), offset, frame.number(), frame.error()));
     }
 
     /** Makes all of the log durable. A failure takes the log's directory offline. */
@@ -625,7 +673,10 @@ public final class KlogLog implements AutoCloseable {
         }
     }
 
-    /** Pauses compaction of this log and aborts a running pass. Each call needs a {@link #resumeCleaning()}. */
+    /**
+     * Pauses compaction and retention of this log, and aborts a running pass. Each call needs a {@link #resumeCleaning()}.
+     * All pauses end when the log is deleted or the manager is closed.
+     */
     public void pauseCleaning() {
         Call.run((calls, frame) -> calls.cleanPause(id(frame), frame.error()));
     }
@@ -740,6 +791,26 @@ public final class KlogLog implements AutoCloseable {
         try {
             return frame.read((buffer, capacity, needed) ->
                     Library.calls().producers(id(frame), buffer, capacity, needed, frame.error()));
+        } finally {
+            frame.give();
+        }
+    }
+
+    /**
+     * Returns the state of one producer, with its open transaction.
+     *
+     * @param producerId the producer
+     * @return empty if the log does not know the producer, or its id has expired
+     */
+    public Optional<ProducerState> producer(long producerId) {
+        Frame frame = Frame.take();
+        try {
+            int status = Library.calls().producerGet(id(frame), producerId, frame.out(Layout.PRODUCER_STATE_SIZE), frame.error());
+            if (status == Status.END.code()) {
+                return Optional.empty();
+            }
+            frame.check(status);
+            return Optional.of(new ProducerState(producerId, frame));
         } finally {
             frame.give();
         }

@@ -1,5 +1,6 @@
 package io.klog;
 
+import java.nio.ByteBuffer;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -11,6 +12,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executor;
@@ -282,7 +284,7 @@ public final class KlogManager implements AutoCloseable {
                     state[0] = frame.outInt(0);
                     return status;
                 });
-                dirs.add(new LogDir(number, path, Status.of(state[0])));
+                dirs.add(new LogDir(number, path, Status.of(state[0]), directoryId(frame, number)));
             } catch (KlogException end) {
                 if (end.status() == Status.END) {
                     return dirs;
@@ -292,6 +294,15 @@ public final class KlogManager implements AutoCloseable {
                 frame.give();
             }
         }
+    }
+
+    /** Returns null if the directory has no id. */
+    private UUID directoryId(Frame frame, int index) {
+        frame.check(Library.calls().managerDirId(id, index, frame.out(16), frame.error()));
+        ByteBuffer bytes = ByteBuffer.wrap(frame.outBytes(0, 16));
+        long high = bytes.getLong();
+        long low = bytes.getLong();
+        return high == 0 && low == 0 ? null : new UUID(high, low);
     }
 
     /**

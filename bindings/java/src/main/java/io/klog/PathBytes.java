@@ -76,6 +76,19 @@ final class PathBytes {
         }
     }
 
+    /** The inverse of {@link #of} for an absolute path. Only a URI can name any bytes in every locale. */
+    static Path toPath(byte[] absolute) {
+        StringBuilder uri = new StringBuilder("file://");
+        for (byte each : absolute) {
+            if (each == '/') {
+                uri.append('/');
+            } else {
+                uri.append('%').append(Character.forDigit(each >> 4 & 0xf, 16)).append(Character.forDigit(each & 0xf, 16));
+            }
+        }
+        return Paths.get(URI.create(uri.toString()));
+    }
+
     /** The URI is absolute, and ends with a slash if the path is a directory. */
     private static String escapedNames(Path path) {
         String absolute = URI.create(path.toUri().toASCIIString()).getRawPath();

@@ -54,10 +54,12 @@ final class VirtualThreadCalls implements InvocationHandler {
         private static Set<String> blockingNames() {
             Set<String> names = new HashSet<>(Arrays.asList(BlockingFunctions.NAMES));
             // These have a lower cost class, but may sync.
-            names.addAll(Arrays.asList("logOpen", "appenderClose", "appendMarker", "appendManyPacked", "tableAppendIfPacked"));
+            names.addAll(Arrays.asList("logOpen", "appenderClose", "appendMarker", "appendMarkerWith", "appendManyPacked",
+                    "tableAppendIfPacked"));
             // These may wait for a lock that another thread holds during a sync (docs/reference/c-abi.md).
             names.addAll(Arrays.asList("logGetInfo", "offsetForEpoch", "highWatermarkSet", "producers", "groupFetch", "groupList",
-                    "cursorResume", "managerList", "managerGetInfo", "managerRefresh", "metricsRead", "metricsList", "metricsText"));
+                    "cursorResume", "managerList", "managerGetInfo", "managerRefresh", "metricsRead", "metricsList", "metricsText",
+                    "highWatermarkRaise", "producerGet", "segments"));
             // Virtual threads call these only with a timeout of 0, and wait in Java.
             names.removeAll(Arrays.asList("wait", "waitForSpace", "jobWait", "cleanAwait", "eventsPoll"));
             return names;

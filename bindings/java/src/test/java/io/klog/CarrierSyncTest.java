@@ -92,6 +92,7 @@ class CarrierSyncTest {
         List<Runnable> appends = List.of(() -> log.append(KEY, VALUE), () -> log.append(batch), () -> log.appendRaw(direct, null),
                 () -> log.appendRaw(heap, null), () -> manager.appendAll(List.of(new AppendItem(log, batch)), null),
                 () -> log.append(batch, new AppendOptions().durability(Durability.FSYNC)),
+                () -> log.endTransaction(7, 0, true, 0, new AppendOptions().durability(Durability.FSYNC)),
                 () -> log.append(batch, new AppendOptions().leaderEpoch((int) log.endOffset())));
         List<Runnable> causes = List.of(log::roll, () -> log.truncateTo(log.endOffset() - 1),
                 () -> log.configure(KlogConfig.topic().set("flush.messages", 2)),

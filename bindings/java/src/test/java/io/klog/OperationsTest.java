@@ -110,6 +110,21 @@ class OperationsTest {
     }
 
     @Test
+    void aPauseOfCleaningEndsWithItsLog() {
+        long hour = 3_600_000;
+        KlogLog deleted = manager.logOrCreate("orders", 0);
+        deleted.pauseCleaning();
+        deleted.delete();
+        KlogLog log = manager.log(deleted.topicPartition(),
+                new KlogLogOptions().create(true).config(KlogConfig.topic().set("retention.ms", hour)));
+        log.append(null, bytes("x"));
+        for (int hours = 1; hours <= 48; hours++) {
+            manager.tick(NOW + hours * hour);
+        }
+        assertEquals(1, log.info().logStartOffset());
+    }
+
+    @Test
     void aLogMovesBetweenDirectories() {
         List<LogDir> dirs = manager.dirs();
         assertEquals(List.of(dir.resolve("d1").toString(), other.toString()), dirs.stream().map(LogDir::path).toList());
