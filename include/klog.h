@@ -1744,7 +1744,8 @@ klog_status klog_log_close(klog_log log);
  * files, and unlocks the directories. With KLOG_CLOSE_ABANDON nothing is written and queued records are dropped.
  * Running calls finish first. Waiting calls, and later calls on the manager's logs, cursors, appenders and waiters,
  * return KLOG_ERR_CLOSED; an event stream first returns its unread warnings. The handle is closed even if an append or
- * a write fails, and the first error is returned. After a failed write the next open runs recovery.
+ * a write fails, and the first error is returned. After a failed write the next open runs recovery. A directory that
+ * went offline after the open returns its error again; one that was offline from the start does not.
  *
  * Returns KLOG_ERR_TIMED_OUT after timeout_ms (0: only start the shutdown, -1: no limit). The shutdown then continues
  * in a library thread, and other calls return KLOG_ERR_CLOSED. Call this function again to wait for the result; flags
@@ -4539,8 +4540,8 @@ typedef struct {
  * Retention, compaction, a truncation or a move may change the files afterwards. klog_clean_pause prevents the first
  * two, and klog_flush makes the files durable.
  *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O). buf may be null with cap 0; count is required; needed
- * and err are nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O), and waits for the log's append lock. buf may be null
+ * with cap 0; count is required; needed and err are nullable.
  *
  * # Safety
  *

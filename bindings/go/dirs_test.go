@@ -10,11 +10,10 @@ import (
 	klog "klog/bindings/go"
 )
 
-// managerOf opens a manager whose Close returns closeError: that of an offline directory, or nil.
-func managerOf(t *testing.T, closeError error, dirs ...string) *klog.Manager {
+func managerOf(t *testing.T, dirs ...string) *klog.Manager {
 	t.Helper()
 	manager := must[*klog.Manager](t)(klog.Open(ctx, dirs, &klog.Options{NoBackground: true}))
-	t.Cleanup(func() { expectError(t, manager.Close(), closeError) })
+	t.Cleanup(func() { expectError(t, manager.Close(), nil) })
 	return manager
 }
 
@@ -28,7 +27,7 @@ func dirOfNewLog(t *testing.T, manager *klog.Manager, partition int32, opts *klo
 func TestANewLogIsCreatedBesideAnOfflineDirectory(t *testing.T) {
 	dead, healthy := filepath.Join(t.TempDir(), "dead"), t.TempDir()
 	expectError(t, os.WriteFile(dead, nil, 0o644), nil)
-	manager := managerOf(t, klog.ErrLogDirNotFound, dead, healthy)
+	manager := managerOf(t, dead, healthy)
 	expectEqual(t, must[klog.Info](t)(manager.Info()).DirsOffline, 1)
 	expectEqual(t, must[*[16]byte](t)(manager.DirID(0)), nil)
 
@@ -44,17 +43,18 @@ func TestANewLogIsCreatedBesideAnOfflineDirectory(t *testing.T) {
 
 func TestCreationFallsBackPastADirectoryThatRejectsIt(t *testing.T) {
 	rejecting, healthy := t.TempDir(), t.TempDir()
-	manager := managerOf(t, klog.ErrKafkaStorage, rejecting, healthy)
+	manager := must[*klog.Manager](t)(klog.Open(ctx, []string{rejecting, healthy}, &klog.Options{NoBackground: true}))
 	expectError(t, os.Rename(rejecting, filepath.Join(t.TempDir(), "moved")), nil)
 	expectError(t, os.WriteFile(rejecting, nil, 0o644), nil)
 	for partition := range int32(3) {
 		expectEqual(t, dirOfNewLog(t, manager, partition, &klog.CreateOptions{New: true}), healthy)
 	}
+	expectError(t, manager.Close(), klog.ErrKafkaStorage)
 }
 
 func TestALogIsCreatedInTheDirectoryWithAnID(t *testing.T) {
 	first, second := t.TempDir(), t.TempDir()
-	manager := managerOf(t, nil, first, second)
+	manager := managerOf(t, first, second)
 	// The zero bytes must not end the id, as they would end a path.
 	id := [16]byte{0, 0xff, 0, 7, 15: 9}
 	expectError(t, manager.WriteMeta(1, "cluster", 1, &id), nil)

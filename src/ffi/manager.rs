@@ -487,7 +487,8 @@ pub extern "C" fn klog_checkpoint(
 /// files, and unlocks the directories. With KLOG_CLOSE_ABANDON nothing is written and queued records are dropped.
 /// Running calls finish first. Waiting calls, and later calls on the manager's logs, cursors, appenders and waiters,
 /// return KLOG_ERR_CLOSED; an event stream first returns its unread warnings. The handle is closed even if an append or
-/// a write fails, and the first error is returned. After a failed write the next open runs recovery.
+/// a write fails, and the first error is returned. After a failed write the next open runs recovery. A directory that
+/// went offline after the open returns its error again; one that was offline from the start does not.
 ///
 /// Returns KLOG_ERR_TIMED_OUT after timeout_ms (0: only start the shutdown, -1: no limit). The shutdown then continues
 /// in a library thread, and other calls return KLOG_ERR_CLOSED. Call this function again to wait for the result; flags

@@ -16,8 +16,8 @@ use crate::log::SegmentInfo;
 /// Retention, compaction, a truncation or a move may change the files afterwards. klog_clean_pause prevents the first
 /// two, and klog_flush makes the files durable.
 ///
-/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). buf may be null with cap 0; count is required; needed
-/// and err are nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O), and waits for the log's append lock. buf may be null
+/// with cap 0; count is required; needed and err are nullable.
 ///
 /// # Safety
 ///

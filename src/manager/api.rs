@@ -274,7 +274,8 @@ impl Manager {
     }
 
     /// Closes every log, writes checkpoints and markers, and unlocks the directories. Returns the first failure after closing
-    /// the rest; the next open recovers what failed. Closing twice does nothing. A read-only manager writes nothing.
+    /// the rest; the next open recovers what failed. A directory that has been offline since the open is not a failure. Closing
+    /// twice does nothing. A read-only manager writes nothing.
     pub fn close(&self) -> Result<()> {
         if self.context.check_open().is_ok() {
             self.reclaim.on_roll().retain_unopened(None);

@@ -256,7 +256,7 @@ fn a_log_is_compacted_when_it_is_asked_for_or_by_ticks() {
         klog_clean(owner, c, null(), null_mut(), e)
     });
     ok(|e| klog_clean_resume(c, e));
-    refused(KLOG_ERR_INVALID_ARGUMENT, "neither", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "it is not paused", |e| {
         klog_clean_resume(c, e)
     });
     refused(KLOG_ERR_INVALID_CONFIG, "compact", |e| {

@@ -212,8 +212,7 @@ fn a_directory_that_cannot_be_used_fails_alone_and_keeps_every_byte() {
             .get_or_create_log(&name("b-0"), &CreateOptions::default())
             .unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::KafkaStorage, "{what}");
-        let told = manager.close().unwrap_err();
-        assert_eq!(told.kind(), kind, "{what}");
+        manager.close().unwrap();
         assert!(dirs.is_clean(0), "{what}");
         if exists {
             assert_eq!(

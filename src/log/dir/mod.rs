@@ -357,13 +357,17 @@ impl DirHealth {
     /// Takes the directory offline, like [`Self::fail`], if `error` may have lost data: an I/O error in a change, or any failed sync.
     /// Returns the error.
     ///
-    /// A failed read, a rejected operation, a full disk and a lack of file descriptors lose nothing, and fail only the one call.
+    /// A failed read, a rejected operation, a full disk and a lack of file descriptors lose nothing, and fail only the one call. An
+    /// error in a file of another directory, which a move can meet, says nothing about this one.
     #[must_use]
     pub fn judge(&self, error: Error) -> Error {
         if error.is_no_space() {
             *self.full_at.lock() = Some(self.monitor().monotonic());
         }
-        if error.is_disk_failure() {
+        let is_elsewhere = error
+            .path()
+            .is_some_and(|path| path.is_absolute() && !path.starts_with(&self.path));
+        if error.is_disk_failure() && !is_elsewhere {
             self.fail(error)
         } else {
             error

@@ -238,11 +238,17 @@ impl LogDir {
 }
 
 impl Dirs {
-    /// Rewrites the checkpoints that claim more than startup found, before they could cover a new record or log.
-    pub(crate) fn rewrite_stale_checkpoints(&self) -> Result<()> {
+    /// Rewrites the checkpoints that claim more than startup found, before they could cover a new record or log. A directory that goes
+    /// offline for that takes neither, so it does not stop the others.
+    pub(crate) fn rewrite_stale_checkpoints(&self, report: &mut Report) -> Result<()> {
         let logs = self.registry.logs();
-        let mut stale = self.online().filter(|dir| dir.had_stale_checkpoints);
-        stale.try_for_each(|dir| self.checkpoint_logs(dir, &logs, Urgency::BeforeAppend))
+        for dir in self.online().filter(|dir| dir.had_stale_checkpoints) {
+            match self.checkpoint_logs(dir, &logs, Urgency::BeforeAppend) {
+                Err(e) if !dir.is_online() => dir.fail(e, report),
+                outcome => outcome?,
+            }
+        }
+        Ok(())
     }
 
     /// Checkpoints every online directory. Returns the first failure after trying all.

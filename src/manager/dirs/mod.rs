@@ -214,6 +214,10 @@ impl LogDir {
         &self.health
     }
 
+    pub(super) fn was_loaded(&self) -> bool {
+        self.was_loaded
+    }
+
     pub(super) fn unserved(&self) -> &Unserved {
         &self.unserved
     }

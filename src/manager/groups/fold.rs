@@ -93,8 +93,10 @@ impl Groups {
     ) -> Result<()> {
         let fs = self.context.disk();
         let find = || loop {
+            // An offline log may have a file too.
+            log.dir_health().check()?;
             let dir = log.dir();
-            match group_files::path(&dir, group).filter(|_| log.is_online()) {
+            match group_files::path(&dir, group) {
                 Some(path) if exists(&**fs, &path)? => return Result::Ok(Some(path)),
                 _ if log.dir() == dir => return Ok(None),
                 _ => {}

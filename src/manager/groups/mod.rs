@@ -25,7 +25,7 @@ use std::ops::DerefMut;
 use std::sync::{Arc, OnceLock};
 
 use super::context::Context;
-use super::dirs::{Dirs, LogDir};
+use super::dirs::Dirs;
 use super::for_store::absent::AbsentFiles;
 use super::for_store::notes::Noted;
 use super::registry::Registry;
@@ -42,7 +42,7 @@ use consumer::Consumer;
 use position::Consumed;
 use shard::Change;
 pub(super) use store::State as OffsetsState;
-use store::{State, Store};
+use store::{FailedShard, State, Store};
 
 /// A commit compacts its offsets log once this many bytes, and a third of the log, are obsolete.
 const OBSOLETE_BYTES_MAX: u64 = 8 << 20;
@@ -395,11 +395,16 @@ impl Groups {
         let mut state = self.store.lock();
         state.set_broker(broker);
         for log in failed {
-            // An offsets log in an offline directory must not stop the logs in the others.
-            let is_online = self.dirs.parent_of(&log.dir).is_some_and(LogDir::is_online);
-            if is_offsets(&log.partition) && log.role == Role::Current && is_online {
-                let is_created = !matches!(stored_log_id(self.context.fs(), &log.dir), Ok(None));
-                state.add_failed(log.partition.partition, log.error, is_created);
+            if is_offsets(&log.partition)
+                && log.role == Role::Current
+                && let Some(dir) = self.dirs.parent_of(&log.dir)
+            {
+                let shard = FailedShard {
+                    is_created: !matches!(stored_log_id(self.context.fs(), &log.dir), Ok(None)),
+                    error: log.error,
+                    health: Arc::clone(dir.health()),
+                };
+                state.add_failed(log.partition.partition, shard);
             }
         }
     }
@@ -430,8 +435,7 @@ impl Groups {
             return;
         }
         let mut state = self.store.lock();
-        let is_offline = state.shards().any(|(offsets, _)| !offsets.is_online());
-        if is_offline || self.dir_hiding_offsets(&state).is_some() {
+        if state.has_offline_partition() || self.dir_hiding_offsets(&state).is_some() {
             state.add_created_without_offsets(partition);
         }
     }

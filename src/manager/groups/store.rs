@@ -17,7 +17,7 @@ use crate::format::offset_commit::{Metadata, OFFSETS_TOPIC};
 use crate::format::partitioner::partition_for_group;
 use crate::io::FileSystem;
 use crate::io::sync::Mutex;
-use crate::log::{Consumers, Log};
+use crate::log::{Consumers, DirHealth, Log};
 use crate::manager::for_store::keeper::has_dead_letters;
 use crate::manager::for_store::notes::Noted;
 use crate::manager::topics::BrokerOffsets;
@@ -32,14 +32,28 @@ pub(super) struct Store {
 
 pub(in crate::manager) struct State {
     broker: Option<BrokerOffsets>,
-    /// The offsets partitions that failed to load, and whether klog created them.
-    failed: SortedMap<i32, (Error, bool)>,
+    failed: SortedMap<i32, FailedShard>,
     shards: SortedMap<i32, (Weak<Log>, Shard)>,
     /// The partition count that was inferred without metadata.
     inferred: Option<i32>,
     files: Files,
     /// The logs that this manager has created while the offsets log was, or may have been, offline.
     created_without_offsets: SortedSet<TopicPartition>,
+}
+
+/// A partition of the offsets topic that failed to load.
+pub(super) struct FailedShard {
+    pub(super) error: Error,
+    /// Whether klog may have created it.
+    pub(super) is_created: bool,
+    /// The state of its log directory.
+    pub(super) health: Arc<DirHealth>,
+}
+
+impl FailedShard {
+    fn is_online(&self) -> bool {
+        self.health.check().is_ok()
+    }
 }
 
 impl fmt::Debug for Store {
@@ -137,8 +151,14 @@ impl State {
         self.broker = broker;
     }
 
-    pub(super) fn add_failed(&mut self, number: i32, error: Error, is_created: bool) {
-        self.failed.insert(number, (error, is_created));
+    pub(super) fn add_failed(&mut self, number: i32, shard: FailedShard) {
+        self.failed.insert(number, shard);
+    }
+
+    /// Whether a partition of the offsets topic is in a directory that has gone offline.
+    pub(super) fn has_offline_partition(&mut self) -> bool {
+        self.failed.values().any(|failed| !failed.is_online())
+            || self.shards().any(|(offsets, _)| !offsets.is_online())
     }
 
     /// Whether other brokers may hold replicas of the offsets topic.
@@ -219,8 +239,8 @@ impl State {
     pub(super) fn home(&mut self, group: &str) -> Result<(Arc<Log>, &mut Shard)> {
         let number = partition_for_group(group, self.partitions()?);
         let place = || format!("group {group} is stored in {OFFSETS_TOPIC}-{number}");
-        if let Some((error, _)) = self.failed.get(&number) {
-            return Err(error.clone().context(place()));
+        if let Some(failed) = self.failed.get(&number) {
+            return Err(failed.error.clone().context(place()));
         }
         let found = self.shards.get_mut(&number);
         let Some((log, shard)) = found.and_then(|(log, shard)| Some((log.upgrade()?, shard)))
@@ -378,12 +398,12 @@ impl State {
                 partition_for_group(group, broker.partitions) == number
             })
         };
-        if let Some((_, (error, _))) = self
+        if let Some((_, failed)) = self
             .failed
             .iter()
             .find(|(number, _)| may_store(**number, only))
         {
-            return Err(error.clone());
+            return Err(failed.error.clone());
         }
         let (mut found, mut in_files) = (Vec::new(), SortedSet::new());
         for (log, group) in files {
@@ -449,8 +469,13 @@ impl State {
                 "cannot check the positions of {partition} in {OFFSETS_TOPIC}"
             ))
         };
-        if let Some((error, _)) = self.failed.values().find(|(_, is_created)| *is_created) {
-            return Err(explain(error.clone()));
+        // The positions in an offline offsets log stay. Their commits name their records, so each use corrects them.
+        if let Some(failed) = self
+            .failed
+            .values()
+            .find(|failed| failed.is_created && failed.is_online())
+        {
+            return Err(explain(failed.error.clone()));
         }
         if self.is_shared() {
             return Ok(());
@@ -463,7 +488,6 @@ impl State {
             }
             log.essential(|| shard.rewind(&log, partition, limit))
         };
-        // The positions in an offline offsets log stay. Their commits name their records, so each use corrects them.
         let mut online = self.shards().filter(|(offsets, _)| offsets.is_online());
         online.try_for_each(rewind).map_err(explain)
     }

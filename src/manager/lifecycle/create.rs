@@ -11,7 +11,7 @@ use crate::format::group_file;
 use crate::format::names::{CLUSTER_METADATA_TOPIC, check_partition, check_topic};
 use crate::format::partition_metadata;
 use crate::format::uuid::Uuid;
-use crate::io::{exists, replace_file};
+use crate::io::{EntryKind, FileSystem, exists, replace_file};
 use crate::log::{
     Event, EventKind, HighWatermark, LoadOptions, Log, LogPlace, PropertiesFile, Shutdown,
 };
@@ -216,7 +216,7 @@ impl Lifecycle {
         // Otherwise a power cut could bring back an earlier attempt in another directory.
         let mut others = self.dirs.online();
         others.try_for_each(|other| other.health().sync_removed_names(fs))?;
-        let existed = exists(fs, path);
+        let existed = has_entry(fs, path);
         let is_current = path == dir.partition_path(partition);
         let mut is_made = false;
         let create = |_| {
@@ -306,6 +306,24 @@ impl Lifecycle {
         self.topics
             .choose_watermark(&log, options.is_watermark_manual)?;
         Ok(log)
+    }
+}
+
+/// Whether something has the name of a new log's directory. Fails if it is a plain file, which is neither a log nor a sign of a bad disk.
+fn has_entry(fs: &dyn FileSystem, path: &Path) -> Result<bool> {
+    match fs.stat(path) {
+        Ok(stat) if stat.kind == EntryKind::File => {
+            let text = format!(
+                "the file {} has the name of the log's directory; remove it",
+                path.display()
+            );
+            Err(Error::new(ErrorKind::KafkaStorage, text)
+                .in_file(path)
+                .with_os_errno(Some(libc::EEXIST)))
+        }
+        Ok(_) => Ok(true),
+        Err(e) if e.is_not_found() => Ok(false),
+        Err(e) => Err(e),
     }
 }
 

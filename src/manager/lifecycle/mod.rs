@@ -77,7 +77,7 @@ impl Lifecycle {
         if self.context.access() == Access::ReadOnly {
             return Ok(());
         }
-        self.dirs.rewrite_stale_checkpoints()?;
+        self.dirs.rewrite_stale_checkpoints(report)?;
         for log in self.registry.logs() {
             if let Err(e) = self.dirs.set_foreign_future_aside(&log) {
                 let text = format!("cannot set the copy of an earlier log of this name aside: {e}");
@@ -143,7 +143,8 @@ impl Lifecycle {
         Log::start_flushes(logs.iter());
         let outcomes = self.close_logs(&logs);
         let mut first = Ok(());
-        for dir in self.dirs.all() {
+        // A directory that startup could not load has accepted no record, so its failure is not one of the close.
+        for dir in self.dirs.all().iter().filter(|dir| dir.was_loaded()) {
             let mut here = logs.iter().zip(&outcomes).filter(|(log, _)| dir.holds(log));
             let closed = here.try_for_each(|(_, outcome)| outcome.clone());
             let closed = closed.and_then(|()| self.dirs.shut_down(dir, &logs, self.broker_epoch));

@@ -54,6 +54,8 @@ impl Lifecycle {
         self.context.check_owned()?;
         let to = self.dirs.named(to)?;
         to.health().check()?;
+        // A move that must fail would delete its future log, which may be the last copy of the records.
+        log.dir_health().check()?;
         let _moving = self.registry.begin_move(log.partition())?;
         // Quarantined files that an operator has removed no longer count against the limit.
         to.health()

@@ -7,7 +7,6 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.klog.errors.KafkaStorageException;
-import io.klog.errors.LogDirNotFoundException;
 import io.klog.errors.UnknownTopicOrPartitionException;
 import java.io.IOException;
 import java.io.Reader;
@@ -86,12 +85,11 @@ class DirectoriesTest {
         }
     }
 
-    /** Runs a manager of the directories "good" and "dead". The second is a file, so it is offline, and the close reports that. */
+    /** Runs a manager of the directories "good" and "dead". The second is a file, so it is offline. */
     private void besideOfflineDirectory(Consumer<KlogManager> work) throws IOException {
         try (KlogManager manager = open(dir.resolve("good"), Files.writeString(dir.resolve("dead"), ""))) {
             assertEquals(List.of(Status.OK, Status.LOG_DIR_NOT_FOUND), manager.dirs().stream().map(LogDir::state).toList());
             work.accept(manager);
-            assertThrows(LogDirNotFoundException.class, manager::close);
         }
     }
 
