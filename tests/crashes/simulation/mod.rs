@@ -12,6 +12,7 @@ mod consumers;
 mod corruption;
 mod coverage;
 mod defaults;
+mod disks;
 mod fetches;
 mod gate;
 mod generate;
