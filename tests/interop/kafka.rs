@@ -172,7 +172,7 @@ impl KafkaLog {
         Self { id }
     }
 
-    fn ask(&self, command: &str, more: &[&str]) -> String {
+    pub(crate) fn ask(&self, command: &str, more: &[&str]) -> String {
         referee().line(&[&[command, &self.id], more].concat())
     }
 

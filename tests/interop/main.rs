@@ -17,6 +17,7 @@ mod support;
 #[path = "../support/crash/run.rs"]
 mod run;
 
+mod answers;
 mod kafka;
 
 mod adoption;
@@ -36,6 +37,7 @@ mod framings;
 mod from_go;
 mod groups;
 mod killed;
+mod placement;
 mod reads;
 mod recovered;
 mod repaired;

@@ -18,6 +18,7 @@ use klog::types::{LeaderEpoch, Offset, TimestampMs};
 
 use super::coverage::Coverage;
 use super::stream::{Kind, Piece, Stream};
+use crate::answers::{segment_lines, tail_line};
 use crate::kafka::{KafkaLog, Opening};
 use crate::support::canonical::difference;
 use crate::support::canonical::{LogLines, Text};
@@ -320,7 +321,23 @@ impl<'c> Pair<'c> {
             Err(error) => return Err(format!("Kafka: {error}; klog: {klog}")),
         }
         self.compare()?;
+        self.compare_answers()?;
         Ok(end)
+    }
+
+    /// Compaction leaves gaps and merges segments, which the last records and the list of segments must reflect.
+    fn compare_answers(&self) -> Result<(), String> {
+        let mut answers = vec![(self.kafka.ask("tail", &["7"]), tail_line(&self.log, 7))];
+        // The two compressors may differ in their sizes.
+        if self.settings.kind == Kind::Plain {
+            answers.push((self.kafka.ask("segments", &[]), segment_lines(&self.log)));
+        }
+        for (kafka, klog) in answers {
+            if klog.as_deref().ok() != Some(kafka.trim_end()) {
+                return Err(format!("Kafka: {kafka}\nklog: {klog:?}"));
+            }
+        }
+        Ok(())
     }
 
     fn cover(&mut self, cleaned: &Cleaned, first_uncleanable: i64, segments_before: usize) {

@@ -117,6 +117,35 @@ impl Coverage {
         *self.0.entry(what.into()).or_default() += 1;
     }
 
+    pub(crate) fn count(&self, what: &str) -> u64 {
+        self.0.get(what).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn typed_answer(&mut self, op: &Op, text: &str) {
+        match op {
+            Op::Segments if text.lines().count() > 1 => self.add("several segments"),
+            Op::Producer(_) if text == "none" => self.add("unknown producer"),
+            Op::Producer(_) if text.ends_with("txn_first=-1") => {
+                self.add("producer without a transaction")
+            }
+            Op::Producer(_) => self.add("producer with a transaction"),
+            Op::Tail(_) => {
+                let offsets = text
+                    .trim_matches(['[', ']'])
+                    .split(", ")
+                    .flat_map(str::parse::<i64>);
+                if offsets
+                    .clone()
+                    .zip(offsets.skip(1))
+                    .any(|(offset, next)| next > offset + 1)
+                {
+                    self.add("tail with a gap");
+                }
+            }
+            _ => {}
+        }
+    }
+
     pub(crate) fn merge(&mut self, other: &Self) {
         for (what, count) in &other.0 {
             *self.0.entry(what.clone()).or_default() += count;
@@ -289,6 +318,13 @@ impl Coverage {
             }),
             Op::Expire if after.producers.len() < before.producers.len() => {
                 self.add("producer expired");
+            }
+            Op::RaiseHighWatermark(_) => {
+                self.add(if after.high_watermark > before.high_watermark {
+                    "high watermark raised"
+                } else {
+                    "high watermark not raised"
+                })
             }
             Op::Read(read) => self.add(format!("read {}", read.isolation.name())),
             _ => {}

@@ -17,7 +17,7 @@ pub(crate) const LEAST_CHANGES: usize = 60;
 /// `producer.id.expiration.ms`.
 const EXPIRATION_MS: i64 = 86_400_000;
 
-const PRODUCERS: [i64; 6] = [0, 1, 2, 3, 7, 1 << 40];
+pub(super) const PRODUCERS: [i64; 6] = [0, 1, 2, 3, 7, 1 << 40];
 
 /// Draws the steps of one stream.
 pub(crate) struct Generator {
@@ -47,6 +47,11 @@ impl Generator {
             queue: VecDeque::new(),
             sent: VecDeque::new(),
         }
+    }
+
+    /// Whether no step has to come next.
+    pub(crate) fn is_between_steps(&self) -> bool {
+        self.queue.is_empty()
     }
 
     /// The next step, for a log that is like this now; none at the end.

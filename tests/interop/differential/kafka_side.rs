@@ -154,11 +154,17 @@ impl Side for KafkaSide {
             Op::Timestamp(target) => ("timestamp", number(*target)),
             Op::EpochEnd(epoch) => ("epoch_end", number(i64::from(*epoch))),
             Op::Aborted { from, upto } => ("aborted", vec![from.to_string(), upto.to_string()]),
+            Op::RaiseHighWatermark(offset) => ("raise_hw", number(*offset)),
+            Op::Segments => ("segments", Vec::new()),
+            Op::Producer(id) => ("producer", number(*id)),
+            Op::Tail(count) => ("tail", vec![count.to_string()]),
             Op::Checkpoint | Op::Reopen(_) => panic!("{op} is none of one log"),
         };
         match self.ask(command, &request) {
             // What a high watermark became shows in the state.
-            Ok(_) if matches!(op, Op::HighWatermark { .. }) => Answer::Text(String::new()),
+            Ok(_) if matches!(op, Op::HighWatermark { .. } | Op::RaiseHighWatermark(_)) => {
+                Answer::Text(String::new())
+            }
             Ok(line) => {
                 let line = line.trim_end();
                 Answer::Text(match op {
@@ -240,6 +246,9 @@ fn refusal(text: &str) -> Refusal {
                     .ok()
             })
             .collect(),
+        first_offset: text
+            .lines()
+            .find_map(|line| line.strip_prefix("first_offset ")?.parse().ok()),
         text: text.trim_end().to_owned(),
     }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use klog::config::{ConfigSet, Resolved};
-use klog::error::Error;
+use klog::error::{Error, ErrorKind};
 use klog::inspect::{DumpOptions, dump};
 use klog::io::{FileSystem, ManualClock, RealFs};
 use klog::log::{
@@ -22,6 +22,7 @@ use super::settings::Settings;
 use super::side::{
     Answer, Appended, Opening, Producer, ProducerBatch, Refusal, Side, Slice, State,
 };
+use crate::answers::{producer_line, segment_lines, tail_line};
 use crate::support::engine::NOW;
 
 /// A log in a manager of its own.
@@ -211,6 +212,16 @@ impl KlogSide {
                     found.join(",")
                 }
             }
+            Op::RaiseHighWatermark(offset) => {
+                assert_eq!(
+                    log.raise_high_watermark(Offset(*offset))?,
+                    log.high_watermark()
+                );
+                String::new()
+            }
+            Op::Segments => segment_lines(log)?,
+            Op::Producer(id) => producer_line(log, *id),
+            Op::Tail(count) => tail_line(log, *count)?,
             Op::Checkpoint | Op::Reopen(_) => panic!("{op} is none of one log"),
         };
         Ok(Answer::Text(text))
@@ -341,6 +352,9 @@ fn refusal(error: &Error) -> Refusal {
         name: name.strip_prefix("KLOG_ERR_").unwrap_or(name).to_owned(),
         class: String::new(),
         records: rejected.iter().map(|record| record.index as i64).collect(),
+        first_offset: error
+            .offset()
+            .filter(|_| error.kind() == ErrorKind::UnexpectedAppendOffset),
         text: format!("{error} {rejected:?}"),
     }
 }

@@ -4,6 +4,7 @@
 //!
 //! `KLOG_SEED=N` runs one stream, `KLOG_SEEDS=N` another number of them. A stream that fails is made short and printed.
 
+mod answers;
 mod batches;
 mod coverage;
 mod files;
@@ -43,23 +44,33 @@ fn run_seed(seed: u64, new_side: NewSide, coverage: &mut Coverage) -> Result<(),
     let mut random = Random::new(seed);
     let settings = Settings::any(&mut random, seed % REENCODING == REENCODING - 1);
     let mut generator = Generator::new(random, &settings);
-    let mut other = new_side(&settings);
-    let result = pair::run(&settings, &mut *other, coverage, |log| generator.next(log));
+    run_stream(&settings, new_side, coverage, |log| generator.next(log))
+}
+
+/// Runs the steps that `next` draws.
+fn run_stream(
+    settings: &Settings,
+    new_side: NewSide,
+    coverage: &mut Coverage,
+    next: impl FnMut(&State) -> Option<Op>,
+) -> Result<(), String> {
+    let mut other = new_side(settings);
+    let result = pair::run(settings, &mut *other, coverage, next);
     let Err(failure) = result else {
         return Ok(());
     };
     let mut again = |ops: &[Op]| {
         let mut ops = ops.iter();
-        let mut other = new_side(&settings);
+        let mut other = new_side(settings);
         let mut unused = Coverage::default();
-        pair::run(&settings, &mut *other, &mut unused, |_| ops.next().cloned())
+        pair::run(settings, &mut *other, &mut unused, |_| ops.next().cloned())
     };
     let steps = failure.ops.len();
     if std::env::var_os("KLOG_KEEP_GOING").is_some() {
         return Err(format!("{} differs at step {steps}", failure.kind));
     }
     let short = shrink::shrink(failure.clone(), &mut again);
-    Err(story(&settings, &failure, steps, &short))
+    Err(story(settings, &failure, steps, &short))
 }
 
 fn story(settings: &Settings, failure: &Failure, steps: usize, short: &Failure) -> String {

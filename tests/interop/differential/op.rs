@@ -35,6 +35,11 @@ pub(crate) enum Op {
         from: i64,
         upto: i64,
     },
+    RaiseHighWatermark(i64),
+    Segments,
+    Producer(i64),
+    /// The offsets of this many last records.
+    Tail(u64),
     Reopen(Reopen),
 }
 

@@ -180,6 +180,9 @@ impl<'a> Pair<'a> {
         let by_kafka = self.kafka.apply(op);
         let by_other = self.other.apply(op);
         self.compare_answers(op, &by_kafka, &by_other)?;
+        if let Op::RaiseHighWatermark(offset) = op {
+            self.settle_raise(*offset);
+        }
         let is_append = matches!(op, Op::Append(_));
         let took_nothing = match &by_kafka {
             Answer::Refused(_) => true,
@@ -227,6 +230,23 @@ impl<'a> Pair<'a> {
         }
         if is_settled {
             self.coverage.add("tolerated D1");
+        }
+    }
+
+    /// D23: Kafka compares with the base of the batch that holds the high watermark, so a lower offset in that batch lowers it.
+    fn settle_raise(&mut self, offset: i64) {
+        let before = self.state.high_watermark;
+        if offset < before
+            && self
+                .kafka
+                .batch_base(before)
+                .is_some_and(|base| base < offset)
+        {
+            self.coverage.add("tolerated D23");
+            self.kafka.apply(&Op::HighWatermark {
+                offset: before,
+                as_follower: false,
+            });
         }
     }
 
@@ -447,6 +467,7 @@ impl<'a> Pair<'a> {
     }
 
     fn coverage_of_text(&mut self, op: &Op, text: &str) {
+        self.coverage.typed_answer(op, text);
         let (found, what) = match op {
             Op::Timestamp(_) => (text != "none", "time"),
             Op::EpochEnd(_) => (text != "-", "epoch"),
@@ -528,7 +549,7 @@ fn is_same_error(kafka: &Refusal, other: &Refusal) -> bool {
         ("IllegalArgumentException", "INVALID_ARGUMENT") => true,
         _ => kafka.name == other.name && kafka.class_if_unnamed() == other.class_if_unnamed(),
     };
-    is_named_alike && kafka.records == other.records
+    is_named_alike && kafka.records == other.records && kafka.first_offset == other.first_offset
 }
 
 /// The deviation that lets the two errors differ.

@@ -76,6 +76,8 @@ pub(crate) struct Refusal {
     pub(crate) class: String,
     /// The rejected records.
     pub(crate) records: Vec<i64>,
+    /// The first offset of a follower's batch that is below the log end.
+    pub(crate) first_offset: Option<i64>,
     /// All of it, for people.
     pub(crate) text: String,
 }

@@ -2,6 +2,7 @@ package io.klog.interop;
 
 import org.apache.kafka.common.errors.ApiException;
 import org.apache.kafka.common.protocol.Errors;
+import org.apache.kafka.server.storage.log.UnexpectedAppendOffsetException;
 import org.apache.kafka.storage.internals.log.RecordValidationException;
 
 /**
@@ -18,6 +19,9 @@ final class Failure {
         StringBuilder out = new StringBuilder();
         out.append(describe(thrown)).append('\n');
         out.append("errors ").append(protocolError(thrown)).append('\n');
+        if (thrown instanceof UnexpectedAppendOffsetException unexpected) {
+            out.append("first_offset ").append(unexpected.firstOffset).append('\n');
+        }
         if (thrown instanceof RecordValidationException rejected) {
             rejected.recordErrors().forEach(e -> out.append("record ").append(e.batchIndex).append(' ')
                 .append(Text.oneLine(String.valueOf(e.message))).append('\n'));

@@ -1,5 +1,6 @@
 package io.klog.interop;
 
+import java.io.File;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -94,10 +95,14 @@ final class ManagerRun {
     }
 
     static LogManager manager(Path dir, int recoveryThreads) throws IOException {
-        return new LogManager(List.of(dir.toFile()), List.of(), resource -> new Properties(),
+        return manager(List.of(dir.toFile()), recoveryThreads);
+    }
+
+    static LogManager manager(List<File> dirs, int recoveryThreads) throws IOException {
+        return new LogManager(dirs, List.of(), resource -> new Properties(),
             new LogConfig(Map.of()), new CleanerConfig(false), recoveryThreads, TASK_INTERVAL_MS, TASK_INTERVAL_MS,
             TASK_INTERVAL_MS, TASK_INTERVAL_MS, Logs.MAX_TRANSACTION_TIMEOUT_MS, Logs.producerConfig(),
-            Logs.PRODUCER_EXPIRATION_CHECK_MS, new InlineScheduler(), Logs.STATS, new LogDirFailureChannel(1),
+            Logs.PRODUCER_EXPIRATION_CHECK_MS, new InlineScheduler(), Logs.STATS, new LogDirFailureChannel(dirs.size()),
             Time.SYSTEM, false, TASK_INTERVAL_MS, LogCleaner::new);
     }
 }
