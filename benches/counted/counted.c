@@ -1,7 +1,7 @@
 /*
  * One path, so many times: for a count of its instructions (tests/run/counted). The work is the same in every run.
  *
- * Usage: counted DIR append|append_one|limited|encode|scan|read|time|time_many|clean|recover|open|job TIMES
+ * Usage: counted DIR append|append_one|limited|encode|scan|read|time|time_many|producer|producer_many|clean|recover|open|job TIMES
  *
  * With the prefix event_, records have 600 bytes and three headers.
  */
@@ -130,6 +130,28 @@ static void append_later(klog_log log, int lots, int roll) {
     }
 }
 
+/* Each of these producers writes one record. */
+static void add_producers(klog_log log, int count) {
+    klog_append_options options = KLOG_INIT(klog_append_options);
+
+    options.flags = KLOG_APPEND_HAS_PRODUCER;
+    for (options.producer_id = 0; options.producer_id < count; options.producer_id++) {
+        must(klog_append(log, records, 1, &options, NULL, &err));
+    }
+}
+
+/* Looks up MANY producers, whose ids are `step` apart. */
+static void get_producers(klog_log log, int step) {
+    klog_producer_state state = KLOG_INIT(klog_producer_state);
+
+    for (int64_t i = 0; i < MANY; i++) {
+        must(klog_producer_get(log, i * step, &state, &err));
+        if (state.last_offset != i * step) {
+            exit(1);
+        }
+    }
+}
+
 /* LOTS lots with the keys of one, and a pass that leaves one of them. */
 static void clean(klog_log log) {
     klog_clean_options options = KLOG_INIT(klog_clean_options);
@@ -161,6 +183,10 @@ static void work(const char *what, klog_log log) {
         find_last(log, LOTS);
     } else if (strcmp(what, "time_many") == 0) {
         find_last(log, MANY);
+    } else if (strcmp(what, "producer") == 0) {
+        get_producers(log, 1);
+    } else if (strcmp(what, "producer_many") == 0) {
+        get_producers(log, MANY);
     } else if (strcmp(what, "clean") == 0) {
         clean(log);
     } else if (strcmp(what, "recover") == 0) {
@@ -180,6 +206,10 @@ static klog_log prepare(const char *what) {
 
     if (strcmp(what, "time_many") == 0) {
         append_later(log, MANY, 1);
+    } else if (strcmp(what, "producer") == 0) {
+        add_producers(log, MANY);
+    } else if (strcmp(what, "producer_many") == 0) {
+        add_producers(log, MANY * MANY);
     } else if (strcmp(what, "open") == 0) {
         for (int i = 0; i < MANY; i++) {
             append(open_log("counted", i));
