@@ -13,6 +13,7 @@ use klog_test_support::asleep;
 
 #[macro_use]
 mod calls;
+mod answers;
 mod arguments;
 mod changes;
 mod codec;

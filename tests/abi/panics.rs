@@ -22,6 +22,7 @@ use klog::ffi::metrics::*;
 use klog::ffi::moving::*;
 use klog::ffi::offsets::*;
 use klog::ffi::read::*;
+use klog::ffi::segments::*;
 use klog::ffi::store::{
     jobs::*, keys::*, lifecycle::*, subscription::*, topic::*, transaction::*, unique::*,
 };
@@ -249,6 +250,20 @@ fn call_by_name(name: &str, owner: klog_manager, t: klog_log) -> (klog_status, S
         "klog_cursor_get" => klog_cursor_get(cur, 0, null_mut(), e),
         // SAFETY: the pointers are null, or a valid klog_error.
         "klog_get" => unsafe { klog_get(t, 0, 0, null_mut(), 0, null_mut(), null_mut(), e) },
+        // SAFETY: as above.
+        "klog_segments" => unsafe { klog_segments(t, null_mut(), 0, null_mut(), null_mut(), e) },
+        // SAFETY: as above.
+        "klog_producer_get" => unsafe { klog_producer_get(t, 0, null_mut(), e) },
+        // SAFETY: as above.
+        "klog_high_watermark_raise" => unsafe { klog_high_watermark_raise(t, 0, null_mut(), e) },
+        // SAFETY: as above.
+        "klog_append_marker_with" => unsafe {
+            klog_append_marker_with(t, 0, 0, 0, 0, null(), null_mut(), e)
+        },
+        // SAFETY: as above.
+        "klog_manager_dir_id" => unsafe { klog_manager_dir_id(owner, 0, null_mut(), e) },
+        // SAFETY: as above.
+        "klog_cursor_seek_tail" => unsafe { klog_cursor_seek_tail(cur, 1, e) },
         "klog_cursor_resume" => klog_cursor_resume(t, null(), 0, 0, null(), null_mut(), e),
         "klog_group_commit" => klog_group_commit(t, null(), 0, 0, 0, e),
         "klog_group_fetch" => klog_group_fetch(t, null(), 0, null_mut(), e),

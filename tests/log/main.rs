@@ -26,6 +26,7 @@ mod reading;
 mod rolling;
 mod shared_syncs;
 mod shortcuts;
+mod tail;
 mod timestamps;
 mod transactions;
 mod truncation;

@@ -11,6 +11,7 @@ mod support;
 
 mod atomic;
 mod backups;
+mod bad_disks;
 mod case_folding;
 mod config_changes;
 mod directories;

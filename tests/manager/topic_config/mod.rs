@@ -7,6 +7,7 @@ mod flush_ms;
 mod leaks;
 mod model;
 mod rules;
+mod same_name;
 mod size_limit;
 mod stored;
 mod unknown_keys;

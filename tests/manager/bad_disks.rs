@@ -1,0 +1,264 @@
+//! One bad disk does not stop the others, and no log is created twice. `tests/crashes/simulation/disks` draws such cases at random.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use klog::io::sim::{Fault, OpKind};
+use klog::{
+    ConfigSet, CreateOptions, Error, ErrorKind, EventKind, EventOptions, EventStream, FileSystem,
+    Log, Manager, ManagerOptions, MissingDir, Offset, SimFs, TopicPartition, WriteDurability,
+};
+
+use crate::support::engine::{fill, offsets};
+
+fn open(fs: &SimFs) -> Manager {
+    let config = Arc::new(ConfigSet::broker().resolve().unwrap());
+    let options = ManagerOptions {
+        fs: Arc::new(fs.clone()),
+        missing_dir: MissingDir::Create,
+        ..ManagerOptions::new(vec!["/a".into(), "/b".into(), "/c".into()], config)
+    };
+    Manager::open(options).unwrap()
+}
+
+/// Kills the manager's process, and starts another one for which the disk `dead` fails every call.
+fn restart(fs: &mut SimFs, manager: &Manager, dead: Option<&str>) -> Manager {
+    *fs = fs.after_kill();
+    manager.abandon();
+    if let Some(dir) = dead {
+        fail(fs, None, dir, libc::EIO);
+    }
+    open(fs)
+}
+
+fn fail(fs: &SimFs, kind: Option<OpKind>, path: &str, errno: i32) {
+    fs.inject(Fault {
+        kind,
+        times: u64::MAX,
+        ..Fault::once(OpKind::Look, path, errno)
+    });
+}
+
+fn name(topic: &str) -> TopicPartition {
+    TopicPartition::new(topic, 0)
+}
+
+fn create_new(manager: &Manager, topic: &str, dir: Option<&str>) -> klog::Result<Arc<Log>> {
+    let options = CreateOptions {
+        dir: dir.map(Into::into),
+        ..CreateOptions::default()
+    };
+    manager.get_or_create_new_log(&name(topic), &options)
+}
+
+fn filled(manager: &Manager, topic: &str, dir: &str, records: i64) -> Arc<Log> {
+    let log = create_new(manager, topic, Some(dir)).unwrap();
+    fill(&log, records);
+    log.flush().unwrap();
+    log
+}
+
+fn commit(manager: &Manager, log: &Log, offset: i64) {
+    manager
+        .commit_offset(log, "g", Offset(offset), WriteDurability::Synced)
+        .unwrap();
+}
+
+/// The names in `dir` that end with `suffix`.
+fn names(fs: &SimFs, dir: &str, suffix: &str) -> Vec<String> {
+    let entries = fs.list(Path::new(dir)).unwrap().into_iter();
+    entries
+        .map(|entry| entry.name.into_string().unwrap())
+        .filter(|name| name.ends_with(suffix))
+        .collect()
+}
+
+/// Moves `t-0` from `/a` to `/b`, and `/a` fails before the old log is removed.
+fn move_and_lose_the_source(fs: &SimFs, manager: &Manager) {
+    let log = filled(manager, "t", "/a", 5);
+    fail(fs, Some(OpKind::Rename), "/a/t-0", libc::EIO);
+    manager
+        .move_log(&log, Path::new("/b"), || Ok(()))
+        .unwrap_err();
+    assert_eq!(&*log.dir(), Path::new("/b/t-0"));
+}
+
+#[test]
+fn new_logs_bypass_a_directory_that_rejects_them_with_one_warning() {
+    for errno in [libc::EACCES, libc::ENOSPC, libc::EMLINK] {
+        let fs = SimFs::new();
+        let manager = open(&fs);
+        let events = EventStream::open(&manager, EventOptions::default()).unwrap();
+        fail(&fs, Some(OpKind::CreateDir), "/a/", errno);
+        let homes = ["s", "t", "u"].map(|topic| {
+            manager
+                .get_or_create_log(&name(topic), &CreateOptions::default())
+                .unwrap()
+                .dir()
+        });
+        assert_eq!(
+            homes.map(|dir| dir.display().to_string()),
+            ["/b/s-0", "/c/t-0", "/b/u-0"]
+        );
+        let mut warnings = events.poll(100, Some(Duration::ZERO)).unwrap();
+        warnings.retain(|event| event.kind == EventKind::TaskFailed);
+        assert!(
+            warnings.len() == 1 && warnings[0].text.contains("while /a rejects them"),
+            "{warnings:?}"
+        );
+        assert!(
+            create_new(&manager, "v", Some("/a")).is_err(),
+            "a named directory has no fallback"
+        );
+        fs.clear_faults();
+        assert_eq!(
+            &*create_new(&manager, "v", None).unwrap().dir(),
+            Path::new("/a/v-0")
+        );
+    }
+}
+
+#[test]
+fn a_log_that_can_be_seen_in_an_offline_directory_is_not_new() {
+    let mut fs = SimFs::new();
+    let manager = open(&fs);
+    filled(&manager, "t", "/a", 1);
+    fs = fs.after_kill();
+    fail(&fs, Some(OpKind::SyncDir), "/a", libc::EROFS);
+    let manager = open(&fs);
+    let refused = create_new(&manager, "t", None).unwrap_err();
+    assert!(
+        refused.message().contains("may be in the directory /a"),
+        "{refused}"
+    );
+    create_new(&manager, "u", None).unwrap();
+}
+
+#[test]
+fn commits_continue_without_the_offsets_log_and_are_copied_into_it_later() {
+    let mut fs = SimFs::new();
+    let manager = open(&fs);
+    let log = filled(&manager, "t", "/b", 9);
+    commit(&manager, &log, 2);
+    assert_eq!(names(&fs, "/a", "-0"), ["__consumer_offsets-0"]);
+
+    let manager = restart(&mut fs, &manager, Some("/a"));
+    let log = manager.log(&name("t")).unwrap();
+    let unknown = manager.committed_offset(&log, "g").unwrap_err();
+    assert!(
+        unknown.kind() == ErrorKind::DirOffline && unknown.message().contains("commits again"),
+        "{unknown}"
+    );
+    commit(&manager, &log, 7);
+    let new = filled(&manager, "u", "/c", 1);
+    assert_eq!(manager.committed_offset(&new, "g").unwrap(), None);
+    let events = EventStream::open(
+        &manager,
+        EventOptions {
+            kinds: EventKind::TaskFailed.bit(),
+            ..EventOptions::default()
+        },
+    )
+    .unwrap();
+    manager.checkpoint().unwrap();
+    assert_eq!(
+        events.poll(1, Some(Duration::ZERO)).unwrap_err().kind(),
+        ErrorKind::TimedOut
+    );
+    assert_eq!(
+        [names(&fs, "/b", "-0"), names(&fs, "/c", "-0")],
+        [["t-0"], ["u-0"]]
+    );
+
+    let manager = restart(&mut fs, &manager, None);
+    let log = manager.log(&name("t")).unwrap();
+    assert_eq!(
+        manager.committed_offset(&log, "g").unwrap(),
+        Some(Offset(7))
+    );
+    commit(&manager, &log, 8);
+    assert!(
+        names(&fs, "/b/t-0", "")
+            .iter()
+            .all(|name| !name.contains("group"))
+    );
+    assert_eq!(
+        manager.committed_offset(&log, "g").unwrap(),
+        Some(Offset(8))
+    );
+}
+
+#[test]
+fn an_empty_mount_point_does_not_prove_that_there_is_no_offsets_log() {
+    let fs = SimFs::new();
+    fs.create_dir(Path::new("/a")).unwrap();
+    fail(&fs, Some(OpKind::Create), "/a/", libc::EACCES);
+    let manager = open(&fs);
+    assert!(manager.dirs()[0].failure.is_some());
+    commit(&manager, &filled(&manager, "t", "/b", 1), 1);
+    assert!(manager.log(&name("__consumer_offsets")).is_err());
+}
+
+#[test]
+fn the_source_of_a_move_returns_after_the_log_has_moved_again() {
+    let mut fs = SimFs::new();
+    let manager = open(&fs);
+    move_and_lose_the_source(&fs, &manager);
+    let log = manager.log(&name("t")).unwrap();
+    manager.move_log(&log, Path::new("/c"), || Ok(())).unwrap();
+    fill(&log, 2);
+
+    let manager = restart(&mut fs, &manager, Some("/c"));
+    assert_eq!(
+        manager.log(&name("t")).unwrap_err().kind(),
+        ErrorKind::DirOffline
+    );
+    let manager = restart(&mut fs, &manager, None);
+    assert_eq!(offsets(&manager.log(&name("t")).unwrap(), 0).len(), 7);
+    assert!(names(&fs, "/a", "t-0").is_empty() && names(&fs, "/a", "-stray").is_empty());
+}
+
+#[test]
+fn the_source_of_a_move_is_kept_as_a_stray_if_the_name_has_a_new_log() {
+    let mut fs = SimFs::new();
+    let manager = open(&fs);
+    move_and_lose_the_source(&fs, &manager);
+    manager.delete_log(&name("t")).unwrap();
+    let manager = restart(&mut fs, &manager, Some("/a"));
+    filled(&manager, "t", "/b", 1);
+    let manager = restart(&mut fs, &manager, None);
+    assert_eq!(offsets(&manager.log(&name("t")).unwrap(), 0), [0]);
+    assert_eq!(names(&fs, "/a", "-stray").len(), 1);
+}
+
+#[test]
+fn the_offline_copy_of_a_deleted_log_is_not_taken_for_a_copy_of_the_next() {
+    let mut fs = SimFs::new();
+    let manager = open(&fs);
+    let log = filled(&manager, "t", "/a", 5);
+    manager
+        .move_log(&log, Path::new("/b"), || {
+            Err(Error::new(ErrorKind::Cancelled, "stop"))
+        })
+        .unwrap_err();
+    fail(&fs, None, "/b", libc::EIO);
+    manager.checkpoint().unwrap_err();
+    manager.delete_log(&name("t")).unwrap();
+    filled(&manager, "t", "/a", 1);
+    let manager = restart(&mut fs, &manager, None);
+    assert_eq!(manager.futures(), []);
+    assert_eq!(names(&fs, "/b", "-stray").len(), 1);
+}
+
+#[test]
+fn a_bad_source_does_not_take_the_target_of_a_move_offline() {
+    let fs = SimFs::new();
+    let manager = open(&fs);
+    let log = filled(&manager, "t", "/a", 5);
+    fail(&fs, None, "/a", libc::EIO);
+    manager
+        .move_log(&log, Path::new("/b"), || Ok(()))
+        .unwrap_err();
+    assert!(manager.dirs()[1].failure.is_none());
+}

@@ -1,0 +1,92 @@
+//! A log or topic inherits nothing from a deleted one of its name.
+
+use klog::manager::CleanOptions;
+use klog::{ConfigSet, ErrorKind, TopicPartition};
+
+use super::{APPLICATION, DAY, Logger, MINUTE, Machine, left, warnings};
+use crate::support::engine::t0;
+
+fn name() -> TopicPartition {
+    TopicPartition::new("t", 0)
+}
+
+#[test]
+fn the_pauses_of_a_log_end_with_it() {
+    let machine = Machine::new();
+    let manager = machine.open(&format!(
+        "topic.t.retention.ms={DAY} topic.t.cleanup.policy=compact,delete"
+    ));
+    t0(&manager);
+    manager.pause_cleaning(&name()).unwrap();
+    manager.pause_cleaning(&name()).unwrap();
+    manager.delete_log(&name()).unwrap();
+    // A program that ends its pause after the deletion keeps working.
+    manager.resume_cleaning(&name()).unwrap();
+
+    let log = t0(&manager);
+    assert_eq!(
+        manager.resume_cleaning(&name()).unwrap_err().kind(),
+        ErrorKind::InvalidArgument
+    );
+    machine.add_segment(&log, 10);
+    assert!(
+        manager
+            .clean(&log, &CleanOptions::default())
+            .unwrap()
+            .is_some()
+    );
+    assert_eq!(machine.left_after_8_days(&manager), 0);
+
+    manager.pause_cleaning(&name()).unwrap();
+    machine.add_segment(&log, 10);
+    assert_eq!(
+        machine.left_after_8_days(&manager),
+        10,
+        "the new log has its own pause"
+    );
+}
+
+#[test]
+fn a_new_topic_gets_the_warnings_that_a_deleted_one_has_had() {
+    let machine = Machine::new();
+    let manager = machine.open(&format!("topic.t.retention.ms={DAY}"));
+    let mut misspelt = ConfigSet::topic();
+    misspelt
+        .load_properties(format!("retention.ms={DAY}\nno.such.key=1").as_bytes())
+        .unwrap();
+    let misspelt = misspelt.topic_overrides().unwrap();
+    for round in 1..=2 {
+        let (log, mut logger) = (t0(&manager), Logger::of(&manager));
+        for _ in 0..30 {
+            machine.add(&log, "k", 1);
+            machine.clock.advance(60 * MINUTE);
+            manager.tick().unwrap();
+        }
+        logger.assert_once(&["outlive retention.ms"]);
+        manager.set_topic_config("t", &misspelt).unwrap();
+        assert_eq!(warnings(&manager, "no.such.key"), round);
+        manager.delete_log(&name()).unwrap();
+    }
+}
+
+#[test]
+fn a_new_table_is_measured_whatever_a_deleted_one_held() {
+    let machine = Machine::new();
+    let manager = machine.open(&format!("{APPLICATION} topic.t.cleanup.policy=compact"));
+    let fill = |key_of: fn(i32) -> String| {
+        let log = t0(&manager);
+        (0..300).for_each(|index| machine.add(&log, &key_of(index), 40_000));
+        machine.rest(&manager);
+        log
+    };
+    let all_live = fill(|index| index.to_string());
+    assert_eq!(left(&all_live), 300);
+    manager.delete_log(&name()).unwrap();
+    // It ends at the offset at which the deleted log was found to have nothing to remove.
+    let one_live = fill(|_| "k".to_owned());
+    assert!(
+        one_live.size_bytes() < all_live.size_bytes() / 2,
+        "{}",
+        one_live.size_bytes()
+    );
+}
