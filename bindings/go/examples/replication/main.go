@@ -71,7 +71,7 @@ func commit(leader replica, inSync ...replica) {
 	for _, follower := range inSync {
 		watermark = min(watermark, must(follower.EndOffset()))
 	}
-	must(leader.SetHighWatermark(watermark))
+	must(leader.RaiseHighWatermark(watermark))
 	for _, follower := range inSync {
 		must(follower.SetHighWatermark(watermark))
 	}
