@@ -370,3 +370,25 @@ fn a_batch_is_acknowledged_on_all_its_partitions() {
         );
     });
 }
+
+#[test]
+fn a_read_only_store_looks_keys_up_in_a_recreated_table() {
+    let sim = Sim::new();
+    let owner = sim.start();
+    owner
+        .store()
+        .topic("t", Table)
+        .unwrap()
+        .send("k", "old")
+        .unwrap();
+    let viewer = sim.start_with(with(|options: &mut klog::store::StoreOptions| {
+        options.read_only = true;
+    }));
+    let table = viewer.store().named("t");
+    assert_eq!(text(&table.get("k", NOW).unwrap().unwrap()), "old");
+    owner.store().delete_topic("t", NOW).unwrap();
+    partitioned(owner.store(), "t", Table)
+        .send("k", "new")
+        .unwrap();
+    assert_eq!(text(&table.get("k", NOW).unwrap().unwrap()), "new");
+}

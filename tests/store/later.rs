@@ -482,6 +482,23 @@ fn deleting_a_topic_deletes_its_timers() {
 }
 
 #[test]
+fn deleting_a_queue_deletes_the_timers_of_its_dead_letters() {
+    both(|store, _| {
+        for is_first in [true, false] {
+            let queue = store.topic("q", Queue).unwrap();
+            drop(worker(&queue, &retries(1, 0)));
+            let letters = queue.dead_letters("w");
+            if is_first {
+                set(&letters, "x", every(HOUR_MS), Some("s"));
+                store.delete_topic("q", &soon()).unwrap();
+            } else {
+                assert_eq!(scheduled(&letters), []);
+            }
+        }
+    });
+}
+
+#[test]
 fn scheduled_sends_are_listed_in_pages_and_made_early_or_discarded() {
     both(|store, _| {
         let queue = store.topic("q", Queue).unwrap();

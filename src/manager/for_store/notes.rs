@@ -83,8 +83,13 @@ impl Notes {
             }
             (Some(notes), None) => {
                 notes.remove(&number);
-                if notes.is_empty() {
-                    self.0.get_mut(partition).map(|groups| groups.remove(group));
+                if notes.is_empty()
+                    && let Some(groups) = self.0.get_mut(partition)
+                {
+                    groups.remove(group);
+                    if groups.is_empty() {
+                        self.0.remove(partition);
+                    }
                 }
             }
             (None, None) => {}

@@ -116,9 +116,15 @@ impl Requests {
                 options,
             } => declare(&self.catalog, &self.upkeep, session, topic, *kind, options).map(done),
             Request::Write(write) => self.writes.write(session, write, call, receipt),
-            Request::Get { topic, key } => self.lookups.get(session, call, topic, key),
-            Request::Keys { topic, request } => self.lookups.execute(session, call, topic, request),
-            Request::EndOffsets { topic } => self.lookups.end_offsets(session, topic),
+            Request::Get { topic, key } => {
+                self.look_up(|| self.lookups.get(session, call, topic, key))
+            }
+            Request::Keys { topic, request } => {
+                self.look_up(|| self.lookups.execute(session, call, topic, request))
+            }
+            Request::EndOffsets { topic } => {
+                self.look_up(|| self.lookups.end_offsets(session, topic))
+            }
             Request::WaitForKey(wait) => self.key_waits.attempt(session, wait),
             Request::EndKeyWaits(numbers) => {
                 self.key_waits.end(session, numbers);
@@ -187,6 +193,20 @@ impl Requests {
             self.key_waits.note_change(topic);
         }
         reply
+    }
+
+    /// Runs a lookup. A read-only store repeats it with a fresh catalog, because the owner may have created or re-created its topic.
+    fn look_up(&self, lookup: impl Fn() -> Result<Reply>) -> Result<Reply> {
+        match lookup() {
+            Err(e)
+                if e.kind() == ErrorKind::UnknownTopicOrPartition
+                    && self.context.is_read_only() =>
+            {
+                self.catalog.refresh()?;
+                lookup()
+            }
+            reply => reply,
+        }
     }
 
     fn dispatch_jobs(

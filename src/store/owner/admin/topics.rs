@@ -26,9 +26,34 @@ impl Administration {
         }
         // The timers come first, so that a later topic of this name cannot inherit them after a crash. Their locks precede the
         // catalog's, so more can be set until the topic is gone, and the second call removes those.
-        self.timers.discard_all(name)?;
+        let mut topics = vec![name.to_owned()];
+        if !self.catalog.logs_of(name)?.is_empty() {
+            topics.extend(self.dead_letter_queues(name)?);
+        }
+        let discard_timers = || {
+            topics
+                .iter()
+                .try_for_each(|topic| self.timers.discard_all(topic))
+        };
+        discard_timers()?;
         self.delete_with_letters(name, receipt)?;
-        self.timers.discard_all(name)
+        discard_timers()
+    }
+
+    /// The names of a topic's dead-letter queues. A topic with such a name but no *kind* was not declared by the store, and is not one.
+    fn dead_letter_queues(&self, name: &str) -> Result<Vec<String>> {
+        let mut queues = Vec::new();
+        for other in self.catalog.names() {
+            if dead_letter_origin(&other).is_some_and(|(origin, _)| origin == name)
+                && self
+                    .catalog
+                    .find(&other)?
+                    .is_some_and(|dead| dead.kind().is_some())
+            {
+                queues.push(other);
+            }
+        }
+        Ok(queues)
     }
 
     fn delete_with_letters(&self, name: &str, receipt: Receipt<'_>) -> Result<()> {
@@ -49,16 +74,9 @@ impl Administration {
                 below: None,
             },
         )?;
-        // The dead-letter queues are deleted before the topic too. A topic with such a name but no *kind* was not declared by the store,
-        // and is kept.
-        for other in catalog.names() {
-            if dead_letter_origin(&other).is_some_and(|(origin, _)| origin == name)
-                && catalog
-                    .find(&other)?
-                    .is_some_and(|dead| dead.kind().is_some())
-            {
-                catalog.delete(&other)?;
-            }
+        // The dead-letter queues are deleted before the topic too.
+        for queue in self.dead_letter_queues(name)? {
+            catalog.delete(&queue)?;
         }
         catalog.delete(name)?;
         self.release_space();

@@ -47,6 +47,14 @@ pub(super) enum Round {
 }
 
 impl Timers {
+    /// Lets the next topic of this name start without a backoff, and with its own warnings.
+    pub(super) fn forget_failures(&self, topic: &str) {
+        let _order = Held::enter(Level::FiringRound);
+        let mut backoffs = self.backoffs.lock();
+        backoffs.until_ms.remove(topic);
+        backoffs.warned_ms.remove(topic);
+    }
+
     /// Makes the sends that are due now, also to the topics that back off. With a `topic`, only those.
     pub(crate) fn fire_all_due(&self, topic: Option<&str>) -> Result<()> {
         let Some(timer_log) = self.log()?.filter(|_| !self.context.is_read_only()) else {

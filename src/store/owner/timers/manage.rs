@@ -244,8 +244,9 @@ impl Timers {
         timer_log.delete(topic, filter, is_wanted)
     }
 
-    /// Discards all timers of a topic, including its schedules.
+    /// Discards all timers of a topic, including its schedules, and forgets their failures.
     pub(crate) fn discard_all(&self, topic: &str) -> Result<()> {
+        self.forget_failures(topic);
         let Some(timer_log) = self.log()? else {
             return Ok(());
         };
