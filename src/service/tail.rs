@@ -17,6 +17,8 @@ impl Cursor {
     /// Moves to the first of the last `count` records that the cursor can return, or to the log start offset if there are fewer.
     /// Corrupt records are not counted, and the read that reaches them reports them. After a failure the position is unchanged.
     pub fn seek_to_tail(&mut self, count: u64) -> Result<()> {
+        // A consumer's cursor would refresh its log at the known end, and then return more records than asked for.
+        self.log().refresh_at_end()?;
         let before = self.position();
         let found = loop {
             let end = self.log().readable_end(self.isolation());

@@ -98,6 +98,18 @@ fn the_tail_counts_records_across_markers_aborts_compaction_and_deletion() {
 }
 
 #[test]
+fn the_tail_of_a_consumer_is_that_of_the_owner() {
+    let home = Home::new();
+    let owner = home.open();
+    fill(&t0(&owner), 3);
+    let consumer = klog::Manager::open_consumer(home.options()).unwrap();
+    let mut cursor = t0(&consumer).cursor(Offset::ZERO, CursorOptions::default());
+    fill(&t0(&owner), 10);
+    cursor.seek_to_tail(2).unwrap();
+    assert_eq!(rest(&mut cursor), [Some(11), Some(12)]);
+}
+
+#[test]
 fn corruption_is_reported_only_inside_the_tail() {
     let home = Home::new();
     let manager = home.open();

@@ -143,7 +143,7 @@ impl Log {
     /// Refreshes the log for a cursor that has reached its end, if the manager was opened as a consumer. Returns whether there may be
     /// more to read.
     #[inline(never)]
-    pub(in crate::log) fn refresh_at_end(&self) -> Result<bool> {
+    pub(crate) fn refresh_at_end(&self) -> Result<bool> {
         if !self.owner_dirs().is_some_and(OwnerDirs::is_consumer) {
             return Ok(false);
         }
