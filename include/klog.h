@@ -1024,7 +1024,7 @@ typedef struct {
  * __cluster_metadata returns KLOG_ERR_INVALID_TOPIC_EXCEPTION.
  *
  * While a log directory is offline, the log may be in it, so KLOG_LOG_CREATE returns KLOG_ERR_KAFKA_STORAGE_ERROR. A
- * caller that knows the log to be new passes KLOG_LOG_NEW.
+ * caller that knows the log to be new passes KLOG_LOG_NEW. KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION does not prove that.
  *
  * Without KLOG_OPEN_APPLICATION, passing opts->config turns on Kafka's default retention of 7 days, unless retention.ms
  * is set.
@@ -5015,8 +5015,9 @@ klog_status klog_clean_get_progress(klog_log log,
                                     klog_error *err);
 
 /**
- * Pauses compaction and retention of a log. Aborts a running pass and waits for it to stop. Pauses nest: each needs a
- * klog_clean_resume. They end when the log is deleted or the manager is closed.
+ * Pauses compaction and retention of a log; only a klog_retain that names the log still deletes from it. Aborts a running
+ * pass and waits for it to stop. Pauses nest: each needs a klog_clean_resume. They end when the log is deleted or the
+ * manager is closed.
  *
  * Thread class T0 (thread-safe), cost class C4 (may wait). err is nullable.
  */

@@ -178,7 +178,7 @@ func (l *Log) CleanProgress() (CleanProgress, error) {
 }
 
 // PauseCleaning pauses compaction and retention of the log, and aborts and waits for a running pass. Each call needs a
-// ResumeCleaning. Pauses end when the log is deleted or the manager is closed.
+// ResumeCleaning. Pauses end when the log is deleted or the manager is closed. Log.Retain ignores them.
 func (l *Log) PauseCleaning() error {
 	defer runtime.KeepAlive(l)
 	err := cError()

@@ -235,8 +235,9 @@ pub extern "C" fn klog_clean_get_progress(
     })
 }
 
-/// Pauses compaction and retention of a log. Aborts a running pass and waits for it to stop. Pauses nest: each needs a
-/// klog_clean_resume. They end when the log is deleted or the manager is closed.
+/// Pauses compaction and retention of a log; only a klog_retain that names the log still deletes from it. Aborts a running
+/// pass and waits for it to stop. Pauses nest: each needs a klog_clean_resume. They end when the log is deleted or the
+/// manager is closed.
 ///
 /// Thread class T0 (thread-safe), cost class C4 (may wait). err is nullable.
 #[unsafe(no_mangle)]

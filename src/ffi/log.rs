@@ -32,7 +32,7 @@ const CREATING_FLAGS: u32 = KLOG_LOG_CREATE | KLOG_LOG_NEW;
 /// __cluster_metadata returns KLOG_ERR_INVALID_TOPIC_EXCEPTION.
 ///
 /// While a log directory is offline, the log may be in it, so KLOG_LOG_CREATE returns KLOG_ERR_KAFKA_STORAGE_ERROR. A
-/// caller that knows the log to be new passes KLOG_LOG_NEW.
+/// caller that knows the log to be new passes KLOG_LOG_NEW. KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION does not prove that.
 ///
 /// Without KLOG_OPEN_APPLICATION, passing opts->config turns on Kafka's default retention of 7 days, unless retention.ms
 /// is set.

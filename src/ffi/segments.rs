@@ -58,13 +58,9 @@ pub unsafe extern "C" fn klog_segments(
             let (path, rest) = paths.split_at_mut(path_bytes(segment));
             paths = rest;
             let entry = to_entry(segment, path);
+            let place = place.as_mut_ptr();
             // SAFETY: `place` has the size of a klog_segment.
-            unsafe {
-                place
-                    .as_mut_ptr()
-                    .cast::<klog_segment>()
-                    .write_unaligned(entry)
-            };
+            unsafe { place.cast::<klog_segment>().write_unaligned(entry) };
         }
         // SAFETY: as above.
         unsafe { count.write_unaligned(segments.len()) };

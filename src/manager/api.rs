@@ -38,9 +38,12 @@ impl Manager {
         self.registry.read_failed().clone()
     }
 
-    /// The log of a partition. For a log that failed to load, returns that error.
+    /// The log of a partition. For a log that failed to load, returns that error. A log in a directory that has been offline since
+    /// the open is unknown.
     pub fn log(&self, partition: &TopicPartition) -> Result<Arc<Log>> {
-        self.registry.log(partition)
+        self.registry
+            .log(partition)
+            .map_err(|e| self.dirs.explain_unknown(partition, e))
     }
 
     /// The error for a log that is not served: `message`, or CLOSED after a close.
@@ -549,8 +552,8 @@ impl Manager {
         self.dirs.cleaner_offset(log).unwrap_or_default()
     }
 
-    /// Prevents compaction and retention of a log until [`Self::resume_cleaning`], or until the log is deleted. Aborts a running pass
-    /// and waits for it. Pauses nest.
+    /// Prevents compaction and retention of a log until [`Self::resume_cleaning`], or until the log is deleted; only
+    /// [`Self::retain`] and [`Self::retain_logs`] still delete from it. Aborts a running pass and waits for it. Pauses nest.
     pub fn pause_cleaning(&self, partition: &TopicPartition) -> Result<()> {
         self.cleaning.pause_for_program(partition, || Ok(()))
     }

@@ -145,6 +145,9 @@ impl Unattended {
         if let Some(reported) = &self.reported {
             reported.lock().retain(|(name, _)| name != topic);
         }
+        self.uncompacted
+            .lock()
+            .take_if(|partition| *partition.topic == *topic);
     }
 
     fn reports(&self, log: &Log) -> bool {

@@ -132,6 +132,13 @@ fn a_log_that_can_be_seen_in_an_offline_directory_is_not_new() {
         refused.message().contains("may be in the directory /a"),
         "{refused}"
     );
+    let unknown = manager.log(&name("t")).unwrap_err();
+    assert!(
+        unknown
+            .message()
+            .contains("unless it is in the offline directory /a"),
+        "{unknown}"
+    );
     create_new(&manager, "u", None).unwrap();
 }
 

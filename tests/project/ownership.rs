@@ -96,7 +96,7 @@ const OWNERS: [Owner; 3] = [
             (
                 "lifecycle",
                 "Lifecycle",
-                "context report registry dirs cleaning on_roll topics groups",
+                "context report registry dirs cleaning unattended on_roll topics groups",
             ),
             ("startup", "", "context report registry dirs topics"),
         ],

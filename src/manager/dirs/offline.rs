@@ -77,6 +77,25 @@ impl Dirs {
             .find(|dir| !dir.is_online() && may_hold(dir))
     }
 
+    /// Adds to the error for an unknown log that this does not prove it to be new.
+    pub(in crate::manager) fn explain_unknown(
+        &self,
+        partition: &TopicPartition,
+        error: Error,
+    ) -> Error {
+        match self.hiding(partition, History::Internal) {
+            Some(dir) if error.kind() == ErrorKind::UnknownTopicOrPartition => {
+                let text = format!(
+                    "{}, unless it is in the offline directory {}",
+                    error.message(),
+                    dir.path.display()
+                );
+                Error::new(error.kind(), text).in_partition(partition.partition)
+            }
+            _ => error,
+        }
+    }
+
     /// Fails with KAFKA_STORAGE_ERROR if a new log of `partition` could be the second one.
     pub(in crate::manager) fn check_absent(
         &self,

@@ -126,7 +126,7 @@ impl Coverage {
             Op::Segments if text.lines().count() > 1 => self.add("several segments"),
             Op::Producer(_) if text == "none" => self.add("unknown producer"),
             Op::Producer(_) if text.ends_with("txn_first=-1") => {
-                self.add("producer without a transaction")
+                self.add("producer without a transaction");
             }
             Op::Producer(_) => self.add("producer with a transaction"),
             Op::Tail(_) => {
@@ -324,7 +324,7 @@ impl Coverage {
                     "high watermark raised"
                 } else {
                     "high watermark not raised"
-                })
+                });
             }
             Op::Read(read) => self.add(format!("read {}", read.isolation.name())),
             _ => {}

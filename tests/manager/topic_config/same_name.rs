@@ -75,7 +75,7 @@ fn a_new_table_is_measured_whatever_a_deleted_one_held() {
     let manager = machine.open(&format!("{APPLICATION} topic.t.cleanup.policy=compact"));
     let fill = |key_of: fn(i32) -> String| {
         let log = t0(&manager);
-        (0..300).for_each(|index| machine.add(&log, &key_of(index), 40_000));
+        (0..300).for_each(|index| machine.add(&log, key_of(index), 40_000));
         machine.rest(&manager);
         log
     };

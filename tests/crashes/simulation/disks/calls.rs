@@ -205,7 +205,7 @@ impl World {
             match offsets_home {
                 None => self.note_in_outage(Reached::FirstCommitInOutage),
                 Some(home) if self.bad.contains(&home) => {
-                    self.note_in_outage(Reached::CommitBesideOfflineOffsets)
+                    self.note_in_outage(Reached::CommitBesideOfflineOffsets);
                 }
                 Some(_) => {}
             }
@@ -226,7 +226,13 @@ impl World {
         let is_done = is_done && matches!(truncated, Ok(true));
         let model = &mut self.partitions[index];
         model.change(is_done, |records| {
-            Some(records.iter().copied().take(offset as usize).collect())
+            Some(
+                records
+                    .iter()
+                    .copied()
+                    .take(offset.try_into().unwrap())
+                    .collect(),
+            )
         });
         model.reposition(is_done, |position| position.min(offset));
         Ok(())

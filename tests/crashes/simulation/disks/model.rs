@@ -68,7 +68,7 @@ impl Partition {
                 return Err(format!("found {found:?}, but expected {self:?}"));
             }
             self.positions
-                .extend(0..=found.iter().flatten().count() as i64);
+                .extend(0..=found.iter().flatten().count().try_into().unwrap());
         }
         if found.is_none() {
             (self.positions, self.home) = ([0].into(), None);

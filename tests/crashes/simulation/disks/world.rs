@@ -66,7 +66,7 @@ pub(super) struct World {
 }
 
 pub(super) fn name(index: usize) -> TopicPartition {
-    TopicPartition::new(["s", "t"][index % 2], (index / 2) as i32)
+    TopicPartition::new(["s", "t"][index % 2], (index / 2).try_into().unwrap())
 }
 
 pub(super) fn offsets_log() -> TopicPartition {

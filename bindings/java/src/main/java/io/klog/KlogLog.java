@@ -675,7 +675,7 @@ public final class KlogLog implements AutoCloseable {
 
     /**
      * Pauses compaction and retention of this log, and aborts a running pass. Each call needs a {@link #resumeCleaning()}.
-     * All pauses end when the log is deleted or the manager is closed.
+     * All pauses end when the log is deleted or the manager is closed. This log's {@code retain} ignores them.
      */
     public void pauseCleaning() {
         Call.run((calls, frame) -> calls.cleanPause(id(frame), frame.error()));
