@@ -246,8 +246,8 @@ fn a_directory_that_cannot_be_opened_is_told_once() {
     let offline = the_one(&told, EventKind::DirOffline);
     assert_eq!(offline.dir.as_ref(), Some(&other.dir));
     assert!(offline.text.contains("version"), "{offline:?}");
-    // Closing tells of it too.
-    assert!(manager.close().is_err());
+    // It has accepted no record, so the close has nothing to report.
+    manager.close().unwrap();
 }
 
 #[test]

@@ -106,7 +106,7 @@ fn changed_while_offline(change: impl FnOnce(&Manager, &Arc<Log>)) -> Two {
     let manager = two.open();
     assert!(manager.dirs()[1].failure.is_some());
     change(&manager, &manager.log(&t0()).unwrap());
-    manager.close().unwrap_err();
+    manager.close().unwrap();
     two
 }
 

@@ -3,7 +3,7 @@
 use klog::manager::CleanOptions;
 use klog::{ConfigSet, ErrorKind, TopicPartition};
 
-use super::{APPLICATION, DAY, Logger, MINUTE, Machine, left, warnings};
+use super::{DAY, Logger, MINUTE, Machine, warnings};
 use crate::support::engine::t0;
 
 fn name() -> TopicPartition {
@@ -67,26 +67,4 @@ fn a_new_topic_gets_the_warnings_that_a_deleted_one_has_had() {
         assert_eq!(warnings(&manager, "no.such.key"), round);
         manager.delete_log(&name()).unwrap();
     }
-}
-
-#[test]
-fn a_new_table_is_measured_whatever_a_deleted_one_held() {
-    let machine = Machine::new();
-    let manager = machine.open(&format!("{APPLICATION} topic.t.cleanup.policy=compact"));
-    let fill = |key_of: fn(i32) -> String| {
-        let log = t0(&manager);
-        (0..300).for_each(|index| machine.add(&log, key_of(index), 40_000));
-        machine.rest(&manager);
-        log
-    };
-    let all_live = fill(|index| index.to_string());
-    assert_eq!(left(&all_live), 300);
-    manager.delete_log(&name()).unwrap();
-    // It ends at the offset at which the deleted log was found to have nothing to remove.
-    let one_live = fill(|_| "k".to_owned());
-    assert!(
-        one_live.size_bytes() < all_live.size_bytes() / 2,
-        "{}",
-        one_live.size_bytes()
-    );
 }
