@@ -1,7 +1,7 @@
-//! Decides whether a log may be created while a log directory is offline.
+//! Decides whether a log may be created, moved or deleted while a log directory is offline.
 //!
 //! A partition that exists in two directories cannot be served, and the records of one copy have to be given up. So a log is created
-//! only if no offline directory can hold it.
+//! only if no offline directory can hold it, and is neither moved nor deleted while one holds what its last move has left.
 
 use super::{Dirs, LogDir};
 use crate::error::{Error, ErrorKind, Result};
@@ -75,6 +75,20 @@ impl Dirs {
         self.all
             .iter()
             .find(|dir| !dir.is_online() && may_hold(dir))
+    }
+
+    /// Fails with DIR_OFFLINE if a move of this served partition has left it in an offline directory too. Startup can then tell which
+    /// of the two is the log, but only while the other one is still in its place.
+    pub(in crate::manager) fn check_single(&self, partition: &TopicPartition) -> Result<()> {
+        let Some(dir) = self.hiding(partition, History::IsNew) else {
+            return Ok(());
+        };
+        let text = format!(
+            "a move of {partition} is unfinished, because the directory {} is offline; reopen the manager once that works, or without \
+             it if it is lost",
+            dir.path.display()
+        );
+        Err(Error::new(ErrorKind::DirOffline, text).in_partition(partition.partition))
     }
 
     /// Adds to the error for an unknown log that this does not prove it to be new.

@@ -57,6 +57,7 @@ impl Lifecycle {
         // A move that must fail would delete its future log, which may be the last copy of the records.
         log.dir_health().check()?;
         let _moving = self.registry.begin_move(log.partition())?;
+        self.dirs.check_single(log.partition())?;
         // Quarantined files that an operator has removed no longer count against the limit.
         to.health()
             .space()
@@ -193,6 +194,7 @@ impl Lifecycle {
         let _no_change = self.topics.block_changes();
         let _no_swap = self.registry.block_swaps();
         self.context.check_open()?;
+        log.check_open()?;
         let partition = log.partition();
         for failed in self.registry.failed(partition, Role::Future) {
             if let Some(dir) = self
@@ -290,6 +292,7 @@ impl Lifecycle {
                     // The copy becomes a future log again, if possible.
                     undone = match to.rename(&intent.to, &before) {
                         Err(e) if !e.is_not_found() => {
+                            to.unserved().add(partition);
                             to.health().name_removed();
                             Err(to.record_error(e))
                         }

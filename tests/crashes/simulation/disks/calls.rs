@@ -252,11 +252,9 @@ impl World {
 
     fn move_log(&mut self, index: usize, log: &Arc<Log>) -> Checked {
         let (from, to) = (home_of(log), self.random.below(DIRS.len()));
-        // The last step of a move is short, so failures are aimed at it.
         if self.random.once_in(4) {
-            let (dir, calls) = *self.random.pick(&[(from, 60), (to, 200)]);
-            let skip = self.random.below(calls);
-            self.fail(dir, skip);
+            let dir = *self.random.pick(&[from, to]);
+            self.fail_in_swap(dir);
         }
         let steps = Cell::new(if self.random.once_in(4) {
             self.random.below(4)
@@ -283,11 +281,15 @@ impl World {
         let model = &mut self.partitions[index];
         // A crash may still complete or undo a move that has failed.
         model.home = is_done.then_some(to);
-        if is_unfinished {
+        if is_unfinished && home_of(log) == from {
+            self.reached.insert(Reached::TargetLostInSwap);
+        }
+        // A process that dies may have renamed the copy already.
+        if is_unfinished && (home_of(log) != from || self.is_dying || self.bad.contains(&from)) {
             model
                 .left_by_moves
                 .extend(model.contents.iter().flatten().cloned());
-            self.reached.insert(Reached::UnfinishedMove);
+            self.reached.insert(Reached::SourceLostInSwap);
         }
         Ok(())
     }

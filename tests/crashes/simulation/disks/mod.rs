@@ -30,7 +30,8 @@ enum Reached {
     CommitBesideOfflineOffsets,
     MovedInOutage,
     DeletedInOutage,
-    UnfinishedMove,
+    SourceLostInSwap,
+    TargetLostInSwap,
     TwoOffline,
     ReturnedBesideAnother,
 }
@@ -55,7 +56,7 @@ fn every_rule_holds_while_three_directories_fail_and_return() {
     let runs = runs.into_inner();
     println!("{runs:?}");
     if seeds.are_all_of(SEEDS) {
-        assert_eq!(runs.len(), 10, "a situation was never reached");
+        assert_eq!(runs.len(), 11, "a situation was never reached");
         assert!(
             runs.values().all(|&count| count >= SEEDS / 50),
             "too little is covered"

@@ -5,10 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klog::io::sim::{Fault, OpKind};
+use klog::io::{FileOperation, FileWatch, WatchedFs};
 use klog::{
     ConfigSet, CursorOptions, ErrorKind, FileSystem, Log, Manager, ManagerOptions, ManualClock,
     Offset, SimFs, TimestampMs, TopicPartition,
 };
+use parking_lot::Mutex;
 
 use super::Reached;
 use super::model::{Partition, Records};
@@ -30,6 +32,9 @@ const CHANGES: [OpKind; 8] = [
     OpKind::SyncDir,
 ];
 
+/// The disk that fails in the last step of the next move, and the number of its calls that still succeed.
+type Armed = Arc<Mutex<Option<(usize, usize)>>>;
+
 pub(super) type Checked = Result<(), String>;
 
 #[derive(Clone, Copy, Debug)]
@@ -49,10 +54,30 @@ enum Stop {
     PowerCut,
 }
 
+/// Injects failures when a move renames its copy. That last step is too short for a failure at a random call.
+#[derive(Debug)]
+struct SwapWatch {
+    fs: SimFs,
+    armed: Armed,
+}
+
+impl FileWatch for SwapWatch {
+    fn before(&self, operation: FileOperation, path: &Path) -> klog::Result<()> {
+        if operation == FileOperation::Rename
+            && path.to_string_lossy().ends_with("-future")
+            && let Some((dir, skip)) = self.armed.lock().take()
+        {
+            self.fs.inject(lasting(None, DIRS[dir], libc::EIO, skip));
+        }
+        Ok(())
+    }
+}
+
 pub(super) struct World {
     pub(super) random: Random,
     pub(super) fs: SimFs,
     pub(super) manager: Manager,
+    armed: Armed,
     pub(super) partitions: Vec<Partition>,
     /// The disks that have failed, or are about to. They return at a restart.
     pub(super) bad: BTreeSet<usize>,
@@ -79,10 +104,15 @@ pub(super) fn home_of(log: &Log) -> usize {
         .unwrap()
 }
 
-fn open(fs: &SimFs) -> klog::Result<Manager> {
+fn open(fs: &SimFs, armed: &Armed) -> klog::Result<Manager> {
+    *armed.lock() = None;
+    let watch = SwapWatch {
+        fs: fs.clone(),
+        armed: Arc::clone(armed),
+    };
     let config = Arc::new(ConfigSet::broker().resolve()?);
     Manager::open(ManagerOptions {
-        fs: Arc::new(fs.clone()),
+        fs: Arc::new(WatchedFs::new(Arc::new(fs.clone()), Arc::new(watch))),
         clock: Arc::new(ManualClock::new(TimestampMs(NOW))),
         recovery_threads: Some(0),
         ..ManagerOptions::new(DIRS.map(PathBuf::from).into(), config)
@@ -117,9 +147,11 @@ impl World {
             fs.create_dir(Path::new(dir)).unwrap();
         }
         fs.sync_all();
+        let armed = Armed::default();
         Self {
             random: Random::new(seed),
-            manager: open(&fs).unwrap(),
+            manager: open(&fs, &armed).unwrap(),
+            armed,
             fs,
             partitions: (0..PARTITIONS).map(|_| Partition::new()).collect(),
             bad: BTreeSet::new(),
@@ -175,7 +207,7 @@ impl World {
     }
 
     /// Makes a disk fail after `skip` calls. One always stays healthy.
-    pub(super) fn fail(&mut self, dir: usize, skip: usize) {
+    fn fail(&mut self, dir: usize, skip: usize) {
         if self.bad.len() == DIRS.len() - 1 || !self.bad.insert(dir) {
             return;
         }
@@ -198,6 +230,18 @@ impl World {
                     self.fs.inject(fault(Some(kind), skip / CHANGES.len()));
                 }
             }
+        }
+    }
+
+    /// Makes a disk die in the last step of the next move.
+    pub(super) fn fail_in_swap(&mut self, dir: usize) {
+        if self.bad.len() < DIRS.len() - 1 && self.bad.insert(dir) {
+            let skip = *self.random.pick(&[0, 1, 2, 3, 5, 10]);
+            self.history.push(format!(
+                "{} dies {skip} calls into the next swap",
+                DIRS[dir]
+            ));
+            *self.armed.lock() = Some((dir, skip));
         }
     }
 
@@ -258,8 +302,8 @@ impl World {
             };
             self.fail(dir, skip);
         }
-        self.manager =
-            open(&self.fs).map_err(|e| format!("a bad disk has stopped the start: {e}"))?;
+        self.manager = open(&self.fs, &self.armed)
+            .map_err(|e| format!("a bad disk has stopped the start: {e}"))?;
         if (0..DIRS.len()).filter(|&dir| !self.is_online(dir)).count() == 2 {
             self.reached.insert(Reached::TwoOffline);
         }
