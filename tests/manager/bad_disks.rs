@@ -212,6 +212,11 @@ fn the_source_of_a_move_returns_after_the_log_has_moved_again() {
     let mut fs = SimFs::new();
     let manager = open(&fs);
     move_and_lose_the_source(&fs, &manager);
+    assert_eq!(
+        manager.delete_log(&name("t")).unwrap_err().kind(),
+        ErrorKind::DirOffline
+    );
+    let manager = restart(&mut fs, &manager, Some("/a"));
     let log = manager.log(&name("t")).unwrap();
     manager.move_log(&log, Path::new("/c"), || Ok(())).unwrap();
     fill(&log, 2);
@@ -231,8 +236,8 @@ fn the_source_of_a_move_is_kept_as_a_stray_if_the_name_has_a_new_log() {
     let mut fs = SimFs::new();
     let manager = open(&fs);
     move_and_lose_the_source(&fs, &manager);
-    manager.delete_log(&name("t")).unwrap();
     let manager = restart(&mut fs, &manager, Some("/a"));
+    manager.delete_log(&name("t")).unwrap();
     filled(&manager, "t", "/b", 1);
     let manager = restart(&mut fs, &manager, None);
     assert_eq!(offsets(&manager.log(&name("t")).unwrap(), 0), [0]);
@@ -268,4 +273,71 @@ fn a_bad_source_does_not_take_the_target_of_a_move_offline() {
         .move_log(&log, Path::new("/b"), || Ok(()))
         .unwrap_err();
     assert!(manager.dirs()[1].failure.is_none());
+}
+
+#[test]
+fn an_offline_log_has_no_committed_offset_that_its_file_may_have_replaced() {
+    let mut fs = SimFs::new();
+    let manager = open(&fs);
+    commit(&manager, &filled(&manager, "t", "/b", 9), 8);
+    let manager = restart(&mut fs, &manager, Some("/a"));
+    commit(&manager, &manager.log(&name("t")).unwrap(), 2);
+    let manager = restart(&mut fs, &manager, None);
+    let log = manager.log(&name("t")).unwrap();
+    fail(&fs, None, "/b", libc::EIO);
+    manager.checkpoint().unwrap_err();
+    assert_eq!(
+        manager.committed_offset(&log, "g").unwrap_err().kind(),
+        ErrorKind::DirOffline
+    );
+}
+
+#[test]
+fn the_visible_partitions_of_a_foreign_offsets_topic_are_not_taken_for_all() {
+    for hidden in ["/a", "/b"] {
+        let mut fs = SimFs::new();
+        // A broker's partitions have no klog.properties.
+        for dir in [
+            "/a",
+            "/a/__consumer_offsets-0",
+            "/b",
+            "/b/__consumer_offsets-1",
+        ] {
+            fs.create_dir(Path::new(dir)).unwrap();
+        }
+        let groups = ["g0", "g1"];
+        let commit_all = |manager: &Manager, offset| {
+            let log = manager.log(&name("t")).unwrap();
+            for group in groups {
+                manager
+                    .commit_offset(&log, group, Offset(offset), WriteDurability::Synced)
+                    .unwrap();
+            }
+        };
+        let manager = open(&fs);
+        filled(&manager, "t", "/c", 9);
+        commit_all(&manager, 3);
+
+        let manager = restart(&mut fs, &manager, Some(hidden));
+        for group in groups {
+            let unknown = manager.committed_offset(&manager.log(&name("t")).unwrap(), group);
+            assert_eq!(unknown.unwrap_err().kind(), ErrorKind::DirOffline);
+        }
+        assert_eq!(
+            manager.group_offsets(None).unwrap_err().kind(),
+            ErrorKind::DirOffline
+        );
+        commit_all(&manager, 5);
+
+        let manager = restart(&mut fs, &manager, None);
+        manager.checkpoint().unwrap();
+        let positions = manager.group_offsets(None).unwrap();
+        assert_eq!(
+            positions
+                .iter()
+                .map(|found| found.offset.0)
+                .collect::<Vec<_>>(),
+            [5, 5]
+        );
+    }
 }

@@ -131,6 +131,8 @@ impl Groups {
         if let Some((position, _)) = state.file_position(log, group)? {
             return Ok(position);
         }
+        // An offline log may have a file, whose commit would take precedence.
+        log.dir_health().check()?;
         if !state.is_created_without_offsets(log.partition()) {
             self.check_offsets_found(&state)?;
         }
@@ -138,7 +140,7 @@ impl Groups {
     }
 
     pub(super) fn list(&self, group: Option<&str>) -> Result<Vec<GroupOffset>> {
-        self.check_offsets_found(&self.store.lock())?;
+        self.check_can_list()?;
         let logs = self.registry.logs();
         let mut files = Vec::new();
         for log in &logs {
@@ -406,6 +408,9 @@ impl Groups {
                 };
                 state.add_failed(log.partition.partition, shard);
             }
+        }
+        if broker.is_none() {
+            self.note_hidden_partitions(&mut state);
         }
     }
 

@@ -14,6 +14,7 @@ use crate::io::{OpenMode, borrowing_reserve};
 use crate::log::{Log, WriteDurability, group_files};
 use crate::manager::History;
 use crate::manager::dirs::LogDir;
+use crate::manager::topics::stored_log_id;
 use crate::types::{Offset, TopicPartition};
 
 impl Groups {
@@ -48,6 +49,39 @@ impl Groups {
                 "cannot look for {OFFSETS_TOPIC}, so the committed offset is unknown until the group commits again"
             ))
         })
+    }
+
+    /// Fails if an offline directory would make a list of all positions incomplete, because there is no offsets log that copies them.
+    pub(super) fn check_can_list(&self) -> Result<()> {
+        let state = self.store.lock();
+        state.check_partitions_known()?;
+        if state.is_empty() {
+            let checked = self
+                .dirs
+                .all()
+                .iter()
+                .try_for_each(|dir| dir.health().check());
+            checked.map_err(|e| e.context(format_args!("cannot look for {OFFSETS_TOPIC}")))?;
+        }
+        Ok(())
+    }
+
+    /// Records whether a directory that startup could not load may hold more partitions of the offsets topic. Without a broker's
+    /// metadata their number is then unknown, and with it the partition of each group. klog's own topic has only partition 0.
+    pub(super) fn note_hidden_partitions(&self, state: &mut State) {
+        let unloaded = self.dirs.all().iter().find(|dir| !dir.was_loaded());
+        let Some(Err(error)) = unloaded.map(|dir| dir.health().check()) else {
+            return;
+        };
+        let is_foreign = |log: &Log| {
+            log.partition().partition > 0
+                || matches!(stored_log_id(self.context.fs(), &log.dir()), Ok(None))
+        };
+        if state.shards().any(|(offsets, _)| is_foreign(&offsets)) {
+            state.set_partitions_unknown(error.context(format_args!(
+                "cannot find all partitions of {OFFSETS_TOPIC}"
+            )));
+        }
     }
 
     /// Commits a position to the group's file, or deletes it for `None`. `check` runs once no truncation can intervene.

@@ -36,6 +36,8 @@ pub(in crate::manager) struct State {
     shards: SortedMap<i32, (Weak<Log>, Shard)>,
     /// The partition count that was inferred without metadata.
     inferred: Option<i32>,
+    /// Why the partition count cannot be inferred: an offline directory may hold more partitions.
+    partitions_unknown: Option<Error>,
     files: Files,
     /// The logs that this manager has created while the offsets log was, or may have been, offline.
     created_without_offsets: SortedSet<TopicPartition>,
@@ -69,6 +71,7 @@ impl Store {
             failed: SortedMap::new(),
             shards: SortedMap::new(),
             inferred: None,
+            partitions_unknown: None,
             files: Files::new(fs),
             created_without_offsets: SortedSet::new(),
         };
@@ -155,9 +158,18 @@ impl State {
         self.failed.insert(number, shard);
     }
 
-    /// Whether a partition of the offsets topic is in a directory that has gone offline.
+    pub(super) fn set_partitions_unknown(&mut self, reason: Error) {
+        self.partitions_unknown = Some(reason);
+    }
+
+    pub(super) fn check_partitions_known(&self) -> Result<()> {
+        self.partitions_unknown.clone().map_or(Ok(()), Err)
+    }
+
+    /// Whether a partition of the offsets topic is, or may be, in an offline directory.
     pub(super) fn has_offline_partition(&mut self) -> bool {
-        self.failed.values().any(|failed| !failed.is_online())
+        self.partitions_unknown.is_some()
+            || self.failed.values().any(|failed| !failed.is_online())
             || self.shards().any(|(offsets, _)| !offsets.is_online())
     }
 
@@ -215,6 +227,7 @@ impl State {
         {
             return Ok(count);
         }
+        self.check_partitions_known()?;
         let count = i32::try_from(self.shards.len() + self.failed.len()).unwrap_or(i32::MAX);
         for (log, shard) in self.shards() {
             shard.catch_up(&log)?;
