@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use crate::error::Result;
 use crate::format::commit_identity::CommitIdentity;
 use crate::log::Log;
 use crate::types::Offset;
@@ -38,6 +39,11 @@ impl Log {
     /// Adds a file that another process has created to the used space of the log directory.
     pub(crate) fn count_foreign_file(&self, path: &Path, len: u64) {
         self.local.health().space().count_foreign(path, len);
+    }
+
+    /// Fails if the log rejects changes until it is loaded again.
+    pub(crate) fn check_not_broken(&self) -> Result<()> {
+        self.writer.lock().check_not_broken()
     }
 
     /// Whether the log directory is online.

@@ -311,13 +311,7 @@ impl WriterGuard<'_> {
         self.local.check_changeable()?;
         // `check_online` fails if the log directory is offline, and returns whether it has postponed checkpoints.
         let has_postponed = self.local.check_online()?;
-        if let Some(cause) = &self.state.broken {
-            let text = format!(
-                "the log {} takes no appends until it is opened again: {cause}",
-                self.local.partition()
-            );
-            return Err(self.local.error(ErrorKind::KafkaStorage, text));
-        }
+        self.check_not_broken()?;
         if self.is_suspended.load(Ordering::SeqCst) {
             let text = format!(
                 "a compaction or truncation of {} has just failed halfway; try again, which completes it",
@@ -329,6 +323,19 @@ impl WriterGuard<'_> {
             return self.local.write_spilled();
         }
         Ok(())
+    }
+
+    /// Fails after [`Self::mark_broken`].
+    #[inline]
+    pub(super) fn check_not_broken(&self) -> Result<()> {
+        let Some(cause) = &self.state.broken else {
+            return Ok(());
+        };
+        let text = format!(
+            "the log {} takes no appends until it is opened again: {cause}",
+            self.local.partition()
+        );
+        Err(self.local.error(ErrorKind::KafkaStorage, text))
     }
 
     /// Rejects all changes until the log is loaded again.

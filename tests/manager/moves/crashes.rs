@@ -112,7 +112,7 @@ fn a_move_to_an_offline_directory_stays_undecided() {
     for refused in [manager.log(&t0()), manager.retry_log(&t0())] {
         assert_eq!(refused.unwrap_err().kind(), ErrorKind::DirOffline);
     }
-    manager.close().unwrap_err();
+    manager.close().unwrap();
     assert_eq!(content(&two.open().log(&t0()).unwrap()), expected);
     assert_eq!(two.served(), [Path::new(B).join("t-0")]);
 }

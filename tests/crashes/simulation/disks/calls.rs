@@ -246,6 +246,7 @@ impl World {
         self.partitions[index].reposition(is_done, |_| 0);
         if is_done {
             self.note_in_outage(Reached::DeletedInOutage);
+            return self.check_gone(index);
         }
         Ok(())
     }
@@ -281,15 +282,16 @@ impl World {
         let model = &mut self.partitions[index];
         // A crash may still complete or undo a move that has failed.
         model.home = is_done.then_some(to);
-        if is_unfinished && home_of(log) == from {
-            self.reached.insert(Reached::TargetLostInSwap);
-        }
-        // A process that dies may have renamed the copy already.
-        if is_unfinished && (home_of(log) != from || self.is_dying || self.bad.contains(&from)) {
+        if is_unfinished {
             model
                 .left_by_moves
                 .extend(model.contents.iter().flatten().cloned());
-            self.reached.insert(Reached::SourceLostInSwap);
+            let has_moved = home_of(log) != from;
+            self.reached.insert(if has_moved {
+                Reached::SourceLostInSwap
+            } else {
+                Reached::TargetLostInSwap
+            });
         }
         Ok(())
     }

@@ -78,6 +78,8 @@ pub(super) struct World {
     pub(super) fs: SimFs,
     pub(super) manager: Manager,
     armed: Armed,
+    /// The directories that were online after the start.
+    loaded: Vec<usize>,
     pub(super) partitions: Vec<Partition>,
     /// The disks that have failed, or are about to. They return at a restart.
     pub(super) bad: BTreeSet<usize>,
@@ -152,6 +154,7 @@ impl World {
             random: Random::new(seed),
             manager: open(&fs, &armed).unwrap(),
             armed,
+            loaded: (0..DIRS.len()).collect(),
             fs,
             partitions: (0..PARTITIONS).map(|_| Partition::new()).collect(),
             bad: BTreeSet::new(),
@@ -304,7 +307,8 @@ impl World {
         }
         self.manager = open(&self.fs, &self.armed)
             .map_err(|e| format!("a bad disk has stopped the start: {e}"))?;
-        if (0..DIRS.len()).filter(|&dir| !self.is_online(dir)).count() == 2 {
+        self.loaded = (0..DIRS.len()).filter(|&dir| self.is_online(dir)).collect();
+        if self.loaded.len() == 1 {
             self.reached.insert(Reached::TwoOffline);
         }
         let failed = self.manager.failed_logs();
@@ -341,7 +345,8 @@ impl World {
             }
         };
         let home = home_of(&log);
-        model.home = Some(home);
+        // The next start may complete an unfinished move.
+        model.home = (!is_moving).then_some(home);
         if self.bad.contains(&home) && !is_settled {
             // The disk may fail at any read, and may still lose a record whose append has failed.
             return match read_all(&log) {
@@ -361,6 +366,19 @@ impl World {
             // The position may be on a bad disk.
             Err(_) if !self.bad.is_empty() => Ok(()),
             Err(e) => Err(e.to_string()),
+        }
+    }
+
+    /// A deleted log may be left only on a disk that this run has never seen.
+    pub(super) fn check_gone(&self, index: usize) -> Checked {
+        let fs = self.fs.after_kill();
+        let holds = |&dir: &usize| {
+            fs.stat(&Path::new(DIRS[dir]).join(name(index).to_string()))
+                .is_ok()
+        };
+        match self.loaded.iter().copied().find(holds) {
+            Some(dir) => Err(format!("the deleted log is still in {}", DIRS[dir])),
+            None => Ok(()),
         }
     }
 
