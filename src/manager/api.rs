@@ -18,7 +18,7 @@ use crate::cleaner::watch::{CancelCheck, Progress};
 use crate::config::{ConfigSet, Resolved, TopicOverrides};
 use crate::error::{Error, Result};
 use crate::format::uuid::Uuid;
-use crate::io::{Clock, wall_time};
+use crate::io::{Clock, exists, wall_time};
 use crate::log::{
     Cursor, CursorOptions, EventListener, Finding, Log, Monitor, Urgency, WriteDurability,
 };
@@ -639,7 +639,17 @@ impl Manager {
     /// Returns the position of `group` in `log`. If the log was shortened or its records were replaced, the position is
     /// lowered, and a [`crate::EventKind::Repaired`] event reports that.
     pub fn committed_offset(&self, log: &Log, group: &str) -> Result<Option<Offset>> {
-        self.groups.committed_offset(log, group)
+        loop {
+            let dir = log.dir();
+            let position = self.groups.committed_offset(log, group)?;
+            // The owner may have moved a consumer's log, and its group files with it.
+            if log.is_followed() && self.dirs.all().len() > 1 && !exists(self.context.fs(), &dir)? {
+                log.refresh_at_end()?;
+            }
+            if !log.is_followed() || log.dir() == dir {
+                return Ok(position);
+            }
+        }
     }
 
     /// Lists the positions of one group or of all, sorted by group and partition.

@@ -12,14 +12,17 @@ use klog::{
 
 use crate::support::engine::{fill, offsets};
 
-fn open(fs: &SimFs) -> Manager {
+fn options(fs: &SimFs) -> ManagerOptions {
     let config = Arc::new(ConfigSet::broker().resolve().unwrap());
-    let options = ManagerOptions {
+    ManagerOptions {
         fs: Arc::new(fs.clone()),
         missing_dir: MissingDir::Create,
         ..ManagerOptions::new(vec!["/a".into(), "/b".into(), "/c".into()], config)
-    };
-    Manager::open(options).unwrap()
+    }
+}
+
+fn open(fs: &SimFs) -> Manager {
+    Manager::open(options(fs)).unwrap()
 }
 
 /// Kills the manager's process, and starts another one for which the disk `dead` fails every call.
@@ -340,4 +343,86 @@ fn the_visible_partitions_of_a_foreign_offsets_topic_are_not_taken_for_all() {
             [5, 5]
         );
     }
+}
+
+#[test]
+fn a_log_does_not_move_back_onto_the_old_copy_that_its_source_could_not_remove() {
+    let mut fs = SimFs::new();
+    let manager = open(&fs);
+    let log = filled(&manager, "t", "/b", 5);
+    fail(&fs, Some(OpKind::Rename), "/b/t-0", libc::EBUSY);
+    manager
+        .move_log(&log, Path::new("/a"), || Ok(()))
+        .unwrap_err();
+    assert!(manager.dirs()[1].failure.is_none());
+    fs.clear_faults();
+    fill(&log, 3);
+    for refused in [
+        manager.move_log(&log, Path::new("/b"), || Ok(())),
+        manager.delete_log(&name("t")),
+    ] {
+        assert!(refused.unwrap_err().message().contains("is unfinished"));
+    }
+    fill(&log, 1);
+    let manager = restart(&mut fs, &manager, None);
+    assert_eq!(offsets(&manager.log(&name("t")).unwrap(), 0).len(), 9);
+}
+
+#[test]
+fn no_config_change_is_accepted_that_the_target_of_a_move_would_undo() {
+    let fs = SimFs::new();
+    let manager = open(&fs);
+    let log = filled(&manager, "t", "/a", 5);
+    // The renamed copy can neither be loaded nor renamed back.
+    fail(&fs, None, "/c/t-0/", libc::EIO);
+    let undo = Fault {
+        skip: renames_before_undo(),
+        ..Fault::once(OpKind::Rename, "/c/t-0", libc::EIO)
+    };
+    fs.inject(undo);
+    manager
+        .move_log(&log, Path::new("/c"), || Ok(()))
+        .unwrap_err();
+    assert_eq!(
+        [names(&fs, "/a", "t-0"), names(&fs, "/c", "t-0")],
+        [["t-0"], ["t-0"]]
+    );
+    let mut keep = ConfigSet::topic();
+    keep.set("retention.ms", "-1").unwrap();
+    assert!(
+        manager
+            .set_topic_config("t", &keep.topic_overrides().unwrap())
+            .is_err()
+    );
+}
+
+/// The renames in the target of a small log's move, up to and including that of its copy.
+fn renames_before_undo() -> u64 {
+    let fs = SimFs::new();
+    let manager = open(&fs);
+    let log = filled(&manager, "t", "/a", 5);
+    fs.start_trace();
+    manager.move_log(&log, Path::new("/c"), || Ok(())).unwrap();
+    let renames = fs
+        .trace()
+        .into_iter()
+        .filter(|op| op.kind == OpKind::Rename);
+    renames
+        .filter(|op| op.path.to_string_lossy().contains("-future"))
+        .count() as u64
+}
+
+#[test]
+fn a_consumer_fetches_its_offset_after_the_owner_has_moved_the_log() {
+    let fs = SimFs::new();
+    let owner = open(&fs);
+    let log = filled(&owner, "t", "/a", 5);
+    let consumer = Manager::open_consumer(options(&fs)).unwrap();
+    let followed = consumer.log(&name("t")).unwrap();
+    commit(&consumer, &followed, 4);
+    owner.move_log(&log, Path::new("/b"), || Ok(())).unwrap();
+    assert_eq!(
+        consumer.committed_offset(&followed, "g").unwrap(),
+        Some(Offset(4))
+    );
 }

@@ -1,13 +1,14 @@
 //! Decides whether a log may be created, moved or deleted while a log directory is offline.
 //!
 //! A partition that exists in two directories cannot be served, and the records of one copy have to be given up. So a log is created
-//! only if no offline directory can hold it, and is neither moved nor deleted while one holds what its last move has left.
+//! only if no offline directory can hold it, and is neither moved nor deleted while another directory holds what its last move has left.
 
 use super::{Dirs, LogDir};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{DirKind, classify_dir};
-use crate::io::FileSystem;
 use crate::io::sync::Mutex;
+use crate::io::{FileSystem, exists};
+use crate::log::Log;
 use crate::manager::Role;
 use crate::sorted::SortedSet;
 use crate::types::TopicPartition;
@@ -77,18 +78,45 @@ impl Dirs {
             .find(|dir| !dir.is_online() && may_hold(dir))
     }
 
-    /// Fails with DIR_OFFLINE if a move of this served partition has left it in an offline directory too. Startup can then tell which
-    /// of the two is the log, but only while the other one is still in its place.
-    pub(in crate::manager) fn check_single(&self, partition: &TopicPartition) -> Result<()> {
-        let Some(dir) = self.hiding(partition, History::IsNew) else {
+    /// Returns the other directory in which the last step of a move may have left this log.
+    fn with_second_copy(&self, log: &Log) -> Option<&LogDir> {
+        let partition = log.partition();
+        let is_still_there = |dir: &LogDir| {
+            !dir.is_online()
+                || exists(dir.context.fs(), &dir.partition_path(partition)).unwrap_or(true)
+        };
+        self.all
+            .iter()
+            .find(|dir| dir.unserved.contains(partition) && !dir.holds(log) && is_still_there(dir))
+    }
+
+    /// Fails if a move has left the log in another directory too. Startup can then tell which of the two is the log, but only while the
+    /// other one is still in its place.
+    pub(in crate::manager) fn check_single(&self, log: &Log) -> Result<()> {
+        let Some(dir) = self.with_second_copy(log) else {
             return Ok(());
         };
+        let kind = if dir.is_online() {
+            ErrorKind::KafkaStorage
+        } else {
+            ErrorKind::DirOffline
+        };
         let text = format!(
-            "a move of {partition} is unfinished, because the directory {} is offline; reopen the manager once that works, or without \
-             it if it is lost",
+            "a move of {} is unfinished, because its last step has failed in {}; reopen the manager once that directory works, or \
+             without it if it is lost",
+            log.partition(),
             dir.path.display()
         );
-        Err(Error::new(ErrorKind::DirOffline, text).in_partition(partition.partition))
+        Err(Error::new(kind, text).in_partition(log.partition().partition))
+    }
+
+    /// Fails if a change of the log's files may be lost. A move that could be neither completed nor undone leaves its source broken, and
+    /// the next startup uses the target's copy.
+    pub(in crate::manager) fn check_files_stay(&self, log: &Log) -> Result<()> {
+        match self.with_second_copy(log) {
+            Some(_) => log.check_not_broken(),
+            None => Ok(()),
+        }
     }
 
     /// Adds to the error for an unknown log that this does not prove it to be new.

@@ -111,7 +111,7 @@ impl Groups {
         self.check_consumer(log, group)?;
         state.check_not_shared()?;
         let Some(path) = find()? else { return Ok(()) };
-        self.check_files_are_current(log)?;
+        self.dirs.check_files_stay(log)?;
         let file = LockedFile::lock(fs, &path)?.ok_or_else(|| in_use(log, group, &path))?;
         self.copy_position(&mut state, log, group)?;
         state.home(group)?.0.flush()?;

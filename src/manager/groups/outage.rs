@@ -84,15 +84,6 @@ impl Groups {
         }
     }
 
-    /// Fails if the next startup may replace the log's group files. A move whose target has gone offline in the last step leaves the log
-    /// broken, and the target's copy is used once it is back.
-    pub(super) fn check_files_are_current(&self, log: &Log) -> Result<()> {
-        if self.dirs.are_all_online() {
-            return Ok(());
-        }
-        log.check_not_broken()
-    }
-
     /// Commits a position to the group's file, or deletes it for `None`. `check` runs once no truncation can intervene.
     pub(super) fn commit_to_file(
         &self,
@@ -108,7 +99,7 @@ impl Groups {
         check()?;
         let health = log.dir_health();
         health.check()?;
-        self.check_files_are_current(log)?;
+        self.dirs.check_files_stay(log)?;
         let committed = self.write_file(
             &mut state,
             log,

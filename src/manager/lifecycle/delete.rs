@@ -20,7 +20,7 @@ impl Lifecycle {
         for partition in partitions {
             let log = self.registry.log(partition)?;
             self.dirs.of_registered(&log)?.health().check()?;
-            self.dirs.check_single(partition)?;
+            self.dirs.check_single(&log)?;
             logs.push(log);
         }
         self.topics.store_outside(partitions)?;

@@ -57,7 +57,7 @@ impl Lifecycle {
         // A move that must fail would delete its future log, which may be the last copy of the records.
         log.dir_health().check()?;
         let _moving = self.registry.begin_move(log.partition())?;
-        self.dirs.check_single(log.partition())?;
+        self.dirs.check_single(log)?;
         // Quarantined files that an operator has removed no longer count against the limit.
         to.health()
             .space()

@@ -240,6 +240,11 @@ impl Topics {
             known.check_replaceable()?;
         }
         let before = known.settings();
+        let keeps_change =
+            |log: &Arc<Log>| log.is_online() && self.dirs.check_files_stay(log).is_ok();
+        if settings != before && !partitions_of(logs, topic).any(keeps_change) {
+            partitions_of(logs, topic).try_for_each(|log| self.dirs.check_files_stay(log))?;
+        }
         known.restate(settings)?;
         // A partition in an offline directory catches up at the next open, provided that another one has the change.
         let is_online = |log: &Log| self.dirs.of(log).is_some_and(LogDir::is_online);
