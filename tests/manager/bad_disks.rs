@@ -234,6 +234,76 @@ fn the_source_of_a_move_returns_after_the_log_has_moved_again() {
     assert!(names(&fs, "/a", "t-0").is_empty() && names(&fs, "/a", "-stray").is_empty());
 }
 
+/// Returns the log `t-0` in `/c`, while `/a` is offline and has the note of its move to `/b`.
+fn move_twice_beside_a_lost_source(fs: &mut SimFs) -> (Manager, Arc<Log>) {
+    let manager = open(fs);
+    move_and_lose_the_source(fs, &manager);
+    let manager = restart(fs, &manager, Some("/a"));
+    let log = manager.log(&name("t")).unwrap();
+    manager.move_log(&log, Path::new("/c"), || Ok(())).unwrap();
+    fill(&log, 2);
+    log.flush().unwrap();
+    (manager, log)
+}
+
+fn assert_served_once(fs: &SimFs, dead: Option<&str>, records: usize) {
+    if let Some(dir) = dead {
+        fail(fs, None, dir, libc::EIO);
+    }
+    let manager = open(fs);
+    assert_eq!(offsets(&manager.log(&name("t")).unwrap(), 0).len(), records);
+    fs.clear_faults();
+    let online = ["/a", "/b", "/c"]
+        .into_iter()
+        .filter(|&dir| Some(dir) != dead);
+    assert_eq!(online.flat_map(|dir| names(fs, dir, "t-0")).count(), 1);
+}
+
+#[test]
+fn a_log_survives_a_crash_anywhere_in_a_move_while_an_earlier_source_is_offline() {
+    let mut fs = SimFs::new();
+    let (manager, log) = move_twice_beside_a_lost_source(&mut fs);
+    fs.record_moments();
+    manager.move_log(&log, Path::new("/b"), || Ok(())).unwrap();
+    for (seed, moment) in (0..).zip(fs.take_moments()) {
+        for dead in [None, Some("/a")] {
+            assert_served_once(&moment.after_kill(), dead, 7);
+            assert_served_once(&moment.after_power_cut(seed), dead, 7);
+        }
+    }
+}
+
+#[test]
+fn the_sources_of_two_failed_moves_return_together() {
+    for skip in 0.. {
+        let mut fs = SimFs::new();
+        let (manager, log) = move_twice_beside_a_lost_source(&mut fs);
+        let other = manager
+            .get_or_create_new_log(&TopicPartition::new("t", 1), &CreateOptions::default())
+            .unwrap();
+        assert!(other.dir().starts_with("/b"));
+        fs.inject(Fault {
+            kind: None,
+            skip,
+            times: u64::MAX,
+            ..Fault::once(OpKind::Look, "/c", libc::EIO)
+        });
+        let moved = manager.move_log(&log, Path::new("/b"), || Ok(()));
+        manager.checkpoint().ok();
+        let mut keep = ConfigSet::topic();
+        keep.set("retention.ms", "-1").unwrap();
+        let keep = keep.topic_overrides().unwrap();
+        manager.set_topic_config("t", &keep).unwrap();
+        assert!(manager.dirs()[1].failure.is_none());
+        manager.close().ok();
+        assert_eq!(names(&fs, "/b", "cleanshutdown").len(), 1);
+        assert_served_once(&fs.after_kill(), None, 7);
+        if moved.is_ok() {
+            break;
+        }
+    }
+}
+
 #[test]
 fn the_source_of_a_move_is_kept_as_a_stray_if_the_name_has_a_new_log() {
     let mut fs = SimFs::new();

@@ -12,12 +12,17 @@ use std::sync::Weak;
 
 use super::{Deletions, LogDir, delete_path, remove_tree};
 use crate::error::Result;
-use crate::format::names::{DirKind, classify_dir};
+use crate::format::names::{DirKind, classify_dir, marked_dir_name};
+use crate::format::uuid::Uuid;
 use crate::io::{EntryKind, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, read_parsed};
 use crate::types::TopicPartition;
 
 /// The file with the new place, within the marked directory.
 const FILE: &str = "moved-to";
+
+/// The id in the name of a note starts with these bytes of the id in the name of the copy. The rest is random, because a resumed move
+/// writes another note while the last one may wait for its deletion.
+const SHARED_ID_BYTES: usize = 8;
 
 /// That a log moves from one directory to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,15 +44,31 @@ pub(crate) fn has_moved(fs: &dyn FileSystem, from: &Path) -> Result<bool> {
     Ok(false)
 }
 
+/// Returns the part of the id in a marked directory's name that a note shares with its copy.
+fn shared_id(marked: &Path) -> Option<[u8; SHARED_ID_BYTES]> {
+    let (_, id) = marked.file_name()?.to_str()?.rsplit_once('.')?;
+    let id = u64::from_str_radix(id.get(..2 * SHARED_ID_BYTES)?, 16).ok()?;
+    Some(id.to_be_bytes())
+}
+
 impl MoveIntent {
-    /// A note that is to be written.
-    pub(crate) fn new(partition: &TopicPartition, from: &Path, to: &Path) -> Result<Self> {
-        let dir = from.parent().unwrap_or(from);
+    /// Prepares the note for the move of the log in `from`, whose copy is the future log in `copy`.
+    pub(crate) fn new(partition: &TopicPartition, from: &Path, copy: &Path) -> Result<Self> {
+        let mut id = Uuid::random()?;
+        if let Some(shared) = shared_id(copy) {
+            id.0[..SHARED_ID_BYTES].copy_from_slice(&shared);
+        }
         Ok(Self {
             from: from.to_path_buf(),
-            to: to.to_path_buf(),
-            note: delete_path(dir, partition)?,
+            to: copy.with_file_name(partition.to_string()),
+            note: from.with_file_name(marked_dir_name(partition, id, "delete")),
         })
+    }
+
+    /// Whether the future log in `path` is the copy of this move, and not that of a later one.
+    pub(crate) fn has_copy_in(&self, path: &Path) -> bool {
+        let id = shared_id(&self.note);
+        id.is_some() && id == shared_id(path)
     }
 
     /// Writes it, durably. If that fails it may be there or not, and must be cleared.

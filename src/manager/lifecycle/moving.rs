@@ -117,7 +117,9 @@ impl Lifecycle {
         let is_swap_undone =
             future.check_open().is_err() && !to.holds(log) && !moving.has_left_intent;
         let mut is_copy_deleted = false;
-        if !was_interrupted.get() {
+        // The copy proves to the next startup that the move of this intent has not taken place.
+        let is_copy_needed = moving.has_left_intent && !log.is_online();
+        if !was_interrupted.get() && !is_copy_needed {
             // A change of the configuration writes to the future log too.
             let _no_change = self.topics.block_changes();
             let _no_swap = self.registry.block_swaps();
@@ -278,7 +280,7 @@ impl Lifecycle {
         // The first dirty offset of an older log of this name must not apply to the copy.
         self.dirs.take_cleaner_offset(to, partition)?;
         let no_commits = self.copy_group_files(log, future, from, to)?;
-        let intent = MoveIntent::new(partition, &log.dir(), &to.partition_path(partition))?;
+        let intent = MoveIntent::new(partition, &log.dir(), &future.dir())?;
         let failed = |e| from.record_error(e);
         let noted = self.context.essential(|| intent.write(fs));
         let mut undone = Ok(());

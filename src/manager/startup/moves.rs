@@ -2,7 +2,8 @@
 //! tests/spec/manager.md 9.5.
 //!
 //! The source of such a move has a [`MoveIntent`] and the old log. The source may have been offline since, so the log may have moved
-//! again, or may have been deleted and re-created. The old log is served only if no directory can hold a newer one.
+//! again, or may have been deleted and re-created. The old log is served only if no directory can hold a newer one. That is certain
+//! if the copy of its move is still a future log.
 
 use std::path::Path;
 use std::sync::Weak;
@@ -28,6 +29,12 @@ enum Decision<'a> {
     Postpone { old: &'a Job, offline: &'a LogDir },
 }
 
+/// Whether the copy of a move is still a future log, so that the move has not taken place.
+fn is_before_rename(intent: &MoveIntent, jobs: &[Job]) -> bool {
+    jobs.iter()
+        .any(|job| job.role == Role::Future && intent.has_copy_in(&job.path))
+}
+
 impl Plan<'_> {
     /// Removes the jobs of the old logs that must not be served. A directory in which that fails goes offline.
     pub(super) fn complete_moves(
@@ -49,7 +56,11 @@ impl Plan<'_> {
                 Err(e) => fail(index, e, jobs, report),
             }
         }
-        let sources: Vec<&Path> = intents.iter().map(|(_, intent)| &*intent.from).collect();
+        let sources: Vec<&Path> = intents
+            .iter()
+            .filter(|(_, intent)| !is_before_rename(intent, jobs))
+            .map(|(_, intent)| &*intent.from)
+            .collect();
         for (index, intent) in intents.iter().filter(|(index, _)| dirs[*index].is_online()) {
             let decision = self.decide(intent, &sources, dirs, jobs);
             let is_served = matches!(decision, Decision::Cancel);
@@ -60,7 +71,8 @@ impl Plan<'_> {
         }
     }
 
-    /// `sources` are the old logs of all intents. Any of them may be outdated, so it replaces only a log that was moved to it.
+    /// `sources` are the old logs of the moves that may have taken place. Any of them may be outdated, so it replaces only a log that
+    /// was moved to it.
     fn decide<'a>(
         &self,
         intent: &MoveIntent,
@@ -72,6 +84,9 @@ impl Plan<'_> {
         let Some(old) = current().find(|job| job.path == intent.from) else {
             return Decision::Cancel;
         };
+        if !sources.contains(&&*old.path) {
+            return Decision::Cancel;
+        }
         let replaces_old = |job: &&Job| {
             job.path == intent.to
                 || job.partition == old.partition && !sources.contains(&&*job.path)
