@@ -68,19 +68,19 @@ impl Target {
         let start = staged.copied.start;
         let is_start_early = staged.is_new
             || staged.overwrites
-            || staged.log_start.is_some() && start < layout.shared_below;
+            || staged.entries.log_start.is_some() && start < layout.shared_below;
         let store_start = |target: &mut Self| {
             let starts = &mut target.checkpoints.starts;
             starts.set(
                 partition,
-                staged.log_start,
-                staged.log_start.or(Some(start)),
+                staged.entries.log_start,
+                staged.entries.log_start.or(Some(start)),
             )
         };
         if is_start_early {
             store_start(self)?;
         }
-        let first_dirty = staged.first_dirty;
+        let first_dirty = staged.entries.first_dirty;
         if self.checkpoints.first_dirty.get(partition) > first_dirty {
             self.checkpoints
                 .first_dirty
@@ -100,8 +100,11 @@ impl Target {
             fs.sync_dir(&self.path)?;
         }
         if staged.kraft.is_none() {
-            self.checkpoints
-                .store_end(partition, info.log_end_offset, staged.high_watermark)?;
+            self.checkpoints.store_end(
+                partition,
+                info.log_end_offset,
+                staged.entries.high_watermark,
+            )?;
         }
         self.end_change(&home);
         if staged.corruption.is_none() {

@@ -12,13 +12,15 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{Run, is_offsets};
+use super::sources::Sources;
+use super::{is_offsets, warning};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::journal::{self, Content, FILE_BYTES_MAX, Part};
 use crate::format::names::SegmentFileKind;
 use crate::format::{marker, store_file};
 use crate::inspect::view::{Bound, Listing, holders, partitions};
 use crate::io::{FileIdentity, FileSystem, OpenMode, exists, read_parsed};
+use crate::log::Finding;
 use crate::segment::path_of;
 use crate::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::types::{Offset, TopicPartition};
@@ -160,9 +162,35 @@ fn is_stored(fs: &dyn FileSystem, dir: &Path, part: &Part<'_>) -> Result<bool> {
     }
 }
 
-impl Run<'_> {
+impl Sources<'_> {
+    /// Chooses ends for the logs, if they could otherwise split an atomic write. `insists` says that an earlier round has failed.
+    pub(super) fn choose_instant(
+        &mut self,
+        insists: bool,
+        findings: &mut Vec<Finding>,
+    ) -> Result<()> {
+        if self.selection.only.len() == 1 {
+            return Ok(());
+        }
+        self.list_stores()?;
+        let may_split = self.owners.iter().any(|owner| owner.writes_atomically);
+        if may_split || insists || self.may_compact_queues()? {
+            self.fix_instant(findings)?;
+        }
+        Ok(())
+    }
+
+    /// Whether the logs that were read so far split no atomic write.
+    pub(super) fn is_one_instant(&self) -> bool {
+        let is_quiet = |owner: &Owner| !owner.writes_atomically && owner.is_unchanged(&*self.fs);
+        let has_ends = self.selection.only.len() == 1
+            || self.bounds.is_some()
+            || self.owners.iter().all(is_quiet);
+        has_ends && !self.is_overtaken
+    }
+
     /// Must precede reading the committed offsets. A log that changes meanwhile gets an empty listing, which proves nothing.
-    pub(super) fn list_stores(&mut self) -> Result<()> {
+    fn list_stores(&mut self) -> Result<()> {
         for dir in &self.selection.dirs {
             if exists(&*self.fs, &dir.join(store_file::FILE))? {
                 for log in partitions(&*self.fs, std::slice::from_ref(dir))? {
@@ -176,8 +204,8 @@ impl Run<'_> {
     }
 
     /// Whether a running store may have compacted a queue, which leaves the same mark as an atomic write.
-    pub(super) fn may_compact_queues(&self) -> Result<bool> {
-        for (source, dir) in self.sources.iter().zip(&self.selection.dirs) {
+    fn may_compact_queues(&self) -> Result<bool> {
+        for (source, dir) in self.dirs.iter().zip(&self.selection.dirs) {
             if !self.listings.is_empty()
                 && source.live.is_live()?
                 && exists(&*self.fs, &dir.join(journal::USED_FILE))?
@@ -190,7 +218,7 @@ impl Run<'_> {
 
     fn is_held_compacted(&self) -> Result<bool> {
         for (log, listing) in &self.listings {
-            for source in &self.sources {
+            for source in &self.dirs {
                 if source.live.is_held_compacted_since(log, listing)? {
                     return Ok(true);
                 }
@@ -200,7 +228,7 @@ impl Run<'_> {
     }
 
     /// Chooses the instant that the copies show, and holds the files of the logs.
-    pub(super) fn fix_instant(&mut self) -> Result<()> {
+    fn fix_instant(&mut self, findings: &mut Vec<Finding>) -> Result<()> {
         let mut shortened = Vec::new();
         for attempt in 1..=COMPACTIONS_MAX {
             shortened = self.try_instant()?;
@@ -213,7 +241,7 @@ impl Run<'_> {
         }
         for (from, partition) in shortened {
             let text = "its oldest segments were deleted as the backup started, so a restored group may not get their records";
-            self.warn(&self.selection.dirs[from], Some(&partition), text);
+            findings.push(warning(&self.selection.dirs[from], Some(&partition), text));
         }
         Ok(())
     }
@@ -229,7 +257,7 @@ impl Run<'_> {
             }
         };
         let (logs, mut starts) = (list()?, SortedMap::new());
-        for source in &mut self.sources {
+        for source in &mut self.dirs {
             source.live.release_held();
             for log in &logs {
                 match source.live.start_of(log) {
@@ -245,9 +273,7 @@ impl Run<'_> {
             // A new log started at 0. One whose start was unreadable keeps its present start, and may have lost segments.
             let start = starts.get(log).copied().unwrap_or(Some(Offset::ZERO));
             if let Some(from) = dirs.iter().position(|dir| bound.is_in(dir))
-                && let Ok(is_whole) = self.sources[from]
-                    .live
-                    .hold(log, start.unwrap_or(Offset::MAX))
+                && let Ok(is_whole) = self.dirs[from].live.hold(log, start.unwrap_or(Offset::MAX))
                 && (!is_whole || start.is_none())
             {
                 shortened.push((from, log.clone()));

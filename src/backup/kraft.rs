@@ -24,9 +24,9 @@ pub(super) struct Extras {
 impl Run<'_> {
     /// Runs after the partitions were copied, so that the metadata knows all of them.
     pub(super) fn copy_metadata(&mut self, from: usize) -> Result<()> {
-        let source = &self.selection.dirs[from];
-        let meta = read_file(&*self.fs, &source.join(meta_properties::FILE))?;
-        if !self.sources[from].is_mirrored {
+        let source = &self.sources.selection.dirs[from];
+        let meta = read_file(&*self.sources.fs, &source.join(meta_properties::FILE))?;
+        if !self.is_mirrored[from] {
             if meta.is_some() {
                 let text = "meta.properties and __cluster_metadata-0 are not copied, because the target has another \
                             layout; a full backup needs one target for each source directory";

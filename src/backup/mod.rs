@@ -12,30 +12,27 @@ mod install;
 mod instant;
 mod kraft;
 mod order;
+mod sources;
 mod stage;
+mod state;
 mod target;
 
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::checkpoint::RECOVERY_POINT_FILE;
-use crate::format::crc::crc32c;
-use crate::format::incomplete::{self, Incomplete};
-use crate::format::names::{DirKind, classify_dir, parse_topic_partition};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::{meta_properties, store_file};
-use crate::inspect::view::{Base, Listing, LiveDir, holders, partitions};
+use crate::inspect::view::{holders, partitions};
 use crate::inspect::{Selection, ensure_is_dir, is_within};
 use crate::io::{EntryKind, FileSystem, absolute, exists};
 use crate::log::{Finding, FindingKind, check_link};
-use crate::manager::{BrokerView, StoredTopics, read_incomplete, read_store_file};
-use crate::sorted::{OrderBy, SortedMap, SortedSet};
+use crate::manager::read_store_file;
+use crate::sorted::{OrderBy, SortedSet};
 use crate::types::{Offset, TopicPartition};
 
-use instant::{Bounds, Owner};
+use sources::Sources;
 use stage::Staged;
 use target::Target;
 
@@ -177,19 +174,18 @@ impl Selection {
         }
     }
 
-    /// Returns the logs to copy, or the mistake that the arguments show.
-    fn check_copy(
+    /// Fails if the logs cannot be copied to `targets`.
+    fn check_targets(
         &self,
         fs: &dyn FileSystem,
         targets: &[PathBuf],
         options: BackupOptions,
-    ) -> Result<SortedSet<TopicPartition>> {
+    ) -> Result<()> {
         let invalid = |text: String| Err(Error::invalid_argument(text));
         if self.dirs.is_empty() || targets.is_empty() {
             return invalid("a copy needs a source and a target directory".to_owned());
         }
-        let mut all = partitions(fs, &self.dirs)?;
-        if options.prune && (!self.only.is_empty() || all.is_empty()) {
+        if options.prune && (!self.only.is_empty() || partitions(fs, &self.dirs)?.is_empty()) {
             return invalid(
                 "cannot prune: that needs a whole source with at least one log".to_owned(),
             );
@@ -215,75 +211,44 @@ impl Selection {
                     _ => {}
                 }
             }
-            if !is_log_dir(fs, source)? {
-                let text = format!(
-                    "{} holds no logs and is not a log directory; check the path, and that its volume is mounted",
-                    source.display()
-                );
-                return Err(Error::new(ErrorKind::LogDirNotFound, text));
-            }
         }
-        if let Some(missing) = self.only.iter().find(|partition| !all.contains(partition)) {
-            let text = format!("there is no log {missing}");
-            return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
-        }
-        all.retain(self.filter());
-        for partition in &all {
-            if holders(fs, &self.dirs, partition)?.len() > 1 {
-                return invalid(format!(
-                    "two source directories hold {partition}; `klog verify` names them"
-                ));
-            }
-        }
-        Ok(all)
+        Ok(())
     }
-}
-
-/// Whether klog or a broker has ever used a directory.
-fn is_log_dir(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
-    let own = [RECOVERY_POINT_FILE, meta_properties::FILE, incomplete::FILE];
-    let mut entries = fs.list(dir)?.into_iter();
-    let is_used = entries.any(|entry| {
-        own.iter().any(|name| entry.name == *name) || classify_dir(&entry.name) != DirKind::Unknown
-    });
-    Ok(is_used || fs.is_locked(&dir.join(".lock"))?)
 }
 
 fn is_offsets(partition: &TopicPartition) -> bool {
     &*partition.topic == OFFSETS_TOPIC
 }
 
-/// A directory to copy from.
-struct Source {
-    live: LiveDir<'static>,
-    /// Identifies it in `klog.incomplete`.
-    hash: u32,
-    /// What it lacks of the selected logs, because it is an unfinished copy itself.
-    unfinished: Incomplete,
-    /// Whether it has a target of its own that receives all its logs.
-    is_mirrored: bool,
+/// A finding that does not fail the backup.
+fn warning(dir: &Path, partition: Option<&TopicPartition>, text: &str) -> Finding {
+    Finding {
+        kind: FindingKind::Ignored,
+        dir: dir.to_path_buf(),
+        partition: partition.cloned(),
+        status: None,
+        text: text.to_owned(),
+    }
 }
 
-/// One backup.
+/// A finding that fails the backup.
+fn failure(dir: &Path, partition: Option<&TopicPartition>, error: &Error) -> Finding {
+    Finding {
+        kind: FindingKind::Failed,
+        status: Some(error.kind()),
+        ..warning(dir, partition, &error.to_string())
+    }
+}
+
+/// One copy.
 struct Run<'a> {
-    /// For the sources.
-    fs: Arc<dyn FileSystem>,
-    selection: &'a Selection,
-    config: &'a Resolved,
+    sources: Sources<'a>,
     options: BackupOptions,
-    sources: Vec<Source>,
     targets: Vec<Target>,
-    topics: StoredTopics,
-    planned: SortedSet<TopicPartition>,
+    /// For each source: whether it has a target of its own that receives all its logs.
+    is_mirrored: Vec<bool>,
     /// The logs that were staged or have failed.
     found: SortedSet<TopicPartition>,
-    owners: Vec<Owner>,
-    /// Where the copies end, for as long as all of them can.
-    bounds: Option<Bounds>,
-    /// The segments of a store's logs from before the committed offsets were read.
-    listings: SortedMap<TopicPartition, Listing>,
-    /// Whether a queue was compacted after that, and so may lack a record that those offsets show as unfinished.
-    is_overtaken: bool,
     /// Whether a source has ever had an atomic write, as of the last staged log.
     has_atomic_writes: bool,
     has_failed: bool,
@@ -300,50 +265,22 @@ impl<'a> Run<'a> {
         options: BackupOptions,
     ) -> Result<Self> {
         let Selection { dirs, only } = selection;
-        let owners = dirs
-            .iter()
-            .map(|dir| Owner::of(&**base, dir))
-            .collect::<Result<_>>()?;
-        let (completed, findings) = crate::log::with_writes_completed(base, dirs)?;
-        let fs = crate::inspect::pooled(&completed);
-        let planned = selection.check_copy(&*fs, paths, options)?;
-        let topics: SortedSet<_> = only.iter().map(|partition| &partition.topic).collect();
-        let mut sources = Vec::new();
-        for dir in dirs {
-            let mut unfinished = read_incomplete(&*fs, dir)?;
-            unfinished.retain(|name| {
-                only.is_empty()
-                    || parse_topic_partition(name).is_some_and(|of| topics.contains(&of.topic))
-            });
-            sources.push(Source {
-                live: LiveDir::new(Base::Pooled(Arc::clone(&fs)), dir, false),
-                hash: crc32c(fs.canonicalize(dir)?.as_os_str().as_bytes()),
-                unfinished,
-                is_mirrored: only.is_empty() && dirs.len() <= paths.len(),
-            });
-        }
+        selection.check_targets(&**base, paths, options)?;
+        let (sources, findings) = Sources::open(base, selection, config)?;
         let mut targets: Vec<Target> = Vec::new();
         for (index, path) in paths.iter().enumerate() {
-            if index < dirs.len() || exists(&*fs, path)? {
+            if index < dirs.len() || exists(&**base, path)? {
                 targets.push(Target::open(base, path)?);
             }
         }
         let mut run = Self {
-            topics: StoredTopics::new(BrokerView::read(&*fs, dirs, &config.broker)),
-            fs,
-            selection,
-            config,
-            options,
             sources,
+            options,
             targets,
-            planned,
+            is_mirrored: vec![only.is_empty() && dirs.len() <= paths.len(); dirs.len()],
             found: SortedSet::new(),
             has_atomic_writes: false,
             has_failed: false,
-            owners,
-            bounds: None,
-            listings: SortedMap::new(),
-            is_overtaken: false,
             done: Backup {
                 findings,
                 ..Backup::default()
@@ -355,24 +292,27 @@ impl<'a> Run<'a> {
 
     /// Records in each target what it lacks until this run has finished.
     fn announce(&mut self) -> Result<()> {
-        let (fs, dirs) = (Arc::clone(&self.fs), &self.selection.dirs);
+        let (fs, dirs) = (Arc::clone(&self.sources.fs), &self.sources.selection.dirs);
         let mut missing = vec![Vec::new(); self.targets.len()];
         let mut is_update = vec![false; self.targets.len()];
-        for partition in &self.planned {
+        for partition in &self.sources.planned {
             let from = holders(&*fs, dirs, partition)?.first().copied();
             let to = self.target_for(from.unwrap_or(0), partition);
             is_update[to] |= self.targets[to].holds(partition);
             let Some(from) = from else { continue };
-            self.sources[from].is_mirrored &= to == from;
+            self.is_mirrored[from] &= to == from;
             if !self.targets[to].holds(partition) {
-                missing[to].push((partition.to_string(), self.sources[from].hash));
+                missing[to].push((partition.to_string(), self.sources.dirs[from].hash));
             }
             self.targets[to].checkpoints.expect(partition);
         }
-        for (from, source) in self.sources.iter().enumerate() {
+        for (from, source) in self.sources.dirs.iter().enumerate() {
             let to = from % self.targets.len();
             let has_meta = |dir: &Path| exists(&*fs, &dir.join(meta_properties::FILE));
-            if source.is_mirrored && has_meta(&dirs[from])? && !has_meta(&self.targets[to].path)? {
+            if self.is_mirrored[from]
+                && has_meta(&dirs[from])?
+                && !has_meta(&self.targets[to].path)?
+            {
                 missing[to].push((meta_properties::FILE.to_owned(), source.hash));
             }
             let inherited = source
@@ -400,17 +340,12 @@ impl<'a> Run<'a> {
 
     /// Copies the logs. Returns false if another round is needed.
     fn finish(&mut self, has_owner_changed: bool) -> Result<bool> {
-        self.report_sources()?;
-        if self.selection.only.len() != 1 {
-            self.list_stores()?;
-            let may_split = self.owners.iter().any(|owner| owner.writes_atomically);
-            if may_split || has_owner_changed || self.may_compact_queues()? {
-                self.fix_instant()?;
-            }
-        }
+        self.sources.report(&mut self.done.findings)?;
+        self.sources
+            .choose_instant(has_owner_changed, &mut self.done.findings)?;
         let is_atomic = self.copy_logs()?;
-        if self.selection.only.is_empty() {
-            for from in 0..self.sources.len() {
+        if self.sources.selection.only.is_empty() {
+            for from in 0..self.sources.dirs.len() {
                 if let Err(e) = self
                     .copy_metadata(from)
                     .and_then(|()| self.copy_store_file(from))
@@ -420,11 +355,11 @@ impl<'a> Run<'a> {
             }
             self.report_deleted()?;
         }
-        let is_whole = self.selection.only.is_empty()
+        let is_whole = self.sources.selection.only.is_empty()
             && !self.has_failed
             && (is_atomic || !self.has_atomic_writes);
         for target in &mut self.targets {
-            target.finish(&self.sources, is_whole)?;
+            target.finish(&self.sources.dirs, is_whole)?;
         }
         self.done
             .copied
@@ -434,8 +369,8 @@ impl<'a> Run<'a> {
 
     /// Makes the copy of a store a store with the same size limit and identity. After a failure the target may be another store, and keeps its own.
     fn copy_store_file(&self, from: usize) -> Result<()> {
-        let source = &self.selection.dirs[from];
-        if !self.sources[from].is_mirrored || !exists(&*self.fs, &source.join(store_file::FILE))? {
+        let source = &self.sources.selection.dirs[from];
+        if !self.is_mirrored[from] || !exists(&*self.sources.fs, &source.join(store_file::FILE))? {
             return Ok(());
         }
         let target = &self.targets[from];
@@ -443,22 +378,17 @@ impl<'a> Run<'a> {
         if self.has_failed && exists(fs, &path)? {
             return Ok(());
         }
-        install::store(fs, &path, &read_store_file(&*self.fs, source)?.write())
-    }
-
-    /// Whether the logs that were staged so far split no atomic write.
-    fn is_one_instant(&self) -> bool {
-        let is_quiet = |owner: &Owner| !owner.writes_atomically && owner.is_unchanged(&*self.fs);
-        let has_ends = self.selection.only.len() == 1
-            || self.bounds.is_some()
-            || self.owners.iter().all(is_quiet);
-        has_ends && !self.is_overtaken
+        install::store(
+            fs,
+            &path,
+            &read_store_file(&*self.sources.fs, source)?.write(),
+        )
     }
 
     /// Stages a log from whichever directory holds it. Returns the index of its target, or `None` if it has failed or was
     /// deleted.
     fn stage_log(&mut self, partition: &TopicPartition) -> Option<(usize, Staged)> {
-        let (fs, dirs) = (Arc::clone(&self.fs), &self.selection.dirs);
+        let (fs, dirs) = (Arc::clone(&self.sources.fs), &self.sources.selection.dirs);
         let mut to = self.target_for(0, partition);
         let mut follow = || {
             while let Some(&from) = holders(&*fs, dirs, partition)?.first() {
@@ -474,7 +404,7 @@ impl<'a> Run<'a> {
                     check_link(&*fs, dir, &entry)?;
                 }
             }
-            if self.selection.only.is_empty() {
+            if self.sources.selection.only.is_empty() {
                 return Ok(None);
             }
             let text = format!("the log {partition} was deleted meanwhile");
@@ -503,54 +433,9 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Reports what the sources lack, and what is left behind in them.
-    fn report_sources(&mut self) -> Result<()> {
-        let Selection { dirs, only } = self.selection;
-        for (from, dir) in dirs.iter().enumerate() {
-            let source = &self.sources[from];
-            if !source.unfinished.is_empty() {
-                self.done.findings.push(Finding {
-                    kind: FindingKind::Failed,
-                    dir: dir.clone(),
-                    partition: None,
-                    status: Some(ErrorKind::CorruptState),
-                    text: source.unfinished.to_string(),
-                });
-            }
-            let entries = self.fs.list(dir)?;
-            let kinds = entries
-                .iter()
-                .map(|entry| (entry, classify_dir(&entry.name)));
-            let mut has_other_offsets = false;
-            for (entry, kind) in kinds.filter(|(entry, _)| entry.kind == EntryKind::Dir) {
-                match kind {
-                    DirKind::Unknown => {
-                        let text = format!(
-                            "left {} alone: no directory of Kafka's",
-                            entry.name.display()
-                        );
-                        self.warn(dir, None, &text);
-                    }
-                    DirKind::Log(log) => has_other_offsets |= is_offsets(&log),
-                    _ => {}
-                }
-            }
-            if has_other_offsets && !only.is_empty() && !only.iter().any(is_offsets) {
-                let text = format!(
-                    "the committed offsets of consumer groups are not copied; to copy those of all topics, name {OFFSETS_TOPIC} too"
-                );
-                self.warn(dir, None, &text);
-            }
-        }
-        if self.planned.is_empty() {
-            self.warn(&dirs[0], None, "the source holds no logs");
-        }
-        Ok(())
-    }
-
     /// Reports or removes the logs that only the targets have, and reports those that were re-created too late.
     fn report_deleted(&mut self) -> Result<()> {
-        let present = partitions(&*self.fs, &self.selection.dirs)?;
+        let present = partitions(&*self.sources.fs, &self.sources.selection.dirs)?;
         let mut findings = self.done.findings.iter();
         let prunes = self.options.prune && findings.all(|found| found.kind != FindingKind::Failed);
         for to in 0..self.targets.len() {
@@ -578,22 +463,11 @@ impl<'a> Run<'a> {
 
     fn fail(&mut self, to: usize, partition: Option<&TopicPartition>, error: &Error) {
         self.has_failed = true;
-        self.done.findings.push(Finding {
-            kind: FindingKind::Failed,
-            dir: self.targets[to].path.clone(),
-            partition: partition.cloned(),
-            status: Some(error.kind()),
-            text: error.to_string(),
-        });
+        let found = failure(&self.targets[to].path, partition, error);
+        self.done.findings.push(found);
     }
 
     fn warn(&mut self, dir: &Path, partition: Option<&TopicPartition>, text: &str) {
-        self.done.findings.push(Finding {
-            kind: FindingKind::Ignored,
-            dir: dir.to_path_buf(),
-            partition: partition.cloned(),
-            status: None,
-            text: text.to_owned(),
-        });
+        self.done.findings.push(warning(dir, partition, text));
     }
 }

@@ -23,10 +23,13 @@ impl Run<'_> {
     /// Copies the logs. Returns false if they were not read at one instant, so that another round is needed.
     pub(super) fn copy_logs(&mut self) -> Result<bool> {
         let mut waiting = self.stage_logs()?;
-        let is_one_instant = self.is_one_instant();
+        let is_one_instant = self.sources.is_one_instant();
         if self.has_atomic_writes {
             let has_corruption = waiting.iter().any(|(_, log)| log.corruption.is_some());
-            if !is_one_instant || self.has_failed || has_corruption && self.planned.len() > 1 {
+            if !is_one_instant
+                || self.has_failed
+                || has_corruption && self.sources.planned.len() > 1
+            {
                 self.give_up_updates(&mut waiting);
             }
             self.mark_changes(&waiting).inspect_err(|_| {
@@ -60,15 +63,15 @@ impl Run<'_> {
     /// Stages all logs, and installs those that need not wait for the others.
     fn stage_logs(&mut self) -> Result<Waiting> {
         let mut waiting = Waiting::new();
-        let bounded = self.bounds.iter().flat_map(Bounds::keys);
-        let all = self.planned.iter().chain(bounded).cloned();
+        let bounded = self.sources.bounds.iter().flat_map(Bounds::keys);
+        let all = self.sources.planned.iter().chain(bounded).cloned();
         let (offsets, mut others): (SortedSet<_>, SortedSet<_>) = all.partition(is_offsets);
         for partition in &offsets {
             self.stage_or_copy(partition, &mut waiting)?;
         }
-        if self.selection.only.is_empty() && self.bounds.is_none() {
+        if self.sources.selection.only.is_empty() && self.sources.bounds.is_none() {
             // The staged positions may rely on records in a log that was created since the start.
-            let now = partitions(&*self.fs, &self.selection.dirs)?;
+            let now = partitions(&*self.sources.fs, &self.sources.selection.dirs)?;
             others.extend(now.into_iter().filter(|partition| !is_offsets(partition)));
         }
         for partition in &others {
@@ -82,9 +85,9 @@ impl Run<'_> {
             return Ok(());
         };
         // The first atomic write may come during the backup.
-        for dir in &self.selection.dirs {
+        for dir in &self.sources.selection.dirs {
             self.has_atomic_writes =
-                self.has_atomic_writes || exists(&*self.fs, &dir.join(USED_FILE))?;
+                self.has_atomic_writes || exists(&*self.sources.fs, &dir.join(USED_FILE))?;
         }
         if comes_last(&staged) || self.has_atomic_writes && !self.is_first_copy(to, &staged) {
             waiting.push((to, staged));
@@ -139,10 +142,10 @@ impl Run<'_> {
             .chain(copied.map(|log| &log.partition));
         let mut names = vec![Vec::new(); self.targets.len()];
         for partition in split {
-            let from = holders(&*self.fs, &self.selection.dirs, partition)?;
+            let from = holders(&*self.sources.fs, &self.sources.selection.dirs, partition)?;
             let from = from.first().copied().unwrap_or(0);
             names[self.target_for(from, partition)]
-                .push((partition.to_string(), self.sources[from].hash));
+                .push((partition.to_string(), self.sources.dirs[from].hash));
         }
         let mut targets = self.targets.iter_mut().zip(names);
         targets.try_for_each(|(target, names)| target.mark_incomplete(names))

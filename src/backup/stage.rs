@@ -5,32 +5,29 @@ use std::sync::Arc;
 
 use super::compare::{Existing, Layout, Part, Prefix, Verified};
 use super::continuity::{Extent, Shortfall, shortfall};
+use super::state::{Entries, commits, epochs, snapshots};
 use super::target::{STAGED, TAIL, Target};
 use super::{Copied, OVERWRITE, Run, kraft};
-use crate::config::{LogConfig, OnCorruption, Resolved, TopicKind};
+use crate::config::LogConfig;
 use crate::error::{Error, Result};
-use crate::format::commit_identity::CommitIdentity;
-use crate::format::epoch_checkpoint::EpochEntry;
 use crate::format::manifest::LostSegment;
 use crate::format::names::{CLUSTER_METADATA_TOPIC, SegmentFileKind};
 use crate::format::uuid::Uuid;
 use crate::format::writer_history::{WriterHistory, WrittenBy};
-use crate::format::{epoch_checkpoint, partition_metadata, snapshot, store_file};
-use crate::inspect::view::{Listing, View};
+use crate::format::{epoch_checkpoint, partition_metadata, store_file};
+use crate::inspect::view::View;
 use crate::io::{
     Audience, FileIdentity, FileSystem, ManualClock, OverlayFs, SMALL_FILE_BYTES_MAX, copy_to_file,
-    exists, open_bounded, read_parsed,
+    exists, read_parsed,
 };
 use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
 use crate::log::{
-    CorruptionRules, Custody, DirHealth, Finding, FindingKind, HighWatermark, LoadNotes,
-    LoadOptions, Log, LogPlace, PropertiesFile, Shared, Shutdown, StrictRecovery, check_link,
-    group_files, incomplete_snapshots, open_all, read_writer_history, settle_swaps,
+    DirHealth, Finding, FindingKind, HighWatermark, LoadOptions, Log, LogPlace, PropertiesFile,
+    Shutdown, check_link, group_files, open_all, read_writer_history, settle_swaps,
 };
-use crate::manager::{StoredTopics, check_topic_case, stored_log_id};
-use crate::segment::{Consumer, Scanned, Segment, path_of};
-use crate::sorted::{SortedMap, SortedSet};
-use crate::state::epochs::EpochCache;
+use crate::manager::{check_topic_case, stored_log_id};
+use crate::segment::{Segment, path_of};
+use crate::sorted::SortedMap;
 use crate::types::{Offset, TimestampMs, TopicPartition, to_usize};
 
 /// An update that is ready to be installed. It no longer depends on the source.
@@ -48,10 +45,7 @@ pub(super) struct Staged {
     pub(super) source: u32,
     pub(super) audience: Audience,
     pub(super) config: Arc<LogConfig>,
-    /// The entries for the checkpoints.
-    pub(super) log_start: Option<Offset>,
-    pub(super) first_dirty: Option<Offset>,
-    pub(super) high_watermark: Offset,
+    pub(super) entries: Entries,
     pub(super) topic_id: Option<Uuid>,
     pub(super) properties: Option<PropertiesFile>,
     pub(super) writers: WriterHistory,
@@ -135,35 +129,16 @@ impl Run<'_> {
         to: usize,
         partition: &TopicPartition,
     ) -> Result<Option<Staged>> {
-        let (target, source) = (&self.targets[to], &mut self.sources[from]);
-        let root = &self.selection.dirs[from];
-        let staged = Stager::new(target, partition, self.options.overwrite, source.hash).and_then(
-            |mut stager| {
-                source
-                    .live
-                    .read(&root.join(partition.to_string()), partition, |view| {
-                        if let Some(bounds) = &self.bounds
-                            && !bounds
-                                .get(partition)
-                                .map_or(Ok(false), |bound| view.end_at(bound))?
-                        {
-                            self.bounds = None;
-                        }
-                        let staged = load(view, partition, &mut self.topics, self.config)
-                            .and_then(|(log, notes)| Ok((stager.attempt(view, &log)?, notes)));
-                        let is_queue = staged
-                            .as_ref()
-                            .is_ok_and(|(log, _)| log.config.kind() == Some(TopicKind::Queue));
-                        if is_queue && !self.listings.is_empty() {
-                            let none = Listing::default();
-                            self.is_overtaken |= view.is_compacted_since(
-                                self.listings.get(partition).unwrap_or(&none),
-                            )?;
-                        }
-                        view.check().inspect_err(|_| stager.forget()).and(staged)
-                    })
-            },
-        );
+        let (target, source) = (&self.targets[to], self.sources.dirs[from].hash);
+        let root = &self.sources.selection.dirs[from];
+        let stager = Stager::new(target, partition, self.options.overwrite, source);
+        let staged = stager.and_then(|mut stager| {
+            self.sources.read(from, partition, |view, loaded| {
+                let staged =
+                    loaded.and_then(|(log, notes)| Ok((stager.attempt(view, &log)?, notes)));
+                view.check().inspect_err(|_| stager.forget()).and(staged)
+            })
+        });
         let Ok(Some((staged, notes))) = staged else {
             target.discard(partition);
             return staged.map(|_| None);
@@ -183,39 +158,6 @@ impl Run<'_> {
         }));
         Ok(Some(staged))
     }
-}
-
-/// Loads the source read-only. The log continues after corrupt ranges, so that the copy finds them.
-fn load(
-    view: &View<'static>,
-    partition: &TopicPartition,
-    topics: &mut StoredTopics,
-    config: &Resolved,
-) -> Result<(Log, LoadNotes)> {
-    topics.read(&*view.files, partition, &view.dir);
-    topics.accept_passed(&partition.topic, config)?;
-    let mut broker = config.broker.clone();
-    broker.on_corruption = OnCorruption::Salvage;
-    let strict = StrictRecovery::Never;
-    let corruption = CorruptionRules::new(&broker, config.purpose(), Custody::ReadOnly, strict);
-    let clock = Arc::new(ManualClock::new(TimestampMs(0)));
-    let shared = Shared::new(clock, &broker, corruption, false);
-    let health = DirHealth::watched(view.dir.with_file_name(""), shared);
-    health.set_lost_log_starts(view.facts.has_lost_log_starts);
-    let config = topics.config(partition, config);
-    let (place, mut options) = loading(view.files.clone(), health, &view.dir, partition, &config);
-    // Kafka keeps no checkpoints for the metadata log, and recovers all of it at each start.
-    if *partition.topic != *CLUSTER_METADATA_TOPIC {
-        let stored = |offset: Option<Offset>| offset.unwrap_or_default().max(Offset::ZERO);
-        options.recovery_point = stored(view.facts.recovery_point);
-        options.log_start = stored(view.facts.log_start);
-        if view.facts.is_clean {
-            options.shutdown = Shutdown::Clean;
-        }
-    }
-    let (log, notes) = Log::follow(place, &options)?;
-    log.published().check_not_blocked()?;
-    Ok((log, notes))
 }
 
 impl<'a> Stager<'a> {
@@ -303,7 +245,6 @@ impl<'a> Stager<'a> {
             copied.segments_copied += 1;
             copied.bytes_copied += part.read.valid_bytes - from;
         }
-        let first = prefix.parts.first().map(|part| part.segment.base_offset());
         let is_kraft = *self.partition.topic == *CLUSTER_METADATA_TOPIC;
         Ok(Staged {
             copied,
@@ -314,24 +255,13 @@ impl<'a> Stager<'a> {
             source: self.source,
             audience,
             config: log.config(),
-            log_start: if log.config().tiered {
-                // The log starts in remote storage.
-                view.facts.log_start
-            } else {
-                Some(prefix.start).filter(|start| Some(*start) > first)
-            },
-            first_dirty: view.facts.first_dirty.map(|offset| offset.min(prefix.end)),
-            high_watermark: view
-                .facts
-                .high_watermark
-                .unwrap_or_default()
-                .max(prefix.start),
+            entries: Entries::of(view, log, prefix.start..prefix.end),
             topic_id: log.topic_id(),
             properties: PropertiesFile::read(source, &view.dir)?,
             writers: read_writer_history(source, &view.dir)?,
             lost,
             commits,
-            epochs: epoch_checkpoint::write(&epochs(view, log, &prefix)?),
+            epochs: epoch_checkpoint::write(&epochs(view, log, prefix.start)?),
             snapshots: match prefix.corruption {
                 None => self.write_snapshots(view, log, audience)?,
                 Some(_) => Vec::new(),
@@ -354,40 +284,24 @@ impl<'a> Stager<'a> {
         Ok(())
     }
 
-    /// Stages the source's own snapshots where it has intact ones, and otherwise the producers at its end. After the loss of
-    /// the log start offset, its own may lack transactions.
     fn write_snapshots(
         &self,
         view: &View<'_>,
         log: &Log,
         audience: Audience,
     ) -> Result<Vec<(Offset, Snapshot)>> {
-        let (fs, end, mut staged) = (&*self.target.fs, log.end_offset(), Vec::new());
-        let incomplete = if view.facts.has_lost_log_starts {
-            incomplete_snapshots(&*view.files, &view.dir, log.segments().as_slice())?
-        } else {
-            Vec::new()
-        };
-        for offset in SortedSet::from([log.ends().0.segment_base, end]) {
-            let own = path_of(&view.dir, offset, SegmentFileKind::Snapshot);
+        let (fs, mut staged) = (&*self.target.fs, Vec::new());
+        for (offset, own) in snapshots(view, log)? {
             let path = staged_path(&self.dir, offset, &format!("snapshot.{STAGED}"));
-            if !incomplete.contains(&offset)
-                && let Some(Ok((file, len))) =
-                    open_bounded(&*view.files, &own, snapshot::BYTES_MAX)?
-                && snapshot::read_entries(len, &mut |to, at| file.read_at(to, at), &mut |_| {})?
-                    .is_ok()
-            {
-                if len <= HELD_BYTES_MAX {
-                    let mut content = vec![0; to_usize(len)];
+            match own {
+                Some(file) if file.len()? <= HELD_BYTES_MAX => {
+                    let mut content = vec![0; to_usize(file.len()?)];
                     file.read_at(&mut content, 0)?;
                     staged.push((offset, Snapshot::Memory(content)));
                     continue;
                 }
-                copy_to_file(fs, &*file, 0..len, &path, audience)?;
-            } else if offset == end && end > log.start_offset() {
-                log.write_producer_snapshot(fs, &path)?;
-            } else {
-                continue;
+                Some(file) => copy_to_file(fs, &*file, 0..file.len()?, &path, audience)?,
+                None => log.write_producer_snapshot(fs, &path)?,
             }
             staged.push((offset, Snapshot::File(path)));
         }
@@ -508,53 +422,4 @@ impl<'a> Stager<'a> {
                 .then(|| "it shares neither an id nor a batch with the source".to_owned()),
         })
     }
-}
-
-/// The commits in the group files. A consumer may already have passed the end of the view.
-fn commits(view: &View<'_>, log: &Log) -> Result<group_files::Commits> {
-    let (mut commits, end) = (
-        group_files::read_all(&*view.files, &view.dir)?,
-        log.end_offset(),
-    );
-    for slot in commits
-        .values_mut()
-        .flatten()
-        .filter(|slot| slot.offset > end)
-    {
-        if let Some(now) = log.identity()?
-            && slot.identity.valid_below(&now, slot.offset) >= Some(end)
-            && !slot.identity.has_lost_writer(&now, slot.offset)
-        {
-            (slot.offset, slot.identity) = (end, CommitIdentity::new(&now, end));
-        }
-    }
-    Ok(commits)
-}
-
-/// The leader epochs from the start of the copy on. An owner that deletes records may already have trimmed its own further.
-fn epochs(view: &View<'_>, log: &Log, prefix: &Prefix) -> Result<Vec<EpochEntry>> {
-    let own = log.epochs();
-    let known_from = own.first().map(|first| first.start_offset);
-    let Some(known_from) = known_from.filter(|from| *from > prefix.start && !view.facts.is_clean)
-    else {
-        return Ok(own);
-    };
-    let mut earlier = EpochCache::default();
-    for segment in log.segments().range(prefix.start, known_from) {
-        let mut reader = segment.reader(Offset::MAX, Consumer::Lookup);
-        while let Some(Scanned { header, .. }) = reader.next_intact()?
-            && header.base_offset < known_from
-        {
-            if !header.is_v2() {
-                earlier = EpochCache::default();
-            } else if header.last_offset >= prefix.start {
-                let _ = earlier
-                    .assign_recovered(header.leader_epoch, header.base_offset.max(prefix.start));
-            }
-        }
-    }
-    let later = own
-        .into_iter()
-        .filter(|entry| Some(entry.epoch) > earlier.latest());
-    Ok(earlier.entries().iter().copied().chain(later).collect())
 }

@@ -4,8 +4,8 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::Source;
 use super::checkpoints::Checkpoints;
+use super::sources::Source;
 use crate::error::Result;
 use crate::format::incomplete::{self, Incomplete};
 use crate::format::marker;

@@ -1,0 +1,244 @@
+//! The directories that a backup reads, and how it loads their logs. A copy and an archive share this.
+
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::instant::{Bounds, Owner};
+use super::stage::loading;
+use super::{failure, is_offsets, warning};
+use crate::config::{OnCorruption, Resolved, TopicKind};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::checkpoint::RECOVERY_POINT_FILE;
+use crate::format::crc::crc32c;
+use crate::format::incomplete::{self, Incomplete};
+use crate::format::meta_properties;
+use crate::format::names::{CLUSTER_METADATA_TOPIC, DirKind, classify_dir, parse_topic_partition};
+use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::inspect::Selection;
+use crate::inspect::view::{Base, Listing, LiveDir, View, holders, partitions};
+use crate::io::{EntryKind, FileSystem, ManualClock};
+use crate::log::{
+    CorruptionRules, Custody, DirHealth, Finding, LoadNotes, Log, Shared, Shutdown, StrictRecovery,
+};
+use crate::manager::{BrokerView, StoredTopics, read_incomplete};
+use crate::sorted::{SortedMap, SortedSet};
+use crate::types::{Offset, TimestampMs, TopicPartition};
+
+/// A directory to read.
+pub(super) struct Source {
+    pub(super) live: LiveDir<'static>,
+    /// Identifies it in `klog.incomplete`.
+    pub(super) hash: u32,
+    /// What it lacks of the selected logs, because it is an unfinished copy itself.
+    pub(super) unfinished: Incomplete,
+}
+
+/// The sources of one round of a backup.
+pub(super) struct Sources<'a> {
+    pub(super) fs: Arc<dyn FileSystem>,
+    pub(super) selection: &'a Selection,
+    config: &'a Resolved,
+    /// One for each directory of the selection.
+    pub(super) dirs: Vec<Source>,
+    topics: StoredTopics,
+    /// The selected logs that existed at the start.
+    pub(super) planned: SortedSet<TopicPartition>,
+    pub(super) owners: Vec<Owner>,
+    /// Where the logs end in the backup, for as long as all of them can.
+    pub(super) bounds: Option<Bounds>,
+    /// The segments of a store's logs from before the committed offsets were read.
+    pub(super) listings: SortedMap<TopicPartition, Listing>,
+    /// Whether a queue was compacted after that, and so may lack a record that those offsets show as unfinished.
+    pub(super) is_overtaken: bool,
+}
+
+impl<'a> Sources<'a> {
+    /// Checks the selection. Also returns the findings in the journals of owners that have died.
+    pub(super) fn open(
+        base: &Arc<dyn FileSystem>,
+        selection: &'a Selection,
+        config: &'a Resolved,
+    ) -> Result<(Self, Vec<Finding>)> {
+        let Selection { dirs, only } = selection;
+        let owners = dirs
+            .iter()
+            .map(|dir| Owner::of(&**base, dir))
+            .collect::<Result<_>>()?;
+        let (completed, findings) = crate::log::with_writes_completed(base, dirs)?;
+        let fs = crate::inspect::pooled(&completed);
+        let planned = selected_logs(&*fs, selection)?;
+        let topics: SortedSet<_> = only.iter().map(|partition| &partition.topic).collect();
+        let mut sources = Vec::new();
+        for dir in dirs {
+            let mut unfinished = read_incomplete(&*fs, dir)?;
+            unfinished.retain(|name| {
+                only.is_empty()
+                    || parse_topic_partition(name).is_some_and(|of| topics.contains(&of.topic))
+            });
+            sources.push(Source {
+                live: LiveDir::new(Base::Pooled(Arc::clone(&fs)), dir, false),
+                hash: crc32c(fs.canonicalize(dir)?.as_os_str().as_bytes()),
+                unfinished,
+            });
+        }
+        let sources = Self {
+            topics: StoredTopics::new(BrokerView::read(&*fs, dirs, &config.broker)),
+            fs,
+            selection,
+            config,
+            dirs: sources,
+            planned,
+            owners,
+            bounds: None,
+            listings: SortedMap::new(),
+            is_overtaken: false,
+        };
+        Ok((sources, findings))
+    }
+
+    /// Runs `reader` on a view of a log in the directory `from`, and on the outcome of loading it. The view ends at the chosen
+    /// instant if it can. `reader` runs again if the log was truncated meanwhile. Returns `None` if the log is no longer there.
+    pub(super) fn read<T>(
+        &mut self,
+        from: usize,
+        partition: &TopicPartition,
+        mut reader: impl FnMut(&View<'static>, Result<(Log, LoadNotes)>) -> Result<T>,
+    ) -> Result<Option<T>> {
+        let dir = self.selection.dirs[from].join(partition.to_string());
+        self.dirs[from].live.read(&dir, partition, |view| {
+            if let Some(bounds) = &self.bounds {
+                let bound = bounds.get(partition);
+                if !bound.map_or(Ok(false), |bound| view.end_at(bound))? {
+                    self.bounds = None;
+                }
+            }
+            let loaded = load(view, partition, &mut self.topics, self.config);
+            let kind = loaded
+                .as_ref()
+                .ok()
+                .and_then(|(log, _)| log.config().kind());
+            let outcome = reader(view, loaded)?;
+            if kind == Some(TopicKind::Queue) && !self.listings.is_empty() {
+                let none = Listing::default();
+                let earlier = self.listings.get(partition).unwrap_or(&none);
+                self.is_overtaken |= view.is_compacted_since(earlier)?;
+            }
+            Ok(outcome)
+        })
+    }
+
+    /// Reports what the sources lack, and what is left behind in them.
+    pub(super) fn report(&self, findings: &mut Vec<Finding>) -> Result<()> {
+        let Selection { dirs, only } = self.selection;
+        for (from, dir) in dirs.iter().enumerate() {
+            let source = &self.dirs[from];
+            if !source.unfinished.is_empty() {
+                let error = Error::new(ErrorKind::CorruptState, source.unfinished.to_string());
+                findings.push(failure(dir, None, &error));
+            }
+            let entries = self.fs.list(dir)?;
+            let kinds = entries
+                .iter()
+                .map(|entry| (entry, classify_dir(&entry.name)));
+            let mut has_other_offsets = false;
+            for (entry, kind) in kinds.filter(|(entry, _)| entry.kind == EntryKind::Dir) {
+                match kind {
+                    DirKind::Unknown => {
+                        let text = format!(
+                            "left {} alone: no directory of Kafka's",
+                            entry.name.display()
+                        );
+                        findings.push(warning(dir, None, &text));
+                    }
+                    DirKind::Log(log) => has_other_offsets |= is_offsets(&log),
+                    _ => {}
+                }
+            }
+            if has_other_offsets && !only.is_empty() && !only.iter().any(is_offsets) {
+                let text = format!(
+                    "the committed offsets of consumer groups are not copied; to copy those of all topics, name {OFFSETS_TOPIC} too"
+                );
+                findings.push(warning(dir, None, &text));
+            }
+        }
+        if self.planned.is_empty() {
+            findings.push(warning(&dirs[0], None, "the source holds no logs"));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the selected logs, or the mistake that the selection shows.
+fn selected_logs(fs: &dyn FileSystem, selection: &Selection) -> Result<SortedSet<TopicPartition>> {
+    for source in &selection.dirs {
+        if !is_log_dir(fs, source)? {
+            let text = format!(
+                "{} holds no logs and is not a log directory; check the path, and that its volume is mounted",
+                source.display()
+            );
+            return Err(Error::new(ErrorKind::LogDirNotFound, text));
+        }
+    }
+    let mut all = partitions(fs, &selection.dirs)?;
+    if let Some(missing) = selection
+        .only
+        .iter()
+        .find(|partition| !all.contains(partition))
+    {
+        let text = format!("there is no log {missing}");
+        return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
+    }
+    all.retain(selection.filter());
+    for partition in &all {
+        if holders(fs, &selection.dirs, partition)?.len() > 1 {
+            return Err(Error::invalid_argument(format!(
+                "two source directories hold {partition}; `klog verify` names them"
+            )));
+        }
+    }
+    Ok(all)
+}
+
+/// Whether klog or a broker has ever used a directory.
+fn is_log_dir(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
+    let own = [RECOVERY_POINT_FILE, meta_properties::FILE, incomplete::FILE];
+    let mut entries = fs.list(dir)?.into_iter();
+    let is_used = entries.any(|entry| {
+        own.iter().any(|name| entry.name == *name) || classify_dir(&entry.name) != DirKind::Unknown
+    });
+    Ok(is_used || fs.is_locked(&dir.join(".lock"))?)
+}
+
+/// Loads the source read-only. The log continues after corrupt ranges, so that the copy finds them.
+fn load(
+    view: &View<'static>,
+    partition: &TopicPartition,
+    topics: &mut StoredTopics,
+    config: &Resolved,
+) -> Result<(Log, LoadNotes)> {
+    topics.read(&*view.files, partition, &view.dir);
+    topics.accept_passed(&partition.topic, config)?;
+    let mut broker = config.broker.clone();
+    broker.on_corruption = OnCorruption::Salvage;
+    let strict = StrictRecovery::Never;
+    let corruption = CorruptionRules::new(&broker, config.purpose(), Custody::ReadOnly, strict);
+    let clock = Arc::new(ManualClock::new(TimestampMs(0)));
+    let shared = Shared::new(clock, &broker, corruption, false);
+    let health = DirHealth::watched(view.dir.with_file_name(""), shared);
+    health.set_lost_log_starts(view.facts.has_lost_log_starts);
+    let config = topics.config(partition, config);
+    let (place, mut options) = loading(view.files.clone(), health, &view.dir, partition, &config);
+    // Kafka keeps no checkpoints for the metadata log, and recovers all of it at each start.
+    if *partition.topic != *CLUSTER_METADATA_TOPIC {
+        let stored = |offset: Option<Offset>| offset.unwrap_or_default().max(Offset::ZERO);
+        options.recovery_point = stored(view.facts.recovery_point);
+        options.log_start = stored(view.facts.log_start);
+        if view.facts.is_clean {
+            options.shutdown = Shutdown::Clean;
+        }
+    }
+    let (log, notes) = Log::follow(place, &options)?;
+    log.published().check_not_blocked()?;
+    Ok((log, notes))
+}
