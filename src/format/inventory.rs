@@ -1,0 +1,97 @@
+//! `klog.inventory`: the list of a backup's contents. It is written last, so a backup that has one is complete.
+
+use std::fmt::Write;
+
+use super::checksum_line;
+use crate::error::{Error, ErrorKind, Result};
+use crate::sorted::SortedMap;
+
+/// The name of the file.
+pub(crate) const FILE: &str = "klog.inventory";
+
+const TITLE: &str = "# Written by klog: the contents of this backup.\n";
+const VERSION: &str = "version=1";
+
+/// What a backup has under one name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Item {
+    Folder,
+    File { len: u64, crc32c: u32 },
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Inventory {
+    /// By relative path, with `/` as the separator. No path has a line break.
+    pub(crate) items: SortedMap<String, Item>,
+    pub(crate) damage: Vec<Damage>,
+}
+
+/// Corruption or a loss that the source already had.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Damage {
+    /// The folder of the log, or of its log directory. It has no spaces.
+    pub(crate) folder: String,
+    pub(crate) text: String,
+}
+
+impl Inventory {
+    pub(crate) fn write(&self) -> Vec<u8> {
+        let mut text = format!("{TITLE}{VERSION}\n");
+        for (path, item) in &self.items {
+            let _ = match item {
+                Item::Folder => writeln!(text, "folder {path}"),
+                Item::File { len, crc32c } => writeln!(text, "file {len} {crc32c:08x} {path}"),
+            };
+        }
+        for damage in &self.damage {
+            let line = damage.text.replace(char::is_control, " ");
+            let _ = writeln!(text, "damage {} {line}", damage.folder);
+        }
+        checksum_line::append(&text)
+    }
+
+    /// Fails with CORRUPT_STATE if the file is corrupt, and with UNSUPPORTED if it has another version.
+    pub(crate) fn parse(content: &[u8]) -> Result<Self> {
+        let invalid = |text: String| Error::new(ErrorKind::CorruptState, text);
+        let body = str::from_utf8(checksum_line::verify(content)?).ok();
+        let Some(body) = body.and_then(|body| body.strip_prefix(TITLE)) else {
+            return Err(invalid("it is not an inventory".to_owned()));
+        };
+        let mut lines = body.lines();
+        let version = lines.next().unwrap_or_default();
+        if version != VERSION {
+            let text = format!("it has {version:.40}, not {VERSION}; use a newer release of klog");
+            return Err(Error::new(ErrorKind::Unsupported, text));
+        }
+        let mut inventory = Self::default();
+        for line in lines {
+            if inventory.add_line(line).is_none() {
+                return Err(invalid(format!("invalid line \"{line:.200}\"")));
+            }
+        }
+        Ok(inventory)
+    }
+
+    /// Returns `None` if the line is invalid or repeats a path.
+    fn add_line(&mut self, line: &str) -> Option<()> {
+        let (path, item) = match line.split_once(' ')? {
+            ("folder", path) => (path, Item::Folder),
+            ("file", rest) => {
+                let (len, rest) = rest.split_once(' ')?;
+                let (crc32c, path) = rest.split_once(' ')?;
+                let len = len.parse().ok()?;
+                let crc32c = u32::from_str_radix(crc32c, 16).ok()?;
+                (path, Item::File { len, crc32c })
+            }
+            ("damage", rest) => {
+                let (folder, text) = rest.split_once(' ')?;
+                let (folder, text) = (folder.to_owned(), text.to_owned());
+                self.damage.push(Damage { folder, text });
+                return Some(());
+            }
+            _ => return None,
+        };
+        let earlier = self.items.insert(path.to_owned(), item);
+        earlier.is_none().then_some(())
+    }
+}
