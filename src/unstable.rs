@@ -4,6 +4,7 @@
 //! released. So an item for the command is defined in a private module and exported only here. A method of a released type
 //! would be part of that type's interface; use a function instead.
 
+pub use crate::backup::archive::{Capture, EntryHeader, EntrySink, Receiver, Restore, Summary};
 pub use crate::backup::continuity::{Extent, Shortfall, shortfall};
 pub use crate::format::manifest::LostSegment;
 pub use crate::format::store_file::{DeletedTopics, Identity, StoreFile};

@@ -15,9 +15,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::Copied;
-use super::stage::{Snapshot, Staged, loading, staged_path};
+use super::indexes::build_indexes;
+use super::stage::{Snapshot, Staged, staged_path};
 use super::target::{STAGED, TAIL, Target};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::writer_history::{self, WriterHistory};
 use crate::format::{epoch_checkpoint, log_properties, manifest, partition_metadata, roll_marker};
@@ -26,8 +27,8 @@ use crate::io::{
     remove_file_if_exists, replace_file,
 };
 use crate::log::{
-    DirHealth, Log, LogInfo, PropertiesFile, Shutdown, group_files, manifest_file,
-    remove_snapshots, settle_swaps, start_marker,
+    LogInfo, PropertiesFile, Shutdown, group_files, manifest_file, remove_snapshots, settle_swaps,
+    start_marker,
 };
 use crate::segment::{path_of, remove_files};
 use crate::sorted::OrderBy;
@@ -134,23 +135,13 @@ impl Target {
         // A copy that was opened as a store may have indexed keys that were erased in the source since.
         crate::log::key_files::remove_all(fs, dir)?;
 
-        let health = DirHealth::new(self.path.clone());
-        let (place, mut options) =
-            loading(Arc::clone(&self.fs), health, dir, partition, &staged.config);
-        (options.recovery_point, options.log_start) = (recovery_point, start);
-        if was_clean && layout.is_unchanged() && staged.kraft.is_none() {
-            options.shutdown = Shutdown::Clean;
-        }
-        let (log, _) = Log::open(place, &options)?;
-        let info = log.info();
-        log.close()?;
-        drop(log);
-        if info.log_end_offset < end {
-            let found = info.log_end_offset;
-            return Err(Error::corrupt(format!(
-                "the copy ends at offset {found}, not {end}; copy it again"
-            )));
-        }
+        let shutdown = if was_clean && layout.is_unchanged() && staged.kraft.is_none() {
+            Shutdown::Clean
+        } else {
+            Shutdown::Unclean
+        };
+        let from = (recovery_point, shutdown);
+        let info = build_indexes(&self.fs, dir, partition, &staged.config, start..end, from)?;
         for (offset, snapshot) in &staged.snapshots {
             let path = path_of(dir, *offset, SegmentFileKind::Snapshot);
             match snapshot {

@@ -4,10 +4,12 @@
 //! (`stage`), and only then becomes part of it (`install`), in an `order` that keeps the logs consistent with each other.
 //! Beside atomic writes, all logs end at one `instant`.
 
+pub(crate) mod archive;
 mod checkpoints;
 mod compare;
 pub(crate) mod continuity;
 pub(crate) mod ends;
+mod indexes;
 mod install;
 mod instant;
 mod kraft;

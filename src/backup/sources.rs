@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::instant::{Bounds, Owner};
 use super::stage::loading;
 use super::{failure, is_offsets, warning};
-use crate::config::{OnCorruption, Resolved, TopicKind};
+use crate::config::{LogConfig, OnCorruption, Resolved, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::RECOVERY_POINT_FILE;
 use crate::format::crc::crc32c;
@@ -37,6 +37,8 @@ pub(super) struct Source {
 /// The sources of one round of a backup.
 pub(super) struct Sources<'a> {
     pub(super) fs: Arc<dyn FileSystem>,
+    /// The same files, each of which keeps its descriptor until it is dropped.
+    pub(super) unpooled: Arc<dyn FileSystem>,
     pub(super) selection: &'a Selection,
     config: &'a Resolved,
     /// One for each directory of the selection.
@@ -85,6 +87,7 @@ impl<'a> Sources<'a> {
         let sources = Self {
             topics: StoredTopics::new(BrokerView::read(&*fs, dirs, &config.broker)),
             fs,
+            unpooled: completed,
             selection,
             config,
             dirs: sources,
@@ -95,6 +98,17 @@ impl<'a> Sources<'a> {
             is_overtaken: false,
         };
         Ok((sources, findings))
+    }
+
+    /// Makes all later views open their segments outside the pool, which could not open a deleted one again.
+    pub(super) fn keep_segments_open(&mut self) {
+        for (source, dir) in self.dirs.iter_mut().zip(&self.selection.dirs) {
+            let base = Base::OpenSegments {
+                segments: Arc::clone(&self.unpooled),
+                others: Arc::clone(&self.fs),
+            };
+            source.live = LiveDir::new(base, dir, false);
+        }
     }
 
     /// Runs `reader` on a view of a log in the directory `from`, and on the outcome of loading it. The view ends at the chosen
@@ -210,6 +224,19 @@ fn is_log_dir(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
     Ok(is_used || fs.is_locked(&dir.join(".lock"))?)
 }
 
+/// The configuration of the log in `dir`: what is stored, and what the caller has passed.
+pub(super) fn config_of(
+    topics: &mut StoredTopics,
+    fs: &dyn FileSystem,
+    dir: &Path,
+    partition: &TopicPartition,
+    config: &Resolved,
+) -> Result<Arc<LogConfig>> {
+    topics.read(fs, partition, dir);
+    topics.accept_passed(&partition.topic, config)?;
+    Ok(topics.config(partition, config))
+}
+
 /// Loads the source read-only. The log continues after corrupt ranges, so that the copy finds them.
 fn load(
     view: &View<'static>,
@@ -217,8 +244,7 @@ fn load(
     topics: &mut StoredTopics,
     config: &Resolved,
 ) -> Result<(Log, LoadNotes)> {
-    topics.read(&*view.files, partition, &view.dir);
-    topics.accept_passed(&partition.topic, config)?;
+    let log_config = config_of(topics, &*view.files, &view.dir, partition, config)?;
     let mut broker = config.broker.clone();
     broker.on_corruption = OnCorruption::Salvage;
     let strict = StrictRecovery::Never;
@@ -227,8 +253,13 @@ fn load(
     let shared = Shared::new(clock, &broker, corruption, false);
     let health = DirHealth::watched(view.dir.with_file_name(""), shared);
     health.set_lost_log_starts(view.facts.has_lost_log_starts);
-    let config = topics.config(partition, config);
-    let (place, mut options) = loading(view.files.clone(), health, &view.dir, partition, &config);
+    let (place, mut options) = loading(
+        view.files.clone(),
+        health,
+        &view.dir,
+        partition,
+        &log_config,
+    );
     // Kafka keeps no checkpoints for the metadata log, and recovers all of it at each start.
     if *partition.topic != *CLUSTER_METADATA_TOPIC {
         let stored = |offset: Option<Offset>| offset.unwrap_or_default().max(Offset::ZERO);

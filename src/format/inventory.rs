@@ -35,6 +35,15 @@ pub(crate) struct Damage {
 }
 
 impl Inventory {
+    /// The total size of the files.
+    pub(crate) fn bytes(&self) -> u64 {
+        let len = |item: &Item| match item {
+            Item::Folder => 0,
+            Item::File { len, .. } => *len,
+        };
+        self.items.values().map(len).sum()
+    }
+
     pub(crate) fn write(&self) -> Vec<u8> {
         let mut text = format!("{TITLE}{VERSION}\n");
         for (path, item) in &self.items {

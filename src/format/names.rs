@@ -20,6 +20,8 @@ pub const REMOTE_INDEX_CACHE: &str = "remote-log-index-cache";
 
 /// The subdirectory of a partition in which klog saves the bytes that recovery removes.
 pub(crate) const QUARANTINE_DIR: &str = "klog-quarantine";
+/// Where a restore stages its files. No partition can have this name, so a broker does not start beside it.
+pub(crate) const RESTORING_DIR: &str = "klog.restoring";
 
 /// What a file of a segment holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

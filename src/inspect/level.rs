@@ -7,10 +7,13 @@ use crate::format::checkpoint::RECOVERY_POINT_FILE;
 use crate::format::meta_properties;
 use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
 use crate::io::{DirEntry, EntryKind, FileSystem};
+use crate::manager::check_restored;
 use crate::sorted::OrderBy;
 
-/// Fails with the right path if `dir` is a partition directory or the parent of log directories.
+/// Fails with the right path if `dir` is a partition directory or the parent of log directories. Also fails for an unfinished
+/// restore.
 pub fn check_level(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+    check_restored(fs, dir)?;
     // The command itself reports a directory that cannot be listed.
     let entries = fs.list(dir).unwrap_or_default();
     if entries.iter().any(|entry| is_partition(fs, dir, entry)) {

@@ -50,7 +50,7 @@ use crate::io::{
 };
 use crate::log::{Custody, Finding, FindingKind, Log};
 use crate::manager::{
-    CleanOptions, CleanedLog, FailedLog, Manager, ManagerOptions, Pass, Retained,
+    CleanOptions, CleanedLog, FailedLog, Manager, ManagerOptions, Pass, Retained, check_restored,
 };
 use crate::types::{TimestampMs, TopicPartition};
 
@@ -300,10 +300,10 @@ fn has_vanished(failed: &FailedLog) -> bool {
     failed.error.is_not_found()
 }
 
-/// LOG_DIR_NOT_FOUND for what is no directory.
+/// LOG_DIR_NOT_FOUND for what is no directory. Also fails for an unfinished restore.
 pub(crate) fn ensure_is_dir(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     let what = match fs.stat(dir) {
-        Ok(stat) if stat.kind == EntryKind::Dir => return Ok(()),
+        Ok(stat) if stat.kind == EntryKind::Dir => return check_restored(fs, dir),
         Ok(_) => "is not a directory",
         Err(e) if e.is_not_found() => "does not exist",
         Err(e) => return Err(e),
@@ -324,7 +324,13 @@ pub(crate) fn is_within(fs: &dyn FileSystem, path: &Path, dir: &Path) -> Result<
     }
 }
 
+/// Locks a log directory that is not an unfinished restore.
 pub(crate) fn lock(fs: &dyn FileSystem, dir: &Path) -> Result<Box<dyn FileLock>> {
+    check_restored(fs, dir)?;
+    lock_dir(fs, dir)
+}
+
+pub(crate) fn lock_dir(fs: &dyn FileSystem, dir: &Path) -> Result<Box<dyn FileLock>> {
     fs.lock(&dir.join(".lock"))?.ok_or_else(|| {
         Error::new(
             ErrorKind::DirLocked,

@@ -53,6 +53,29 @@ impl Audience {
         Ok(audience)
     }
 
+    /// The permissions that let this audience read a file or a directory.
+    pub(crate) fn permissions(self, kind: EntryKind) -> Permissions {
+        let (allowed, group) = match self {
+            Self::Everyone => (0o777, 0),
+            Self::Group(group) => (0o770, group),
+            Self::Nobody => (0o700, 0),
+        };
+        let usual = if kind == EntryKind::Dir { 0o755 } else { 0o644 };
+        Permissions {
+            mode: usual & allowed,
+            group,
+        }
+    }
+
+    /// The inverse of [`Self::permissions`].
+    pub(crate) fn allowed_by(permissions: Permissions) -> Self {
+        match permissions.mode {
+            mode if mode & 0o004 != 0 => Self::Everyone,
+            mode if mode & 0o040 != 0 => Self::Group(permissions.group),
+            _ => Self::Nobody,
+        }
+    }
+
     /// Takes all permissions for `path` from everybody else. Does nothing on a file system without permissions.
     pub(crate) fn restrict(self, fs: &dyn FileSystem, path: &Path) -> Result<()> {
         if self == Self::Everyone {

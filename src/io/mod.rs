@@ -74,7 +74,7 @@ pub use overlay::OverlayFs;
 pub(crate) use page_cache::{CachedPages, PAGE_BYTES, PageCache};
 pub(crate) use patched::{Patch, Patches};
 pub use pin::{PinMemory, PinnedBytes};
-pub(crate) use pool::{BorrowingWrites, PoolOptions, UnlinkWatch};
+pub(crate) use pool::{BorrowingWrites, PoolOptions, UnlinkWatch, make_room_for_files};
 pub use pool::{PooledFs, default_max_open};
 pub use read_only::ReadOnlyFs;
 pub use real::RealFs;

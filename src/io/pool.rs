@@ -45,6 +45,23 @@ pub fn default_max_open() -> usize {
     usize::try_from(share).unwrap_or(usize::MAX).max(LEAST_OPEN)
 }
 
+/// Raises the process's limit so that `count` files can stay open beside a pool. Fails with the limit that is needed.
+pub(crate) fn make_room_for_files(count: usize) -> Result<()> {
+    let needed = ((count + 2 * LEAST_OPEN) as u64 + LEFT_TO_OTHERS).div_ceil(3) * 4;
+    // More is better: the files may become more, and a larger pool closes fewer.
+    super::real::raise_descriptor_limit(needed);
+    super::real::raise_descriptor_limit(needed * 4);
+    let limit = super::real::descriptor_limit();
+    if limit >= needed {
+        return Ok(());
+    }
+    let text = format!(
+        "{count} files need a limit of {needed} open files, and the hard limit is {limit}; raise it with `ulimit -Hn {needed}` \
+         or with LimitNOFILE in the service unit"
+    );
+    Err(Error::new(ErrorKind::NoFiles, text))
+}
+
 /// A file system that keeps at most so many files open.
 #[derive(Debug)]
 pub struct PooledFs {

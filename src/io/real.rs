@@ -452,6 +452,19 @@ pub(super) fn descriptor_limit() -> u64 {
     }
 }
 
+/// Raises the soft limit on descriptors towards `wanted`, as far as the hard limit allows. It is never lowered.
+pub(super) fn raise_descriptor_limit(wanted: u64) {
+    // SAFETY: integers, for which zero is a value.
+    let mut limit: libc::rlimit = unsafe { std::mem::zeroed() };
+    // SAFETY: the kernel writes into a struct of its own type.
+    let is_known = unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } == 0;
+    if is_known && limit.rlim_cur < wanted {
+        limit.rlim_cur = wanted.min(limit.rlim_max);
+        // SAFETY: the kernel reads a struct of its own type. The caller checks the outcome by reading the limit.
+        unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) };
+    }
+}
+
 /// RLIMIT_FSIZE. A write beyond it raises SIGXFSZ.
 pub(crate) fn file_size_limit() -> u64 {
     // SAFETY: integers, for which zero is a value.

@@ -7,6 +7,7 @@
 #[macro_use]
 mod output;
 
+mod archive;
 mod attention;
 #[cfg(feature = "cluster")]
 mod cluster;
@@ -37,13 +38,6 @@ fn main() -> ExitCode {
     if !cfg!(feature = "cluster") && (name == "push" || name == "pull") {
         eprintln!(
             "klog: this build has no push and pull; build it with `--features cluster`, or use `make install`"
-        );
-        return ExitCode::from(2);
-    }
-    if name == "backup" || name == "restore" {
-        eprintln!(
-            "klog: there is no command {}. `klog copy DIR BACKUP` makes a backup, and `klog copy BACKUP NEW_DIR` restores it. With a Kafka cluster, `klog push --groups` makes the copy, and `klog pull --take-over` restores it",
-            name.display()
         );
         return ExitCode::from(2);
     }

@@ -108,6 +108,11 @@ pub(crate) fn allow_keys(log: &klog::Log) {
     allow(bulk.stored_bytes.saturating_mul(8));
 }
 
+/// Makes room for one more entry of an archive, which is listed until its inventory has been compared.
+pub(crate) fn allow_archive_entry() {
+    allow(4 << 10);
+}
+
 /// Makes room for batches of this size.
 pub(crate) fn allow_batches(bytes: usize) {
     allow((bytes.saturating_sub(BATCH_BYTES) as u64).saturating_mul(8));

@@ -28,20 +28,38 @@ pub(crate) enum Base<'a> {
     Plain(&'a dyn FileSystem),
     /// It limits its descriptors itself.
     Pooled(Arc<dyn FileSystem>),
+    /// Each segment takes a descriptor for as long as it is used. The other files are pooled.
+    OpenSegments {
+        segments: Arc<dyn FileSystem>,
+        others: Arc<dyn FileSystem>,
+    },
 }
 
 impl Base<'_> {
     pub(super) fn fs(&self) -> &dyn FileSystem {
         match self {
             Self::Plain(fs) => *fs,
-            Self::Pooled(fs) => &**fs,
+            Self::Pooled(fs) | Self::OpenSegments { others: fs, .. } => &**fs,
+        }
+    }
+
+    /// The file system through which a file is opened.
+    fn fs_of(&self, path: &Path) -> &dyn FileSystem {
+        let file = path.file_name().and_then(segment_file);
+        match self {
+            Self::OpenSegments { segments, .. }
+                if file.is_some_and(|file| file.kind == SegmentFileKind::Log) =>
+            {
+                &**segments
+            }
+            _ => self.fs(),
         }
     }
 
     fn open_max(&self) -> usize {
         match self {
             Self::Plain(_) => (default_max_open() / 4).min(1024),
-            Self::Pooled(_) => usize::MAX,
+            Self::Pooled(_) | Self::OpenSegments { .. } => usize::MAX,
         }
     }
 }
@@ -140,7 +158,7 @@ impl<'a> Files<'a> {
                 }
                 if let Some(left) = open_left.checked_sub(1) {
                     open_left = left;
-                    match open_same(fs, &origin, &found) {
+                    match open_same(base.fs_of(&origin), &origin, &found) {
                         Ok(opened) => file = Some(opened),
                         Err(e) if e.is_changed_meanwhile() => return Err(e),
                         Err(e) if e.kind() == ErrorKind::NoFiles => {
@@ -333,7 +351,7 @@ impl FileSystem for Files<'_> {
         if mode != OpenMode::Read {
             return refused(path);
         }
-        let (fs, entry) = (self.base(), self.entry(path)?);
+        let (fs, entry) = (self.base.fs_of(path), self.entry(path)?);
         let Some((entry, stat)) = entry.as_ref().and_then(|entry| Some((entry, entry.stat?)))
         else {
             return fs.open(entry.as_ref().map_or(path, |entry| &entry.origin), mode);

@@ -9,14 +9,15 @@ use crate::io::{FileIdentity, FileSystem, SMALL_FILE_BYTES_MAX, read_parsed};
 use crate::log::read_writer_history;
 use crate::types::Offset;
 
-pub(super) struct Lineage {
+#[derive(Clone)]
+pub(crate) struct Lineage {
     dir: FileIdentity,
     pub(super) writers: WriterHistory,
     epochs: Vec<EpochEntry>,
 }
 
 impl Lineage {
-    pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Self> {
+    pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Self> {
         let path = dir.join(epoch_checkpoint::FILE);
         let epochs = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, epoch_checkpoint::parse)?;
         Ok(Self {
@@ -27,9 +28,13 @@ impl Lineage {
         })
     }
 
+    pub(crate) fn is_same_dir(&self, later: &Self) -> bool {
+        self.dir == later.dir
+    }
+
     /// The lowest offset at which a writer or a leader epoch has started between this and `later`.
-    pub(super) fn first_change(&self, later: &Self) -> Option<Offset> {
-        if self.dir != later.dir {
+    pub(crate) fn first_change(&self, later: &Self) -> Option<Offset> {
+        if !self.is_same_dir(later) {
             return Some(Offset::NONE);
         }
         let latest = self.epochs.last().map(|entry| entry.epoch);

@@ -32,7 +32,7 @@ use crate::types::{Offset, TopicPartition};
 
 pub(crate) use bound::{Bound, Listing};
 pub(crate) use files::{Base, Files};
-use lineage::Lineage;
+pub(crate) use lineage::Lineage;
 
 /// How often a directory is listed until two listings agree.
 const LISTINGS_MAX: usize = 200;
@@ -74,7 +74,7 @@ pub(crate) struct View<'a> {
     /// A file system in which `dir` does not change.
     pub(crate) files: Arc<Files<'a>>,
     pub(crate) facts: Facts,
-    lineage: Lineage,
+    pub(crate) lineage: Lineage,
 }
 
 impl<'a> LiveDir<'a> {

@@ -48,7 +48,7 @@ pub(crate) use move_intent::has_moved;
 pub(crate) use offline::History;
 use offline::Unserved;
 pub use open::MissingDir;
-pub(crate) use open::{count_files, read_incomplete};
+pub(crate) use open::{check_restored, count_files, read_incomplete};
 pub(super) use open::{ensure_any_online, open_dirs};
 
 /// Name of the file that holds a directory's lock.

@@ -9,7 +9,7 @@ use crate::config::DirRules;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::format::incomplete::{self, Incomplete};
-use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
+use crate::format::names::{DirKind, RESTORING_DIR, SegmentFile, SegmentFileKind, classify_dir};
 use crate::format::{journal, marker, meta_properties, store_file};
 use crate::io::{
     DirEntry, EntryKind, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, Space, SpaceOptions,
@@ -70,6 +70,8 @@ pub(in crate::manager) fn open_dirs(
                 }
                 seen.push(canonical);
             }
+            // The other directories of an unfinished restore must not change either.
+            Err(e) if e.kind() == ErrorKind::CorruptState => return Err(e),
             Err(e) => dir.fail(e, report),
         }
         dirs.push(dir);
@@ -286,8 +288,30 @@ fn validate(fs: &dyn FileSystem, path: &Path, missing: MissingDir) -> Result<Pat
         Ok(_) => sync_name(fs, path)?,
     }
     // Detects an unreadable directory before anything is written to it.
-    fs.list(path)?;
+    if fs
+        .list(path)?
+        .iter()
+        .any(|entry| entry.name == RESTORING_DIR)
+    {
+        return Err(unfinished_restore(path));
+    }
     fs.canonicalize(path)
+}
+
+/// Fails if a restore into `dir` is running or was interrupted. The caller reports a directory that cannot be read.
+pub(crate) fn check_restored(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+    match fs.stat(&dir.join(RESTORING_DIR)) {
+        Ok(_) => Err(unfinished_restore(dir)),
+        Err(_) => Ok(()),
+    }
+}
+
+fn unfinished_restore(dir: &Path) -> Error {
+    let text = format!(
+        "the restore into {} has not finished; repeat `klog restore` to complete it, or empty the directory",
+        dir.display()
+    );
+    Error::new(ErrorKind::CorruptState, text).in_file(dir)
 }
 
 /// Locks a log directory. On a full disk the lock file borrows from the reserve. If there is still no inode for it, removes an

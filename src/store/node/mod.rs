@@ -121,6 +121,7 @@ impl Node {
             );
             return Err(Error::new(ErrorKind::LogDirNotFound, text).in_file(&host.dir));
         }
+        crate::manager::check_restored(&*host.fs, &host.dir)?;
         let inbox = Inbox::new(&options, &host.bell)?;
         let receiver = Arc::clone(&inbox);
         let session = transport.new_session()?;

@@ -2,6 +2,7 @@
 
 mod adopt;
 mod append;
+mod backup;
 mod cat;
 mod clean;
 mod completions;
@@ -27,6 +28,7 @@ mod push;
 mod recover;
 mod repair;
 mod report;
+mod restore;
 mod retain;
 mod stat;
 mod status;
@@ -82,6 +84,8 @@ verbs! {
     Append(append::args::AppendArgs),
     Verify(verify::VerifyArgs),
     Repair(repair::RepairArgs),
+    Backup(backup::BackupArgs),
+    Restore(restore::RestoreArgs),
     Copy(copy::CopyArgs),
     #[cfg(feature = "cluster")]
     Push(push::args::PushArgs),
@@ -124,7 +128,10 @@ pub(crate) const TASKS: [(&str, &[&str]); 8] = [
         &["delete-records", "truncate", "erase"],
     ),
     ("Check and repair", &["verify", "repair", "recover"]),
-    ("Back up and move", &["copy", "adopt", "push", "pull"]),
+    (
+        "Back up and move",
+        &["backup", "restore", "copy", "adopt", "push", "pull"],
+    ),
     ("Get help", &["man", "completions", "help"]),
 ];
 

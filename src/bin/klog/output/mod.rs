@@ -8,6 +8,7 @@ mod columns;
 mod failure;
 pub(crate) mod findings;
 pub(crate) mod progress;
+pub(crate) mod target;
 pub(crate) mod units;
 pub(crate) mod verdict;
 pub(crate) mod warnings;

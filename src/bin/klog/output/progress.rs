@@ -3,7 +3,7 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
-use indicatif::ProgressBar;
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
 /// Shorter work shows nothing.
 const PATIENCE: Duration = Duration::from_millis(800);
@@ -26,4 +26,17 @@ pub(crate) fn show<T>(what: &'static str, work: impl FnOnce() -> T) -> T {
         drop(done);
         answer
     })
+}
+
+/// A count of bytes on standard error, if that is a terminal. It is cleared when it is dropped.
+pub(crate) fn bytes(what: &'static str, total: Option<u64>) -> ProgressBar {
+    let template = match total {
+        Some(_) => "{msg} {wide_bar} {bytes} of {total_bytes}, {eta} left",
+        None => "{msg} {bytes}, {bytes_per_sec}",
+    };
+    let bar = total.map_or_else(ProgressBar::no_length, ProgressBar::new);
+    if let Ok(style) = ProgressStyle::with_template(template) {
+        bar.set_style(style);
+    }
+    bar.with_message(what).with_finish(ProgressFinish::AndClear)
 }

@@ -23,12 +23,12 @@ use klog::types::TimestampMs;
 use crate::memory;
 use crate::options::args::DirArgs;
 use crate::options::{config_args, values};
+use crate::output::target::Target;
 use crate::output::{Exit, progress, tell};
 use crate::select::{self, Name};
 use crate::verb::{Loads, Verb};
 use clients::Clients;
 use gather::Gathered;
-use output::Target;
 use page::Content;
 use store::StoreFacts;
 

@@ -1,0 +1,359 @@
+//! What an archive takes from one log: its open segments, and in memory the small files that fit them.
+
+use std::ffi::OsStr;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::backup::failure;
+use crate::backup::sources::Sources;
+use crate::backup::state::{Entries, commits, epochs, snapshots};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::crc::crc32c;
+use crate::format::group_file::{self, Slot};
+use crate::format::manifest::{self, Manifest};
+use crate::format::names::{
+    CLUSTER_METADATA_TOPIC, FileState, SegmentFile, SegmentFileKind, is_disguised,
+};
+use crate::format::writer_history::{self, WriterHistory};
+use crate::format::{epoch_checkpoint, log_properties, partition_metadata};
+use crate::inspect::verify::kraft::{QUORUM_STATE, check_snapshot, snapshot_end};
+use crate::inspect::view::{Lineage, View};
+use crate::io::{Audience, EntryKind, File, FileSystem, OpenMode, OverlayFs, read_file};
+use crate::log::manifest_file::{Evidence, describe_losses, lost_segments};
+use crate::log::{Finding, FindingKind, Log, PropertiesFile, read_writer_history, with_limits};
+use crate::types::{Offset, TimestampMs, TopicPartition, to_usize};
+
+/// How much of a file's end is compared to detect a truncation.
+const TAIL_BYTES: u64 = 4096;
+
+/// A log as it will be archived.
+pub(super) struct CapturedLog {
+    /// The index of its log directory.
+    pub(super) from: usize,
+    pub(super) partition: TopicPartition,
+    pub(super) dir: PathBuf,
+    pub(super) audience: Audience,
+    /// The time of its latest change.
+    pub(super) modified: TimestampMs,
+    pub(super) files: Vec<(String, Content)>,
+    /// `None` for the metadata log, for which Kafka keeps no checkpoints.
+    pub(super) checkpoints: Option<CheckpointEntries>,
+    pub(super) lineage: Lineage,
+    /// A truncation below this offset may overwrite bytes of `files`.
+    pub(super) end: Offset,
+}
+
+pub(super) struct CheckpointEntries {
+    pub(super) recovery_point: Option<Offset>,
+    pub(super) others: Entries,
+}
+
+pub(super) enum Content {
+    Memory(Vec<u8>),
+    Open(OpenFile),
+}
+
+/// A file of the source, which is read only when it is sent.
+pub(super) struct OpenFile {
+    pub(super) file: Arc<dyn File>,
+    pub(super) len: u64,
+    pub(super) modified: TimestampMs,
+    /// The offsets that its batches may have, if they are still to be verified.
+    pub(super) offsets: Option<Range<Offset>>,
+    /// The checksum of its last bytes when it was opened, if they could be read.
+    tail: Option<u32>,
+}
+
+impl Content {
+    pub(super) fn len(&self) -> u64 {
+        match self {
+            Self::Memory(content) => content.len() as u64,
+            Self::Open(open) => open.len,
+        }
+    }
+}
+
+impl OpenFile {
+    fn new(file: Arc<dyn File>, len: u64, modified: TimestampMs) -> Result<Self> {
+        Ok(Self {
+            tail: tail_checksum(&*file, len)?,
+            file,
+            len,
+            modified,
+            offsets: None,
+        })
+    }
+
+    /// Whether it still ends as it did. This detects a truncation even if the log has since been deleted or moved.
+    pub(super) fn has_same_tail(&self) -> Result<bool> {
+        let now = tail_checksum(&*self.file, self.len)?;
+        Ok(self.tail.zip(now).is_none_or(|(then, now)| then == now))
+    }
+}
+
+fn tail_checksum(file: &dyn File, len: u64) -> Result<Option<u32>> {
+    let start = len.saturating_sub(TAIL_BYTES);
+    let mut tail = vec![0; to_usize(len - start)];
+    match file.read_at(&mut tail, start) {
+        Ok(read) => Ok(Some(crc32c(&tail[..read]))),
+        Err(e) if is_bad_sector(&e) => Ok(None),
+        Err(e) => Err(e),
+    }
+}
+
+pub(super) fn is_bad_sector(error: &Error) -> bool {
+    error.os_errno() == Some(libc::EIO)
+}
+
+/// Whether an error is about the stored data. Any other error fails the backup, because a repetition may get everything.
+pub(super) fn is_damage(error: &Error) -> bool {
+    error.is_corrupt_data() || error.kind() == ErrorKind::CorruptState || is_bad_sector(error)
+}
+
+/// Captures a log of the directory `from`, and returns it with its findings. Returns `None` if the log is no longer there.
+pub(super) fn capture_log(
+    sources: &mut Sources<'_>,
+    from: usize,
+    partition: &TopicPartition,
+) -> Result<Option<(CapturedLog, Vec<Finding>)>> {
+    let unpooled = Arc::clone(&sources.unpooled);
+    let root = &sources.selection.dirs[from];
+    sources.read(from, partition, |view, loaded| {
+        let mut captured = CapturedLog::empty(view, from, partition)?;
+        let mut findings = Vec::new();
+        let read = loaded.and_then(|(log, notes)| {
+            let damage = captured.add_loaded(view, &log, &unpooled)?;
+            Ok((notes.notes, damage))
+        });
+        match read {
+            Ok((notes, damage)) => {
+                // Every load of the metadata log is a recovery, which is not worth a note.
+                if captured.checkpoints.is_some() {
+                    findings.extend(notes.into_iter().map(|(kind, text)| Finding {
+                        kind,
+                        dir: root.clone(),
+                        partition: Some(partition.clone()),
+                        status: None,
+                        text,
+                    }));
+                }
+                findings.extend(damage.iter().map(|e| failure(root, Some(partition), e)));
+            }
+            Err(e) if is_damage(&e) => {
+                captured = CapturedLog::empty(view, from, partition)?;
+                captured.add_unloaded(view)?;
+                findings.push(failure(root, Some(partition), &e));
+            }
+            Err(e) => return Err(e),
+        }
+        // A running owner's active segments are always scanned.
+        findings.retain(|found| found.kind != FindingKind::Recovered || !view.facts.is_live);
+        Ok((captured, findings))
+    })
+}
+
+impl CapturedLog {
+    pub(super) fn bytes(&self) -> u64 {
+        self.files.iter().map(|(_, content)| content.len()).sum()
+    }
+
+    fn empty(view: &View<'_>, from: usize, partition: &TopicPartition) -> Result<Self> {
+        let (mut paths, mut modified) = (Vec::new(), TimestampMs(0));
+        for entry in view.files.list(&view.dir)? {
+            let file = SegmentFile::parse(&entry.name);
+            if entry.kind == EntryKind::File
+                && file.is_some_and(|f| f == SegmentFile::live(f.offset, SegmentFileKind::Log))
+            {
+                let path = view.dir.join(entry.name);
+                modified = modified.max(view.files.stat(&path)?.modified);
+                paths.push(path);
+            }
+        }
+        paths.extend([view.dir.with_file_name(""), view.dir.clone()]);
+        Ok(Self {
+            from,
+            partition: partition.clone(),
+            dir: view.dir.clone(),
+            audience: Audience::of(&*view.files, paths)?,
+            modified,
+            files: Vec::new(),
+            checkpoints: None,
+            lineage: view.lineage.clone(),
+            end: Offset::MAX,
+        })
+    }
+
+    fn is_metadata_log(&self) -> bool {
+        *self.partition.topic == *CLUSTER_METADATA_TOPIC
+    }
+
+    fn add(&mut self, name: &str, content: Vec<u8>) {
+        self.files.push((name.to_owned(), Content::Memory(content)));
+    }
+
+    /// Adds the files of a log that has loaded. Returns the damage that is known before its batches are read.
+    fn add_loaded(
+        &mut self,
+        view: &View<'_>,
+        log: &Log,
+        unpooled: &Arc<dyn FileSystem>,
+    ) -> Result<Vec<Error>> {
+        let offsets = log.start_offset()..log.end_offset();
+        self.end = offsets.end;
+        self.add_segments(view, log)?;
+        self.add_identity(view, log)?;
+        let epochs = epoch_checkpoint::write(&epochs(view, log, offsets.start)?);
+        self.add(epoch_checkpoint::FILE, epochs);
+        self.add_producer_snapshots(view, log, unpooled)?;
+        for (group, slot) in commits(view, log)? {
+            if let Some(name) = group_file::name(&group) {
+                // A file of zeros holds no commit.
+                let empty = || vec![0; group_file::FILE_BYTES];
+                self.add(&name, slot.as_ref().map_or_else(empty, Slot::write_file));
+            }
+        }
+        if self.is_metadata_log() {
+            return self.add_metadata_files(view, &**unpooled);
+        }
+        self.checkpoints = Some(CheckpointEntries {
+            recovery_point: Some(offsets.end),
+            others: Entries::of(view, log, offsets),
+        });
+        // After the view was taken, so that it includes whatever that lacks.
+        let lost = lost_segments(view.files.base(), &view.dir, Evidence::LeftoverIndexes)?;
+        let loss = describe_losses(&lost).map(|text| Error::new(ErrorKind::CorruptState, text));
+        if !lost.is_empty() {
+            let manifest = Manifest {
+                lost,
+                ..Manifest::default()
+            };
+            self.add(manifest::FILE, manifest.write());
+        }
+        Ok(Vec::from_iter(loss))
+    }
+
+    fn add_segments(&mut self, view: &View<'_>, log: &Log) -> Result<()> {
+        for (segment, limit) in with_limits(log.segments().as_slice(), log.end_offset()) {
+            let base = segment.base_offset();
+            let name = SegmentFile::live(base, SegmentFileKind::Log).name();
+            // After a crash, the segment may still have the name of an unfinished swap.
+            let stat = view.files.stat(&view.dir.join(&name));
+            let modified = stat.map_or(self.modified, |stat| stat.modified);
+            let mut open = OpenFile::new(segment.file().clone(), segment.size_bytes(), modified)?;
+            open.offsets = Some(base..limit);
+            self.files.push((name, Content::Open(open)));
+        }
+        Ok(())
+    }
+
+    /// Adds the ids, the configuration and the writer history.
+    fn add_identity(&mut self, view: &View<'_>, log: &Log) -> Result<()> {
+        if let Some(id) = log.topic_id() {
+            self.add(partition_metadata::FILE, partition_metadata::write(id));
+        }
+        if let Some(file) = PropertiesFile::read(&*view.files, &view.dir)? {
+            // It is being written, or a power cut came before the first flush. Under its provisional name a load knows that.
+            let is_unfinished = file.is_new && log_properties::parse(&file.content).is_err();
+            if is_unfinished {
+                self.add(log_properties::NEW_FILE, file.content);
+            } else {
+                self.add(log_properties::FILE, file.content);
+            }
+        }
+        let writers = read_writer_history(&*view.files, &view.dir)?;
+        if writers != WriterHistory::default() {
+            self.add(writer_history::FILE, writers.write());
+        }
+        Ok(())
+    }
+
+    fn add_producer_snapshots(
+        &mut self,
+        view: &View<'_>,
+        log: &Log,
+        base: &Arc<dyn FileSystem>,
+    ) -> Result<()> {
+        for (offset, own) in snapshots(view, log)? {
+            let name = SegmentFile::live(offset, SegmentFileKind::Snapshot).name();
+            let file = match own {
+                Some(file) => file,
+                None => snapshot_in_memory(log, base, &view.dir.join(&name))?,
+            };
+            let mut content = vec![0; to_usize(file.len()?)];
+            file.read_at(&mut content, 0)?;
+            self.add(&name, content);
+        }
+        Ok(())
+    }
+
+    /// Adds the metadata log's own snapshots and its quorum state. Returns the errors of corrupt snapshots.
+    fn add_metadata_files(
+        &mut self,
+        view: &View<'_>,
+        unpooled: &dyn FileSystem,
+    ) -> Result<Vec<Error>> {
+        let mut damage = Vec::new();
+        for entry in view.files.list(&view.dir)? {
+            if snapshot_end(&entry.name).is_some() {
+                match check_snapshot(&*view.files, &view.dir.join(&entry.name)) {
+                    Err(e) if is_damage(&e) => damage.push(e),
+                    checked => checked?,
+                }
+                self.add_whole_file(unpooled, &entry.name)?;
+            }
+        }
+        if let Some(content) = read_file(&*view.files, &view.dir.join(QUORUM_STATE))? {
+            self.add(QUORUM_STATE, content);
+        }
+        Ok(damage)
+    }
+
+    /// Adds the files of a log that is too damaged to load, as they are, so that a restore can be repaired as the source could.
+    fn add_unloaded(&mut self, view: &View<'_>) -> Result<()> {
+        for entry in view.files.list(&view.dir)? {
+            if entry.kind == EntryKind::File && is_needed_for_repair(&entry.name) {
+                self.add_whole_file(&*view.files, &entry.name)?;
+            }
+        }
+        if !self.is_metadata_log() {
+            self.checkpoints = Some(CheckpointEntries {
+                recovery_point: view.facts.recovery_point,
+                others: Entries {
+                    log_start: view.facts.log_start,
+                    first_dirty: view.facts.first_dirty,
+                    high_watermark: view.facts.high_watermark.unwrap_or_default(),
+                },
+            });
+        }
+        Ok(())
+    }
+
+    fn add_whole_file(&mut self, fs: &dyn FileSystem, name: &OsStr) -> Result<()> {
+        let path = self.dir.join(name);
+        let (file, stat) = (fs.open(&path, OpenMode::Read)?, fs.stat(&path)?);
+        let open = OpenFile::new(file, stat.len, stat.modified)?;
+        let name = name.to_string_lossy().into_owned();
+        self.files.push((name, Content::Open(open)));
+        Ok(())
+    }
+}
+
+/// Writes the log's producer state to a file that exists only in memory.
+fn snapshot_in_memory(log: &Log, base: &Arc<dyn FileSystem>, path: &Path) -> Result<Arc<dyn File>> {
+    let overlay = OverlayFs::new(Arc::clone(base));
+    log.write_producer_snapshot(&overlay, path)?;
+    overlay.open(path, OpenMode::Read)
+}
+
+/// Whether a file is neither an index nor about to be deleted, and has a name that an inventory can list.
+fn is_needed_for_repair(name: &OsStr) -> bool {
+    match SegmentFile::parse(name) {
+        _ if is_disguised(name) => true,
+        Some(file) => {
+            matches!(file.kind, SegmentFileKind::Log | SegmentFileKind::Snapshot)
+                && file.state != FileState::Deleted
+        }
+        None => name.to_str().is_some_and(super::receive::is_plain_name),
+    }
+}

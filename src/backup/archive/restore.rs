@@ -1,0 +1,401 @@
+//! Makes log directories of an archive.
+//!
+//! Each directory may be a mount point, so everything is staged inside it, in the folder [`RESTORING_DIR`]. While that folder
+//! exists, neither klog nor a broker opens the directory. The steps are:
+//!
+//! 1. The entries are written to `klog.restoring/N`, where N is the number of the archived directory.
+//! 2. They are compared with the inventory, and the indexes are built.
+//! 3. The inventory is stored in each `klog.restoring`. A directory that has it is *ready*.
+//! 4. Once all are ready, the staged files are moved into place, and `klog.restoring` is removed.
+//!
+//! A repeated restore continues with step 4 if every directory that still has the folder is ready. Otherwise nothing has been
+//! moved, and it starts again.
+
+use std::ffi::OsString;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::receive::{Place, Receiver};
+use super::{EntryHeader, Summary};
+use crate::backup::indexes::build_indexes;
+use crate::backup::sources::config_of;
+use crate::backup::target::STAGED;
+use crate::config::Resolved;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::checkpoint::{LOG_START_FILE, Offsets, RECOVERY_POINT_FILE};
+use crate::format::inventory::{self, Inventory};
+use crate::format::marker;
+use crate::format::names::{RESTORING_DIR, SegmentFile, SegmentFileKind, marked_dir_name};
+use crate::format::uuid::Uuid;
+use crate::inspect::{is_within, lock_dir, pooled, read_offsets};
+use crate::io::{
+    Audience, EntryKind, FileLock, FileSystem, OpenMode, absolute, create_dir_all, exists,
+    read_parsed, remove_file_if_exists, replace_file,
+};
+use crate::log::Shutdown;
+use crate::manager::{BrokerView, StoredTopics, remove_tree};
+use crate::types::{Offset, TopicPartition};
+
+/// A restore that receives the entries of an archive one by one. If it is dropped before [`Self::finish`] has verified them, it
+/// frees their space, and leaves the directories marked as unfinished.
+pub struct Restore {
+    fs: Arc<dyn FileSystem>,
+    dirs: Vec<PathBuf>,
+    receiver: Receiver,
+    phase: Phase,
+    locks: Vec<Box<dyn FileLock>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// Nothing was created, because the number of archived directories is not known yet.
+    Waiting,
+    Staging,
+    /// All directories are ready, through this restore or an earlier one.
+    Ready,
+}
+
+/// What a directory has, apart from files that any empty one may have.
+struct Found {
+    has_staging: bool,
+    is_ready: bool,
+    others: Vec<OsString>,
+}
+
+impl Restore {
+    /// Checks that `dirs` can take a restore. Changes nothing.
+    pub fn new(fs: &Arc<dyn FileSystem>, dirs: &[PathBuf]) -> Result<Self> {
+        let restore = Self {
+            fs: Arc::clone(fs),
+            dirs: dirs
+                .iter()
+                .map(|dir| absolute(dir))
+                .collect::<Result<_>>()?,
+            receiver: Receiver::default(),
+            phase: Phase::Waiting,
+            locks: Vec::new(),
+        };
+        restore.is_continued()?;
+        Ok(restore)
+    }
+
+    /// Checks the next entry, and stages it.
+    pub fn add(&mut self, header: &EntryHeader, content: &mut dyn Read) -> Result<()> {
+        let place = self.receiver.place_of(header)?;
+        if self.phase == Phase::Waiting && !matches!(place, Place::Root) {
+            self.begin()?;
+        }
+        let (Phase::Staging, Place::Below { dir, path }) = (self.phase, &place) else {
+            return self.receiver.read(header, &place, content, None);
+        };
+        let (fs, path) = (&*self.fs, self.staged(*dir).join(path));
+        if exists(fs, &path)? {
+            let text = format!(
+                "cannot restore {}: the file system does not tell its name from another in the archive; restore to one that is \
+                 case-sensitive",
+                header.path
+            );
+            return Err(Error::new(ErrorKind::Unsupported, text).in_file(&path));
+        }
+        let audience = Audience::allowed_by(header.permissions);
+        if header.kind == EntryKind::Dir {
+            fs.create_dir(&path)?;
+            audience.restrict(fs, &path)?;
+            return self.receiver.read(header, &place, content, None);
+        }
+        let file = fs.open(&path, OpenMode::Truncate)?;
+        audience.restrict(fs, &path)?;
+        self.receiver.read(header, &place, content, Some(&*file))?;
+        // Retention uses this time for a segment without timestamps.
+        fs.set_modified(&path, header.modified)?;
+        file.sync()
+    }
+
+    /// The folders that hold the staged logs.
+    #[must_use]
+    pub fn staged_dirs(&self) -> Vec<PathBuf> {
+        (0..self.dirs.len()).map(|dir| self.staged(dir)).collect()
+    }
+
+    /// Verifies the archive, builds the indexes and moves everything into place. The damaged logs of an archive are restored as
+    /// they were, and reported in the findings.
+    pub fn finish(mut self, config: &Resolved) -> Result<Summary> {
+        let summary = self.receiver.finish(&self.dirs)?;
+        if self.phase == Phase::Staging {
+            let inventory = self.receiver.verified()?;
+            self.complete_staged(inventory, config)?;
+            for dir in &self.dirs {
+                replace_file(&*self.fs, &ready_file(dir), &inventory.write())?;
+            }
+            self.phase = Phase::Ready;
+        }
+        for dir in 0..self.dirs.len() {
+            self.check_can_move(dir)?;
+        }
+        for dir in 0..self.dirs.len() {
+            self.move_into_place(dir)?;
+        }
+        for dir in &self.dirs {
+            remove_staging(&*self.fs, dir)?;
+        }
+        Ok(summary)
+    }
+
+    fn staged(&self, dir: usize) -> PathBuf {
+        self.dirs[dir].join(RESTORING_DIR).join(dir.to_string())
+    }
+
+    /// Whether an earlier restore has got as far as moving files. Fails if it has not, and a directory is not empty.
+    fn is_continued(&self) -> Result<bool> {
+        let mut all = Vec::new();
+        for dir in &self.dirs {
+            all.push(find(&*self.fs, dir)?);
+        }
+        let unfinished: Vec<_> = all.iter().filter(|found| found.has_staging).collect();
+        if !unfinished.is_empty() && unfinished.iter().all(|found| found.is_ready) {
+            return Ok(true);
+        }
+        for (dir, found) in self.dirs.iter().zip(&all) {
+            if let Some(name) = found.others.iter().min() {
+                return Err(not_empty(dir, name));
+            }
+        }
+        Ok(false)
+    }
+
+    /// Creates, locks and marks the directories.
+    fn begin(&mut self) -> Result<()> {
+        self.receiver.check_count(&self.dirs)?;
+        let fs = &*Arc::clone(&self.fs);
+        for dir in &self.dirs {
+            create_dir_all(fs, dir)?;
+        }
+        self.check_separate()?;
+        for dir in &self.dirs {
+            self.locks.push(lock_dir(fs, dir)?);
+        }
+        if self.is_continued()? {
+            self.phase = Phase::Ready;
+            return Ok(());
+        }
+        self.clear()?;
+        self.phase = Phase::Staging;
+        for (index, dir) in self.dirs.iter().enumerate() {
+            create_dir_all(fs, &self.staged(index))?;
+            remove_tree(fs, &scratch_dir(dir))?;
+        }
+        Ok(())
+    }
+
+    fn check_separate(&self) -> Result<()> {
+        for (index, dir) in self.dirs.iter().enumerate() {
+            for other in &self.dirs[..index] {
+                if is_within(&*self.fs, dir, other)? || is_within(&*self.fs, other, dir)? {
+                    return Err(Error::invalid_argument(format!(
+                        "{} and {} are the same directory, or are nested; use separate directories",
+                        other.display(),
+                        dir.display()
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes what is staged, and keeps the marks. No directory may count as ready once any of it is gone.
+    fn clear(&self) -> Result<()> {
+        let fs = &*self.fs;
+        let mut folders = Vec::new();
+        for dir in &self.dirs {
+            let folder = dir.join(RESTORING_DIR);
+            if exists(fs, &folder)? {
+                remove_file_if_exists(fs, &ready_file(dir))?;
+                fs.sync_dir(&folder)?;
+                folders.push(folder);
+            }
+        }
+        for folder in folders {
+            for entry in fs.list(&folder)? {
+                remove_tree(fs, &folder.join(entry.name))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes each staged directory a durable log directory. A damaged log gets no indexes, because recovery would change it.
+    fn complete_staged(&self, inventory: &Inventory, config: &Resolved) -> Result<()> {
+        let (fs, roots) = (pooled(&self.fs), self.staged_dirs());
+        let mut topics = StoredTopics::new(BrokerView::read(&*fs, &roots, &config.broker));
+        for (index, root) in roots.iter().enumerate() {
+            let starts = read_offsets(&*fs, &root.join(LOG_START_FILE))?;
+            let ends = read_offsets(&*fs, &root.join(RECOVERY_POINT_FILE))?;
+            let mut is_clean = true;
+            for partition in self.receiver.logs_of(index) {
+                let (folder, dir) = (
+                    format!("{index}/{partition}"),
+                    root.join(partition.to_string()),
+                );
+                if inventory.damage.iter().any(|found| found.folder == folder) {
+                    is_clean = false;
+                } else {
+                    let config = config_of(&mut topics, &*fs, &dir, &partition, config)?;
+                    let offset = |file: &Offsets| file.get(&partition).copied().unwrap_or_default();
+                    let offsets = offset(&starts)..offset(&ends);
+                    let snapshots = set_snapshots_aside(&*fs, &dir)?;
+                    let from = (Offset::ZERO, Shutdown::Unclean);
+                    build_indexes(&fs, &dir, &partition, &config, offsets, from)
+                        .map_err(|e| e.context(&partition))?;
+                    for (aside, path) in snapshots {
+                        fs.rename(&aside, &path)?;
+                    }
+                    restrict_files(&*fs, &dir)?;
+                }
+                fs.sync_dir(&dir)?;
+            }
+            if is_clean {
+                replace_file(&*fs, &root.join(marker::FILE), &marker::write(-1))?;
+            }
+            fs.sync_dir(root)?;
+        }
+        Ok(())
+    }
+
+    /// Fails unless a directory has exactly this archive's files, staged or in place.
+    fn check_can_move(&self, index: usize) -> Result<()> {
+        let (fs, dir, staged) = (&*self.fs, &self.dirs[index], self.staged(index));
+        let (found, names) = (find(fs, dir)?, self.receiver.names_in(index));
+        let is_same_restore = if found.has_staging {
+            let inventory = self.receiver.verified()?.write();
+            let is_same = |stored: &[u8]| Ok(stored == inventory);
+            let stored = read_parsed(fs, &ready_file(dir), inventory.len() as u64, is_same)?;
+            matches!(stored, Some(Ok(true))) && exists(fs, &staged)?
+        } else {
+            true
+        };
+        let mut is_whole = true;
+        for name in &names {
+            is_whole &= exists(fs, &dir.join(name))? || exists(fs, &staged.join(name))?;
+        }
+        if !is_same_restore || !is_whole {
+            let text = format!(
+                "{} is not part of an unfinished restore of this archive; repeat the earlier command with the same archive and \
+                 the same order of directories, or empty the directories",
+                dir.display()
+            );
+            return Err(Error::invalid_argument(text).in_file(dir));
+        }
+        // A directory whose restore has finished may have been used since.
+        for name in found.others.iter().filter(|_| found.has_staging) {
+            let is_archived = name == marker::FILE || names.iter().any(|own| name == own);
+            if !is_archived || is_another(fs, &staged.join(name), &dir.join(name))? {
+                return Err(not_empty(dir, name));
+            }
+        }
+        Ok(())
+    }
+
+    fn move_into_place(&self, index: usize) -> Result<()> {
+        let (fs, dir, staged) = (&*self.fs, &self.dirs[index], self.staged(index));
+        if !exists(fs, &staged)? {
+            return Ok(());
+        }
+        for entry in fs.list(&staged)? {
+            fs.rename(&staged.join(&entry.name), &dir.join(&entry.name))?;
+        }
+        fs.sync_dir(dir)?;
+        fs.sync_dir(&staged)
+    }
+}
+
+impl Drop for Restore {
+    fn drop(&mut self) {
+        if self.phase == Phase::Staging {
+            // The next restore removes whatever is left.
+            let _ = self.clear();
+        }
+    }
+}
+
+fn ready_file(dir: &Path) -> PathBuf {
+    dir.join(RESTORING_DIR).join(inventory::FILE)
+}
+
+/// Where the staging folder is while it is removed. Any load deletes a directory of this name.
+fn scratch_dir(dir: &Path) -> PathBuf {
+    let name = TopicPartition::new(RESTORING_DIR, 0);
+    dir.join(marked_dir_name(&name, Uuid::ZERO, "delete"))
+}
+
+/// Ends the restore of a directory in one step.
+fn remove_staging(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+    if exists(fs, &dir.join(RESTORING_DIR))? {
+        fs.rename(&dir.join(RESTORING_DIR), &scratch_dir(dir))?;
+    }
+    fs.sync_dir(dir)?;
+    remove_tree(fs, &scratch_dir(dir))
+}
+
+fn find(fs: &dyn FileSystem, dir: &Path) -> Result<Found> {
+    let entries = match fs.list(dir) {
+        Err(e) if e.is_not_found() => Vec::new(),
+        entries => entries?,
+    };
+    let mut found = Found {
+        has_staging: false,
+        is_ready: false,
+        others: Vec::new(),
+    };
+    for entry in entries {
+        if entry.name == RESTORING_DIR {
+            found.has_staging = true;
+            found.is_ready = exists(fs, &ready_file(dir))?;
+        } else if entry.name != "lost+found"
+            && entry.name != ".lock"
+            && dir.join(&entry.name) != scratch_dir(dir)
+        {
+            found.others.push(entry.name);
+        }
+    }
+    Ok(found)
+}
+
+/// Whether `staged` exists, and is not the file at `placed`.
+fn is_another(fs: &dyn FileSystem, staged: &Path, placed: &Path) -> Result<bool> {
+    Ok(exists(fs, staged)? && fs.stat(staged)?.identity != fs.stat(placed)?.identity)
+}
+
+fn not_empty(dir: &Path, name: &OsString) -> Error {
+    let text = format!(
+        "{} is not empty: it has {}; restore to a new or empty directory, or move its content away first",
+        dir.display(),
+        name.display()
+    );
+    Error::invalid_argument(text).in_file(dir)
+}
+
+/// Renames the archived producer snapshots, and returns each new name with the old one. Recovery would replace them with its
+/// own, which lack the producers whose batches were deleted.
+fn set_snapshots_aside(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
+    let mut renamed = Vec::new();
+    for entry in fs.list(dir)? {
+        if let Some(file) = SegmentFile::parse(&entry.name)
+            && file == SegmentFile::live(file.offset, SegmentFileKind::Snapshot)
+        {
+            let path = dir.join(entry.name);
+            let aside = path.with_added_extension(STAGED);
+            fs.rename(&path, &aside)?;
+            renamed.push((aside, path));
+        }
+    }
+    Ok(renamed)
+}
+
+/// Makes the files that recovery has written as private as their folder.
+fn restrict_files(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+    let audience = Audience::of(fs, [dir])?;
+    for entry in fs.list(dir)? {
+        audience.restrict(fs, &dir.join(entry.name))?;
+    }
+    Ok(())
+}

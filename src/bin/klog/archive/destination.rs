@@ -1,0 +1,168 @@
+//! Where an archive is written. A file appears whole or not at all.
+#![allow(
+    clippy::disallowed_methods,
+    reason = "an archive is a stream, and may go to a pipe or a device"
+)]
+
+use std::fs::{File, OpenOptions, TryLockError};
+use std::io::IsTerminal;
+use std::os::fd::AsFd;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use klog::error::{Error, ErrorKind, Result};
+use klog::io::{FileSystem, RealFs, sync_name};
+
+use crate::output::Failure;
+use crate::output::target::Target;
+
+pub(crate) struct Destination {
+    file: File,
+    /// The name in errors.
+    name: PathBuf,
+    /// `None` for a stream, and once the file has its final name.
+    pending: Option<Pending>,
+}
+
+/// A file that is written under a temporary name.
+struct Pending {
+    /// `FILE.partial`. It is locked, so two backups never write one file, and the next backup reuses what a killed one has left.
+    partial: PathBuf,
+    path: PathBuf,
+    may_replace: bool,
+}
+
+impl Destination {
+    /// Checks what was typed and opens it, before the logs of `dirs` are read.
+    pub(crate) fn open(
+        fs: &dyn FileSystem,
+        dirs: &[PathBuf],
+        typed: &Path,
+        may_replace: bool,
+    ) -> std::result::Result<Self, Failure> {
+        let (name, opened) = match Target::of(fs, dirs, typed)? {
+            Target::File(path) => return Ok(Self::create(path, may_replace)?),
+            Target::Special(path) => (path.clone(), OpenOptions::new().write(true).open(path)),
+            // Not `Stdout`, which searches each write for a line end.
+            Target::Stdout => {
+                let descriptor = std::io::stdout().as_fd().try_clone_to_owned();
+                ("standard output".into(), descriptor.map(File::from))
+            }
+        };
+        let file = opened.map_err(|e| Error::from_io("open", &name, &e))?;
+        if file.is_terminal() {
+            let text = format!(
+                "{} is a terminal; name a file with -o, or use a pipe",
+                name.display()
+            );
+            return Err(Failure::Usage(Error::invalid_argument(text)));
+        }
+        let pending = None;
+        Ok(Self {
+            file,
+            name,
+            pending,
+        })
+    }
+
+    fn create(path: PathBuf, may_replace: bool) -> Result<Self> {
+        check_is_free(&path, may_replace)?;
+        let partial = path.with_added_extension("partial");
+        let failed = |e| Error::from_io("create", &partial, &e);
+        let mut options = OpenOptions::new();
+        options.write(true).create(true).truncate(false);
+        options.custom_flags(libc::O_NOFOLLOW);
+        let file = options.open(&partial).map_err(failed)?;
+        let is_locked = match file.try_lock() {
+            Ok(()) => true,
+            Err(TryLockError::WouldBlock) => false,
+            Err(TryLockError::Error(e)) => return Err(failed(e)),
+        };
+        // Another backup may have renamed the file just before it released the lock.
+        let inode = file.metadata().map_err(failed)?.ino();
+        if !is_locked || !std::fs::metadata(&partial).is_ok_and(|named| named.ino() == inode) {
+            let text = format!(
+                "another backup is writing {}; wait for it, or choose another name",
+                path.display()
+            );
+            return Err(Error::new(ErrorKind::Busy, text));
+        }
+        file.set_len(0).map_err(failed)?;
+        Ok(Self {
+            file,
+            name: partial.clone(),
+            pending: Some(Pending {
+                partial,
+                path,
+                may_replace,
+            }),
+        })
+    }
+
+    pub(crate) fn file(&self) -> &File {
+        &self.file
+    }
+
+    pub(crate) fn name(&self) -> &Path {
+        &self.name
+    }
+
+    /// The file that this command has created.
+    pub(crate) fn partial_file(&self) -> Option<&Path> {
+        self.pending.as_ref().map(|pending| &*pending.partial)
+    }
+
+    /// Makes a complete archive durable, and returns the name of its file. That of a damaged source replaces no file.
+    pub(crate) fn finish(&mut self, is_damaged: bool) -> Result<Option<PathBuf>> {
+        // A pipe cannot be synced, but standard output may be a file.
+        if self.file.metadata().is_ok_and(|found| found.is_file()) {
+            let synced = self.file.sync_all();
+            synced.map_err(|e| Error::from_sync(&self.name, &e))?;
+        }
+        let Some(pending) = &self.pending else {
+            return Ok(None);
+        };
+        let path = if is_damaged {
+            unused_name(&pending.path.with_added_extension("damaged"))
+        } else {
+            check_is_free(&pending.path, pending.may_replace)?;
+            pending.path.clone()
+        };
+        RealFs.rename(&pending.partial, &path)?;
+        self.pending = None;
+        sync_name(&RealFs, &path)?;
+        Ok(Some(path))
+    }
+}
+
+impl Drop for Destination {
+    fn drop(&mut self) {
+        if let Some(partial) = self.partial_file() {
+            let _ = RealFs.remove_file(partial);
+        }
+    }
+}
+
+fn is_taken(path: &Path) -> bool {
+    path.symlink_metadata().is_ok()
+}
+
+fn check_is_free(path: &Path, may_replace: bool) -> Result<()> {
+    if may_replace || !is_taken(path) {
+        return Ok(());
+    }
+    Err(Error::invalid_argument(format!(
+        "{} exists; choose another name, or replace it with --force",
+        path.display()
+    )))
+}
+
+/// Returns `path`, with a number added if it is taken.
+fn unused_name(path: &Path) -> PathBuf {
+    let (mut name, mut number) = (path.to_owned(), 1);
+    while is_taken(&name) {
+        number += 1;
+        name = path.with_added_extension(number.to_string());
+    }
+    name
+}
