@@ -109,6 +109,7 @@ bench-long: interop ## Run make bench with more rounds and larger logs; then oth
 	$(BENCH) --bench calls --features sim,test-hooks
 	$(CARGO) bench --bench dump_log
 	$(CARGO) bench --bench push --features cluster
+	benches/archives $(TARGET)/release/klog $(TARGET)
 
 go-bench: go-lib ## Benchmark the Go binding against C, its idle workers, and its cost per job.
 	cd bindings/go && go test -run none -bench BesideC -benchtime 60x .

@@ -202,6 +202,9 @@ fn run_example(example: &str) {
         // One partition is not a valid offsets topic.
         shell.run("rm -r data/__consumer_offsets-7");
     }
+    if example.contains("klog restore") {
+        shell.run("klog backup data -o kafka.tar");
+    }
     if example.contains("klog adopt") {
         shell.run(EMPTY_TOPIC);
     }
@@ -246,7 +249,9 @@ fn the_help_examples_run() {
 
 /// The commands in the table of docs/reference/cli.md that starts with `header`, with values for their placeholders.
 fn commands_of_table(header: &str) -> Vec<String> {
-    const VALUES: [(&str, &str); 13] = [
+    const VALUES: [(&str, &str); 15] = [
+        ("restore FILE DIR...", "restore kafka.tar restored"),
+        ("DIR... -o FILE", "data -o data.tar"),
         ("SRC BROKER-DIR", "recorded data"),
         ("pull DIR", "pull backup"),
         ("SRC DST", "data backup"),

@@ -11,6 +11,7 @@ mod support;
 
 mod adoption;
 mod append_input;
+mod archives;
 mod attention;
 mod brokers;
 mod cat;

@@ -12,6 +12,7 @@
 )]
 
 mod append;
+mod archive;
 mod batch;
 mod calls;
 mod codec;
@@ -243,6 +244,12 @@ pub(crate) const TARGETS: &[Target] = &[
         body: key_index::file,
         seeds: key_index::seeds,
         mutations: 100,
+    },
+    Target {
+        name: "archive",
+        body: archive::body,
+        seeds: archive::seeds,
+        mutations: 600,
     },
     Target {
         name: "timer",

@@ -7,6 +7,7 @@ use klog::io::{FileOperation, FileWatch, OpenMode, WatchedFs};
 use klog::{Finding, FindingKind};
 
 use super::*;
+use crate::backups::archives::Archive;
 
 /// Returns the findings of a copy, and whether it has succeeded.
 fn back_up(disk: &SimFs, only: &[TopicPartition]) -> (Vec<Finding>, bool) {
@@ -154,10 +155,28 @@ fn a_backup_keeps_the_input_that_a_processor_deletes_meanwhile() {
         let disk = disk.after_kill();
         disk.rename("/d".as_ref(), "/lost".as_ref()).unwrap();
         disk.rename("/copy".as_ref(), "/d".as_ref()).unwrap();
-        let restored = open(&disk);
-        let [input, a, b] = ["in-0", "a-0", "b-0"].map(|name| log(&restored, name));
-        let next = restored.committed_offset(&input, "g").unwrap().unwrap();
-        assert_eq!([a.end_offset(), b.end_offset()], [next; 2], "{at}");
-        assert!(next >= input.start_offset().max(Offset(3)), "{at}");
+        assert_processed_whole(&open(&disk), at);
     }
+}
+
+#[test]
+fn an_archive_keeps_the_input_that_a_processor_deletes_meanwhile() {
+    for at in (0..300).step_by(3) {
+        let (disk, manager) = outdated();
+        let owner = Arc::new(Deleting {
+            manager,
+            countdown: at.into(),
+        });
+        let archive = Archive::of(WatchedFs::new(Arc::new(disk), owner), &["/d"]).unwrap();
+        let disk = SimFs::new();
+        archive.restore(&disk, &["/d"]).unwrap();
+        assert_processed_whole(&open(&disk), at);
+    }
+}
+
+fn assert_processed_whole(restored: &Manager, at: isize) {
+    let [input, a, b] = ["in-0", "a-0", "b-0"].map(|name| log(restored, name));
+    let next = restored.committed_offset(&input, "g").unwrap().unwrap();
+    assert_eq!([a.end_offset(), b.end_offset()], [next; 2], "{at}");
+    assert!(next >= input.start_offset().max(Offset(3)), "{at}");
 }

@@ -1,5 +1,6 @@
 //! What a backup holds, and what `verify` says, on the simulated disk.
 
+pub(crate) mod archives;
 mod beside_writer;
 
 use std::path::{Path, PathBuf};
