@@ -149,6 +149,7 @@ impl Job {
         target: &Path,
         options: BackupOptions,
     ) -> Result<Self> {
+        crate::backup::check_is_local(target)?;
         let (target, config) = (absolute(target)?, ConfigSet::broker().resolve()?);
         Self::start(fs, source, move |fs, source| {
             let targets = std::slice::from_ref(&target);

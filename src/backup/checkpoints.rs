@@ -124,6 +124,20 @@ impl Checkpoints {
         self.high_watermarks.set(partition, committed, committed)
     }
 
+    /// The logs that have a recovery point.
+    pub(super) fn logs(&self) -> impl Iterator<Item = TopicPartition> {
+        self.recovery_points.offsets.entries().keys().cloned()
+    }
+
+    /// Durably removes the recovery points of logs that are about to be deleted. An entry without its log would show a loss.
+    pub(super) fn drop_recovery_points(&mut self, logs: &[TopicPartition]) -> Result<()> {
+        for partition in logs {
+            self.unchanged.remove(partition);
+            self.recovery_points.offsets.set(partition, None);
+        }
+        self.recovery_points.flush()
+    }
+
     /// Removes the entries of a deleted log. The write may wait.
     pub(super) fn forget(&mut self, partition: &TopicPartition) -> Result<()> {
         self.unchanged.remove(partition);
@@ -140,6 +154,11 @@ impl Checkpoints {
     /// Restores the recovery points that were lowered needlessly, and writes what has waited.
     pub(super) fn finish(&mut self) -> Result<()> {
         self.restore_unchanged();
+        self.flush()
+    }
+
+    /// Writes what has waited.
+    pub(super) fn flush(&mut self) -> Result<()> {
         self.files().into_iter().try_for_each(Checkpoint::flush)
     }
 

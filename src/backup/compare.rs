@@ -22,7 +22,7 @@ pub(super) struct Part {
 pub(super) struct Read {
     /// The bytes before its first corrupt range, and the offset after them.
     pub(super) valid_bytes: u64,
-    end: Offset,
+    pub(super) end: Offset,
     /// The bytes at its start that the copy holds intact, and the offset after them.
     pub(super) same_bytes: u64,
     same_end: Offset,

@@ -14,10 +14,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::Copied;
+use super::contents::create_marker;
 use super::indexes::build_indexes;
 use super::stage::{Snapshot, Staged, staged_path};
 use super::target::{STAGED, TAIL, Target};
+use super::{Copied, links};
 use crate::error::Result;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::writer_history::{self, WriterHistory};
@@ -49,6 +50,10 @@ impl Target {
             self.dir_of(partition),
         );
         let fs = &*pooled;
+        if let Some(old) = &staged.replaces {
+            self.set_aside(&partition.topic, old, staged.source)?;
+        }
+        let earlier_files = self.contents.unlist(&name)?;
         let was_clean = self.begin_change(&home)?;
         let recovery_point = self
             .checkpoints
@@ -56,6 +61,7 @@ impl Target {
         if !staged.is_new {
             settle_swaps(fs, dir)?;
         }
+        links::separate_changed(fs, staged)?;
         if staged.overwrites {
             self.mark_incomplete([(name.clone(), staged.source)])?;
             remove_foreign(fs, staged)?;
@@ -95,6 +101,7 @@ impl Target {
         self.checkpoints
             .first_dirty
             .set(partition, first_dirty, first_dirty)?;
+        links::separate_recovered(fs, staged, recovery_point)?;
         let info = self.recover(staged, recovery_point, was_clean)?;
         if staged.is_new {
             fs.rename(dir, &home)?;
@@ -114,6 +121,7 @@ impl Target {
         if staged.overwrites {
             self.store_incomplete()?;
         }
+        self.contents.list(&name, &earlier_files, layout)?;
         Ok(Copied {
             start: info.log_start_offset,
             end: info.log_end_offset,
@@ -152,6 +160,7 @@ impl Target {
         if let Some(extras) = &staged.kraft {
             extras.install(fs, dir)?;
         }
+        create_marker(fs, dir)?;
         let entries = fs.list(dir)?;
         for entry in entries.iter().filter(|entry| entry.kind == EntryKind::File) {
             staged.audience.restrict(fs, &dir.join(&entry.name))?;

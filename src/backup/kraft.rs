@@ -51,6 +51,11 @@ impl Run<'_> {
             )));
         }
         let partition = TopicPartition::new(CLUSTER_METADATA_TOPIC, 0);
+        for name in [meta_properties::FILE, BOOTSTRAP, &partition.to_string()] {
+            if exists(fs, &source.join(name))? {
+                self.targets[from].contents.void()?;
+            }
+        }
         if exists(fs, &source.join(partition.to_string()))?
             && let Some(staged) = self.stage(from, from, &partition)?
         {

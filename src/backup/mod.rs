@@ -2,18 +2,22 @@
 //!
 //! A log is read through a stable view and compared with its copy (`compare`). What is new is written beside the copy
 //! (`stage`), and only then becomes part of it (`install`), in an `order` that keeps the logs consistent with each other.
-//! Beside atomic writes, all logs end at one `instant`.
+//! Beside atomic writes, all logs end at one `instant`. An inventory of the target's `contents` is written last.
 
 pub(crate) mod archive;
 mod checkpoints;
 mod compare;
+mod contents;
 pub(crate) mod continuity;
+mod deleted;
 pub(crate) mod ends;
 mod indexes;
 mod install;
 mod instant;
 mod kraft;
+mod links;
 mod order;
+mod shortened;
 mod sources;
 mod stage;
 mod state;
@@ -155,6 +159,7 @@ impl Selection {
                 .map(|dir| absolute(dir))
                 .collect::<Result<Vec<_>>>()
         };
+        targets.iter().try_for_each(|path| check_is_local(path))?;
         self.dirs
             .iter()
             .try_for_each(|dir| ensure_is_dir(&**fs, dir))?;
@@ -215,6 +220,23 @@ impl Selection {
             }
         }
         Ok(())
+    }
+}
+
+/// Fails if the destination of a backup is a URL, which would otherwise become a relative path. Call it before the path is made absolute.
+pub(crate) fn check_is_local(path: &Path) -> Result<()> {
+    let text = path.to_string_lossy();
+    let is_scheme = |scheme: &str| {
+        scheme.starts_with(|c: char| c.is_ascii_alphabetic())
+            && (scheme.chars()).all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
+    };
+    // The path types of Python and Java reduce "://" to ":/".
+    match text.split_once(":/") {
+        Some((scheme, _)) if is_scheme(scheme) => Err(Error::invalid_argument(format!(
+            "{text} looks like a URL, but klog writes only to local paths; back up to a local path and upload the result, or use an \
+             absolute path if this is a local name"
+        ))),
+        _ => Ok(()),
     }
 }
 
@@ -322,6 +344,12 @@ impl<'a> Run<'a> {
                 .names()
                 .map(|name| (name.to_owned(), source.hash));
             self.targets[to].mark_incomplete(inherited)?;
+            // A target that has its own copy keeps that, and so lacks nothing.
+            for name in source.losses.keys() {
+                if !self.targets.iter().any(|target| target.has_entry(name)) {
+                    self.targets[to].inherit_loss(name, source.hash)?;
+                }
+            }
         }
         for ((target, missing), is_update) in self.targets.iter_mut().zip(missing).zip(is_update) {
             // After an interrupted update, a missing log is part of the earlier state.
@@ -370,16 +398,17 @@ impl<'a> Run<'a> {
     }
 
     /// Makes the copy of a store a store with the same size limit and identity. After a failure the target may be another store, and keeps its own.
-    fn copy_store_file(&self, from: usize) -> Result<()> {
+    fn copy_store_file(&mut self, from: usize) -> Result<()> {
         let source = &self.sources.selection.dirs[from];
         if !self.is_mirrored[from] || !exists(&*self.sources.fs, &source.join(store_file::FILE))? {
             return Ok(());
         }
-        let target = &self.targets[from];
+        let target = &mut self.targets[from];
         let (fs, path) = (&*target.fs, target.path.join(store_file::FILE));
         if self.has_failed && exists(fs, &path)? {
             return Ok(());
         }
+        target.contents.void()?;
         install::store(
             fs,
             &path,
@@ -433,34 +462,6 @@ impl<'a> Run<'a> {
             }
             Err(e) => self.fail(to, Some(partition), &e),
         }
-    }
-
-    /// Reports or removes the logs that only the targets have, and reports those that were re-created too late.
-    fn report_deleted(&mut self) -> Result<()> {
-        let present = partitions(&*self.sources.fs, &self.sources.selection.dirs)?;
-        let mut findings = self.done.findings.iter();
-        let prunes = self.options.prune && findings.all(|found| found.kind != FindingKind::Failed);
-        for to in 0..self.targets.len() {
-            for partition in self.targets[to].logs_other_than(&present) {
-                if !prunes {
-                    let text = "the source does not have this log, and a restore would bring it back; \
-                                remove it with --prune, or the library's prune option";
-                    self.warn(&self.targets[to].path.clone(), Some(&partition), text);
-                } else if let Err(e) = self.targets[to].remove(&partition) {
-                    self.fail(to, Some(&partition), &e);
-                } else {
-                    self.done.removed.push(partition);
-                }
-            }
-            for partition in self.targets[to].logs_other_than(&self.found) {
-                if present.contains(&partition) {
-                    let text = "the source's log was created during the backup, so the target keeps an earlier log \
-                                of this name; run the backup again";
-                    self.warn(&self.targets[to].path.clone(), Some(&partition), text);
-                }
-            }
-        }
-        Ok(())
     }
 
     fn fail(&mut self, to: usize, partition: Option<&TopicPartition>, error: &Error) {

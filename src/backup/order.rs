@@ -99,7 +99,7 @@ impl Run<'_> {
 
     /// Whether the target lacks the log, and already says that it is incomplete.
     fn is_first_copy(&self, to: usize, staged: &Staged) -> bool {
-        staged.is_new && self.targets[to].is_incomplete()
+        staged.is_new && staged.replaces.is_none() && self.targets[to].is_incomplete()
     }
 
     /// Leaves the logs that the targets have in their old state.

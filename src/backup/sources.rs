@@ -1,5 +1,6 @@
 //! The directories that a backup reads, and how it loads their logs. A copy and an archive share this.
 
+use std::collections::HashSet;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -15,13 +16,13 @@ use crate::format::incomplete::{self, Incomplete};
 use crate::format::meta_properties;
 use crate::format::names::{CLUSTER_METADATA_TOPIC, DirKind, classify_dir, parse_topic_partition};
 use crate::format::offset_commit::OFFSETS_TOPIC;
-use crate::inspect::Selection;
 use crate::inspect::view::{Base, Listing, LiveDir, View, holders, partitions};
-use crate::io::{EntryKind, FileSystem, ManualClock};
+use crate::inspect::{Selection, inventory};
+use crate::io::{EntryKind, FileSystem, ManualClock, ReadOnlyFs};
 use crate::log::{
     CorruptionRules, Custody, DirHealth, Finding, LoadNotes, Log, Shared, Shutdown, StrictRecovery,
 };
-use crate::manager::{BrokerView, StoredTopics, read_incomplete};
+use crate::manager::{BrokerView, StoredTopics, missing_logs, read_incomplete};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
@@ -32,6 +33,10 @@ pub(super) struct Source {
     pub(super) hash: u32,
     /// What it lacks of the selected logs, because it is an unfinished copy itself.
     pub(super) unfinished: Incomplete,
+    /// Its logs and files that are missing, or that differ from its inventory: their names, and what is wrong with each.
+    pub(super) losses: SortedMap<String, Vec<String>>,
+    /// What its inventory does not list, and the backup ignores.
+    warnings: Vec<Finding>,
 }
 
 /// The sources of one round of a backup.
@@ -55,6 +60,63 @@ pub(super) struct Sources<'a> {
     pub(super) is_overtaken: bool,
 }
 
+impl Source {
+    fn open(
+        fs: &Arc<dyn FileSystem>,
+        selection: &Selection,
+        dir: &Path,
+        differences: inventory::Differences,
+    ) -> Result<Self> {
+        let Selection { dirs, only } = selection;
+        let topics: SortedSet<_> = only.iter().map(|partition| &partition.topic).collect();
+        let is_selected = |name: &str| {
+            only.is_empty()
+                || parse_topic_partition(name).is_some_and(|of| topics.contains(&of.topic))
+        };
+        let mut unfinished = read_incomplete(&**fs, dir)?;
+        unfinished.retain(is_selected);
+        let mut losses = SortedMap::<String, Vec<String>>::new();
+        for loss in differences.losses {
+            let entry = loss
+                .path
+                .strip_prefix(dir)
+                .ok()
+                .and_then(|path| path.iter().next());
+            let name = entry.unwrap_or_default().to_string_lossy().into_owned();
+            losses.entry(name).or_default().push(format!(
+                "{}; fetch the backup again into an empty directory, or delete that inventory to accept it as it is",
+                loss.text
+            ));
+        }
+        for name in unfinished.take_lost().names() {
+            let mut lost = Incomplete::default();
+            lost.add_lost(name);
+            losses.insert(name.to_owned(), vec![lost.to_string()]);
+        }
+        for partition in missing_logs(&**fs, dirs, dir)? {
+            let name = partition.to_string();
+            if is_selected(&name) && !losses.contains_key(&name) {
+                let text = format!(
+                    "{name} is missing, but the checkpoints list it; restore it, or accept the loss with `klog repair`"
+                );
+                losses.insert(name, vec![text]);
+            }
+        }
+        let ignored = (differences.unlisted.iter())
+            .map(|extra| warning(dir, extra.partition.as_ref(), &extra.text));
+        let unsupported = differences
+            .unsupported
+            .map(|text| warning(dir, None, &text));
+        Ok(Self {
+            live: LiveDir::new(Base::Pooled(Arc::clone(fs)), dir, false),
+            hash: crc32c(fs.canonicalize(dir)?.as_os_str().as_bytes()),
+            unfinished,
+            losses,
+            warnings: ignored.chain(unsupported).collect(),
+        })
+    }
+}
+
 impl<'a> Sources<'a> {
     /// Checks the selection. Also returns the findings in the journals of owners that have died.
     pub(super) fn open(
@@ -68,22 +130,23 @@ impl<'a> Sources<'a> {
             .map(|dir| Owner::of(&**base, dir))
             .collect::<Result<_>>()?;
         let (completed, findings) = crate::log::with_writes_completed(base, dirs)?;
-        let fs = crate::inspect::pooled(&completed);
-        let planned = selected_logs(&*fs, selection)?;
-        let topics: SortedSet<_> = only.iter().map(|partition| &partition.topic).collect();
-        let mut sources = Vec::new();
+        let (mut differences, mut unlisted) = (Vec::new(), HashSet::new());
         for dir in dirs {
-            let mut unfinished = read_incomplete(&*fs, dir)?;
-            unfinished.retain(|name| {
-                only.is_empty()
-                    || parse_topic_partition(name).is_some_and(|of| topics.contains(&of.topic))
-            });
-            sources.push(Source {
-                live: LiveDir::new(Base::Pooled(Arc::clone(&fs)), dir, false),
-                hash: crc32c(fs.canonicalize(dir)?.as_os_str().as_bytes()),
-                unfinished,
-            });
+            let is_live = || completed.is_locked(&dir.join(".lock"));
+            let found = inventory::compare(&*completed, dir, only, &is_live)?;
+            unlisted.extend(found.unlisted.iter().map(|extra| extra.path.clone()));
+            differences.push(found);
         }
+        let listed: Arc<dyn FileSystem> = if unlisted.is_empty() {
+            completed
+        } else {
+            Arc::new(ReadOnlyFs::without(completed, unlisted))
+        };
+        let fs = crate::inspect::pooled(&listed);
+        let planned = selected_logs(&*fs, selection)?;
+        let sources = (dirs.iter().zip(differences))
+            .map(|(dir, differences)| Source::open(&fs, selection, dir, differences))
+            .collect::<Result<_>>()?;
         let sources = Self {
             topics: StoredTopics::new(BrokerView::read(&*fs, dirs, &config.broker)),
             fs,
@@ -142,6 +205,13 @@ impl<'a> Sources<'a> {
         })
     }
 
+    /// Describes what a source has lost of this log, if it is a file that an inventory lists or the whole log.
+    pub(super) fn loss_of(&self, partition: &TopicPartition) -> Option<&String> {
+        let name = partition.to_string();
+        let mut sources = self.dirs.iter();
+        sources.find_map(|source| source.losses.get(&name)?.first())
+    }
+
     /// Reports what the sources lack, and what is left behind in them.
     pub(super) fn report(&self, findings: &mut Vec<Finding>) -> Result<()> {
         let Selection { dirs, only } = self.selection;
@@ -151,6 +221,14 @@ impl<'a> Sources<'a> {
                 let error = Error::new(ErrorKind::CorruptState, source.unfinished.to_string());
                 findings.push(failure(dir, None, &error));
             }
+            for (name, texts) in &source.losses {
+                let partition = parse_topic_partition(name);
+                findings.extend(texts.iter().map(|text| {
+                    let error = Error::new(ErrorKind::CorruptState, text.clone());
+                    failure(dir, partition.as_ref(), &error)
+                }));
+            }
+            findings.extend(source.warnings.iter().cloned());
             let entries = self.fs.list(dir)?;
             let kinds = entries
                 .iter()

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use super::compare::{Existing, Layout, Part, Prefix, Verified};
 use super::continuity::{Extent, Shortfall, shortfall};
+use super::deleted::Replaced;
 use super::state::{Entries, commits, epochs, snapshots};
 use super::target::{STAGED, TAIL, Target};
-use super::{Copied, OVERWRITE, Run, kraft};
-use crate::config::LogConfig;
-use crate::error::{Error, Result};
+use super::{Copied, OVERWRITE, Run, kraft, shortened};
+use crate::config::{LogConfig, TopicKind};
+use crate::error::{Error, ErrorKind, Result};
 use crate::format::manifest::LostSegment;
 use crate::format::names::{CLUSTER_METADATA_TOPIC, SegmentFileKind};
 use crate::format::uuid::Uuid;
@@ -37,6 +38,8 @@ pub(super) struct Staged {
     pub(super) dir: PathBuf,
     /// Whether the target lacks the log, so that `dir` is a scratch directory.
     pub(super) is_new: bool,
+    /// The deleted topic whose name the log takes.
+    pub(super) replaces: Option<Replaced>,
     /// Whether the update removes records that neither retention nor compaction has deleted from the source.
     pub(super) overwrites: bool,
     /// The corruption at which the copy ends early.
@@ -111,6 +114,7 @@ struct Stager<'a> {
     partition: &'a TopicPartition,
     dir: PathBuf,
     is_new: bool,
+    replaces: Option<Replaced>,
     may_overwrite: bool,
     source: u32,
     /// The target as a load would find it.
@@ -129,9 +133,40 @@ impl Run<'_> {
         to: usize,
         partition: &TopicPartition,
     ) -> Result<Option<Staged>> {
+        let (target, name) = (&self.targets[to], partition.to_string());
+        if let Some(loss) = self.sources.loss_of(partition)
+            && target.has_entry(&name)
+        {
+            let dir = target.dir_of(partition);
+            let text = format!(
+                "{} is unchanged because the source is damaged: {loss}",
+                dir.display()
+            );
+            return Err(Error::new(ErrorKind::CorruptState, text));
+        }
+        let replaces = self.replaced(from, to, partition)?;
+        let was_same_topic = replaces.is_none();
+        let staged = self.stage_replacing(from, to, partition, replaces);
+        // The topic may have been created again just before it was read.
+        if staged.is_err()
+            && was_same_topic
+            && let Ok(Some(old)) = self.replaced(from, to, partition)
+        {
+            return self.stage_replacing(from, to, partition, Some(old));
+        }
+        staged
+    }
+
+    fn stage_replacing(
+        &mut self,
+        from: usize,
+        to: usize,
+        partition: &TopicPartition,
+        replaces: Option<Replaced>,
+    ) -> Result<Option<Staged>> {
         let (target, source) = (&self.targets[to], self.sources.dirs[from].hash);
         let root = &self.sources.selection.dirs[from];
-        let stager = Stager::new(target, partition, self.options.overwrite, source);
+        let stager = Stager::new(target, partition, replaces, self.options.overwrite, source);
         let staged = stager.and_then(|mut stager| {
             self.sources.read(from, partition, |view, loaded| {
                 let staged =
@@ -164,13 +199,14 @@ impl<'a> Stager<'a> {
     fn new(
         target: &'a Target,
         partition: &'a TopicPartition,
+        replaces: Option<Replaced>,
         may_overwrite: bool,
         source: u32,
     ) -> Result<Self> {
         check_topic_case(&*target.fs, &target.path, &partition.topic)?;
         let held_fs: Arc<dyn FileSystem> = Arc::new(OverlayFs::new(Arc::clone(&target.fs)));
         let (mut dir, mut held) = (target.dir_of(partition), Vec::new());
-        let is_new = !exists(&*target.fs, &dir)?;
+        let is_new = replaces.is_some() || !exists(&*target.fs, &dir)?;
         if is_new {
             if target.holds(partition) {
                 let (name, kind) = (partition.to_string().into(), crate::io::EntryKind::Other);
@@ -191,6 +227,7 @@ impl<'a> Stager<'a> {
             partition,
             dir,
             is_new,
+            replaces,
             may_overwrite,
             source,
             held_fs,
@@ -250,6 +287,7 @@ impl<'a> Stager<'a> {
             copied,
             dir: self.dir.clone(),
             is_new: self.is_new,
+            replaces: self.replaces.clone(),
             overwrites,
             layout,
             source: self.source,
@@ -326,7 +364,15 @@ impl<'a> Stager<'a> {
             (WrittenBy::Unknown, _) | (_, WrittenBy::Unknown | WrittenBy::Creator) => false,
             (then, now) => then != now,
         };
-        let existing = prefix.compare(&self.held, is_compacted, is_reused)?;
+        let mut existing = prefix.compare(&self.held, is_compacted, is_reused)?;
+        if is_compacted && existing.conflict.is_none() {
+            let first_dirty = view.facts.first_dirty.unwrap_or_default();
+            let is_queue = log.config().kind() == Some(TopicKind::Queue);
+            let lost = shortened::first_lost(prefix, &self.held, first_dirty, is_queue)?;
+            existing.conflict = lost.map(|at| {
+                format!("its records at offset {at} are missing from the end of a segment of the source, and compaction did not remove them")
+            });
+        }
         let start = self.target.checkpoints.starts.get(self.partition);
         let starts_later = start.filter(|start| existing.has_batches && *start > prefix.start);
         let conflict = self

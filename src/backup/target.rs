@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::checkpoints::Checkpoints;
+use super::contents::Contents;
 use super::sources::Source;
 use crate::error::Result;
 use crate::format::incomplete::{self, Incomplete};
@@ -28,11 +29,14 @@ pub(super) struct Target {
     pub(super) fs: Arc<dyn FileSystem>,
     pub(super) path: PathBuf,
     pub(super) checkpoints: Checkpoints,
+    pub(super) contents: Contents,
     logs: SortedSet<TopicPartition>,
     /// The entries that are not shut down cleanly.
     unclean: SortedSet<PathBuf>,
     has_marker: bool,
     incomplete: Incomplete,
+    /// The entries that stay incomplete, because the source has lost them or a part of them.
+    inherited_losses: Vec<(String, u32)>,
     /// Whether the file lags behind `incomplete`.
     has_completed: bool,
     _lock: Box<dyn FileLock>,
@@ -70,7 +74,9 @@ impl Target {
         }
         Ok(Self {
             checkpoints: Checkpoints::read(&fs, path)?,
+            contents: Contents::read(&fs, path)?,
             incomplete: read_incomplete(&*fs, path)?,
+            inherited_losses: Vec::new(),
             fs,
             path: path.to_path_buf(),
             logs,
@@ -83,6 +89,18 @@ impl Target {
 
     pub(super) fn holds(&self, partition: &TopicPartition) -> bool {
         self.logs.contains(partition)
+    }
+
+    /// Whether the directory has a complete log or file of this name.
+    pub(super) fn has_entry(&self, name: &str) -> bool {
+        self.fs.stat(&self.path.join(name)).is_ok()
+            && self.incomplete.names().all(|unfinished| unfinished != name)
+    }
+
+    /// Durably marks an entry as incomplete, even if it is installed later.
+    pub(super) fn inherit_loss(&mut self, name: &str, source: u32) -> Result<()> {
+        self.inherited_losses.push((name.to_owned(), source));
+        self.mark_incomplete([(name.to_owned(), source)])
     }
 
     pub(super) fn logs_other_than(
@@ -125,7 +143,9 @@ impl Target {
     /// Notes that an entry is finished. [`Self::store_incomplete`] makes that durable.
     pub(super) fn mark_complete(&mut self, name: &str) {
         self.has_completed |= self.is_incomplete();
-        self.incomplete.remove(name);
+        if self.inherited_losses.iter().all(|(lost, _)| lost != name) {
+            self.incomplete.remove(name);
+        }
     }
 
     pub(super) fn store_incomplete(&mut self) -> Result<()> {
@@ -173,14 +193,31 @@ impl Target {
         let _ = self.remove_staged(&self.dir_of(partition));
     }
 
+    /// Must precede [`Self::remove`] and [`Self::move_away`] for these logs.
+    pub(super) fn begin_removal(&mut self, logs: &[TopicPartition]) -> Result<()> {
+        if logs.is_empty() {
+            return Ok(());
+        }
+        self.contents.void()?;
+        self.checkpoints.drop_recovery_points(logs)
+    }
+
+    /// Durably gives a log's directory another name, under which it is no longer a log.
+    pub(super) fn move_away(&mut self, partition: &TopicPartition, to: &Path) -> Result<()> {
+        let dir = self.dir_of(partition);
+        self.contents.unlist(&partition.to_string())?;
+        self.fs.rename(&dir, to)?;
+        self.fs.sync_dir(&self.path)?;
+        self.logs.remove(partition);
+        self.end_change(&dir);
+        self.checkpoints.forget(partition)
+    }
+
     /// Deletes a log.
     pub(super) fn remove(&mut self, partition: &TopicPartition) -> Result<()> {
-        let (dir, scratch) = (self.dir_of(partition), self.scratch_dir(partition));
-        self.fs.rename(&dir, &scratch)?;
-        self.fs.sync_dir(&self.path)?;
-        self.end_change(&dir);
+        let scratch = self.scratch_dir(partition);
+        self.move_away(partition, &scratch)?;
         self.mark_complete(&partition.to_string());
-        self.checkpoints.forget(partition)?;
         remove_tree(&*self.fs, &scratch)
     }
 
@@ -198,12 +235,15 @@ impl Target {
                 self.incomplete.add(name, source.hash);
             }
         }
+        for (name, source) in &self.inherited_losses {
+            self.incomplete.add(name, *source);
+        }
         if self.has_completed || self.incomplete != before {
             self.store_incomplete()?;
         }
         if !self.has_marker && self.unclean.is_empty() {
             replace_file(&*self.fs, &self.path.join(marker::FILE), &marker::write(-1))?;
         }
-        Ok(())
+        self.contents.store(&self.unclean)
     }
 }

@@ -1,4 +1,5 @@
-//! `klog.incomplete` in a log directory: what an unfinished copy into it may have left out. Kafka ignores the file.
+//! `klog.incomplete` in a log directory: what an unfinished copy into it may have left out, and the logs that a store has lost.
+//! Kafka ignores the file.
 
 use std::fmt;
 
@@ -13,6 +14,8 @@ const HEAD: &str = "# Written by klog. A copy into this directory has not finish
 pub(crate) const RESTORE: &str = "the store that klog pull restores";
 /// Stands for the entries of a file that cannot be decoded. It belongs to every source.
 const UNKNOWN: &str = "logs";
+/// Stands in place of the source for a log whose directory a store has lost.
+const LOST: u32 = u32::MAX;
 
 /// The names of the unfinished entries of the directory, each with a hash of the path that it is copied from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,6 +28,18 @@ impl Incomplete {
 
     pub(crate) fn add(&mut self, name: &str, source: u32) {
         self.0.insert(name.replace(['\n', '\r'], " "), source);
+    }
+
+    pub(crate) fn add_lost(&mut self, name: &str) {
+        self.add(name, LOST);
+    }
+
+    /// Moves the entries of lost logs into the result.
+    pub(crate) fn take_lost(&mut self) -> Self {
+        let mut lost = self.clone();
+        lost.0.retain(|_, source| *source == LOST);
+        self.0.retain(|_, source| *source != LOST);
+        lost
     }
 
     pub(crate) fn remove(&mut self, name: &str) {
@@ -71,18 +86,33 @@ impl Incomplete {
     }
 }
 
-impl fmt::Display for Incomplete {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Incomplete {
+    fn write_names(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const NAMED_MAX: usize = 3;
-        if self.0.contains_key(RESTORE) {
-            return f.write_str("`klog pull` has not finished restoring this store");
-        }
         let named: Vec<_> = self.names().take(NAMED_MAX).collect();
-        let named = named.join(", ");
-        write!(f, "the directory is an incomplete copy: {named}")?;
+        f.write_str(&named.join(", "))?;
         if self.0.len() > NAMED_MAX {
             write!(f, " and {} more", self.0.len() - NAMED_MAX)?;
         }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Incomplete {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.contains_key(RESTORE) {
+            return f.write_str("`klog pull` has not finished restoring this store");
+        }
+        if self.0.values().all(|source| *source == LOST) {
+            f.write_str("the store has lost the directory of ")?;
+            self.write_names(f)?;
+            return write!(
+                f,
+                ", which klog did not delete; restore a backup, or accept the loss by deleting the {FILE} that its owner writes"
+            );
+        }
+        f.write_str("the directory is an incomplete copy: ")?;
+        self.write_names(f)?;
         write!(
             f,
             " may be missing or partial; repeat the copy into it, or delete its {FILE} to accept it as it is"

@@ -8,6 +8,9 @@ use crate::sorted::SortedMap;
 
 /// The name of the file.
 pub(crate) const FILE: &str = "klog.inventory";
+/// An empty file in each log that the inventory of a copy lists. It is named like a deleted index, so every owner deletes it when it
+/// loads the log, including Kafka and earlier releases.
+pub(crate) const MARKER: &str = "09223372036854775807.txnindex.deleted";
 
 const TITLE: &str = "# Written by klog: the contents of this backup.\n";
 const VERSION: &str = "version=1";
@@ -42,6 +45,19 @@ impl Inventory {
             Item::File { len, .. } => *len,
         };
         self.items.values().map(len).sum()
+    }
+
+    pub(crate) fn folders(&self) -> impl Iterator<Item = &str> {
+        let folders = self.items.iter().filter(|(_, item)| **item == Item::Folder);
+        folders.map(|(path, _)| path.as_str())
+    }
+
+    /// The files directly in `folder`, by name.
+    pub(crate) fn files_in(&self, folder: &str) -> impl Iterator<Item = (&str, Item)> {
+        let prefix = format!("{folder}/");
+        let below = (self.items.range(prefix.clone()..))
+            .map_while(move |(path, item)| Some((path.strip_prefix(&prefix)?, *item)));
+        below.filter(|(name, item)| *item != Item::Folder && !name.contains('/'))
     }
 
     pub(crate) fn write(&self) -> Vec<u8> {
@@ -102,5 +118,31 @@ impl Inventory {
         };
         let earlier = self.items.insert(path.to_owned(), item);
         earlier.is_none().then_some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STORED: &[u8] = include_bytes!("../../tests/data/klog-v1.inventory");
+
+    #[test]
+    fn version_1_is_read_and_written() {
+        let read = Inventory::parse(STORED).unwrap();
+        assert_eq!(read.write(), STORED);
+        assert!(read.folders().eq(["orders-0"]));
+        let (len, crc32c) = (69, 0x1234_abcd);
+        let segment = ("00000000000000000000.log", Item::File { len, crc32c });
+        assert!(read.files_in("orders-0").eq([segment]));
+        assert_eq!(read.damage[0].folder, "orders-0");
+    }
+
+    #[test]
+    fn a_shortened_file_is_corrupt() {
+        for len in 0..STORED.len() {
+            let error = Inventory::parse(&STORED[..len]).unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::CorruptState);
+        }
     }
 }

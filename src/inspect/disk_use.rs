@@ -72,6 +72,7 @@ fn add_dir(fs: &dyn FileSystem, dir: &Path, found: &mut BTreeMap<FileUse, Taken>
             let what = match kind {
                 DirKind::Delete => FileUse::Deleted,
                 DirKind::Stray | DirKind::Future(_) => FileUse::Marked,
+                _ if file.name == crate::format::inventory::MARKER => FileUse::Other,
                 DirKind::Log(_) if !crate::format::names::is_disguised(&file.name) => {
                     use_of(SegmentFile::parse(&file.name))
                 }

@@ -10,6 +10,7 @@ mod dump;
 #[doc(hidden)]
 pub mod dump_log;
 mod groups;
+pub(crate) mod inventory;
 mod level;
 mod list;
 mod preview;

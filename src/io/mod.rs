@@ -307,6 +307,10 @@ pub trait FileSystem: Send + Sync + Debug {
     fn set_mode(&self, _path: &Path, _mode: u32) -> Result<()> {
         Ok(())
     }
+    /// How many names (hard links) a file has. A wrapper should forward this.
+    fn link_count(&self, _path: &Path) -> Result<u64> {
+        Ok(1)
+    }
     /// Whether each open file holds a descriptor of this process. A wrapper should forward this.
     fn uses_descriptors(&self) -> bool {
         false

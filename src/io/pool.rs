@@ -605,6 +605,10 @@ impl FileSystem for PooledFs {
         self.inner.permissions(path)
     }
 
+    fn link_count(&self, path: &Path) -> Result<u64> {
+        self.inner.link_count(path)
+    }
+
     fn set_mode(&self, path: &Path, mode: u32) -> Result<()> {
         self.inner.set_mode(path, mode)
     }

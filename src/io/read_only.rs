@@ -15,6 +15,7 @@ use crate::types::TimestampMs;
 pub struct ReadOnlyFs {
     base: Arc<dyn FileSystem>,
     hidden: HashSet<OsString>,
+    absent: HashSet<PathBuf>,
     patches: Vec<Arc<Patches>>,
 }
 
@@ -31,6 +32,7 @@ impl ReadOnlyFs {
         Self {
             base,
             hidden,
+            absent: HashSet::new(),
             patches: Vec::new(),
         }
     }
@@ -41,6 +43,26 @@ impl ReadOnlyFs {
             patches,
             ..Self::new(base)
         }
+    }
+
+    /// The same, in which these paths do not exist.
+    pub(crate) fn without(base: Arc<dyn FileSystem>, absent: HashSet<PathBuf>) -> Self {
+        Self {
+            absent,
+            ..Self::new(base)
+        }
+    }
+
+    fn is_absent(&self, dir: &Path, name: &OsString) -> bool {
+        !self.absent.is_empty() && self.absent.contains(&dir.join(name))
+    }
+
+    fn check_present(&self, action: &'static str, path: &Path) -> Result<()> {
+        if self.absent.contains(path) {
+            let error = std::io::Error::from_raw_os_error(libc::ENOENT);
+            return Err(Error::from_io(action, path, &error));
+        }
+        Ok(())
     }
 }
 
@@ -65,6 +87,7 @@ impl FileSystem for ReadOnlyFs {
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
+        self.check_present("open", path)?;
         match mode {
             // Who writes into a file that was opened so is refused by the system.
             OpenMode::Read => patched(self.base.open(path, mode)?, &self.base, &self.patches),
@@ -80,11 +103,14 @@ impl FileSystem for ReadOnlyFs {
 
     fn list(&self, dir: &Path) -> Result<Vec<DirEntry>> {
         let mut entries = self.base.list(dir)?;
-        entries.retain(|entry| !self.hidden.contains(&entry.name));
+        entries.retain(|entry| {
+            !self.hidden.contains(&entry.name) && !self.is_absent(dir, &entry.name)
+        });
         Ok(entries)
     }
 
     fn stat(&self, path: &Path) -> Result<Stat> {
+        self.check_present("stat", path)?;
         let mut stat = self.base.stat(path)?;
         if self
             .patches

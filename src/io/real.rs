@@ -424,6 +424,11 @@ impl FileSystem for RealFs {
         }))
     }
 
+    fn link_count(&self, path: &Path) -> Result<u64> {
+        let metadata = restart::stat(path).map_err(|e| Error::from_io("stat", path, &e))?;
+        Ok(metadata.nlink())
+    }
+
     fn set_mode(&self, path: &Path, mode: u32) -> Result<()> {
         // Never through a symbolic link, which another user may control.
         match descriptor::open(None, path, libc::O_RDONLY | libc::O_NOFOLLOW) {

@@ -170,6 +170,10 @@ impl FileSystem for UnmappedFs {
         self.0.permissions(path)
     }
 
+    fn link_count(&self, path: &Path) -> Result<u64> {
+        self.0.link_count(path)
+    }
+
     fn set_mode(&self, path: &Path, mode: u32) -> Result<()> {
         self.0.set_mode(path, mode)
     }

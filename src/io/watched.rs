@@ -332,6 +332,10 @@ impl FileSystem for WatchedFs {
         self.base.permissions(path)
     }
 
+    fn link_count(&self, path: &Path) -> Result<u64> {
+        self.base.link_count(path)
+    }
+
     fn set_mode(&self, path: &Path, mode: u32) -> Result<()> {
         self.base.set_mode(path, mode)
     }

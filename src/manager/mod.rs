@@ -81,7 +81,7 @@ use dirs::Dirs;
 pub use dirs::MissingDir;
 pub(crate) use dirs::{
     ForeignCheckpoint, History, check_restored, check_topic_case, count_files, has_moved,
-    read_incomplete, remove_tree,
+    missing_logs, present_logs, read_incomplete, remove_tree,
 };
 pub(crate) use for_store::needed::Standing;
 pub(crate) use for_store::notes::Noted;

@@ -131,8 +131,12 @@ pub fn is_job_id(id: &str) -> bool {
         .is_some_and(|(partition, offset)| partition >= 0 && offset.0 >= 0)
 }
 
-/// Says what `dir` may lack, if it is an unfinished copy.
+/// Says what `dir` may lack, if it is an unfinished copy or has lost whole logs.
 pub fn describe_incomplete(fs: &dyn crate::io::FileSystem, dir: &Path) -> Option<String> {
-    let unfinished = crate::manager::read_incomplete(fs, dir).ok()?;
+    let mut unfinished = crate::manager::read_incomplete(fs, dir).ok()?;
+    // The next owner records these.
+    for partition in crate::manager::missing_logs(fs, &[dir.to_owned()], dir).unwrap_or_default() {
+        unfinished.add_lost(&partition.to_string());
+    }
     (!unfinished.is_empty()).then(|| unfinished.to_string())
 }

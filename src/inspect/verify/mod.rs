@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 #[cfg(feature = "cli")]
 pub(super) use self::segment::is_written_by_klog;
 use super::view::{Base, Facts, LiveDir, holders, partitions};
-use super::{Selection, ensure_is_dir};
+use super::{Selection, ensure_is_dir, inventory};
 use crate::config::{BrokerConfig, ConfigSet};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::manifest::LostSegment;
@@ -266,6 +266,8 @@ struct Run<'a> {
     topics: OnceCell<RefCell<StoredTopics>>,
     /// The logs that were checked.
     seen: SortedSet<TopicPartition>,
+    /// The files and logs that the inventory of a backup does not list. They are not checked.
+    unlisted: SortedSet<PathBuf>,
     report: Report,
 }
 
@@ -279,6 +281,7 @@ impl<'a> Run<'a> {
             broker: OnceCell::new(),
             topics: OnceCell::new(),
             seen: SortedSet::new(),
+            unlisted: SortedSet::new(),
             report: Report {
                 verdict: Verdict::default(),
                 partition: None,
@@ -352,7 +355,7 @@ impl<'a> Run<'a> {
             && entries
                 .iter()
                 .any(|entry| entry.name == crate::format::store_file::FILE);
-        let listed = small_files::checkpoints(fs, dir, report)?;
+        let mut listed = small_files::checkpoints(fs, dir, report)?;
         small_files::meta(fs, dir, has_metadata, report)?;
         small_files::store(fs, dir, report)?;
         if !self.dirs[index].is_live()? {
@@ -364,10 +367,36 @@ impl<'a> Run<'a> {
         };
         let mut unfinished = read_incomplete(fs, dir)?;
         unfinished.retain(is_wanted);
-        if !unfinished.is_empty() {
-            let path = dir.join(incomplete::FILE);
-            report.damage(&path, None, unfinished.to_string(), INCOMPLETE);
+        let lost = unfinished.take_lost();
+        for (entries, words) in [(unfinished, INCOMPLETE), (lost, words::LOST_LOG)] {
+            if !entries.is_empty() {
+                report.damage(
+                    &dir.join(incomplete::FILE),
+                    None,
+                    entries.to_string(),
+                    words,
+                );
+            }
         }
+        let found = inventory::compare(fs, dir, &selection.only, &|| self.dirs[index].is_live())?;
+        if let Some(what) = found.unsupported {
+            let path = dir.join(crate::format::inventory::FILE);
+            report.note(&path, None, what, words::IGNORED);
+        }
+        for loss in found.losses {
+            // A missing log is reported once.
+            if let Some(partition) = &loss.partition {
+                listed.remove(partition);
+            }
+            report.partition = loss.partition;
+            report.damage(&loss.path, None, loss.text, words::NOT_AS_LISTED);
+        }
+        for extra in found.unlisted {
+            report.partition = extra.partition;
+            report.note(&extra.path, None, extra.text, words::UNLISTED);
+            self.unlisted.insert(extra.path);
+        }
+        report.partition = None;
         if selection.only.is_empty() {
             let is_live = self.dirs[index].is_live()?;
             vanished::check(fs, &selection.dirs, dir, &listed, is_live, report)?;
@@ -390,7 +419,7 @@ impl<'a> Run<'a> {
             DirKind::Log(partition) if entry.kind != EntryKind::File => Some(partition.clone()),
             _ => None,
         };
-        if small_files::is_dangling(fs, dir, entry, report) {
+        if self.unlisted.contains(&path) || small_files::is_dangling(fs, dir, entry, report) {
             return Ok(());
         }
         match kind {
@@ -435,6 +464,11 @@ impl<'a> Run<'a> {
         let checked = self.dirs[index].read(dir, partition, |view| {
             start_over(report);
             let files = &*view.files;
+            let below = self.unlisted.range(dir.to_path_buf()..);
+            for path in below.take_while(|path| path.starts_with(dir)) {
+                // This changes only the view.
+                crate::io::remove_file_if_exists(files, path)?;
+            }
             let known = Known {
                 facts: view.facts,
                 lost: &lost_segments(fs, dir, Evidence::Manifest)?,

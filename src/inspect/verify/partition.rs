@@ -270,6 +270,7 @@ fn sort(
         let path = dir.join(&entry.name);
         match SegmentFile::parse(&entry.name) {
             _ if crate::format::names::is_disguised(&entry.name) => {}
+            _ if entry.name == crate::format::inventory::MARKER => {}
             Some(file) if entry.kind == EntryKind::File => match file.state {
                 FileState::Live => files.entry(file.offset).or_default().push(file.kind),
                 FileState::Cleaned | FileState::Swap => {

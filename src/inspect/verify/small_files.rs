@@ -20,8 +20,9 @@ use crate::log::{check_link, group_files};
 use crate::types::to_usize;
 
 /// Names of a log directory that are Kafka's, or any system's.
-const NAMES: [&str; 11] = [
+const NAMES: [&str; 12] = [
     crate::format::incomplete::FILE,
+    crate::format::inventory::FILE,
     CLEANER_FILE,
     HIGH_WATERMARK_FILE,
     LOG_START_FILE,

@@ -7,11 +7,10 @@ use super::words::{ELSEWHERE, VANISHED};
 use crate::error::Result;
 use crate::format::checkpoint::Offsets;
 use crate::format::marker;
-use crate::format::names::{CLUSTER_METADATA_TOPIC, parse_topic_partition};
+use crate::format::names::CLUSTER_METADATA_TOPIC;
 use crate::io::{FileSystem, exists};
-use crate::manager::BrokerView;
-use crate::sorted::SortedSet;
-use crate::types::{Offset, TopicPartition};
+use crate::manager::{BrokerView, present_logs};
+use crate::types::Offset;
 
 /// Checks `dir`, one of `dirs`, whose checkpoints have the entries `listed`.
 pub(super) fn check(
@@ -22,7 +21,7 @@ pub(super) fn check(
     is_live: bool,
     report: &mut Report,
 ) -> Result<()> {
-    let present = present(fs, dirs)?;
+    let present = present_logs(fs, dirs)?;
     let is_clean = exists(fs, &dir.join(marker::FILE))?;
     for (partition, offset) in listed {
         if present.contains(partition) {
@@ -60,17 +59,4 @@ pub(super) fn check(
         }
     }
     Ok(())
-}
-
-/// The partitions that have a directory, including one that is marked as deleted, future or stray.
-fn present(fs: &dyn FileSystem, dirs: &[PathBuf]) -> Result<SortedSet<TopicPartition>> {
-    let mut found = SortedSet::new();
-    for dir in dirs {
-        for entry in fs.list(dir)? {
-            let name = entry.name.to_string_lossy();
-            let unmarked = name.rsplit_once('.').map(|(partition, _)| partition);
-            found.extend(parse_topic_partition(&name).or_else(|| parse_topic_partition(unmarked?)));
-        }
-    }
-    Ok(found)
 }

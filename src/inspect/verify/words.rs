@@ -173,6 +173,18 @@ pub(super) const INCOMPLETE: Words = Words {
     cost: "a restore lacks logs or records",
     mend: "the same `klog copy` again",
 };
+pub(super) const LOST_LOG: Words = Words {
+    cost: "the partition's records are lost, and `klog copy` does not replace a copy that has them",
+    mend: "restoring it from a backup; otherwise deleting klog.incomplete, which accepts the loss",
+};
+pub(super) const NOT_AS_LISTED: Words = Words {
+    cost: "the backup is not as it was written, so a restore may lack records or mix two backups",
+    mend: "fetching the backup again into an empty directory; otherwise deleting klog.inventory, which accepts it as it is",
+};
+pub(super) const UNLISTED: Words = Words {
+    cost: "nothing for `klog copy`, which ignores it; opening this directory itself would use it",
+    mend: "restoring with `klog copy`, or deleting it",
+};
 pub(super) const VANISHED: Words = Words {
     cost: "the partition's records are lost, unless it was deleted or moved on purpose",
     mend: "restoring it from a backup or a replica; otherwise nothing, and the next start drops the entry",

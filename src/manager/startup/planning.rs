@@ -13,7 +13,7 @@ use crate::format::names::{DirKind, classify_dir};
 use crate::format::{incomplete, journal};
 use crate::io::{DirEntry, EntryKind, FileSystem};
 use crate::log::{FindingKind, LoadOptions, SpareThreads, check_link};
-use crate::manager::dirs::{Deletions, LogDir, load_options, read_incomplete};
+use crate::manager::dirs::{Deletions, LogDir, load_options, read_incomplete, record_missing_logs};
 use crate::manager::registry::Registry;
 use crate::manager::report::{Report, log_in};
 use crate::manager::topics::{BrokerView, REPLAYED_MAX, StoredTopics, unmanaged_warning};
@@ -87,6 +87,21 @@ impl Plan<'_> {
                 (dir.path(), Some(partition)),
                 text.to_owned(),
             );
+        }
+        // A log that is missing from one of several directories may have moved.
+        if options.access == Access::Own
+            && options.dirs.len() == 1
+            && dir.health().rules().lists_deleted_topics
+        {
+            let loaded: HashSet<_> = found.iter().map(|(_, partition, _)| partition).collect();
+            let mut listed = dir.checkpoints().recovery_points().keys();
+            if listed.any(|partition| !loaded.contains(partition)) {
+                for partition in record_missing_logs(fs, dir.path())? {
+                    let text = "its directory is missing, although klog did not delete it";
+                    let subject = (dir.path(), Some(&partition));
+                    report.add(FindingKind::Ignored, subject, text.to_owned());
+                }
+            }
         }
         if options.access == Access::Own && entries.iter().any(|entry| entry.name == journal::FILE)
         {

@@ -324,20 +324,33 @@ impl Store {
     }
 
     /// Copies the store while it is in use, or brings an earlier backup up to date. The backup is a store that can be opened.
+    ///
+    /// A topic that the store has deleted stays in the backup until that is pruned, and each call warns of it.
     pub fn backup(
         &self,
         target: impl AsRef<Path>,
         options: BackupOptions,
         patience: &Patience<'_>,
     ) -> Result<()> {
-        self.run(patience, |node| {
+        let job = self.run(patience, |node| {
             Job::backup_with(
                 Arc::clone(&node.disk),
                 &node.host.dir,
                 target.as_ref(),
                 options,
             )
-        })
+        })?;
+        let (node, target) = (self.node(), crate::io::absolute(target.as_ref())?);
+        for finding in job.findings() {
+            if finding.kind == crate::log::FindingKind::Ignored
+                && finding.dir == target
+                && let Some(partition) = &finding.partition
+            {
+                let text = format!("backup {}: {partition}: {}", target.display(), finding.text);
+                node.inbox.warn_throttled(&text, &text);
+            }
+        }
+        Ok(())
     }
 
     /// Checks every file. Fails with CORRUPT_MESSAGE for the first corruption.
@@ -345,9 +358,15 @@ impl Store {
         self.run(patience, |node| {
             Job::verify(Arc::clone(&node.disk), &node.host.dir)
         })
+        .map(drop)
     }
 
-    fn run(&self, patience: &Patience<'_>, start: impl FnOnce(&Node) -> Result<Job>) -> Result<()> {
+    /// Starts a job, and returns it once it has succeeded.
+    fn run(
+        &self,
+        patience: &Patience<'_>,
+        start: impl FnOnce(&Node) -> Result<Job>,
+    ) -> Result<Job> {
         let check = || {
             self.node().check_open()?;
             self.node().check_directory()?;
@@ -363,7 +382,7 @@ impl Store {
                 Err(e) if e.kind() == ErrorKind::TimedOut && !patience.deadline().has_passed() => {
                     check()?;
                 }
-                outcome => return outcome,
+                outcome => return outcome.map(|()| job),
             }
         }
     }
