@@ -84,9 +84,7 @@ impl Incomplete {
             .filter(|entries| !entries.is_empty());
         Self(entries.unwrap_or_else(|| [(UNKNOWN.to_owned(), 0)].into()))
     }
-}
 
-impl Incomplete {
     fn write_names(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const NAMED_MAX: usize = 3;
         let named: Vec<_> = self.names().take(NAMED_MAX).collect();
@@ -106,10 +104,7 @@ impl fmt::Display for Incomplete {
         if self.0.values().all(|source| *source == LOST) {
             f.write_str("the store has lost the directory of ")?;
             self.write_names(f)?;
-            return write!(
-                f,
-                ", which klog did not delete; restore a backup, or accept the loss by deleting the {FILE} that its owner writes"
-            );
+            return f.write_str(", which klog did not delete; restore a backup, or accept the loss with `klog repair`");
         }
         f.write_str("the directory is an incomplete copy: ")?;
         self.write_names(f)?;

@@ -80,8 +80,8 @@ use context::Context;
 use dirs::Dirs;
 pub use dirs::MissingDir;
 pub(crate) use dirs::{
-    ForeignCheckpoint, History, check_restored, check_topic_case, count_files, has_moved,
-    missing_logs, present_logs, read_incomplete, remove_tree,
+    ForeignCheckpoint, History, accept_missing_logs, check_restored, check_topic_case, count_files,
+    has_moved, missing_logs, present_logs, read_incomplete, remove_tree,
 };
 pub(crate) use for_store::needed::Standing;
 pub(crate) use for_store::notes::Noted;

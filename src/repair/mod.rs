@@ -23,7 +23,7 @@ use crate::io::{
     exists, remove_file_if_exists, replace_file, sync_name,
 };
 use crate::log::{Custody, Finding, Salvage, Shutdown};
-use crate::manager::{Manager, ManagerOptions};
+use crate::manager::{Manager, ManagerOptions, accept_missing_logs};
 use crate::sorted::SortedSet;
 use crate::types::{Offset, TopicPartition, to_usize};
 
@@ -322,6 +322,7 @@ fn prepare(
                 .try_for_each(|rewrite| rewrite.install(&**fs, overlay))?;
         }
     }
+    accept_missing_logs(&**fs, dir, &mut points, &selection.filter())?;
     forget(&**fs, dir, verdict, &points)?;
     Ok(costs)
 }

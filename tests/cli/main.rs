@@ -21,6 +21,7 @@ mod cat_ranges;
 mod closed_pipe;
 mod contract;
 mod copy;
+mod copy_losses;
 mod dump_log;
 mod erase;
 mod examples;

@@ -697,7 +697,7 @@ fn a_backup_has_the_limit_and_the_work_but_no_socket() {
         .filter(|name| name.to_string_lossy().starts_with("klog."))
         .collect();
     own.sort();
-    assert_eq!(own, ["klog.journal.used", "klog.store"]);
+    assert_eq!(own, ["klog.inventory", "klog.journal.used", "klog.store"]);
     site.run("status e", "3 waiting, 0 running, 1 delayed, 1 dead");
 
     std::fs::write(site.path("d/klog.store"), "torn").unwrap();

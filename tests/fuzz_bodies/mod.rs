@@ -198,6 +198,12 @@ pub(crate) const TARGETS: &[Target] = &[
         mutations: 200,
     },
     Target {
+        name: "inventory",
+        body: own_files::inventory,
+        seeds: own_files::inventory_seeds,
+        mutations: 200,
+    },
+    Target {
         name: "manifest",
         body: own_files::manifest,
         seeds: own_files::manifest_seeds,

@@ -1,5 +1,5 @@
 //! The files that klog adds to a log directory: `klog.properties`, `klog.writers`, `klog.incomplete`, `klog.outdated`, the roll
-//! marker, the manifest and the note of a move.
+//! marker, the manifest, `klog.inventory` and the note of a move.
 //!
 //! A checksum would reject nearly every mutation, so the first byte of an input can ask for a correct one to be appended.
 
@@ -322,6 +322,60 @@ pub(super) fn manifest_seeds() -> Vec<Vec<u8>> {
     vec![
         [&[0], stored].concat(),
         [&[SEAL], unsealed(stored).unwrap()].concat(),
+    ]
+}
+
+/// Input: flags, the file. `verify` and `copy` agree on it, a corrupt one is damage, and none counts once an owner has loaded the log.
+pub(super) fn inventory(data: &[u8]) {
+    let mut choices = Choices(data);
+    let content = content_of(choices.u8(), choices.0);
+    let disk = SimFs::new();
+    put_segment(&disk, LOG_DIR, 0);
+    put(&disk, &format!("{DIR}/klog.inventory"), &content);
+    let marker = format!("{LOG_DIR}/09223372036854775807.txnindex.deleted");
+    put(&disk, &marker, b"");
+    let is_reported = || {
+        let verdict = klog::inspect::verify::verify(&disk, DIR.as_ref(), None).unwrap();
+        let mut flaws = verdict.flaws.iter();
+        flaws.any(|flaw| flaw.mend.contains("deleting klog.inventory"))
+    };
+    assert!(is_reported() || unsealed(&content).is_some());
+
+    let fs: std::sync::Arc<dyn FileSystem> = std::sync::Arc::new(disk.clone());
+    let config = ConfigSet::broker().resolve().unwrap().into();
+    let (_, findings) =
+        klog::backup::copy(&fs, DIR.as_ref(), "/copy".as_ref(), &[], &config).unwrap();
+    let has_failed = |found: &klog::Finding| found.kind == klog::FindingKind::Failed;
+    assert_eq!(
+        findings.iter().any(has_failed),
+        is_reported(),
+        "{findings:?}"
+    );
+
+    let manager = open(&disk);
+    assert_eq!(log_of(&manager).end_offset(), Offset(RECORDS));
+    manager.close().unwrap();
+    assert!(!is_reported());
+}
+
+pub(super) fn inventory_seeds() -> Vec<Vec<u8>> {
+    let stored = &include_bytes!("../data/klog-v1.inventory")[..];
+    let body = str::from_utf8(unsealed(stored).unwrap()).unwrap();
+    let disk = SimFs::new();
+    put_segment(&disk, LOG_DIR, 0);
+    let segment = get(&disk, &format!("{LOG_DIR}/{:020}.log", 0)).unwrap();
+    let (len, crc) = (segment.len(), klog::format::crc::crc32c(&segment));
+    let own = format!("folder a-0\nfile {len} {crc:08x} a-0/{:020}.log\n", 0);
+    vec![
+        [&[0], stored].concat(),
+        [&[SEAL], body.replace("orders", "a").as_bytes()].concat(),
+        [
+            &[SEAL],
+            head(stored, "version=1\n").as_bytes(),
+            own.as_bytes(),
+        ]
+        .concat(),
+        [&[SEAL], body.replace("version=1", "version=2").as_bytes()].concat(),
     ]
 }
 

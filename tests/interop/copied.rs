@@ -207,7 +207,17 @@ fn copies_and_followers_of_a_live_brokers_directory_have_what_was_written() {
     broker.stop();
     for (copy, copied) in &copies {
         ensure_prefix(copy, copied, &written);
+        let markers = || {
+            let paths = crate::support::tree::content(copy).into_keys();
+            let is_marker = |path: &Path| path.ends_with("09223372036854775807.txnindex.deleted");
+            let is_metadata = |path: &Path| path.starts_with("__cluster_metadata-0");
+            paths
+                .filter(|path| is_marker(path) && !is_metadata(path))
+                .count()
+        };
+        assert!(markers() >= TOPICS.len());
         ensure_kafka_takes_it_as_it_is(copy);
+        assert_eq!(markers(), 0, "Kafka voids the inventory");
     }
 }
 

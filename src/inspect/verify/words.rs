@@ -19,9 +19,7 @@ impl Words {
             EPOCHS => "`klog repair`, which takes the epochs from the batches",
             NO_ID => "nothing to do; `klog adopt` adds the id if the store moves to a broker",
             GAP => "nothing to do, or a backup",
-            VANISHED => {
-                "restoring it from a backup; otherwise nothing, and the next start drops the entry"
-            }
+            VANISHED => LOST_LOG.mend,
             _ => self.mend,
         };
         let cost = match self {
@@ -175,7 +173,7 @@ pub(super) const INCOMPLETE: Words = Words {
 };
 pub(super) const LOST_LOG: Words = Words {
     cost: "the partition's records are lost, and `klog copy` does not replace a copy that has them",
-    mend: "restoring it from a backup; otherwise deleting klog.incomplete, which accepts the loss",
+    mend: "restoring it from a backup; otherwise `klog repair`, which accepts the loss",
 };
 pub(super) const NOT_AS_LISTED: Words = Words {
     cost: "the backup is not as it was written, so a restore may lack records or mix two backups",

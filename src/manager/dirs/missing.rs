@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::read_incomplete;
 use crate::error::Result;
-use crate::format::checkpoint::{self, RECOVERY_POINT_FILE};
+use crate::format::checkpoint::{self, Offsets, RECOVERY_POINT_FILE};
 use crate::format::names::parse_topic_partition;
 use crate::format::store_file::{self, DeletedTopics};
 use crate::format::{incomplete, marker};
@@ -69,6 +69,33 @@ pub(in crate::manager) fn record_missing_logs(
         stored.or_else(|e| if e.lacks_space() { Ok(()) } else { Err(e) })?;
     }
     Ok(missing)
+}
+
+/// Accepts the loss of the logs that `is_selected`: removes them from `klog.incomplete`, and from the recovery `points`, which the caller
+/// stores.
+pub(crate) fn accept_missing_logs(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    points: &mut Offsets,
+    is_selected: &dyn Fn(&TopicPartition) -> bool,
+) -> Result<()> {
+    let present = present_logs(fs, &[dir.to_owned()])?;
+    points.retain(|partition, _| present.contains(partition) || !is_selected(partition));
+    let stored = read_incomplete(fs, dir)?;
+    let mut left = stored.clone();
+    for name in left.take_lost().names() {
+        if parse_topic_partition(name).is_some_and(|partition| !is_selected(&partition)) {
+            left.add_lost(name);
+        }
+    }
+    let path = dir.join(incomplete::FILE);
+    if left == stored {
+        Ok(())
+    } else if left.is_empty() {
+        fs.remove_file(&path).and_then(|()| fs.sync_dir(dir))
+    } else {
+        replace_file(fs, &path, &left.write())
+    }
 }
 
 fn find(fs: &dyn FileSystem, dirs: &[PathBuf], dir: &Path) -> Result<Vec<TopicPartition>> {

@@ -45,7 +45,7 @@ pub(crate) use deletions::remove_tree;
 pub(super) use deletions::{BORROWED_MAX, Deletions, delete_path, remove_oldest};
 pub(crate) use foreign_checkpoint::ForeignCheckpoint;
 pub(super) use missing::record_missing_logs;
-pub(crate) use missing::{missing_logs, present_logs};
+pub(crate) use missing::{accept_missing_logs, missing_logs, present_logs};
 pub(super) use move_intent::MoveIntent;
 pub(crate) use move_intent::has_moved;
 pub(crate) use offline::History;

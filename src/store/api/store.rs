@@ -325,7 +325,7 @@ impl Store {
 
     /// Copies the store while it is in use, or brings an earlier backup up to date. The backup is a store that can be opened.
     ///
-    /// A topic that the store has deleted stays in the backup until that is pruned, and each call warns of it.
+    /// A topic that the store has deleted stays in the backup until that is pruned, and the call warns of it.
     pub fn backup(
         &self,
         target: impl AsRef<Path>,

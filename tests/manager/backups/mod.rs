@@ -2,6 +2,7 @@
 
 pub(crate) mod archives;
 mod beside_writer;
+mod inventory;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -444,4 +445,41 @@ fn a_restored_log_is_not_skipped_where_its_successor_had_a_gap() {
             Some(Offset(if is_full { 0 } else { 3 }))
         );
     }
+}
+
+#[test]
+fn a_compacted_end_of_a_segment_is_followed_although_the_cleaner_checkpoint_lags() {
+    let disk = SimFs::new();
+    let manager = open(&disk, &["/a"]);
+    let table = log(&manager, "table-0");
+    for key in ["kept", "replaced"] {
+        append(&table, &[rec(NOW, key, "1")]);
+    }
+    table.roll().unwrap();
+    append(&table, &[rec(NOW, "other", "1")]);
+    manager.close().unwrap();
+    back_up(disk.clone(), &["/a"]);
+    // What the cleaner leaves of the first segment, if it is killed before its checkpoint.
+    let path = Path::new("/a/table-0/00000000000000000000.log");
+    let segment = disk.open(path, klog::io::OpenMode::ReadWrite).unwrap();
+    segment
+        .set_len(v2(0, &[("kept", "1")]).len() as u64)
+        .unwrap();
+    for index in ["index", "timeindex"] {
+        disk.remove_file(&path.with_extension(index)).unwrap();
+    }
+    let mut config = ConfigSet::broker();
+    config.set("log.cleanup.policy", "compact").unwrap();
+    let (fs, config) = (Arc::new(disk.clone()) as _, config.resolve().unwrap());
+    let update = || {
+        let all = Selection::new(paths(&["/a"]), Vec::new());
+        all.copy(&fs, &["/backup".into()], &config, BackupOptions::default())
+    };
+    assert!(format!("{:?}", update()).contains("compaction did not remove them"));
+
+    let manager = open(&disk, &["/a"]);
+    append(&log(&manager, "table-0"), &[rec(NOW, "replaced", "2")]);
+    manager.close().unwrap();
+    assert!(is_complete(&update()));
+    assert_eq!(records(&open(&disk, &["/backup"]), "table-0").len(), 3);
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use klog::TopicKind::{History, Queue, Ring, Table};
 use klog::store::Setting;
 use klog::unstable::{Extent, shortfall};
-use klog::{ConfigSet, FileSystem, FindingKind, Offset};
+use klog::{ConfigSet, FileSystem, FindingKind, Manager, ManagerOptions, Offset, SimFs};
 
 use super::Seeds;
 use crate::setup::*;
@@ -155,4 +155,94 @@ fn a_backup_follows_deletions_and_keeps_what_the_store_has_lost() {
         }
     })
     .check();
+}
+
+/// Declares the table `t` with three partitions, and closes the store.
+fn fill_table(sim: &Sim, value: &str) {
+    let process = sim.start();
+    let table = declare(process.store(), "t", Table, |options| {
+        options.partitions = Some(3);
+    });
+    let table = table.unwrap();
+    for key in 0..12 {
+        table.send(key.to_string(), value).unwrap();
+    }
+    process.store().close().unwrap();
+}
+
+/// Deletes `t`, and returns what a kill or a power cut would have left at each step.
+fn delete_table(sim: &Sim) -> Vec<SimFs> {
+    let process = sim.start();
+    sim.fs.record_moments();
+    process.store().delete_topic("t", &soon()).unwrap();
+    process.store().close().unwrap();
+    crashes(sim)
+}
+
+fn crashes(sim: &Sim) -> Vec<SimFs> {
+    let moments = (0..).zip(sim.fs.take_moments());
+    moments
+        .flat_map(|(seed, moment)| [moment.after_kill(), moment.after_power_cut(seed)])
+        .collect()
+}
+
+#[test]
+fn a_crash_during_a_deletion_is_not_taken_for_a_lost_topic() {
+    let reports_lost_topic = |disk: &SimFs| {
+        let config = Arc::new(ConfigSet::broker().resolve().unwrap());
+        let mut options = ManagerOptions::new(vec!["/data".into()], config);
+        options.fs = Arc::new(disk.clone());
+        Manager::open(options).unwrap().abandon();
+        disk.stat("/data/klog.incomplete".as_ref()).is_ok()
+    };
+    let sim = Sim::new();
+    fill_table(&sim, "old");
+    let process = sim.start();
+    let killed = sim.fs.after_kill();
+    process.kill();
+    killed
+        .rename("/data/t-1".as_ref(), "/gone".as_ref())
+        .unwrap();
+    assert!(reports_lost_topic(&killed));
+
+    let crashed = delete_table(&sim);
+    assert!(crashed.len() > 50 && !crashed.iter().any(reports_lost_topic));
+}
+
+#[test]
+fn an_interrupted_update_of_a_recreated_topic_keeps_the_old_logs_and_can_be_repeated() {
+    let sim = Sim::new();
+    fill_table(&sim, "old");
+    assert!(back_up(&sim));
+    let contents = |disk: &SimFs, dir: &str| -> BTreeSet<Vec<u8>> {
+        let files = disk.files_below(Path::new(dir)).into_iter();
+        let segments = files.filter(|(path, _)| path.extension().is_some_and(|end| end == "log"));
+        segments.map(|(_, content)| content).collect()
+    };
+    let old = contents(&sim.fs, "/backup");
+    delete_table(&sim);
+    fill_table(&sim, "new");
+    sim.fs.record_moments();
+    assert!(back_up(&sim));
+    let config = Arc::new(ConfigSet::broker().resolve().unwrap());
+    let copies = |disk: &SimFs, from: &str, to: &str| {
+        let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
+        let (_, found) = klog::backup::copy(&fs, from.as_ref(), to.as_ref(), &[], &config).unwrap();
+        found.iter().all(|found| found.kind != FindingKind::Failed)
+    };
+    let new = contents(&sim.fs, "/data");
+    for (at, disk) in crashes(&sim).iter().enumerate() {
+        if copies(disk, "/backup", "/restored") {
+            let restored = contents(disk, "/restored");
+            assert!(restored == old || restored == new, "{at}");
+        }
+        assert!(
+            copies(disk, "/data", "/backup") && copies(disk, "/backup", "/again"),
+            "{at}"
+        );
+        assert!(
+            contents(disk, "/again") == new && contents(disk, "/backup").is_superset(&old),
+            "{at}"
+        );
+    }
 }

@@ -24,7 +24,8 @@ Examples:
 ///
 /// Run it again to update the backup. Without partition names, a broker's metadata is copied too. The exit status is 1 if the
 /// source is corrupt, or if a log in DST would lose records that retention or compaction did not delete. An interrupted
-/// update leaves a usable backup; an interrupted first copy is marked as incomplete until it is repeated.
+/// update leaves a usable backup; an interrupted first copy is marked as incomplete until it is repeated. DST gets an
+/// inventory of its files, which `verify` and a copy from DST check.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct CopyArgs {
