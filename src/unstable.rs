@@ -6,6 +6,7 @@
 
 pub use crate::backup::archive::{Capture, EntryHeader, EntrySink, Receiver, Restore, Summary};
 pub use crate::backup::continuity::{Extent, Shortfall, shortfall};
+pub use crate::backup::local::check_is_local;
 pub use crate::format::manifest::LostSegment;
 pub use crate::format::store_file::{DeletedTopics, Identity, StoreFile};
 pub use crate::io::host::free_inodes;

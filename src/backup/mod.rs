@@ -16,6 +16,7 @@ mod install;
 mod instant;
 mod kraft;
 mod links;
+pub(crate) mod local;
 mod order;
 mod shortened;
 mod sources;
@@ -38,6 +39,7 @@ use crate::manager::read_store_file;
 use crate::sorted::{OrderBy, SortedSet};
 use crate::types::{Offset, TopicPartition};
 
+pub(crate) use local::check_is_local;
 use sources::Sources;
 use stage::Staged;
 use target::Target;
@@ -220,23 +222,6 @@ impl Selection {
             }
         }
         Ok(())
-    }
-}
-
-/// Fails if the destination of a backup is a URL, which would otherwise become a relative path. Call it before the path is made absolute.
-pub(crate) fn check_is_local(path: &Path) -> Result<()> {
-    let text = path.to_string_lossy();
-    let is_scheme = |scheme: &str| {
-        scheme.starts_with(|c: char| c.is_ascii_alphabetic())
-            && (scheme.chars()).all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
-    };
-    // The path types of Python and Java reduce "://" to ":/".
-    match text.split_once(":/") {
-        Some((scheme, _)) if is_scheme(scheme) => Err(Error::invalid_argument(format!(
-            "{text} looks like a URL, but klog writes only to local paths; back up to a local path and upload the result, or use an \
-             absolute path if this is a local name"
-        ))),
-        _ => Ok(()),
     }
 }
 

@@ -150,7 +150,7 @@ impl<'a> Sources<'a> {
         let sources = Self {
             topics: StoredTopics::new(BrokerView::read(&*fs, dirs, &config.broker)),
             fs,
-            unpooled: completed,
+            unpooled: listed,
             selection,
             config,
             dirs: sources,

@@ -179,7 +179,12 @@ impl Capture {
             }
             files.push((name.to_owned(), Content::Memory(content)));
         }
-        let unfinished = &sources.dirs[from].unfinished;
+        // As in a copy, the restored directory goes on saying what it lacks.
+        let source = &sources.dirs[from];
+        let mut unfinished = source.unfinished.clone();
+        for name in source.losses.keys() {
+            unfinished.add(name, source.hash);
+        }
         if !unfinished.is_empty() {
             let content = Content::Memory(unfinished.write());
             files.push((incomplete::FILE.to_owned(), content));

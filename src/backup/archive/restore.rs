@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use super::receive::{Place, Receiver};
 use super::{EntryHeader, Summary};
+use crate::backup::check_is_local;
 use crate::backup::indexes::build_indexes;
 use crate::backup::sources::config_of;
 use crate::backup::target::STAGED;
@@ -66,6 +67,7 @@ struct Found {
 impl Restore {
     /// Checks that `dirs` can take a restore. Changes nothing.
     pub fn new(fs: &Arc<dyn FileSystem>, dirs: &[PathBuf]) -> Result<Self> {
+        dirs.iter().try_for_each(|dir| check_is_local(dir))?;
         let restore = Self {
             fs: Arc::clone(fs),
             dirs: dirs

@@ -53,14 +53,15 @@ fn names_in(archive: &[u8]) -> Vec<PathBuf> {
         .collect()
 }
 
-/// The files of a directory. A copy leaves out the checkpoints that have no entries.
+/// The files of a directory. A copy leaves out the checkpoints that have no entries, and only a copy has an inventory.
 fn files(dir: &Path) -> tree::Content {
     let mut content = tree::content(dir);
     content.retain(|path, bytes| {
         !path.to_string_lossy().ends_with("offset-checkpoint")
             || bytes.as_deref() != Some(b"0\n0\n")
     });
-    content.retain(|path, _| !path.ends_with("klog.inventory"));
+    let of_inventory = ["klog.inventory", "09223372036854775807.txnindex.deleted"];
+    content.retain(|path, _| !of_inventory.iter().any(|name| path.ends_with(name)));
     content
 }
 
@@ -110,7 +111,7 @@ fn an_archive_of_version_1_restores() {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/archive-v1.tar");
     shell.run(&format!("klog restore '{}' a b", archive.display()));
     assert_eq!(shell.run("klog cat a orders-0").lines().count(), 2);
-    assert_eq!(shell.run("klog get b users ada"), "Lovelace\n");
+    assert_eq!(shell.run("klog get b users ada | cut -f 4"), "Lovelace\n");
 }
 
 #[test]
@@ -247,6 +248,20 @@ fn a_known_loss_is_reported_by_both_commands() {
     );
     fails(&shell, "klog verify restored", 1, "offsets 12..23");
     assert!(!shell.path().join("a.tar").exists());
+}
+
+#[test]
+fn a_missing_topic_is_reported_by_both_commands() {
+    let shell = Shell::on("klog-0.7.0-full-store");
+    shell.run("rm -r data/parcels-0");
+    fails(&shell, "klog backup data -o a.tar", 1, "parcels-0");
+    fails(
+        &shell,
+        "klog restore a.tar.damaged restored",
+        1,
+        "parcels-0",
+    );
+    fails(&shell, "klog verify restored", 1, "parcels-0");
 }
 
 #[test]

@@ -40,6 +40,7 @@ impl Destination {
         typed: &Path,
         may_replace: bool,
     ) -> std::result::Result<Self, Failure> {
+        klog::unstable::check_is_local(typed)?;
         let (name, opened) = match Target::of(fs, dirs, typed)? {
             Target::File(path) => return Ok(Self::create(path, may_replace)?),
             Target::Special(path) => (path.clone(), OpenOptions::new().write(true).open(path)),

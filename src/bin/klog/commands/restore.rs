@@ -115,6 +115,7 @@ fn open(path: &Path) -> std::result::Result<(Box<dyn Read>, Option<u64>), Failur
         }
         return Ok((Box::new(std::io::stdin()), None));
     }
+    klog::unstable::check_is_local(path)?;
     let failed = |e| Error::from_io("open", path, &e);
     let file = std::fs::File::open(path).map_err(failed)?;
     let metadata = file.metadata().map_err(failed)?;
