@@ -188,7 +188,8 @@ impl Pusher<'_> {
         loop {
             self.undeclared.clear();
             let (mut streams, stuck) = self.streams()?;
-            if self.args.create && crate::store::dir_of(&self.dirs).is_some() {
+            if (self.args.create || self.args.groups) && crate::store::dir_of(&self.dirs).is_some()
+            {
                 for topic in
                     streams.chunk_by(|a, b| a.log.partition().topic == b.log.partition().topic)
                 {
@@ -229,7 +230,7 @@ impl Pusher<'_> {
         ledger.warn_if_bloated(progress_topic);
         let source = self.choose_source(&ledger, &streams)?;
         let fed = ledger.targets_of(&source);
-        let mut configs = targets::prepare(self.args, &topics, &client, &mut streams, &fed)?;
+        let mut configs = targets::prepare(self, &topics, &client, &mut streams, &fed)?;
         set_aside(&mut streams, &mut stuck);
         if streams.is_empty() {
             fail_with(stuck.values())?;

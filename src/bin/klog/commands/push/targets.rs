@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klog::error::{Error, ErrorKind};
-use klog::types::{Offset, TimestampMs};
+use klog::types::{Offset, TimestampMs, TopicPartition};
 use klog::unstable::{home_topic, is_dead_letter_queue};
 use rdkafka::consumer::Consumer;
 
+use super::Pusher;
 use super::args::PushArgs;
-use super::stream::Stream;
+use super::stream::{Stream, target_of};
 use crate::cluster::client::Client;
 use crate::cluster::fault::{Fault, Outcome, fatal};
 use crate::cluster::native::{Operation, TopicIds};
@@ -20,7 +21,9 @@ use crate::read::{expiry, kinds};
 /// Checks or creates the target topics, and marks the streams that have no usable target as stuck. `fed` has the topics that
 /// this source pushed to before. Returns the configurations of the targets.
 pub(super) fn prepare(
-    args: &PushArgs,
+    Pusher {
+        args, sends_states, ..
+    }: &Pusher<'_>,
     topics: &Topics,
     client: &Client,
     streams: &mut [Stream],
@@ -38,10 +41,21 @@ pub(super) fn prepare(
         streams.sort_by_key(|stream| std::cmp::Reverse(stream.target.partition));
         let needed = streams[0].target.partition.saturating_add(1);
         let topic = streams[0].log.partition().topic.to_string();
+        // No operator can foresee a dead-letter queue, because a group's first worker adds it, and the states wait for each topic.
+        let home = target_of(&TopicPartition::new(home_topic(&topic), 0), args);
+        let creates = args.create
+            || *sends_states && is_dead_letter_queue(&topic) && fed.contains(&*home.topic);
         let provided = match collisions.get(home_topic(&topic)) {
             // A dead-letter queue is of no use without its topic, and would take the name from that of the other.
             Some(error) if !fed.contains(&*name) => Err(Fault::Fatal(error.clone())),
-            _ => provide(args, topics, client, streams[0], fed.contains(&*name)),
+            _ => provide(
+                args,
+                topics,
+                client,
+                streams[0],
+                creates,
+                fed.contains(&*name),
+            ),
         };
         let count = match provided {
             Ok(count) => count,
@@ -78,6 +92,7 @@ fn provide(
     topics: &Topics,
     client: &Client,
     stream: &Stream,
+    creates: bool,
     was_fed: bool,
 ) -> Outcome<i32> {
     let (name, needed) = (
@@ -87,11 +102,9 @@ fn provide(
     client.check_allowed(name, &[Operation::Write])?;
     match client.partitions(name)? {
         // More partitions move keys, so a topic grows only for a partition that appeared after the first push.
-        Some(count) if count < needed && args.create && was_fed => {
-            topics.grow(client, name, needed)
-        }
+        Some(count) if count < needed && creates && was_fed => topics.grow(client, name, needed),
         Some(count) => Ok(count),
-        None if args.create => {
+        None if creates => {
             create_progress_topic(args, topics, client)?;
             // The progress topic inherits the cluster's limits.
             let defaults = topics.config(&args.progress_topic)?;
