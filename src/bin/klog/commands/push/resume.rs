@@ -9,7 +9,7 @@ use super::stream::Stream;
 use super::{Pusher, source};
 use crate::cluster::client::Client;
 use crate::cluster::fault::Outcome;
-use crate::cluster::ledger::{Ledger, Unreadable};
+use crate::cluster::ledger::{Ledger, Progress, Unreadable};
 use crate::cluster::lineage::Lineage;
 use crate::cluster::native::TopicIds;
 
@@ -100,7 +100,7 @@ impl Pusher<'_> {
         let end = is_same_topic
             .then(|| client.range(&stream.target))
             .transpose()?;
-        let accepted = &self.args.continue_after;
+        let accepted = self.accepted_losses(known, progress, stream)?;
         let mut progress = progress.clone();
         if is_store && progress.lineage.is_none() {
             progress.lineage = Some(Lineage {
@@ -108,7 +108,12 @@ impl Pusher<'_> {
                 ..Lineage::unknown_below(progress.target_next)?
             });
         }
-        let resumed = stream.resume(&progress, end.map(|(_, end)| end), self.resume_at, accepted);
+        let resumed = stream.resume(
+            &progress,
+            end.map(|(_, end)| end),
+            self.resume_at,
+            &accepted,
+        );
         if let Some((_, end)) = end {
             let others = ledger.others_in(source, &stream.target, stream.progress.target_id);
             let offsets: Vec<_> = others.into_iter().map(|(_, offsets)| offsets).collect();
@@ -123,6 +128,31 @@ impl Pusher<'_> {
         stream.is_dirty |=
             unreadable.is_some() || stored.is_none_or(|(_, place)| place != self.place);
         Ok(resumed.and_then(|()| self.check_unsent(stream)))
+    }
+
+    /// The losses that a stream continues after, from its `stored` progress.
+    fn accepted_losses(
+        &self,
+        known: &Known<'_>,
+        stored: &Progress,
+        stream: &mut Stream,
+    ) -> Result<Vec<Loss>> {
+        let mut accepted = self.args.continue_after.clone();
+        // An application empties a topic by deleting and declaring it. That loses nothing, and must not stop the states.
+        if self.sends_states
+            && stored.log_id != stream.progress.log_id
+            && self.has_deleted_earlier(known.ledger, known.source, stream)?
+        {
+            accepted.push(Loss::Recreated);
+            if stored.last.is_some() {
+                stream.problems.warnings.push(format!(
+                    "{}: the store has deleted the earlier topic of this name. Its records leave the state, but Kafka's consumers still find them in {}",
+                    stream.log.partition(),
+                    stream.target
+                ));
+            }
+        }
+        Ok(accepted)
     }
 
     /// Fails if a stream would skip a lost segment, whose file may still be put back.

@@ -62,6 +62,11 @@ fn extent_of(log: &LogState) -> Extent {
     }
 }
 
+/// The id under which `klog.store` lists a deleted topic, from the progress of its first partition.
+fn listed_id(progress: &Progress) -> Option<Uuid> {
+    Uuid::parse(progress.log_id.as_ref()?.split_once('.')?.0).ok()
+}
+
 /// The offsets of a log's lost segments. The loss of its last ones is left out, because that shows as a lost tail.
 pub(super) fn lost_offsets(log: &Log) -> Result<Vec<Range<Offset>>> {
     let lost = lost_segments(&RealFs, &log.dir(), Evidence::LeftoverIndexes)?;
@@ -94,6 +99,12 @@ impl Pushed<'_> {
             .progress(name)
             .and_then(|progress| progress.lineage.as_ref());
         lineage.map(|lineage| &lineage.id) != self.state.logs.get(name).map(|log| &log.lineage)
+    }
+
+    /// Whether a later partition has stayed behind while the first one of its topic has started again.
+    fn is_outlived(&self, name: &TopicPartition) -> bool {
+        let first = TopicPartition::new(&*name.topic, 0);
+        name.partition > 0 && self.is_renumbered(&first) && !self.is_renumbered(name)
     }
 
     /// What the state has of a log, in the log's present offsets.
@@ -252,22 +263,49 @@ impl Pusher<'_> {
         let first = TopicPartition::new(&*name.topic, 0);
         let progress = pushed.progress(&first);
         // A topic may be created again with fewer partitions, and its declaration removes empty ones that it does not need.
-        let is_surplus = name.partition > 0
-            && (pushed.is_renumbered(&first) && !pushed.is_renumbered(name)
-                || pushed.state.logs[name].snapshot.offsets.end == Offset::ZERO);
+        let is_surplus = pushed.is_outlived(name)
+            || name.partition > 0 && pushed.state.logs[name].snapshot.offsets.end == Offset::ZERO;
         // A store without an identity has only had owners of klog 0.5.0, which lists no deletions.
         if is_surplus || pushed.state.identity.is_none() {
             return Ok(true);
         }
-        let id = progress
-            .and_then(|progress| Uuid::parse(progress.log_id.as_ref()?.split_once('.')?.0).ok());
+        let id = progress.and_then(listed_id);
         // A deletion is listed before it is made, so the file is read after the refresh.
         let deleted = self.store_file()?.deleted;
         Ok(id.is_none_or(|id| deleted.may_include(id, pushed.state.time)))
     }
 
+    /// Whether the store has deleted the topic that `source` has pushed under the name of a stream's log.
+    pub(in crate::commands::push) fn has_deleted_earlier(
+        &self,
+        ledger: &Ledger,
+        source: &str,
+        stream: &Stream,
+    ) -> Result<bool> {
+        let name = stream.log.partition();
+        let first = TopicPartition::new(&*name.topic, 0);
+        let deleted = self.store_file()?.deleted;
+        let is_listed = ledger
+            .progress(&progress_key(source, &first, &stream.target.topic))
+            .and_then(|(progress, _)| listed_id(progress).zip(progress.complete_at))
+            .is_some_and(|(id, time)| deleted.may_include(id, time));
+        if is_listed || name.partition == 0 {
+            return Ok(is_listed);
+        }
+        // A follower can push the new first partition before the others exist. Its progress then no longer has the listed id.
+        Ok(ledger.latest_state(source).is_some_and(|state| {
+            let pushed = Pushed {
+                state: &state,
+                ledger,
+                source,
+            };
+            state.logs.contains_key(&first)
+                && (!state.logs.contains_key(name) || pushed.is_outlived(name))
+        }))
+    }
+
     /// Whether the store has a log that the arguments do not name.
-    fn is_left_out(&self, name: &TopicPartition) -> bool {
+    pub(super) fn is_left_out(&self, name: &TopicPartition) -> bool {
         !name.topic.starts_with("__") && !self.is_wanted(name) && self.manager.log(name).is_ok()
     }
 
