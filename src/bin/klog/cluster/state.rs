@@ -399,6 +399,22 @@ pub(crate) enum NoState {
     LaterVersion,
 }
 
+impl NoState {
+    pub(crate) fn describe(self, source: &str) -> String {
+        match self {
+            Self::Absent => format!(
+                "the cluster has no consistent state of the source {source}: no `klog push --groups` of it has caught up"
+            ),
+            Self::Corrupt => format!(
+                "the state of the source {source} is incomplete; if it is being pushed, try again"
+            ),
+            Self::LaterVersion => {
+                format!("a later release of klog has pushed the source {source}; upgrade klog")
+            }
+        }
+    }
+}
+
 impl State {
     /// The time since its instant.
     pub(crate) fn age_ms(&self) -> u64 {

@@ -1,11 +1,13 @@
 //! The arguments and help of `klog push`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use klog::format::names::parse_topic_partition;
 use klog::types::{Offset, TopicPartition};
 
 use crate::cluster::args::{ConnectArgs, name};
+use crate::options::values;
 
 const MANUAL: &str = "\
 Output:
@@ -14,13 +16,14 @@ Output:
   group GROUP TOPIC-PARTITION offset=OFFSET
 
 With --json, a status has the keys topic, partition, target, next, end, unsent, held_from and error.
-For a store it also has repeats, by group, timers and state_age_ms.
+For a store it also has repeats, by group, timers, state_age_ms, state_stopped and state_deleted.
 
 Examples:
   klog push data --bootstrap-server broker:9092 --create --follow
   klog push data orders --bootstrap-server broker:9092 --rename orders=all-orders --groups
   klog push data --bootstrap-server broker:9092 --follow --groups --continue-after deleted
-  klog push data --bootstrap-server broker:9092 --status --json";
+  klog push data --bootstrap-server broker:9092 --status --json
+  klog push data --bootstrap-server broker:9092 --status --check --continue-after deleted";
 
 /// Send committed records to a running Kafka cluster, exactly once (read-only without --local-group).
 ///
@@ -52,7 +55,7 @@ pub(crate) struct PushArgs {
     #[arg(long)]
     pub(super) at_least_once: bool,
     /// Also commit the positions of consumer groups, translated to the cluster's offsets. A store is sent in consistent
-    /// states, with its timers, so that `klog pull --groups` can restore it.
+    /// states, with its timers, so that `klog pull --groups` can restore it. Its later dead-letter queues need no --create.
     #[arg(long)]
     pub(super) groups: bool,
     /// Commit the progress as this consumer group in DIR, for `klog.retention.groups` and `klog groups`.
@@ -64,6 +67,12 @@ pub(crate) struct PushArgs {
     /// Print the status as one JSON object per log, including the logs that cannot be pushed.
     #[arg(long, requires = "status")]
     pub(super) json: bool,
+    /// Exit with 1 if the store's states have stopped, or the cluster has deleted records that the latest one needs.
+    #[arg(long, requires = "status")]
+    pub(super) check: bool,
+    /// Report the states as stopped if the store has changed since the latest one, and that is older than this.
+    #[arg(long, value_name = "DURATION", default_value = "5m", requires = "status", value_parser = values::duration)]
+    pub(super) max_state_age: Duration,
     /// Continue after these losses, separated by commas, and report the offsets [default: stop that log].
     #[arg(long, value_name = "LOSS", value_delimiter = ',')]
     pub(super) continue_after: Vec<Loss>,

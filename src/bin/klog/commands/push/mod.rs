@@ -178,7 +178,7 @@ struct Pusher<'a> {
     manager: Manager,
     warnings: Warnings,
     dirs: Vec<PathBuf>,
-    /// Whether this session sends the consistent states of a store.
+    /// Whether this session sends the consistent states of a store. For `--status`, whether the source has one.
     sends_states: bool,
     progress_log: TopicPartition,
     /// The host and path of the directory.

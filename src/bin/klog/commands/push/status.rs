@@ -4,16 +4,17 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use klog::error::Error;
+use klog::error::{Error, ErrorKind};
 use klog::types::TopicPartition;
 use serde_json::json;
 
 use super::Pusher;
 use super::resume::{self, Known};
+use super::store::health::Health;
 use super::store::leftovers::Leftovers;
 use super::stream::{Stream, target_of};
 use crate::cluster::client::{Client, POLL};
-use crate::cluster::fault::{Outcome, Stopwatch};
+use crate::cluster::fault::{Outcome, Stopwatch, fatal};
 use crate::cluster::native::Operation;
 use crate::cluster::state::State;
 use crate::output::output_error;
@@ -22,7 +23,14 @@ use crate::output::output_error;
 const SETTLE: Duration = Duration::from_secs(2);
 
 impl Pusher<'_> {
-    pub(super) fn status(&self) -> Outcome<ExitCode> {
+    pub(super) fn status(&mut self) -> Outcome<ExitCode> {
+        if self.args.check && crate::store::dir_of(&self.dirs).is_none() {
+            let text = format!(
+                "--check examines the states of a store, but {} is not a store; --status alone exits with 1 if a log cannot be pushed",
+                self.args.dir.display()
+            );
+            return fatal(ErrorKind::InvalidArgument, text);
+        }
         let (client, reader) = (self.connect()?, Client::new(self.settings, &[])?);
         let topic = &self.args.progress_topic;
         client.check_allowed(topic, &[Operation::Read])?;
@@ -35,6 +43,8 @@ impl Pusher<'_> {
         let ledger = self.ledger(&client, &reader)?;
         let (mut streams, failed) = self.streams()?;
         let (source, refusal) = self.source(&ledger, &streams)?;
+        let latest = ledger.latest_state(&source);
+        self.sends_states = latest.is_some() && crate::store::dir_of(&self.dirs).is_some();
         let known = Known {
             client: &client,
             ledger: &ledger,
@@ -45,6 +55,7 @@ impl Pusher<'_> {
         for stream in streams.iter_mut().filter(|_| refusal.is_some()) {
             stream.problems.stuck.clone_from(&refusal);
         }
+        let health = self.health(&known, &reader, &streams, &failed)?;
         resume::warn(&streams, false);
         if ledger.is_unconfirmed(known.source) {
             eprintln!(
@@ -60,7 +71,6 @@ impl Pusher<'_> {
                 })
                 .ok()
         });
-        let latest = ledger.latest_state(&source);
         if let Some(state) = latest.as_ref().filter(|_| !self.args.json) {
             eprintln!(
                 "klog: a restore gives the store as it was at {}; `klog push --groups` renews that state when the store has changed",
@@ -68,6 +78,14 @@ impl Pusher<'_> {
             );
         }
         let (mut code, mut lines) = (ExitCode::SUCCESS, String::new());
+        for finding in health.findings() {
+            if self.args.check {
+                eprintln!("klog: {finding}");
+                code = ExitCode::FAILURE;
+            } else {
+                eprintln!("klog: warning: {finding}");
+            }
+        }
         let of_streams = streams.iter().map(|stream| {
             (
                 stream.log.partition(),
@@ -82,7 +100,13 @@ impl Pusher<'_> {
                     code = ExitCode::FAILURE;
                 }
             }
-            lines.extend(self.status_line(name, state, leftovers.as_ref(), latest.as_ref()));
+            lines.extend(self.status_line(
+                name,
+                state,
+                leftovers.as_ref(),
+                latest.as_ref(),
+                &health,
+            ));
         }
         write!(crate::output::terminal::stdout(), "{lines}").map_err(|e| output_error(&e))?;
         if let Some(leftovers) = leftovers.filter(|_| !self.args.json) {
@@ -97,6 +121,7 @@ impl Pusher<'_> {
         state: Result<&Stream, &Error>,
         leftovers: Option<&Leftovers>,
         latest: Option<&State>,
+        health: &Health,
     ) -> Option<String> {
         let offsets = state
             .ok()
@@ -122,6 +147,10 @@ impl Pusher<'_> {
             line["repeats"] = json!(leftovers.repeats_in(name));
             line["state_age_ms"] = latest.map(State::age_ms).into();
             line["timers"] = leftovers.timers_of(name).into();
+        }
+        if crate::store::dir_of(&self.dirs).is_some() {
+            line["state_stopped"] = json!(health.stopped);
+            line["state_deleted"] = json!(health.deleted);
         }
         Some(format!("{line}\n"))
     }

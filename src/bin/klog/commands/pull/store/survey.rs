@@ -14,7 +14,7 @@ use super::copy::await_offset;
 use crate::cluster::client::{Client, POLL};
 use crate::cluster::fault::{Fault, Outcome, Stopwatch};
 use crate::cluster::ledger::{BLOCKED_MAX, Entry, Ledger};
-use crate::cluster::state::{LogState, NoState, State};
+use crate::cluster::state::{LogState, State};
 
 /// How long the markers of a committed transaction may take.
 const SETTLE: std::time::Duration = std::time::Duration::from_secs(2);
@@ -79,13 +79,7 @@ pub(super) fn choose_source(ledger: &Ledger, topics: &[String]) -> Option<Verdic
 
 /// The state of `source`, with only the logs that the named `topics` need.
 pub(super) fn state_of(ledger: &Ledger, source: &str, topics: &[String]) -> Verdict<State> {
-    let mut state = State::decode(&ledger.state_of(source)).map_err(|why| match why {
-        NoState::Absent => format!(
-            "the cluster has no consistent state of the source {source}: no `klog push --groups` of it has caught up"
-        ),
-        NoState::Corrupt => format!("the state of the source {source} is incomplete; if it is being pushed, try again"),
-        NoState::LaterVersion => format!("a later release of klog has pushed the source {source}; upgrade klog"),
-    })?;
+    let mut state = State::decode(&ledger.state_of(source)).map_err(|why| why.describe(source))?;
     if topics.is_empty() {
         return Ok(state);
     }

@@ -5,6 +5,7 @@
 
 pub(super) mod belonging;
 mod commits;
+pub(super) mod health;
 pub(super) mod leftovers;
 pub(super) mod lost_tail;
 mod replacement;
