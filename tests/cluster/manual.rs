@@ -6,7 +6,7 @@ use crate::harness::Cluster;
 use crate::site::{PASSWORD, Site};
 
 /// The indented lines of a section, without comments, in the form that a [`Site`] runs.
-fn samples<const N: usize>(heading: &str) -> [String; N] {
+pub(crate) fn samples<const N: usize>(heading: &str) -> [String; N] {
     let page = include_str!("../../docs/operating/cluster.md");
     let (_, section) = page.split_once(&format!("# {heading}\n")).unwrap();
     let lines = section.lines().take_while(|line| !line.starts_with('#'));

@@ -53,16 +53,18 @@ fn run_application(dir: &Path) {
     }
 }
 
-/// The command line of the documented unit, for the directory `d`, with what the page adds for a log that is not a store.
-fn documented_push() -> String {
+/// The options of the documented unit, apart from those that connect.
+pub(crate) fn unit_options() -> &'static str {
     let unit = "ExecStart=/usr/local/bin/klog push /var/lib/app -F /etc/klog.properties ";
     let (_, rest) = include_str!("../../docs/operating/cluster.md")
         .split_once(unit)
         .unwrap();
-    format!(
-        "push d -b --create --timeout 5s {},lost-tail",
-        rest.lines().next().unwrap()
-    )
+    rest.lines().next().unwrap()
+}
+
+/// The command line of that unit, for the directory `d`, with what the page adds for a log that is not a store.
+fn documented_push() -> String {
+    format!("push d -b --timeout 5s {},lost-tail", unit_options())
 }
 
 /// The offset of the pusher's group, and the log end offset.
