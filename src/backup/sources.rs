@@ -1,6 +1,7 @@
 //! The directories that a backup reads, and how it loads their logs. A copy and an archive share this.
 
 use std::collections::HashSet;
+use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +21,8 @@ use crate::inspect::view::{Base, Listing, LiveDir, View, holders, partitions};
 use crate::inspect::{Selection, inventory};
 use crate::io::{EntryKind, FileSystem, ManualClock, ReadOnlyFs};
 use crate::log::{
-    CorruptionRules, Custody, DirHealth, Finding, LoadNotes, Log, Shared, Shutdown, StrictRecovery,
+    CorruptionRules, Custody, DirHealth, Finding, FindingKind, LoadNotes, Log, Shared, Shutdown,
+    StrictRecovery, read_writer_history,
 };
 use crate::manager::{BrokerView, StoredTopics, missing_logs, read_incomplete};
 use crate::sorted::{SortedMap, SortedSet};
@@ -347,7 +349,35 @@ fn load(
             options.shutdown = Shutdown::Clean;
         }
     }
-    let (log, notes) = Log::follow(place, &options)?;
+    let (log, mut notes) = Log::follow(place, &options)?;
     log.published().check_not_blocked()?;
+    if let Some(lost) = lost_ends(view, &log)? {
+        let text = format!(
+            "the checkpoints show that offsets {}..{} are missing; restore a backup, or accept the loss with `klog repair`",
+            lost.start,
+            lost.end + -1
+        );
+        notes.notes.push((FindingKind::Failed, text));
+    }
     Ok((log, notes))
+}
+
+/// The offsets at the end or the start of a log that its checkpoints count and its segments lack. The checkpoints of a running
+/// owner may lag, and only a clean shutdown brings the log start offset up to date with retention.
+fn lost_ends(view: &View<'_>, log: &Log) -> Result<Option<Range<Offset>>> {
+    let (facts, end) = (&view.facts, log.end_offset());
+    if facts.is_live {
+        return Ok(None);
+    }
+    if let Some(flushed) = facts.recovery_point.filter(|point| *point > end)
+        && !read_writer_history(&*view.files, &view.dir)?.may_have_gap_until(flushed)
+    {
+        return Ok(Some(end..flushed));
+    }
+    let first = log.segments().as_slice().first().map(|s| s.base_offset());
+    let start = facts
+        .log_start
+        .filter(|_| facts.is_clean && !log.config().tiered);
+    let lost = start.zip(first).map(|(start, first)| start..first);
+    Ok(lost.filter(|lost| lost.start >= Offset::ZERO && !lost.is_empty()))
 }

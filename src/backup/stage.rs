@@ -188,7 +188,7 @@ impl Run<'_> {
             kind,
             dir: root.clone(),
             partition: Some(partition.clone()),
-            status: None,
+            status: (kind == FindingKind::Failed).then_some(ErrorKind::CorruptState),
             text,
         }));
         Ok(Some(staged))

@@ -3,16 +3,18 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::capture_log::{CapturedLog, Content, capture_log, is_damage};
+use super::capture_log::{CapturedLog, Content, capture_log, corruption_in};
 use crate::backup::instant::Bounds;
 use crate::backup::sources::Sources;
 use crate::backup::{ROUNDS_MAX, failure, is_offsets};
 use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::checkpoint::{self, LOG_START_FILE};
 use crate::format::journal::USED_FILE;
 use crate::format::names::{
     CLUSTER_METADATA_TOPIC, REMOTE_INDEX_CACHE, SegmentFile, SegmentFileKind,
 };
+use crate::format::store_file::StoreFile;
 use crate::format::{incomplete, meta_properties, store_file};
 use crate::inspect::verify::kraft::{BOOTSTRAP, check_snapshot};
 use crate::inspect::view::{holders, partitions};
@@ -21,7 +23,6 @@ use crate::io::{
     Audience, EntryKind, FileSystem, absolute, exists, make_room_for_files, read_file,
 };
 use crate::log::{Finding, check_link};
-use crate::manager::read_store_file;
 use crate::sorted::SortedSet;
 use crate::types::TopicPartition;
 
@@ -158,6 +159,10 @@ impl Capture {
             self.add_log_of(sources, from, &metadata)?;
         }
         let fs = &*sources.fs;
+        // Without this checkpoint, deleted records return.
+        let log_starts = read_file(fs, &path.join(LOG_START_FILE))?.unwrap_or_default();
+        let log_starts = checkpoint::parse(&log_starts);
+        let mut damage = Vec::from_iter(corruption_in(LOG_START_FILE.as_ref(), log_starts));
         let mut files = Vec::new();
         for name in [
             meta_properties::FILE,
@@ -169,16 +174,16 @@ impl Capture {
                 continue;
             };
             let checked = match name {
+                meta_properties::FILE => meta_properties::parse(&content).map(drop),
+                store_file::FILE => StoreFile::parse(&content).map(drop),
                 BOOTSTRAP => check_snapshot(fs, &path.join(name)),
-                store_file::FILE => read_store_file(fs, path).map(drop),
                 _ => Ok(()),
             };
-            match checked {
-                Err(e) if is_damage(&e) => self.findings.push(failure(path, None, &e)),
-                checked => checked?,
-            }
+            damage.extend(corruption_in(name.as_ref(), checked));
             files.push((name.to_owned(), Content::Memory(content)));
         }
+        let failures = damage.iter().map(|e| failure(path, None, e));
+        self.findings.extend(failures);
         // As in a copy, the restored directory goes on saying what it lacks.
         let source = &sources.dirs[from];
         let mut unfinished = source.unfinished.clone();

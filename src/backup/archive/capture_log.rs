@@ -111,6 +111,12 @@ pub(super) fn is_damage(error: &Error) -> bool {
     error.is_corrupt_data() || error.kind() == ErrorKind::CorruptState || is_bad_sector(error)
 }
 
+/// The error of a small file that cannot be parsed, unless a later release has written it.
+pub(super) fn corruption_in<T>(path: &Path, parsed: Result<T>) -> Option<Error> {
+    let error = parsed.err().filter(|e| e.kind() != ErrorKind::Unsupported);
+    error.map(|e| e.context(path.display()))
+}
+
 /// Captures a log of the directory `from`, and returns it with its findings. Returns `None` if the log is no longer there.
 pub(super) fn capture_log(
     sources: &mut Sources<'_>,
@@ -123,7 +129,8 @@ pub(super) fn capture_log(
         let mut captured = CapturedLog::empty(view, from, partition)?;
         let mut findings = Vec::new();
         let read = loaded.and_then(|(log, notes)| {
-            let damage = captured.add_loaded(view, &log, &unpooled)?;
+            let has_lost_ends = notes.notes.iter().any(|note| note.0 == FindingKind::Failed);
+            let damage = captured.add_loaded(view, &log, has_lost_ends, &unpooled)?;
             Ok((notes.notes, damage))
         });
         match read {
@@ -197,12 +204,13 @@ impl CapturedLog {
         &mut self,
         view: &View<'_>,
         log: &Log,
+        has_lost_ends: bool,
         unpooled: &Arc<dyn FileSystem>,
     ) -> Result<Vec<Error>> {
         let offsets = log.start_offset()..log.end_offset();
         self.end = offsets.end;
         self.add_segments(view, log)?;
-        self.add_identity(view, log)?;
+        let mut damage = self.add_identity(view)?;
         let epochs = epoch_checkpoint::write(&epochs(view, log, offsets.start)?);
         self.add(epoch_checkpoint::FILE, epochs);
         self.add_producer_snapshots(view, log, unpooled)?;
@@ -214,15 +222,18 @@ impl CapturedLog {
             }
         }
         if self.is_metadata_log() {
-            return self.add_metadata_files(view, &**unpooled);
+            damage.extend(self.add_metadata_files(view, &**unpooled)?);
+            return Ok(damage);
         }
         self.checkpoints = Some(CheckpointEntries {
-            recovery_point: Some(offsets.end),
+            // A higher one shows a loss, also in the restored directory.
+            recovery_point: Some(offsets.end)
+                .max(view.facts.recovery_point.filter(|_| has_lost_ends)),
             others: Entries::of(view, log, offsets),
         });
         // After the view was taken, so that it includes whatever that lacks.
         let lost = lost_segments(view.files.base(), &view.dir, Evidence::LeftoverIndexes)?;
-        let loss = describe_losses(&lost).map(|text| Error::new(ErrorKind::CorruptState, text));
+        damage.extend(describe_losses(&lost).map(|text| Error::new(ErrorKind::CorruptState, text)));
         if !lost.is_empty() {
             let manifest = Manifest {
                 lost,
@@ -230,7 +241,7 @@ impl CapturedLog {
             };
             self.add(manifest::FILE, manifest.write());
         }
-        Ok(Vec::from_iter(loss))
+        Ok(damage)
     }
 
     fn add_segments(&mut self, view: &View<'_>, log: &Log) -> Result<()> {
@@ -247,17 +258,21 @@ impl CapturedLog {
         Ok(())
     }
 
-    /// Adds the ids, the configuration and the writer history.
-    fn add_identity(&mut self, view: &View<'_>, log: &Log) -> Result<()> {
-        if let Some(id) = log.topic_id() {
-            self.add(partition_metadata::FILE, partition_metadata::write(id));
+    /// Adds the ids, the configuration and the writer history. Returns the errors of corrupt files, which no load can rebuild.
+    fn add_identity(&mut self, view: &View<'_>) -> Result<Vec<Error>> {
+        let mut damage = Vec::new();
+        let path = view.dir.join(partition_metadata::FILE);
+        if let Some(content) = read_file(&*view.files, &path)? {
+            damage.extend(corruption_in(&path, partition_metadata::parse(&content)));
+            self.add(partition_metadata::FILE, content);
         }
         if let Some(file) = PropertiesFile::read(&*view.files, &view.dir)? {
+            let parsed = log_properties::parse(&file.content);
             // It is being written, or a power cut came before the first flush. Under its provisional name a load knows that.
-            let is_unfinished = file.is_new && log_properties::parse(&file.content).is_err();
-            if is_unfinished {
+            if file.is_new && parsed.is_err() {
                 self.add(log_properties::NEW_FILE, file.content);
             } else {
+                damage.extend(corruption_in(&view.dir.join(log_properties::FILE), parsed));
                 self.add(log_properties::FILE, file.content);
             }
         }
@@ -265,7 +280,7 @@ impl CapturedLog {
         if writers != WriterHistory::default() {
             self.add(writer_history::FILE, writers.write());
         }
-        Ok(())
+        Ok(damage)
     }
 
     fn add_producer_snapshots(

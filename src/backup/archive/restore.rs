@@ -5,11 +5,11 @@
 //!
 //! 1. The entries are written to `klog.restoring/N`, where N is the number of the archived directory.
 //! 2. They are compared with the inventory, and the indexes are built.
-//! 3. The inventory is stored in each `klog.restoring`. A directory that has it is *ready*.
-//! 4. Once all are ready, the staged files are moved into place, and `klog.restoring` is removed.
+//! 3. The inventory is stored in each `klog.restoring`. From then on, the names that it lists belong to the restore.
+//! 4. The staged files of all directories are moved into place. Only then is each `klog.restoring` removed.
 //!
-//! A repeated restore continues with step 4 if every directory that still has the folder is ready. Otherwise nothing has been
-//! moved, and it starts again.
+//! A repeated restore removes what belongs to the earlier one, and starts again. The exception is a restore that was interrupted
+//! between two of the last removals: all its files are in place, so the repetition only removes the other folders.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -31,11 +31,12 @@ use crate::format::names::{RESTORING_DIR, SegmentFile, SegmentFileKind, marked_d
 use crate::format::uuid::Uuid;
 use crate::inspect::{is_within, lock_dir, pooled, read_offsets};
 use crate::io::{
-    Audience, EntryKind, FileLock, FileSystem, OpenMode, absolute, create_dir_all, exists,
-    read_parsed, remove_file_if_exists, replace_file,
+    Audience, DirEntry, EntryKind, FileLock, FileSystem, OpenMode, absolute, create_dir_all,
+    exists, read_parsed, replace_file,
 };
 use crate::log::Shutdown;
 use crate::manager::{BrokerView, StoredTopics, remove_tree};
+use crate::sorted::SortedSet;
 use crate::types::{Offset, TopicPartition};
 
 /// A restore that receives the entries of an archive one by one. If it is dropped before [`Self::finish`] has verified them, it
@@ -53,14 +54,19 @@ enum Phase {
     /// Nothing was created, because the number of archived directories is not known yet.
     Waiting,
     Staging,
-    /// All directories are ready, through this restore or an earlier one.
-    Ready,
+    /// What is staged was verified, and is being moved.
+    Moving,
+    /// An earlier restore has moved everything into place.
+    Placed,
 }
 
 /// What a directory has, apart from files that any empty one may have.
 struct Found {
     has_staging: bool,
-    is_ready: bool,
+    /// The inventory of an earlier restore that has begun to move files.
+    inventory: Option<Inventory>,
+    /// The entries that this inventory lists.
+    moved: Vec<OsString>,
     others: Vec<OsString>,
 }
 
@@ -78,7 +84,7 @@ impl Restore {
             phase: Phase::Waiting,
             locks: Vec::new(),
         };
-        restore.is_continued()?;
+        restore.is_placed()?;
         Ok(restore)
     }
 
@@ -124,19 +130,19 @@ impl Restore {
     /// they were, and reported in the findings.
     pub fn finish(mut self, config: &Resolved) -> Result<Summary> {
         let summary = self.receiver.finish(&self.dirs)?;
+        let inventory = self.receiver.verified()?;
         if self.phase == Phase::Staging {
-            let inventory = self.receiver.verified()?;
             self.complete_staged(inventory, config)?;
+            self.phase = Phase::Moving;
             for dir in &self.dirs {
-                replace_file(&*self.fs, &ready_file(dir), &inventory.write())?;
+                replace_file(&*self.fs, &inventory_file(dir), &inventory.write())?;
             }
-            self.phase = Phase::Ready;
+            for dir in 0..self.dirs.len() {
+                self.move_into_place(dir)?;
+            }
         }
         for dir in 0..self.dirs.len() {
-            self.check_can_move(dir)?;
-        }
-        for dir in 0..self.dirs.len() {
-            self.move_into_place(dir)?;
+            self.check_is_in_place(dir, inventory)?;
         }
         for dir in &self.dirs {
             remove_staging(&*self.fs, dir)?;
@@ -148,14 +154,20 @@ impl Restore {
         self.dirs[dir].join(RESTORING_DIR).join(dir.to_string())
     }
 
-    /// Whether an earlier restore has got as far as moving files. Fails if it has not, and a directory is not empty.
-    fn is_continued(&self) -> Result<bool> {
+    /// Whether an earlier restore has finished only some of the directories. Otherwise fails if one is not empty.
+    fn is_placed(&self) -> Result<bool> {
         let mut all = Vec::new();
         for dir in &self.dirs {
             all.push(find(&*self.fs, dir)?);
         }
-        let unfinished: Vec<_> = all.iter().filter(|found| found.has_staging).collect();
-        if !unfinished.is_empty() && unfinished.iter().all(|found| found.is_ready) {
+        let is_finished = |found: &Found| !found.has_staging && !found.others.is_empty();
+        let has_moved = |found: &Found| found.inventory.is_some();
+        if all.iter().any(is_finished)
+            && all.iter().any(has_moved)
+            && all
+                .iter()
+                .all(|found| is_finished(found) || has_moved(found))
+        {
             return Ok(true);
         }
         for (dir, found) in self.dirs.iter().zip(&all) {
@@ -177,8 +189,8 @@ impl Restore {
         for dir in &self.dirs {
             self.locks.push(lock_dir(fs, dir)?);
         }
-        if self.is_continued()? {
-            self.phase = Phase::Ready;
+        if self.is_placed()? {
+            self.phase = Phase::Placed;
             return Ok(());
         }
         self.clear()?;
@@ -205,22 +217,23 @@ impl Restore {
         Ok(())
     }
 
-    /// Removes what is staged, and keeps the marks. No directory may count as ready once any of it is gone.
+    /// Removes what a restore has written, and keeps the folders that mark the directories as unfinished.
     fn clear(&self) -> Result<()> {
         let fs = &*self.fs;
-        let mut folders = Vec::new();
         for dir in &self.dirs {
-            let folder = dir.join(RESTORING_DIR);
-            if exists(fs, &folder)? {
-                remove_file_if_exists(fs, &ready_file(dir))?;
-                fs.sync_dir(&folder)?;
-                folders.push(folder);
+            let (found, folder) = (find(fs, dir)?, dir.join(RESTORING_DIR));
+            if !found.has_staging {
+                continue;
             }
-        }
-        for folder in folders {
+            // Durably before the inventory, which is the permission to remove them.
+            for name in found.moved {
+                remove_tree(fs, &dir.join(name))?;
+            }
+            fs.sync_dir(dir)?;
             for entry in fs.list(&folder)? {
                 remove_tree(fs, &folder.join(entry.name))?;
             }
+            fs.sync_dir(&folder)?;
         }
         Ok(())
     }
@@ -263,45 +276,27 @@ impl Restore {
         Ok(())
     }
 
-    /// Fails unless a directory has exactly this archive's files, staged or in place.
-    fn check_can_move(&self, index: usize) -> Result<()> {
-        let (fs, dir, staged) = (&*self.fs, &self.dirs[index], self.staged(index));
-        let (found, names) = (find(fs, dir)?, self.receiver.names_in(index));
-        let is_same_restore = if found.has_staging {
-            let inventory = self.receiver.verified()?.write();
-            let is_same = |stored: &[u8]| Ok(stored == inventory);
-            let stored = read_parsed(fs, &ready_file(dir), inventory.len() as u64, is_same)?;
-            matches!(stored, Some(Ok(true))) && exists(fs, &staged)?
-        } else {
-            true
-        };
-        let mut is_whole = true;
-        for name in &names {
-            is_whole &= exists(fs, &dir.join(name))? || exists(fs, &staged.join(name))?;
+    /// Fails unless a directory has the entries of this archive.
+    fn check_is_in_place(&self, index: usize, inventory: &Inventory) -> Result<()> {
+        let (fs, dir) = (&*self.fs, &self.dirs[index]);
+        let stored = find(fs, dir)?.inventory;
+        let mut is_in_place = stored.is_none_or(|stored| stored.write() == inventory.write());
+        for name in self.receiver.names_in(index) {
+            is_in_place &= exists(fs, &dir.join(name))?;
         }
-        if !is_same_restore || !is_whole {
-            let text = format!(
-                "{} is not part of an unfinished restore of this archive; repeat the earlier command with the same archive and \
-                 the same order of directories, or empty the directories",
-                dir.display()
-            );
-            return Err(Error::invalid_argument(text).in_file(dir));
+        if is_in_place {
+            return Ok(());
         }
-        // A directory whose restore has finished may have been used since.
-        for name in found.others.iter().filter(|_| found.has_staging) {
-            let is_archived = name == marker::FILE || names.iter().any(|own| name == own);
-            if !is_archived || is_another(fs, &staged.join(name), &dir.join(name))? {
-                return Err(not_empty(dir, name));
-            }
-        }
-        Ok(())
+        let text = format!(
+            "{} has files of another restore; repeat that one with the same archive and the same order of directories, or empty \
+             the directories",
+            dir.display()
+        );
+        Err(Error::invalid_argument(text).in_file(dir))
     }
 
     fn move_into_place(&self, index: usize) -> Result<()> {
         let (fs, dir, staged) = (&*self.fs, &self.dirs[index], self.staged(index));
-        if !exists(fs, &staged)? {
-            return Ok(());
-        }
         for entry in fs.list(&staged)? {
             fs.rename(&staged.join(&entry.name), &dir.join(&entry.name))?;
         }
@@ -319,7 +314,7 @@ impl Drop for Restore {
     }
 }
 
-fn ready_file(dir: &Path) -> PathBuf {
+fn inventory_file(dir: &Path) -> PathBuf {
     dir.join(RESTORING_DIR).join(inventory::FILE)
 }
 
@@ -343,28 +338,32 @@ fn find(fs: &dyn FileSystem, dir: &Path) -> Result<Found> {
         Err(e) if e.is_not_found() => Vec::new(),
         entries => entries?,
     };
-    let mut found = Found {
-        has_staging: false,
-        is_ready: false,
-        others: Vec::new(),
-    };
-    for entry in entries {
-        if entry.name == RESTORING_DIR {
-            found.has_staging = true;
-            found.is_ready = exists(fs, &ready_file(dir))?;
-        } else if entry.name != "lost+found"
-            && entry.name != ".lock"
-            && dir.join(&entry.name) != scratch_dir(dir)
-        {
-            found.others.push(entry.name);
+    let has_staging = entries.iter().any(|entry| entry.name == RESTORING_DIR);
+    let stored = read_parsed(fs, &inventory_file(dir), u64::MAX, Inventory::parse)?;
+    let inventory = stored.and_then(Result::ok);
+    let mut listed = SortedSet::new();
+    if let Some(inventory) = &inventory {
+        let paths = inventory.items.keys();
+        listed.extend(paths.filter_map(|path| path.split('/').nth(1)));
+        listed.insert(marker::FILE);
+    }
+    let (mut moved, mut others) = (Vec::new(), Vec::new());
+    for DirEntry { name, .. } in entries {
+        let is_ignored = [RESTORING_DIR, "lost+found", ".lock"]
+            .iter()
+            .any(|own| name == *own);
+        if name.to_str().is_some_and(|name| listed.contains(name)) {
+            moved.push(name);
+        } else if !is_ignored && dir.join(&name) != scratch_dir(dir) {
+            others.push(name);
         }
     }
-    Ok(found)
-}
-
-/// Whether `staged` exists, and is not the file at `placed`.
-fn is_another(fs: &dyn FileSystem, staged: &Path, placed: &Path) -> Result<bool> {
-    Ok(exists(fs, staged)? && fs.stat(staged)?.identity != fs.stat(placed)?.identity)
+    Ok(Found {
+        has_staging,
+        inventory,
+        moved,
+        others,
+    })
 }
 
 fn not_empty(dir: &Path, name: &OsString) -> Error {

@@ -205,6 +205,10 @@ fn a_damaged_source_is_archived_as_it_is_under_another_name() {
             "echo X > data/orders-0/partition.metadata".to_owned(),
             "orders-0/partition.metadata",
         ),
+        (
+            "echo X > data/orders-0/klog.properties".to_owned(),
+            "orders-0/klog.properties",
+        ),
     ] {
         let shell = shell();
         shell.run(&format!(
@@ -248,6 +252,37 @@ fn a_known_loss_is_reported_by_both_commands() {
     );
     fails(&shell, "klog verify restored", 1, "offsets 12..23");
     assert!(!shell.path().join("a.tar").exists());
+}
+
+#[test]
+fn a_loss_that_only_the_checkpoints_show_is_reported_by_all_commands() {
+    for loss in ["truncate -s 0", "rm"] {
+        let shell = shell();
+        shell.run(&format!("{loss} data/orders-0/00000000000000000024.log"));
+        fails(&shell, "klog copy data copy", 1, "offsets 24..");
+        fails(&shell, "klog backup data -o a.tar", 1, "offsets 24..");
+        fails(
+            &shell,
+            "klog restore a.tar.damaged restored",
+            1,
+            "offsets 24..",
+        );
+        fails(
+            &shell,
+            "klog verify restored",
+            1,
+            "beyond the log end offset",
+        );
+        shell.run("klog repair data --apply && klog backup data -o a.tar");
+    }
+    let shell = shell();
+    shell.run("echo X > data/log-start-offset-checkpoint");
+    fails(
+        &shell,
+        "klog backup data -o a.tar",
+        1,
+        "log-start-offset-checkpoint",
+    );
 }
 
 #[test]
