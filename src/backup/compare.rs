@@ -22,7 +22,7 @@ pub(super) struct Part {
 pub(super) struct Read {
     /// The bytes before its first corrupt range, and the offset after them.
     pub(super) valid_bytes: u64,
-    pub(super) end: Offset,
+    end: Offset,
     /// The bytes at its start that the copy holds intact, and the offset after them.
     pub(super) same_bytes: u64,
     same_end: Offset,
@@ -44,6 +44,8 @@ pub(super) struct Layout {
     pub(super) beyond: Vec<Offset>,
     /// The last segment of the copy, if records are appended to it.
     pub(super) extended: Option<Offset>,
+    /// Its length before that.
+    pub(super) extended_from: u64,
     /// Whether its indexes are intact.
     pub(super) can_extend_indexes: bool,
     /// The new segments with the records that follow those.
@@ -207,6 +209,7 @@ impl Prefix {
             {
                 layout.extended =
                     Some(base(first)).filter(|_| first.read.valid_bytes > first.read.same_bytes);
+                layout.extended_from = first.read.same_bytes;
                 layout.can_extend_indexes = first.read.can_extend_indexes;
                 layout.appended = rest.iter().map(base).collect();
                 layout.intact_below = first.read.same_end;

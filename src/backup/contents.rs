@@ -13,7 +13,9 @@ use crate::error::Result;
 use crate::format::inventory::{FILE, Inventory, Item, MARKER};
 use crate::format::manifest;
 use crate::format::names::{SegmentFile, SegmentFileKind};
-use crate::inspect::inventory::{DIR_FILES, file_names, has_marker, log_names, measure, read};
+use crate::inspect::inventory::{
+    DIR_FILES, file_names, has_marker, log_names, measure, measure_from, read,
+};
 use crate::io::{FileSystem, OpenMode, exists, remove_file_if_exists, replace_file};
 use crate::sorted::{SortedMap, SortedSet};
 
@@ -74,23 +76,20 @@ impl Contents {
     /// Lists a log that was installed with this `layout`, and that had the files `earlier`. Its marker must be durable.
     pub(super) fn list(&mut self, log: &str, earlier: &Files, layout: &Layout) -> Result<()> {
         let (fs, dir) = (&*self.fs, self.dir.join(log));
-        // The comparison with the source has just read these segments.
-        let is_kept = |name: &str| {
-            SegmentFile::parse(OsStr::new(name)).is_some_and(|file| {
-                file.kind == SegmentFileKind::Log
-                    && layout.kept.binary_search(&file.offset).is_ok()
-                    && !layout.is_staged(file.offset)
-                    && layout.extended != Some(file.offset)
-            })
-        };
         let mut files = Files::new();
         for name in file_names(fs, &dir)? {
             let (path, known) = (dir.join(&name), earlier.get(&name).copied());
+            // The comparison with the source has verified the batches that were kept, so they are not read again.
+            let kept = SegmentFile::parse(OsStr::new(&name))
+                .filter(|file| file.kind == SegmentFileKind::Log && !layout.is_staged(file.offset));
+            let kept_bytes = match kept {
+                Some(file) if layout.extended == Some(file.offset) => layout.extended_from,
+                Some(_) => fs.stat(&path)?.len,
+                None => 0,
+            };
             let item = match known {
-                Some(item @ Item::File { len, .. })
-                    if is_kept(&name) && fs.stat(&path)?.len == len =>
-                {
-                    item
+                Some(Item::File { len, crc32c }) if len == kept_bytes => {
+                    measure_from(fs, &path, len, crc32c)?
                 }
                 _ => measure(fs, &path)?,
             };

@@ -330,11 +330,10 @@ impl<'a> Run<'a> {
                 .map(|name| (name.to_owned(), source.hash));
             self.targets[to].mark_incomplete(inherited)?;
             // A target that has its own copy keeps that, and so lacks nothing.
-            for name in source.losses.keys() {
-                if !self.targets.iter().any(|target| target.has_entry(name)) {
-                    self.targets[to].inherit_loss(name, source.hash)?;
-                }
-            }
+            let is_lacking = |name: &&String| !self.targets.iter().any(|held| held.has_entry(name));
+            let lacking = source.losses.keys().filter(is_lacking);
+            let lacking = lacking.map(|name| (name.clone(), source.hash)).collect();
+            self.targets[to].inherit_losses(lacking)?;
         }
         for ((target, missing), is_update) in self.targets.iter_mut().zip(missing).zip(is_update) {
             // After an interrupted update, a missing log is part of the earlier state.

@@ -1,7 +1,8 @@
 //! Distinguishes a segment that has lost its end from one whose last records were compacted.
 //!
-//! The cleaner checkpoint shows how far a log was compacted, but it can lag. A record beyond it therefore counts as lost only if
-//! compaction could not have removed it: it has a value, and no later record has its key.
+//! If the cleaner checkpoint has risen since the last copy, compaction explains the missing records below it. The checkpoint proves nothing
+//! else: it can lag, and a pass can remove records without raising it. So any other record counts as lost only if compaction could not
+//! have removed it: it has a value, and neither side has a later record with its key.
 
 use std::hash::Hasher;
 use std::sync::Arc;
@@ -17,20 +18,24 @@ use crate::segment::{BatchReader, Consumer, Scanned, Segment};
 use crate::sorted::SortedMap;
 use crate::types::Offset;
 
-/// One lost key is proof enough, so memory is spent on only this many.
+/// A few lost keys are proof enough, so memory is spent on only this many.
 const KEYS_MAX: usize = 100_000;
 /// A larger batch is not decoded, and proves nothing.
 const BATCH_BYTES_MAX: usize = 16 << 20;
 
 /// Returns the offset of a record that the source has lost from the end of a segment, and that the segments `held` by its copy have.
-/// The source was compacted up to `first_dirty`.
+/// The source is compacted up to `first_dirty`, and the copy up to `held_first_dirty`.
 pub(super) fn first_lost(
     source: &Prefix,
     held: &[Arc<Segment>],
-    first_dirty: Offset,
+    [first_dirty, held_first_dirty]: [Offset; 2],
     is_queue: bool,
 ) -> Result<Option<Offset>> {
-    let from = first_dirty.max(source.start);
+    let from = if is_queue || first_dirty > held_first_dirty {
+        first_dirty.max(source.start)
+    } else {
+        source.start
+    };
     // The last offset of each missing key, by the hash of the key.
     let mut missing = SortedMap::new();
     for (segment, limit) in with_limits(held, Offset::MAX) {
@@ -72,30 +77,50 @@ pub(super) fn first_lost(
             })?;
         }
     }
-    for part in &source.parts {
-        let Some(lowest) = missing.values().min().copied() else {
-            break;
-        };
-        if part.read.end <= lowest {
-            continue;
-        }
-        let mut reader = part.segment.reader(source.end, Consumer::Recovery);
+    let own: Vec<_> = source
+        .parts
+        .iter()
+        .map(|part| Arc::clone(&part.segment))
+        .collect();
+    if !remove_superseded(&mut missing, &own)? || !remove_superseded(&mut missing, held)? {
+        return Ok(None);
+    }
+    // An erased key leaves empty batches, which a pass may have removed since.
+    let may_be_erased = |at: &Offset| missing.len() == 1 && *at < first_dirty;
+    Ok(missing
+        .values()
+        .min()
+        .copied()
+        .filter(|at| !may_be_erased(at)))
+}
+
+/// Removes the keys that have a later record in `segments`. Returns false if a batch cannot be decoded, and so may have any key.
+fn remove_superseded(
+    missing: &mut SortedMap<u64, Offset>,
+    segments: &[Arc<Segment>],
+) -> Result<bool> {
+    let Some(lowest) = missing.values().min().copied() else {
+        return Ok(true);
+    };
+    for (segment, limit) in with_limits(segments, Offset::MAX).filter(|(_, limit)| *limit > lowest)
+    {
+        let mut reader = segment.reader(limit, Consumer::Recovery);
         while !missing.is_empty()
             && let Some(batch) = reader.next_intact()?
         {
             let is_decoded = visit(&mut reader, &batch, &mut |record| {
                 if let Some(key) = record.key.map(hash)
-                    && missing.get(&key).is_some_and(|at| *at <= record.offset)
+                    && missing.get(&key).is_some_and(|at| *at < record.offset)
                 {
                     missing.remove(&key);
                 }
             })?;
             if !is_decoded {
-                return Ok(None);
+                return Ok(false);
             }
         }
     }
-    Ok(missing.values().min().copied())
+    Ok(true)
 }
 
 fn hash(key: &[u8]) -> u64 {

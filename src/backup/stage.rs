@@ -366,7 +366,9 @@ impl<'a> Stager<'a> {
         };
         let mut existing = prefix.compare(&self.held, is_compacted, is_reused)?;
         if is_compacted && existing.conflict.is_none() {
-            let first_dirty = view.facts.first_dirty.unwrap_or_default();
+            let held_first_dirty = self.target.checkpoints.first_dirty.get(self.partition);
+            let first_dirty =
+                [view.facts.first_dirty, held_first_dirty].map(Option::unwrap_or_default);
             let is_queue = log.config().kind() == Some(TopicKind::Queue);
             let lost = shortened::first_lost(prefix, &self.held, first_dirty, is_queue)?;
             existing.conflict = lost.map(|at| {

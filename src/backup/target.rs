@@ -17,7 +17,7 @@ use crate::io::{
     remove_file_if_exists, replace_file,
 };
 use crate::manager::{read_incomplete, remove_tree};
-use crate::sorted::SortedSet;
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::TopicPartition;
 
 /// The suffix of a staged segment.
@@ -36,7 +36,7 @@ pub(super) struct Target {
     has_marker: bool,
     incomplete: Incomplete,
     /// The entries that stay incomplete, because the source has lost them or a part of them.
-    inherited_losses: Vec<(String, u32)>,
+    inherited_losses: SortedMap<String, u32>,
     /// Whether the file lags behind `incomplete`.
     has_completed: bool,
     _lock: Box<dyn FileLock>,
@@ -76,7 +76,7 @@ impl Target {
             checkpoints: Checkpoints::read(&fs, path)?,
             contents: Contents::read(&fs, path)?,
             incomplete: read_incomplete(&*fs, path)?,
-            inherited_losses: Vec::new(),
+            inherited_losses: SortedMap::new(),
             fs,
             path: path.to_path_buf(),
             logs,
@@ -93,14 +93,13 @@ impl Target {
 
     /// Whether the directory has a complete log or file of this name.
     pub(super) fn has_entry(&self, name: &str) -> bool {
-        self.fs.stat(&self.path.join(name)).is_ok()
-            && self.incomplete.names().all(|unfinished| unfinished != name)
+        self.fs.stat(&self.path.join(name)).is_ok() && !self.incomplete.contains(name)
     }
 
-    /// Durably marks an entry as incomplete, even if it is installed later.
-    pub(super) fn inherit_loss(&mut self, name: &str, source: u32) -> Result<()> {
-        self.inherited_losses.push((name.to_owned(), source));
-        self.mark_incomplete([(name.to_owned(), source)])
+    /// Durably marks entries as incomplete, even if they are installed later.
+    pub(super) fn inherit_losses(&mut self, entries: Vec<(String, u32)>) -> Result<()> {
+        self.inherited_losses.extend(entries.iter().cloned());
+        self.mark_incomplete(entries)
     }
 
     pub(super) fn logs_other_than(
@@ -143,7 +142,7 @@ impl Target {
     /// Notes that an entry is finished. [`Self::store_incomplete`] makes that durable.
     pub(super) fn mark_complete(&mut self, name: &str) {
         self.has_completed |= self.is_incomplete();
-        if self.inherited_losses.iter().all(|(lost, _)| lost != name) {
+        if !self.inherited_losses.contains_key(name) {
             self.incomplete.remove(name);
         }
     }

@@ -26,6 +26,10 @@ impl Incomplete {
         self.0.is_empty()
     }
 
+    pub(crate) fn contains(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
     pub(crate) fn add(&mut self, name: &str, source: u32) {
         self.0.insert(name.replace(['\n', '\r'], " "), source);
     }

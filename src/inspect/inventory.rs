@@ -111,11 +111,20 @@ pub(crate) fn file_names(fs: &dyn FileSystem, dir: &Path) -> Result<SortedSet<St
 
 /// Reads a whole file, and returns its length and checksum.
 pub(crate) fn measure(fs: &dyn FileSystem, path: &Path) -> Result<Item> {
+    measure_from(fs, path, 0, 0)
+}
+
+/// As [`measure`], without reading the bytes before the position `start`, whose checksum is `crc32c`.
+pub(crate) fn measure_from(
+    fs: &dyn FileSystem,
+    path: &Path,
+    start: u64,
+    mut crc32c: u32,
+) -> Result<Item> {
     let file = fs.open(path, OpenMode::Read)?;
     let len = file.len()?;
-    let mut piece = vec![0; to_usize(len.min(PIECE_BYTES))];
-    let mut crc32c = 0;
-    for at in (0..len).step_by(to_usize(PIECE_BYTES)) {
+    let mut piece = vec![0; to_usize(len.saturating_sub(start).min(PIECE_BYTES))];
+    for at in (start..len).step_by(to_usize(PIECE_BYTES)) {
         let read = file.read_at(&mut piece, at)?;
         crc32c = crc32c_append(crc32c, &piece[..read]);
     }

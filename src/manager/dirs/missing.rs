@@ -18,6 +18,8 @@ use crate::types::{Offset, TopicPartition};
 
 /// A checkpoint that is this much newer than a store's last deletion no longer lists the deleted logs.
 const DELETION_MS_MAX: i64 = 60_000;
+/// A checkpoint can list hundreds of thousands of logs, which no report should name.
+const REPORTED_MAX: usize = 1000;
 
 /// The partitions that have a directory, including one that is marked as deleted, future or stray.
 pub(crate) fn present_logs(
@@ -35,7 +37,8 @@ pub(crate) fn present_logs(
     Ok(found)
 }
 
-/// The logs that `dir` has lost, and that no other of `dirs` holds. Returns none beside a running owner, whose checkpoint may lag.
+/// The logs that `dir` has lost, and that no other of `dirs` holds, up to a limit. Returns none beside a running owner, whose checkpoint
+/// may lag.
 pub(crate) fn missing_logs(
     fs: &dyn FileSystem,
     dirs: &[PathBuf],
@@ -45,9 +48,9 @@ pub(crate) fn missing_logs(
     if is_live()? {
         return Ok(Vec::new());
     }
-    let missing = find(fs, dirs, dir)?;
+    let missing = find(fs, dirs, dir, REPORTED_MAX)?;
     // An owner may have started meanwhile, and deleted a log.
-    if missing.is_empty() || is_live()? || find(fs, dirs, dir)? != missing {
+    if missing.is_empty() || is_live()? || find(fs, dirs, dir, REPORTED_MAX)? != missing {
         return Ok(Vec::new());
     }
     Ok(missing)
@@ -58,7 +61,7 @@ pub(in crate::manager) fn record_missing_logs(
     fs: &dyn FileSystem,
     dir: &Path,
 ) -> Result<Vec<TopicPartition>> {
-    let missing = find(fs, &[dir.to_owned()], dir)?;
+    let missing = find(fs, &[dir.to_owned()], dir, usize::MAX)?;
     if !missing.is_empty() {
         let mut recorded = read_incomplete(fs, dir)?;
         for partition in &missing {
@@ -98,7 +101,12 @@ pub(crate) fn accept_missing_logs(
     }
 }
 
-fn find(fs: &dyn FileSystem, dirs: &[PathBuf], dir: &Path) -> Result<Vec<TopicPartition>> {
+fn find(
+    fs: &dyn FileSystem,
+    dirs: &[PathBuf],
+    dir: &Path,
+    count_max: usize,
+) -> Result<Vec<TopicPartition>> {
     let path = dir.join(RECOVERY_POINT_FILE);
     let listed = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, checkpoint::parse)?;
     let mut listed = listed.and_then(Result::ok).unwrap_or_default();
@@ -109,7 +117,7 @@ fn find(fs: &dyn FileSystem, dirs: &[PathBuf], dir: &Path) -> Result<Vec<TopicPa
         let may_have_deleted = may_have_deleted(fs, dir)?;
         listed.retain(|_, offset| *offset > Offset::ZERO && !may_have_deleted);
     }
-    Ok(listed.keys().cloned().collect())
+    Ok(listed.keys().take(count_max).cloned().collect())
 }
 
 /// Whether a store may have deleted a topic that its checkpoint still lists. It changes `klog.store` before each deletion.

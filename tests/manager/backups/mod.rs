@@ -483,3 +483,28 @@ fn a_compacted_end_of_a_segment_is_followed_although_the_cleaner_checkpoint_lags
     assert!(is_complete(&update()));
     assert_eq!(records(&open(&disk, &["/backup"]), "table-0").len(), 3);
 }
+
+#[test]
+fn a_segment_that_is_shortened_after_its_compaction_does_not_replace_its_copy() {
+    for (keys, is_loss) in [(&["a", "b", "c"][..], true), (&["a", "erased"], false)] {
+        let disk = SimFs::new();
+        let manager = open(&disk, &["/a"]);
+        let table = log(&manager, "table-0");
+        for key in keys {
+            append(&table, &[rec(NOW, key, "1")]);
+        }
+        table.roll().unwrap();
+        append(&table, &[rec(NOW, "last", "1")]);
+        let cleaned = manager.clean(&table, &CleanOptions::default());
+        assert!(cleaned.unwrap().is_some());
+        manager.close().unwrap();
+        back_up(disk.clone(), &["/a"]);
+        let path = Path::new("/a/table-0/00000000000000000000.log");
+        let segment = disk.open(path, klog::io::OpenMode::ReadWrite).unwrap();
+        segment.set_len(v2(0, &[("a", "1")]).len() as u64).unwrap();
+        let done = copy(disk.clone(), &["/a"], "/backup", BackupOptions::default());
+        assert_eq!(is_complete(&done), !is_loss, "{done:?}");
+        let kept = records(&open(&disk, &["/backup"]), "table-0").len();
+        assert_eq!(kept, if is_loss { 4 } else { 2 });
+    }
+}
