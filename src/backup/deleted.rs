@@ -14,7 +14,7 @@ use crate::format::uuid::Uuid;
 use crate::format::{partition_metadata, store_file};
 use crate::inspect::view::partitions;
 use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, exists, read_parsed};
-use crate::log::{Finding, FindingKind};
+use crate::log::FindingKind;
 use crate::manager::{present_logs, read_store_file, remove_tree, stored_log_id};
 use crate::sorted::OrderBy;
 use crate::types::{TimestampMs, TopicPartition};
@@ -164,11 +164,8 @@ impl Run<'_> {
             {
                 self.fail(to, Some(&partition), &e);
             } else {
-                let text = format!("removed {name}, the log of a deleted topic");
-                self.done.findings.push(Finding {
-                    kind: FindingKind::Repaired,
-                    ..super::warning(&path, Some(&partition), &text)
-                });
+                let text = format!("{name}, the log of a deleted topic, was pruned");
+                self.warn(&path, Some(&partition), &text);
             }
         }
         Ok(())

@@ -4,6 +4,8 @@
 //!
 //! - A log is compared only while it has its marker.
 //! - The set of logs and the directory's own files are compared only while every listed log that exists has its marker.
+//!
+//! An interrupted upload or download can lack markers too. A log counts as marked if [`Comparison::is_cut_off`] shows that.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -160,9 +162,6 @@ pub(crate) fn compare(
     let Some((_, logs)) = &before else {
         return Ok(Differences::default());
     };
-    if !logs.values().any(|is_marked| *is_marked) {
-        return Ok(Differences::default());
-    }
     let mut comparison = Comparison {
         fs,
         dir,
@@ -187,6 +186,7 @@ impl Comparison<'_> {
         let inventory = match read(self.fs, self.dir)? {
             None => return Ok(()),
             Some(Ok(inventory)) => inventory,
+            Some(Err(_)) if !logs.values().any(|is_marked| *is_marked) => return Ok(()),
             Some(Err(e)) if e.kind() == ErrorKind::Unsupported => {
                 self.found.unsupported = Some(format!("{FILE} is not used: {e}"));
                 return Ok(());
@@ -198,15 +198,17 @@ impl Comparison<'_> {
         };
         let listed: SortedSet<&str> = inventory.folders().filter(|name| is_log(name)).collect();
         let named: SortedSet<_> = only.iter().map(ToString::to_string).collect();
-        let (mut has_marked, mut has_unmarked) = (false, false);
+        let (mut has_marked, mut has_unmarked) =
+            (self.lacks(&inventory, RECOVERY_POINT_FILE)?, false);
         for (name, is_marked) in logs {
             if !listed.contains(&name.as_str()) {
                 continue;
             }
+            let is_marked = *is_marked || self.is_cut_off(&inventory, name)?;
             has_unmarked |= !is_marked;
             // klog never loads the metadata log, so its marker says nothing about the other logs.
-            has_marked |= *is_marked && is_partition(name);
-            if *is_marked && (only.is_empty() || named.contains(name)) {
+            has_marked |= is_marked && is_partition(name);
+            if is_marked && (only.is_empty() || named.contains(name)) {
                 self.compare_log(&inventory, name)?;
             }
         }
@@ -227,6 +229,26 @@ impl Comparison<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Whether a file is listed and missing.
+    fn lacks(&self, inventory: &Inventory, name: &str) -> Result<bool> {
+        Ok(inventory.items.contains_key(name) && !exists(self.fs, &self.dir.join(name))?)
+    }
+
+    /// Whether a log lacks its marker because a transfer has stopped. Every owner leaves a recovery point checkpoint. One that
+    /// leaves it unchanged also leaves the leader epoch checkpoints, which follow the markers in the order of names.
+    fn is_cut_off(&self, inventory: &Inventory, log: &str) -> Result<bool> {
+        if self.lacks(inventory, RECOVERY_POINT_FILE)? {
+            return Ok(true);
+        }
+        let Some(listed) = inventory.items.get(RECOVERY_POINT_FILE) else {
+            return Ok(false);
+        };
+        Ok(
+            self.lacks(inventory, &format!("{log}/{}", epoch_checkpoint::FILE))?
+                && measure(self.fs, &self.dir.join(RECOVERY_POINT_FILE))? == *listed,
+        )
     }
 
     fn compare_log(&mut self, inventory: &Inventory, log: &str) -> Result<()> {

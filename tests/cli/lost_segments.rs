@@ -148,10 +148,3 @@ fn a_partial_backup_says_so() {
         r#""attention":["the directory is an incomplete copy"#,
     );
 }
-
-#[test]
-fn the_verbs_backup_and_restore_point_to_the_real_ones() {
-    let (site, _) = Site::new();
-    site.feed("backup d b", "", 2, "`klog copy DIR BACKUP`");
-    site.feed("restore b d", "", 2, "`klog pull --take-over`");
-}

@@ -191,7 +191,7 @@ fn bash_completes_commands_options_and_values() {
     };
     assert_eq!(
         completed(&["klog", "re"]),
-        set(&["recover", "repair", "report", "retain"])
+        set(&["recover", "repair", "report", "restore", "retain"])
     );
     assert_eq!(completed(&["klog", "stat", "--js"]), set(&["--json"]));
     assert_eq!(

@@ -188,7 +188,11 @@ impl Capture {
         let source = &sources.dirs[from];
         let mut unfinished = source.unfinished.clone();
         for name in source.losses.keys() {
-            unfinished.add(name, source.hash);
+            if exists(fs, &path.join(name))? {
+                unfinished.add(name, source.hash);
+            } else {
+                unfinished.add_lost(name);
+            }
         }
         if !unfinished.is_empty() {
             let content = Content::Memory(unfinished.write());

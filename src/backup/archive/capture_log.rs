@@ -11,7 +11,7 @@ use crate::backup::state::{Entries, commits, epochs, snapshots};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::crc::crc32c;
 use crate::format::group_file::{self, Slot};
-use crate::format::manifest::{self, Manifest};
+use crate::format::manifest::{self, LostSegment, Manifest};
 use crate::format::names::{
     CLUSTER_METADATA_TOPIC, FileState, SegmentFile, SegmentFileKind, is_disguised,
 };
@@ -61,6 +61,8 @@ pub(super) struct OpenFile {
     pub(super) modified: TimestampMs,
     /// The offsets that its batches may have, if they are still to be verified.
     pub(super) offsets: Option<Range<Offset>>,
+    /// Whether its batches must reach the end of `offsets`, unless the log has gaps between batches too.
+    pub(super) is_full: bool,
     /// The checksum of its last bytes when it was opened, if they could be read.
     tail: Option<u32>,
 }
@@ -82,6 +84,7 @@ impl OpenFile {
             len,
             modified,
             offsets: None,
+            is_full: false,
         })
     }
 
@@ -209,7 +212,9 @@ impl CapturedLog {
     ) -> Result<Vec<Error>> {
         let offsets = log.start_offset()..log.end_offset();
         self.end = offsets.end;
-        self.add_segments(view, log)?;
+        // After the view was taken, so that it includes whatever that lacks.
+        let lost = lost_segments(view.files.base(), &view.dir, Evidence::LeftoverIndexes)?;
+        self.add_segments(view, log, &lost)?;
         let mut damage = self.add_identity(view)?;
         let epochs = epoch_checkpoint::write(&epochs(view, log, offsets.start)?);
         self.add(epoch_checkpoint::FILE, epochs);
@@ -231,8 +236,6 @@ impl CapturedLog {
                 .max(view.facts.recovery_point.filter(|_| has_lost_ends)),
             others: Entries::of(view, log, offsets),
         });
-        // After the view was taken, so that it includes whatever that lacks.
-        let lost = lost_segments(view.files.base(), &view.dir, Evidence::LeftoverIndexes)?;
         damage.extend(describe_losses(&lost).map(|text| Error::new(ErrorKind::CorruptState, text)));
         if !lost.is_empty() {
             let manifest = Manifest {
@@ -244,7 +247,9 @@ impl CapturedLog {
         Ok(damage)
     }
 
-    fn add_segments(&mut self, view: &View<'_>, log: &Log) -> Result<()> {
+    fn add_segments(&mut self, view: &View<'_>, log: &Log, lost: &[LostSegment]) -> Result<()> {
+        let is_compacted = view.facts.first_dirty.is_some() || log.config().cleanup_policy.compact;
+        let writers = read_writer_history(&*view.files, &view.dir)?;
         for (segment, limit) in with_limits(log.segments().as_slice(), log.end_offset()) {
             let base = segment.base_offset();
             let name = SegmentFile::live(base, SegmentFileKind::Log).name();
@@ -253,6 +258,13 @@ impl CapturedLog {
             let modified = stat.map_or(self.modified, |stat| stat.modified);
             let mut open = OpenFile::new(segment.file().clone(), segment.size_bytes(), modified)?;
             open.offsets = Some(base..limit);
+            // These are the reasons for which `verify` accepts a gap before a segment.
+            let may_end_early = is_compacted
+                || limit <= log.start_offset()
+                || limit.relative_to(base).is_none()
+                || writers.may_have_gap_until(limit)
+                || lost.iter().any(|lost| lost.offsets.end == limit);
+            open.is_full = !may_end_early && base < log.ends().0.segment_base;
             self.files.push((name, Content::Open(open)));
         }
         Ok(())

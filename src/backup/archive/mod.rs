@@ -14,6 +14,7 @@ mod capture;
 mod capture_log;
 mod receive;
 mod restore;
+mod segment_check;
 mod send;
 
 use crate::error::Result;

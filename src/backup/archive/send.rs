@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::capture::{Capture, CapturedDir};
 use super::capture_log::{CapturedLog, Content, OpenFile, is_bad_sector};
+use super::segment_check::SegmentCheck;
 use super::{EntryHeader, EntrySink, PIECE_BYTES, Summary};
 use crate::backup::failure;
 use crate::error::{Error, ErrorKind, Result};
@@ -16,7 +17,6 @@ use crate::format::names::REMOTE_INDEX_CACHE;
 use crate::inspect::view::Lineage;
 use crate::io::{Audience, EntryKind, File, FileSystem};
 use crate::log::{Finding, FindingKind};
-use crate::segment::{BatchReader, Consumer, Step};
 use crate::types::{Offset, TimestampMs, to_usize};
 
 /// The unit in which a range with a bad sector is read again.
@@ -38,6 +38,7 @@ impl Capture {
             inventory: Inventory::default(),
             piece: vec![0; PIECE_BYTES],
             audience: Audience::Everyone,
+            has_gaps: false,
             modified: latest.unwrap_or(TimestampMs(0)),
         };
         let modified = sender.modified;
@@ -102,6 +103,8 @@ struct Sender<'a> {
     audience: Audience,
     /// The time of the next entries that have none of their own.
     modified: TimestampMs,
+    /// Whether the current log has shown a gap between two batches.
+    has_gaps: bool,
 }
 
 impl Sender<'_> {
@@ -152,27 +155,12 @@ impl Sender<'_> {
     ///
     /// Each piece is verified just before it is written, so that the disk is read once.
     fn stream(&mut self, open: &OpenFile, origin: &Path) -> Result<(u32, Option<Error>)> {
-        let mut batches = open.offsets.clone().map(|offsets| {
-            BatchReader::of_file(&open.file, open.len, offsets, Consumer::Inspection)
-        });
-        let (mut checksum, mut damage) = (0, None);
-        let (mut verified, mut sent) = (0, 0);
+        let mut batches = SegmentCheck::of(open, origin, self.has_gaps);
+        let (mut checksum, mut sent, mut damage) = (0, 0, None);
         while sent < open.len {
             let piece = &mut self.piece[..to_usize(open.len - sent).min(PIECE_BYTES)];
             let end = sent + piece.len() as u64;
-            while let Some(reader) = batches.as_mut().filter(|_| verified < end) {
-                match reader.step() {
-                    Ok(Step::Batch(batch)) => {
-                        verified = batch.end();
-                        continue;
-                    }
-                    Ok(Step::End) => {}
-                    Ok(Step::Corrupt(lost)) => damage = Some(lost.error(origin)),
-                    Err(e) if is_bad_sector(&e) => damage = Some(e),
-                    Err(e) => return Err(e),
-                }
-                batches = None;
-            }
+            batches.verify_to(end)?;
             if let Some(unreadable) = read_around_bad_sectors(&*open.file, piece, sent, origin)? {
                 damage = Some(unreadable.because("the archive has zeros in its place"));
             }
@@ -183,12 +171,14 @@ impl Sender<'_> {
         if !open.has_same_tail()? {
             return Err(truncated(origin));
         }
-        Ok((checksum, damage))
+        self.has_gaps = batches.has_gaps;
+        Ok((checksum, damage.or_else(|| batches.into_damage())))
     }
 
     /// Writes a log. Returns the first damage in its files.
     fn log(&mut self, fs: &dyn FileSystem, log: CapturedLog) -> Result<Option<Error>> {
         (self.audience, self.modified) = (log.audience, log.modified);
+        self.has_gaps = false;
         let folder = format!("{}/{}", log.from, log.partition);
         self.folder(&folder)?;
         let mut damage = Vec::new();

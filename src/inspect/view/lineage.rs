@@ -37,7 +37,7 @@ impl Lineage {
         if !self.is_same_dir(later) {
             return Some(Offset::NONE);
         }
-        let latest = self.epochs.last().map(|entry| entry.epoch);
+        let latest = self.epochs.iter().map(|entry| entry.epoch).max();
         let epoch = later.epochs.iter().find(|entry| Some(entry.epoch) > latest);
         let writer = self.writers.first_difference(&later.writers);
         writer

@@ -37,21 +37,17 @@ pub(crate) fn present_logs(
     Ok(found)
 }
 
-/// The logs that `dir` has lost, and that no other of `dirs` holds, up to a limit. Returns none beside a running owner, whose checkpoint
-/// may lag.
+/// The logs that `dir` has lost, and that no other of `dirs` holds. Its owner may be running.
 pub(crate) fn missing_logs(
     fs: &dyn FileSystem,
     dirs: &[PathBuf],
     dir: &Path,
 ) -> Result<Vec<TopicPartition>> {
-    let is_live = || fs.is_locked(&dir.join(".lock"));
-    if is_live()? {
-        return Ok(Vec::new());
-    }
-    let missing = find(fs, dirs, dir, REPORTED_MAX)?;
-    // An owner may have started meanwhile, and deleted a log.
-    if missing.is_empty() || is_live()? || find(fs, dirs, dir, REPORTED_MAX)? != missing {
-        return Ok(Vec::new());
+    let mut missing = find(fs, dirs, dir, usize::MAX)?;
+    if !missing.is_empty() {
+        // An owner may have deleted or moved a log after its checkpoint was read. It has then rewritten the checkpoint too.
+        let again = find(fs, dirs, dir, usize::MAX)?;
+        missing.retain(|partition| again.contains(partition));
     }
     Ok(missing)
 }
@@ -113,7 +109,7 @@ fn find(
     let present = present_logs(fs, dirs)?;
     listed.retain(|partition, _| !present.contains(partition));
     if !listed.is_empty() && !exists(fs, &dir.join(marker::FILE))? {
-        // After a crash: power loss can take a log that was never flushed, and a deletion may have been interrupted.
+        // The owner runs or has crashed: power loss can take a log that was never flushed, and a deletion may have been interrupted.
         let may_have_deleted = may_have_deleted(fs, dir)?;
         listed.retain(|_, offset| *offset > Offset::ZERO && !may_have_deleted);
     }

@@ -233,7 +233,9 @@ fn a_damaged_source_is_archived_as_it_is_under_another_name() {
         shell.run(&format!("cmp data/{file} restored/{file}"));
         shell.run("klog verify restored # exits with 1");
         if file.ends_with("log") {
-            shell.run("klog repair data --apply && klog repair restored --apply");
+            shell.run(
+                "klog repair data --salvage --apply && klog repair restored --salvage --apply",
+            );
             shell.run("klog verify restored && cmp <(klog cat data orders-0) <(klog cat restored orders-0)");
         }
     }
@@ -286,6 +288,73 @@ fn a_loss_that_only_the_checkpoints_show_is_reported_by_all_commands() {
 }
 
 #[test]
+fn a_segment_that_ends_early_is_reported() {
+    for len in [0, 126] {
+        let shell = shell();
+        shell.run(&format!("truncate -s {len} data/{SEGMENT}"));
+        fails(&shell, "klog verify data", 1, "are missing");
+        fails(&shell, "klog backup data -o a.tar", 1, "..23");
+    }
+}
+
+#[test]
+fn a_torn_directory_is_archived_as_damaged() {
+    for name in ["kafka-4.4.0-torn", "kafka-4.4.0-torn-clean"] {
+        let shell = Shell::on(name);
+        fails(&shell, "klog backup data -o a.tar", 1, "a.tar.damaged;");
+        fails(
+            &shell,
+            "klog restore a.tar.damaged restored",
+            1,
+            "restored directories=1",
+        );
+        let logs = |dir| tree::partitions(&shell.path().join(dir));
+        assert_eq!(logs("restored"), logs("data"));
+    }
+}
+
+#[test]
+fn a_topic_that_is_lost_beside_its_owner_is_reported_and_not_pruned() {
+    let (home, shell) = (long_log(), shell());
+    let dir = home.dir.display();
+    shell.run(&format!(
+        "echo x | klog append '{dir}' u-0 --create --template %V; klog copy '{dir}' copy"
+    ));
+    let _owner = home.open();
+    shell.run(&format!("rm -r '{dir}/u-0'"));
+    fails(
+        &shell,
+        &format!("klog backup '{dir}' -o a.tar"),
+        1,
+        "u-0 is missing",
+    );
+    fails(
+        &shell,
+        &format!("klog copy '{dir}' copy --prune"),
+        1,
+        "u-0 is missing",
+    );
+    assert_eq!(shell.run("klog cat copy u-0").lines().count(), 1);
+}
+
+#[test]
+fn a_copy_whose_transfer_has_stopped_at_any_file_is_reported() {
+    let shell = shell();
+    shell.run("klog copy data copy && mkdir part");
+    let mut files = tree::content(&shell.path().join("copy"));
+    files.retain(|_, content| content.is_some());
+    for (path, content) in files {
+        if shell.path().join("part/klog.inventory").exists() {
+            fails(&shell, "klog verify part", 1, "klog.inventory");
+        }
+        let path = shell.path().join("part").join(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content.unwrap()).unwrap();
+    }
+    shell.run("klog verify part");
+}
+
+#[test]
 fn a_missing_topic_is_reported_by_both_commands() {
     let shell = Shell::on("klog-0.7.0-full-store");
     shell.run("rm -r data/parcels-0");
@@ -297,6 +366,7 @@ fn a_missing_topic_is_reported_by_both_commands() {
         "parcels-0",
     );
     fails(&shell, "klog verify restored", 1, "parcels-0");
+    shell.run("klog repair restored --apply && klog backup restored -o a.tar");
 }
 
 #[test]

@@ -64,12 +64,12 @@ impl Verb for RestoreArgs {
             return Ok(code);
         }
         let remedy = if self.check {
-            "restore it and run `klog repair`"
+            "restore it and run `klog repair DIR --salvage`"
         } else {
-            "run `klog verify` and `klog repair` on what was restored"
+            "run `klog repair DIR --salvage` before anything opens the directory, because recovery would truncate a corrupt log"
         };
         eprintln!(
-            "klog: this is the archive of a damaged source; {remedy}, or use an older backup"
+            "klog: this is the archive of a damaged source; use an older backup, or {remedy}"
         );
         Ok(ExitCode::FAILURE)
     }
