@@ -37,16 +37,16 @@ pub(crate) fn present_logs(
     Ok(found)
 }
 
-/// The logs that `dir` has lost, and that no other of `dirs` holds. Its owner may be running.
+/// The logs that `dir` has lost, and that no other of `dirs` holds, up to a limit. Its owner may be running.
 pub(crate) fn missing_logs(
     fs: &dyn FileSystem,
     dirs: &[PathBuf],
     dir: &Path,
 ) -> Result<Vec<TopicPartition>> {
-    let mut missing = find(fs, dirs, dir, usize::MAX)?;
+    let mut missing = find(fs, dirs, dir, REPORTED_MAX)?;
     if !missing.is_empty() {
         // An owner may have deleted or moved a log after its checkpoint was read. It has then rewritten the checkpoint too.
-        let again = find(fs, dirs, dir, usize::MAX)?;
+        let again = find(fs, dirs, dir, REPORTED_MAX)?;
         missing.retain(|partition| again.contains(partition));
     }
     Ok(missing)
