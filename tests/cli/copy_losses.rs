@@ -142,7 +142,7 @@ fn an_update_writes_to_no_file_of_a_hard_linked_generation() {
     for (night, added) in [0, 1, 200, 0].into_iter().enumerate() {
         let name = format!("night{night}");
         transfer(&site, "b", &name, |from, to| {
-            fs::hard_link(from, to).unwrap()
+            fs::hard_link(from, to).unwrap();
         });
         let dir = site.path(&name);
         generations.push((tree::content(&dir), tree::times(&dir), name));

@@ -31,8 +31,9 @@ pub(super) fn body(data: &[u8]) {
     assert!(checked.is_ok() || restored.is_err());
     assert!(restored.is_ok() || archive != FIXTURE);
     for (path, _) in disk.files_below(Path::new("/")) {
-        assert!(dirs.iter().any(|dir| path.starts_with(dir)), "{path:?}");
-        assert!(restored.is_ok(), "{path:?} is left");
+        let shown = path.display();
+        assert!(dirs.iter().any(|dir| path.starts_with(dir)), "{shown}");
+        assert!(restored.is_ok(), "{shown} is left");
         assert!(!path.starts_with(dirs[0].join("klog.restoring")));
     }
 }

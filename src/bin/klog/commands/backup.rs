@@ -46,7 +46,8 @@ pub(crate) struct BackupArgs {
 
 impl Verb for BackupArgs {
     fn loads(&self) -> Loads<'_> {
-        Loads::dirs(&Vec::from_iter(self.dirs.iter().map(PathBuf::as_path)))
+        let dirs: Vec<_> = self.dirs.iter().map(PathBuf::as_path).collect();
+        Loads::dirs(&dirs)
     }
 
     fn run(&self) -> Exit {
