@@ -15,16 +15,19 @@ use crate::format::checkpoint::RECOVERY_POINT_FILE;
 use crate::format::crc::crc32c;
 use crate::format::incomplete::{self, Incomplete};
 use crate::format::meta_properties;
-use crate::format::names::{CLUSTER_METADATA_TOPIC, DirKind, classify_dir, parse_topic_partition};
+use crate::format::names::{
+    CLUSTER_METADATA_TOPIC, DirKind, SegmentFileKind, classify_dir, parse_topic_partition,
+};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::inspect::view::{Base, Listing, LiveDir, View, holders, partitions};
 use crate::inspect::{Selection, inventory};
-use crate::io::{EntryKind, FileSystem, ManualClock, ReadOnlyFs};
+use crate::io::{EntryKind, FileSystem, ManualClock, ReadOnlyFs, exists};
 use crate::log::{
     CorruptionRules, Custody, DirHealth, Finding, FindingKind, LoadNotes, Log, Shared, Shutdown,
     StrictRecovery, read_writer_history,
 };
 use crate::manager::{BrokerView, StoredTopics, missing_logs, read_incomplete};
+use crate::segment::path_of;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
@@ -362,15 +365,13 @@ fn load(
     Ok((log, notes))
 }
 
-/// The offsets at the end or the start of a log that its checkpoints count and its segments lack. The checkpoints of a running
-/// owner may lag, and only a clean shutdown brings the log start offset up to date with retention.
+/// The offsets at the end or the start of a log that its checkpoints count and its segments lack. Only a clean shutdown brings
+/// the log start offset up to date with retention.
 fn lost_ends(view: &View<'_>, log: &Log) -> Result<Option<Range<Offset>>> {
     let (facts, end) = (&view.facts, log.end_offset());
-    if facts.is_live {
-        return Ok(None);
-    }
     if let Some(flushed) = facts.recovery_point.filter(|point| *point > end)
         && !read_writer_history(&*view.files, &view.dir)?.may_have_gap_until(flushed)
+        && !(facts.is_live && may_be_truncating(view, log)?)
     {
         return Ok(Some(end..flushed));
     }
@@ -380,4 +381,18 @@ fn lost_ends(view: &View<'_>, log: &Log) -> Result<Option<Range<Offset>>> {
         .filter(|_| facts.is_clean && !log.config().tiered);
     let lost = start.zip(first).map(|(start, first)| start..first);
     Ok(lost.filter(|lost| lost.start >= Offset::ZERO && !lost.is_empty()))
+}
+
+/// Whether a running owner may explain a recovery point beyond the end of a view. A broker lowers it only after a truncation.
+/// klog lowers it before, so it would have had to append again since the view was taken.
+fn may_be_truncating(view: &View<'_>, log: &Log) -> Result<bool> {
+    let base = view.files.base();
+    if exists(base, &view.dir.with_file_name(meta_properties::FILE))? {
+        return Ok(true);
+    }
+    let last = path_of(&view.dir, log.ends().0.segment_base, SegmentFileKind::Log);
+    match (base.stat(&last), view.files.stat(&last)) {
+        (Ok(now), Ok(then)) => Ok((now.len, now.modified) != (then.len, then.modified)),
+        _ => Ok(true),
+    }
 }

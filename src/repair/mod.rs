@@ -4,6 +4,7 @@
 //! will go into a quarantine folder outside of the directory, makes that durable, and then recovers for real. Whatever
 //! interrupts that, the directory is one that was not closed in order, as after a crash.
 
+mod gaps;
 mod guard;
 mod mend;
 mod scope;
@@ -309,7 +310,7 @@ fn prepare(
         points.remove(&partition);
         if !salvage.rewrites.is_empty() {
             costs.push(Cost {
-                partition,
+                partition: partition.clone(),
                 truncate_records: salvage.unreadable + salvage.rescued,
                 salvage_records: salvage.unreadable + salvage.aborted,
                 notes: salvage.notes,
@@ -320,6 +321,7 @@ fn prepare(
                 .rewrites
                 .into_values()
                 .try_for_each(|rewrite| rewrite.install(&**fs, overlay))?;
+            gaps::accept_gaps(fs, &log, &partition, verdict)?;
         }
     }
     accept_missing_logs(&**fs, dir, &mut points, &selection.filter())?;

@@ -65,7 +65,9 @@ impl<'a> SegmentCheck<'a> {
             .required_end
             .filter(|end| next < *end && !self.has_gaps)?;
         let (path, last) = (self.origin.display(), end + -1);
-        let text = format!("{path}: offsets {next}..{last} are missing from its end");
+        let text = format!(
+            "{path}: offsets {next}..{last} are missing from its end; restore a backup, or accept the loss with `klog repair --salvage`"
+        );
         Some(Error::new(ErrorKind::CorruptState, text))
     }
 }

@@ -292,7 +292,18 @@ fn a_segment_that_ends_early_is_reported() {
         shell.run(&format!("truncate -s {len} data/{SEGMENT}"));
         fails(&shell, "klog verify data", 1, "are missing");
         fails(&shell, "klog backup data -o a.tar", 1, "..23");
+        shell.run("klog repair data --salvage --apply && klog recover data && klog verify data");
+        shell.run("klog backup data -o a.tar && klog restore a.tar new && klog verify new");
     }
+}
+
+#[test]
+fn a_log_that_loses_its_end_beside_its_owner_is_reported() {
+    let (home, shell) = (long_log(), shell());
+    let _owner = home.open();
+    home.cut("00000000000000000299.log", 0);
+    let backup = format!("klog backup '{}' -o a.tar", home.dir.display());
+    fails(&shell, &backup, 1, "offsets 299..299");
 }
 
 #[test]
