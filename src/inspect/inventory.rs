@@ -198,8 +198,7 @@ impl Comparison<'_> {
         };
         let listed: SortedSet<&str> = inventory.folders().filter(|name| is_log(name)).collect();
         let named: SortedSet<_> = only.iter().map(ToString::to_string).collect();
-        let (mut has_marked, mut has_unmarked) =
-            (self.lacks(&inventory, RECOVERY_POINT_FILE)?, false);
+        let (mut has_marked, mut has_unmarked) = (false, false);
         for (name, is_marked) in logs {
             if !listed.contains(&name.as_str()) {
                 continue;
@@ -212,14 +211,15 @@ impl Comparison<'_> {
                 self.compare_log(&inventory, name)?;
             }
         }
-        if !only.is_empty() || has_unmarked || !has_marked {
+        let is_unopened = has_marked || self.lacks(&inventory, RECOVERY_POINT_FILE)?;
+        if !only.is_empty() || has_unmarked || !is_unopened {
             return Ok(());
         }
         for name in listed.iter().filter(|name| !logs.contains_key(**name)) {
             self.lose(name, format!("{name} is missing, but {FILE} lists it"));
         }
         for (name, is_marked) in logs {
-            if *is_marked && is_partition(name) && !listed.contains(&name.as_str()) {
+            if has_marked && *is_marked && is_partition(name) && !listed.contains(&name.as_str()) {
                 self.ignore(name);
             }
         }

@@ -3,12 +3,13 @@
 use crate::architecture::sources;
 
 /// The modules of `src/bin/klog`, the highest first.
-const LAYERS: [&str; 15] = [
+const LAYERS: [&str; 16] = [
     "main",
     "command_line",
     "help",
     "commands",
     "verb",
+    "archive",
     "cluster",
     "plan",
     "read",

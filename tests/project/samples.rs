@@ -28,6 +28,7 @@ const RUN: &str = "
     docs/operating/cluster.md              indented  6  tests/cluster/manual.rs
     docs/operating/cluster.md              indented  1  tests/cluster/unattended.rs
     docs/operating/cluster.md              indented  1  tests/cluster/evolving.rs
+    docs/operating/backups.md              sh        *  tests/cli/archives/recipes.rs
     docs/operating/corruption.md           sh        *  tests/cli/examples.rs
     docs/operating/deployment.md           sh        *  tests/cli/examples.rs
     docs/reference/format.md               sh        *  tests/cli/examples.rs
