@@ -29,6 +29,7 @@ use crate::format::inventory::{self, Inventory};
 use crate::format::marker;
 use crate::format::names::{RESTORING_DIR, SegmentFile, SegmentFileKind, marked_dir_name};
 use crate::format::uuid::Uuid;
+use crate::inspect::inventory::measure;
 use crate::inspect::{is_within, lock_dir, pooled, read_offsets};
 use crate::io::{
     Audience, DirEntry, EntryKind, FileLock, FileSystem, OpenMode, absolute, create_dir_all,
@@ -284,7 +285,11 @@ impl Restore {
         for name in self.receiver.names_in(index) {
             is_in_place &= exists(fs, &dir.join(name))?;
         }
-        if is_in_place {
+        // It has the log end offsets, which tell this archive from another of the same directory.
+        let ends = inventory
+            .items
+            .get(&format!("{index}/{RECOVERY_POINT_FILE}"));
+        if is_in_place && ends == Some(&measure(fs, &dir.join(RECOVERY_POINT_FILE))?) {
             return Ok(());
         }
         let text = format!(

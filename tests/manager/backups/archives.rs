@@ -156,6 +156,12 @@ fn an_unfinished_restore_is_never_mixed_with_another_archive_or_order() {
         assert_eq!(e.kind(), ErrorKind::InvalidArgument, "{e}");
         first.restore(&swapped, &["/b", "/a"]).unwrap_err();
         assert!(files(&disk) == before && files(&swapped) == before);
+        // The directory that was finished is replaced by a later state of it.
+        for (path, content) in expected.iter().filter(|(path, _)| path.starts_with("/a")) {
+            let file = disk.open(path, OpenMode::Truncate).unwrap();
+            file.write_at(content, 0).unwrap();
+        }
+        first.restore(&disk, &DIRS).unwrap_err();
         refusals += 1;
     }
     assert!(refusals > 0);

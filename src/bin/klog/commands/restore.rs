@@ -64,9 +64,9 @@ impl Verb for RestoreArgs {
             return Ok(code);
         }
         let remedy = if self.check {
-            "restore it and run `klog repair DIR --salvage`"
+            "restore it and run `klog repair DIR --salvage --apply`"
         } else {
-            "run `klog repair DIR --salvage` before anything opens the directory, because recovery would truncate a corrupt log"
+            "run `klog repair DIR --salvage --apply` before anything opens the directory, because recovery would truncate a corrupt log"
         };
         eprintln!(
             "klog: this is the archive of a damaged source; use an older backup, or {remedy}"
