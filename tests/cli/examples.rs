@@ -205,6 +205,10 @@ fn run_example(example: &str) {
     if example.contains("klog restore") {
         shell.run("klog backup data -o kafka.tar");
     }
+    if example.contains("--status --check") {
+        // Only a store has states.
+        shell.run("rm -r data; klog config data jobs --kind queue");
+    }
     if example.contains("klog adopt") {
         shell.run(EMPTY_TOPIC);
     }
