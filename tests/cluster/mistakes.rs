@@ -48,7 +48,9 @@ fn a_topic_leaves_the_state_only_if_it_was_deleted() {
         append(&site, "d", name, "1");
     }
     site.run("copy d backup");
+    // A release that gave a store no identity wrote no inventory either.
     drop_identity(&site, "backup");
+    std::fs::remove_file(site.path("backup/klog.inventory")).unwrap();
     append(&site, "d", "fewer-later", "2");
     site.run(&push);
     std::fs::remove_dir_all(site.path("d")).unwrap();
