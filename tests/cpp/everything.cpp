@@ -102,7 +102,7 @@ void segments(const std::filesystem::path &dir) {
     CHECK(listed.size() == 2);
     const klog::Segment &closed = listed[0], &active = listed[1];
     CHECK(closed.base_offset == 0 && closed.end_offset == 2 && closed.max_timestamp_ms == base_time + 5 && !closed.is_active);
-    CHECK(closed.path == dir / "segments/t-0/00000000000000000000.log");
+    CHECK(closed.path.is_absolute() && std::filesystem::equivalent(closed.path, dir / "segments/t-0/00000000000000000000.log"));
     CHECK(closed.bytes == 140 && std::filesystem::file_size(closed.path) == 140);
     CHECK(active.base_offset == 2 && active.end_offset == 2 && active.bytes == 0 && active.max_timestamp_ms == -1 && active.is_active);
     CHECK(active.path.filename() == "00000000000000000002.log");
