@@ -268,12 +268,7 @@ fn change_segments(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
             .name();
         fs.rename(&staged_path(dir, base, STAGED), &dir.join(name))
     };
-    // One at a time, so that a power cut leaves no gap.
-    let remove = |base: &Offset| {
-        remove_file_if_exists(fs, &path_of(dir, *base, SegmentFileKind::Log))?;
-        remove_files(fs, dir, *base, FileState::Live)?;
-        fs.sync_dir(dir)
-    };
+    let remove = |base: &Offset| remove_segment(fs, dir, *base);
     if staged.is_new {
         return layout
             .swapped
@@ -329,6 +324,20 @@ fn change_segments(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
         settle_swaps(fs, dir)?;
     }
     layout.obsolete.iter().try_for_each(remove)
+}
+
+/// Removes a segment durably, so that a power cut leaves no gap before the next one. Its file is `.deleted` until the indexes are
+/// gone, because an index without any segment file shows a loss.
+fn remove_segment(fs: &dyn FileSystem, dir: &Path, base: Offset) -> Result<()> {
+    let log = SegmentFile::live(base, SegmentFileKind::Log);
+    let deleted = dir.join(log.in_state(FileState::Deleted).name());
+    match fs.rename(&dir.join(log.name()), &deleted) {
+        Err(e) if e.is_not_found() => {}
+        renamed => renamed?,
+    }
+    remove_files(fs, dir, base, FileState::Live)?;
+    fs.sync_dir(dir)?;
+    remove_file_if_exists(fs, &deleted).map(drop)
 }
 
 fn remove_indexes(fs: &dyn FileSystem, dir: &Path, base: Offset) -> Result<()> {
