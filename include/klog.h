@@ -6,13 +6,12 @@
  *
  * WHICH API IS FOR YOU
  *
- * Applications that need a durable queue, event history or table use the store: klog_store_open, klog_store_send and
- * klog_store_subscribe. Its defaults are safe: a send is durable when it returns, retention and compaction run by
- * themselves, and several processes may share the directory. docs/using/store.md introduces it.
+ * The log API is Kafka's log: klog_manager_open, klog_append, klog_cursor_open and klog_clean. It has Kafka's partitions,
+ * offsets and configuration keys, and the program decides when to flush. docs/using/guide.md introduces it.
  *
- * Brokers, tools and programs that tune for throughput use the manager and its logs: klog_manager_open, klog_append,
- * klog_read and klog_clean. They have Kafka's partitions, offsets and configuration keys, and the program decides when to
- * flush and to clean. docs/using/guide.md introduces them.
+ * The store builds durable queues, event histories and tables on that log: klog_store_open, klog_store_send and
+ * klog_store_subscribe. A send is durable when it returns, and several processes may share the directory.
+ * docs/using/store.md introduces it.
  *
  * This file is generated from src/ffi by `make header`. Do not edit it. docs/reference/bindings.md shows how to call it from another
  * language.
@@ -82,8 +81,7 @@
  * a sync, and a C2 call syncs a file if it must close one to stay within klog.max.open.files. docs/reference/c-abi.md lists the cases.
  *
  * Retention. With KLOG_OPEN_APPLICATION, a log keeps to the limits that are stated for it, and deletes nothing else. Without it,
- * any topic config, even a codec alone, and klog_retain on a named log turn on Kafka's default retention of 7 days, unless
- * retention.ms is set; -1 keeps the records. docs/reference/topic-configuration.md has the rules.
+ * Kafka's defaults apply, which can delete records after 7 days: see docs/reference/topic-configuration.md.
  *
  * Panics. A panic inside the library returns KLOG_ERR_PANIC and poisons the manager: writes return KLOG_ERR_POISONED, reads
  * continue, closing writes no clean-shutdown file, and the next open runs recovery.
@@ -100,10 +98,11 @@
  * waits on ends it with KLOG_ERR_CLOSED. In each case an accepted append completes and a cursor keeps its position. Signals
  * do not interrupt calls.
  *
- * Process. The library installs no signal handler, prints nothing and reads no environment variable, except
+ * Process. The library installs no signal handler and reads no environment variable, except
  * KLOG_PLAIN_FSYNC on macOS. It runs threads only during a call, for background_threads, for a job, while a waiter is armed
  * for a read-only log, and to finish a close that timed out. They block signals, and their names start with klog-. A store
- * also runs threads while it is open, and prints its warnings on standard error unless its events are enabled.
+ * also runs threads while it is open, and prints its warnings on standard error unless its events are enabled. A manager
+ * prints them only with KLOG_OPEN_APPLICATION.
  */
 
 #ifndef KLOG_H
@@ -481,7 +480,8 @@ typedef struct {
      */
     int64_t offset;
     /**
-     * The timestamp, used with KLOG_RECORD_HAS_TIMESTAMP. Otherwise it must be 0 or KLOG_TIMESTAMP_NOW.
+     * Milliseconds since 1970. An append uses it only with KLOG_RECORD_HAS_TIMESTAMP. Without that flag it must be 0 or
+     * KLOG_TIMESTAMP_NOW, and both mean now. In klog_append_one, 0 means 1970.
      */
     int64_t timestamp_ms;
     /**
@@ -527,6 +527,8 @@ typedef struct {
  * The call waits while the store is full. It returns KLOG_ERR_LOG_FULL, or KLOG_ERR_NO_SPACE for a full disk, at the
  * timeout, and at once if no consumer or expiry can free space. After KLOG_ERR_OUTCOME_UNKNOWN the records may be
  * stored; after any other error they are not.
+ *
+ * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
  *
  * Thread class T0 (thread-safe), cost class C4 (may wait). topic and records are required; call, positions and err are
  * nullable.
@@ -1026,8 +1028,7 @@ typedef struct {
  * While a log directory is offline, the log may be in it, so KLOG_LOG_CREATE returns KLOG_ERR_KAFKA_STORAGE_ERROR. A
  * caller that knows the log to be new passes KLOG_LOG_NEW. KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION does not prove that.
  *
- * Without KLOG_OPEN_APPLICATION, passing opts->config turns on Kafka's default retention of 7 days, unless retention.ms
- * is set.
+ * Without KLOG_OPEN_APPLICATION, opts->config turns on Kafka's default retention (docs/reference/topic-configuration.md).
  *
  * With klog.retention.on.roll, retention runs for this log once that config is applied, before the first append. Logs
  * that the program does not open get their turn at the first roll, tick, full disk or close.
@@ -1232,6 +1233,8 @@ typedef struct {
  * An append syncs with KLOG_DURABILITY_FSYNC, when flush.messages is reached, when it starts a leader epoch, and at
  * some rolls (docs/reference/c-abi.md). So does the first append after the log was loaded or truncated, after klog_roll, and
  * after a full disk. With KLOG_APPEND_NONBLOCK those return KLOG_ERR_WOULD_BLOCK instead.
+ *
+ * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
  *
  * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs, C3 (may block on disk I/O). records
  * is required unless count is 0; opts, out and err are nullable.
@@ -2001,6 +2004,8 @@ klog_status klog_txn_read_key(klog_txn txn,
 /**
  * Copies records into the transaction. The commit checks them.
  *
+ * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
+ *
  * Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and records are required; err is nullable.
  */
 KLOG_NODISCARD
@@ -2071,6 +2076,8 @@ klog_status klog_txn_close(klog_txn txn);
  * The record needs a key. The call waits and fails as klog_store_send does. Under an owner of klog 0.5.0 it returns
  * KLOG_ERR_UNSUPPORTED.
  *
+ * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
+ *
  * Thread class T0 (thread-safe), cost class C4 (may wait). topic and record are required; call, stored and err are
  * nullable.
  */
@@ -2086,6 +2093,8 @@ klog_status klog_store_send_unique(klog_store store,
 /**
  * Copies a record into the transaction, as for klog_store_send_unique. The commit decides whether it is stored, and
  * klog_txn_positions then gives a dropped record the offset -1. The job that starts sees all that the transaction stores.
+ *
+ * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
  *
  * Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and record are required; err is nullable.
  */
@@ -3014,8 +3023,8 @@ klog_status klog_manager_set_config(klog_manager manager,
 /**
  * Replaces all overrides of the log's topic with the given topic config. They apply to every partition of the topic,
  * which becomes managed, and are durable on KLOG_OK. If they omit cleanup.policy=compact or a longer retention, no
- * inherited limit starts deleting (docs/reference/topic-configuration.md). Otherwise, without retention.ms, Kafka's default of 7
- * days applies; -1 keeps the records. klog_log_alter_config changes single keys.
+ * inherited limit starts deleting (docs/reference/topic-configuration.md). Otherwise, without KLOG_OPEN_APPLICATION,
+ * Kafka's default retention applies. klog_log_alter_config changes single keys.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable. KLOG_ERR_INVALID_CONFIG if
  * they contradict each other.
@@ -3150,8 +3159,10 @@ klog_status klog_append_batches(klog_log log,
                                 klog_error *err);
 
 /**
- * Appends one record without headers and writes its offset to *offset. A null pointer stores a null key or value. The
- * timestamp may be KLOG_TIMESTAMP_NOW or KLOG_TIMESTAMP_NONE.
+ * Appends one record without headers and writes its offset to *offset. A null pointer stores a null key or value.
+ *
+ * timestamp_ms is in milliseconds since 1970, or KLOG_TIMESTAMP_NOW or KLOG_TIMESTAMP_NONE. Unlike in a klog_record, 0 means
+ * 1970 and not now, so retention.ms treats such a record as expired.
  *
  * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
  * disk I/O). key and value are required unless their length is 0; offset and err are nullable.
@@ -3213,6 +3224,8 @@ klog_status klog_append_marker_with(klog_log log,
  * Returns KLOG_OK, or the status of the first failed item, which err describes. The outputs of every item are set,
  * unless the call's own arguments are invalid; then nothing is appended. KLOG_APPEND_IF_LOG_END and record_errors are
  * not allowed (KLOG_ERR_INVALID_ARGUMENT).
+ *
+ * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
  *
  * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
  * disk I/O). items is required unless count is 0; opts and err are nullable.
@@ -3369,6 +3382,8 @@ klog_status klog_appender_open(klog_log log,
  * KLOG_ERR_QUEUE_FULL if timeout_ms is 0, or KLOG_ERR_TIMED_OUT after timeout_ms (-1: no limit). Returns
  * KLOG_ERR_CLOSED if the appender or manager is closed. After an error nothing has been queued.
  *
+ * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
+ *
  * Thread class T0 (thread-safe), cost class C4 (may wait). records is required unless count is 0; ticket and err are
  * nullable.
  */
@@ -3477,6 +3492,8 @@ klog_status klog_write_batch_open(klog_manager manager,
 /**
  * Adds an append of records to a log, as one record batch with the topic's compression.type. The records are copied, and
  * klog_write validates them.
+ *
+ * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
  *
  * Thread class T1 (one thread at a time), cost class C1 (no I/O). records is required unless count is 0; err is nullable.
  */
@@ -4117,6 +4134,8 @@ klog_status klog_table_count(klog_table table,
  *
  * Returns KLOG_ERR_KEY_MISMATCH otherwise, with the key's offset or -1 in err->offset. Returns
  * KLOG_ERR_INVALID_TXN_STATE while an open transaction has a later record of the key.
+ *
+ * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
  *
  * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, as klog_table_get and klog_append, C3 (may block on
  * disk I/O). key is required unless key_len is 0; records is required unless count is 0; opts, out and err are nullable.
@@ -4892,7 +4911,7 @@ typedef struct {
  * immediately and removed after file.delete.delay.ms; reads in progress continue. KLOG_DRY_RUN deletes nothing.
  *
  * docs/reference/topic-configuration.md defines which logs are managed. Retention applies to a named log even if it is
- * unmanaged. Without KLOG_OPEN_APPLICATION, naming a log turns on Kafka's default of 7 days if nothing sets retention.ms.
+ * unmanaged. Without KLOG_OPEN_APPLICATION, that turns on Kafka's default retention.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). out and err are nullable.
  */
@@ -5814,6 +5833,8 @@ klog_status klog_decode_packed(const void *batches,
  *
  * Writes the batch size to *needed (0 for no records), and returns KLOG_ERR_BUFFER_TOO_SMALL if cap is smaller.
  * KLOG_ERR_TOO_LARGE, KLOG_ERR_INVALID_TIMESTAMP and KLOG_ERR_INVALID_ARGUMENT set err->record_index.
+ *
+ * A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
  *
  * Thread class T0 (thread-safe), cost class C1 (no I/O). records is required unless count is 0; buf may be null with
  * cap 0; opts, needed and err are nullable.

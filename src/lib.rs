@@ -4,11 +4,30 @@
 //!
 //! # Which API is for you
 //!
-//! - **Applications** that need a durable queue, event history or table use [`Store`]. Its defaults are safe: a send is durable
-//!   when it returns, retention and compaction run by themselves, and several processes may share the directory.
-//!   docs/using/store.md introduces it.
-//! - **Brokers, tools and programs that tune for throughput** use [`Manager`] and [`Log`]. They have Kafka's partitions, offsets
-//!   and configuration keys, and the program decides when to flush and to clean. docs/using/guide.md introduces them.
+//! - **The log API** is Kafka's log: an [`Application`] or a [`Manager`], and its [`Log`]s. It has Kafka's partitions, offsets and
+//!   configuration keys, and the program decides when to flush. docs/using/guide.md introduces it.
+//! - **The [`Store`]** builds durable queues, event histories and tables on that log. A send is durable when it returns, and several
+//!   processes may share the directory. docs/using/store.md introduces it.
+//!
+//! ```
+//! use klog::{Application, ConfigSet, TopicPartition};
+//!
+//! # let temporary = tempfile::tempdir().unwrap();
+//! # let dir = temporary.path().join("data");
+//! let mut config = ConfigSet::broker();
+//! config.set_topic("orders", "retention.bytes", "10000000")?;
+//! let manager = Application::open(dir, &config)?;
+//! let log = manager.get_or_create_log(&TopicPartition::new("orders", 0), &Default::default())?;
+//! let offset = log.append_one(Some(b"order-7"), Some(b"paid"))?;
+//!
+//! let mut cursor = log.cursor(offset, Default::default());
+//! let records = cursor.next_records(100)?;
+//! assert_eq!(records.get(0).unwrap().value, Some(&b"paid"[..]));
+//! manager.close()?;
+//! # Ok::<(), klog::Error>(())
+//! ```
+//!
+//! A queue in a store:
 //!
 //! ```
 //! use klog::{Patience, Store, TopicKind};
@@ -27,25 +46,7 @@
 //! # Ok::<(), klog::Error>(())
 //! ```
 //!
-//! The rest of this page is about the manager and its logs.
-//!
-//! ```
-//! use klog::{Manager, TopicPartition};
-//!
-//! # let temporary = tempfile::tempdir().unwrap();
-//! # let dir = temporary.path().join("data");
-//! let manager = Manager::open_dir(dir)?;
-//! let log = manager.get_or_create_log(&TopicPartition::new("orders", 0), &Default::default())?;
-//! let offset = log.append_one(Some(b"order-7"), Some(b"paid"))?;
-//!
-//! let mut cursor = log.cursor(offset, Default::default());
-//! let records = cursor.next_records(100)?;
-//! assert_eq!(records.get(0).unwrap().value, Some(&b"paid"[..]));
-//! manager.close()?;
-//! # Ok::<(), klog::Error>(())
-//! ```
-//!
-//! # Where to start
+//! # Where to start with the log API
 //!
 //! | Task | API |
 //! |---|---|

@@ -154,8 +154,7 @@ struct ManagerOptions {
      * else. Unknown keys are refused, background threads run unless KLOG_OPEN_NO_BACKGROUND or now_ms is set, and warnings
      * go to standard error unless KLOG_OPEN_QUIET is set.
      *
-     * Without it Kafka's defaults apply: any topic config, even a codec alone, deletes records after 7 days, unless it sets
-     * retention.ms.
+     * Without it Kafka's defaults apply, which can delete records: see docs/reference/topic-configuration.md.
      */
     std::uint32_t flags = 0;
     const Config *config = nullptr;

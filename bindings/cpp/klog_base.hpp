@@ -600,7 +600,7 @@ public:
         seal();
     }
 
-    /** Adds a record. std::nullopt is a null key or value. KLOG_TIMESTAMP_NOW is the time of the append. */
+    /** Adds a record. std::nullopt is a null key or value. KLOG_TIMESTAMP_NOW is the time of the append, and 0 is 1970. */
     void add(std::optional<bytes_view> key, std::optional<bytes_view> value, std::int64_t timestamp_ms = KLOG_TIMESTAMP_NOW,
              std::initializer_list<Header> headers = {}) {
         add(key, value, timestamp_ms, span<const Header>(headers.begin(), headers.size()));

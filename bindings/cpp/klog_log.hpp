@@ -195,7 +195,7 @@ public:
             return klog_appender_add(raw(), records.data(), records.size(), timeout.count(), ticket, err);
         });
     }
-    /** Queues one record. */
+    /** Queues one record. A timestamp of 0 means 1970, not now. */
     Result<std::uint64_t> add(std::optional<bytes_view> key, std::optional<bytes_view> value,
                               std::int64_t timestamp_ms = KLOG_TIMESTAMP_NOW) {
         const klog_record record = detail::plain_record(key, value, timestamp_ms);
@@ -258,7 +258,7 @@ public:
             return klog_append_batches(raw(), batches.data(), batches.size(), &opts, out, err);
         });
     }
-    /** Appends one record and returns its offset. */
+    /** Appends one record and returns its offset. A timestamp of 0 means 1970, not now. */
     Result<std::int64_t> append(std::optional<bytes_view> key, std::optional<bytes_view> value,
                                 std::int64_t timestamp_ms = KLOG_TIMESTAMP_NOW) {
         return detail::call_for(std::int64_t{-1}, [&](std::int64_t *offset, klog_error *err) {

@@ -262,7 +262,8 @@ func (l *Log) refused(status C.klog_status, refused []C.klog_record_error, resul
 	return failed
 }
 
-// AppendOne appends a record without headers and returns its offset. The zero Time means the current time.
+// AppendOne appends a record without headers and returns its offset. The zero Time means the current time, and
+// time.UnixMilli(0) means 1970.
 func (l *Log) AppendOne(key, value []byte, timestamp time.Time) (int64, error) {
 	defer runtime.KeepAlive(l)
 	ms := C.int64_t(math.MinInt64)

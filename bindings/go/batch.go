@@ -47,7 +47,7 @@ func (b *Batch) Add(r *Record) {
 	}
 }
 
-// AddKeyValue adds a record without headers.
+// AddKeyValue adds a record without headers. The zero Time means the current time, and time.UnixMilli(0) means 1970.
 func (b *Batch) AddKeyValue(key, value []byte, timestamp time.Time) {
 	b.entry(key, value, timestamp, 0, 0)
 }

@@ -52,8 +52,7 @@ type Options struct {
 	// Application sets klog.defaults=application, unless Config or Properties state that key. Each log then keeps to
 	// the limits that are stated for it, and deletes nothing else. An unknown key in Properties returns ErrUnknownConfig.
 	//
-	// Without it Kafka's defaults apply: any topic config, even a codec alone, deletes records after 7 days, unless it
-	// sets retention.ms.
+	// Without it Kafka's defaults apply, which can delete records: see docs/reference/topic-configuration.md.
 	Application bool
 }
 

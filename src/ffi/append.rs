@@ -63,6 +63,8 @@ pub(crate) fn with_builder<T>(work: impl FnOnce(&mut BatchBuilder) -> Result<T>)
 /// some rolls (docs/reference/c-abi.md). So does the first append after the log was loaded or truncated, after klog_roll, and
 /// after a full disk. With KLOG_APPEND_NONBLOCK those return KLOG_ERR_WOULD_BLOCK instead.
 ///
+/// A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
+///
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs, C3 (may block on disk I/O). records
 /// is required unless count is 0; opts, out and err are nullable.
 #[unsafe(no_mangle)]
@@ -165,8 +167,10 @@ pub extern "C" fn klog_append_batches(
     })
 }
 
-/// Appends one record without headers and writes its offset to *offset. A null pointer stores a null key or value. The
-/// timestamp may be KLOG_TIMESTAMP_NOW or KLOG_TIMESTAMP_NONE.
+/// Appends one record without headers and writes its offset to *offset. A null pointer stores a null key or value.
+///
+/// timestamp_ms is in milliseconds since 1970, or KLOG_TIMESTAMP_NOW or KLOG_TIMESTAMP_NONE. Unlike in a klog_record, 0 means
+/// 1970 and not now, so retention.ms treats such a record as expired.
 ///
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
 /// disk I/O). key and value are required unless their length is 0; offset and err are nullable.

@@ -168,6 +168,8 @@ fn options(given: &klog_appender_options) -> Result<AppenderOptions> {
 /// KLOG_ERR_QUEUE_FULL if timeout_ms is 0, or KLOG_ERR_TIMED_OUT after timeout_ms (-1: no limit). Returns
 /// KLOG_ERR_CLOSED if the appender or manager is closed. After an error nothing has been queued.
 ///
+/// A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
+///
 /// Thread class T0 (thread-safe), cost class C4 (may wait). records is required unless count is 0; ticket and err are
 /// nullable.
 #[unsafe(no_mangle)]

@@ -324,6 +324,8 @@ fn pack(
 /// Writes the batch size to *needed (0 for no records), and returns KLOG_ERR_BUFFER_TOO_SMALL if cap is smaller.
 /// KLOG_ERR_TOO_LARGE, KLOG_ERR_INVALID_TIMESTAMP and KLOG_ERR_INVALID_ARGUMENT set err->record_index.
 ///
+/// A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
+///
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). records is required unless count is 0; buf may be null with
 /// cap 0; opts, needed and err are nullable.
 #[unsafe(no_mangle)]

@@ -34,8 +34,7 @@ const CREATING_FLAGS: u32 = KLOG_LOG_CREATE | KLOG_LOG_NEW;
 /// While a log directory is offline, the log may be in it, so KLOG_LOG_CREATE returns KLOG_ERR_KAFKA_STORAGE_ERROR. A
 /// caller that knows the log to be new passes KLOG_LOG_NEW. KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION does not prove that.
 ///
-/// Without KLOG_OPEN_APPLICATION, passing opts->config turns on Kafka's default retention of 7 days, unless retention.ms
-/// is set.
+/// Without KLOG_OPEN_APPLICATION, opts->config turns on Kafka's default retention (docs/reference/topic-configuration.md).
 ///
 /// With klog.retention.on.roll, retention runs for this log once that config is applied, before the first append. Logs
 /// that the program does not open get their turn at the first roll, tick, full disk or close.
@@ -179,8 +178,8 @@ fn directory_id(options: &klog_log_options) -> Result<Uuid> {
 
 /// Replaces all overrides of the log's topic with the given topic config. They apply to every partition of the topic,
 /// which becomes managed, and are durable on KLOG_OK. If they omit cleanup.policy=compact or a longer retention, no
-/// inherited limit starts deleting (docs/reference/topic-configuration.md). Otherwise, without retention.ms, Kafka's default of 7
-/// days applies; -1 keeps the records. klog_log_alter_config changes single keys.
+/// inherited limit starts deleting (docs/reference/topic-configuration.md). Otherwise, without KLOG_OPEN_APPLICATION,
+/// Kafka's default retention applies. klog_log_alter_config changes single keys.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable. KLOG_ERR_INVALID_CONFIG if
 /// they contradict each other.

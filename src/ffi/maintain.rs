@@ -27,7 +27,7 @@ pub(crate) fn manager_of(open: &OpenLog) -> Result<Arc<Manager>> {
 /// immediately and removed after file.delete.delay.ms; reads in progress continue. KLOG_DRY_RUN deletes nothing.
 ///
 /// docs/reference/topic-configuration.md defines which logs are managed. Retention applies to a named log even if it is
-/// unmanaged. Without KLOG_OPEN_APPLICATION, naming a log turns on Kafka's default of 7 days if nothing sets retention.ms.
+/// unmanaged. Without KLOG_OPEN_APPLICATION, that turns on Kafka's default retention.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). out and err are nullable.
 #[unsafe(no_mangle)]

@@ -25,6 +25,8 @@ use crate::types::Offset;
 /// unless the call's own arguments are invalid; then nothing is appended. KLOG_APPEND_IF_LOG_END and record_errors are
 /// not allowed (KLOG_ERR_INVALID_ARGUMENT).
 ///
+/// A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
+///
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
 /// disk I/O). items is required unless count is 0; opts and err are nullable.
 #[unsafe(no_mangle)]

@@ -134,6 +134,8 @@ pub extern "C" fn klog_table_count(
 /// Returns KLOG_ERR_KEY_MISMATCH otherwise, with the key's offset or -1 in err->offset. Returns
 /// KLOG_ERR_INVALID_TXN_STATE while an open transaction has a later record of the key.
 ///
+/// A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
+///
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, as klog_table_get and klog_append, C3 (may block on
 /// disk I/O). key is required unless key_len is 0; records is required unless count is 0; opts, out and err are nullable.
 #[unsafe(no_mangle)]

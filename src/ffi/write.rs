@@ -67,6 +67,8 @@ pub(super) fn add_item(
 /// Adds an append of records to a log, as one record batch with the topic's compression.type. The records are copied, and
 /// klog_write validates them.
 ///
+/// A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
+///
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). records is required unless count is 0; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]

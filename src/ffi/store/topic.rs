@@ -82,6 +82,8 @@ fn topic_options(given: &klog_topic_options) -> Result<TopicOptions> {
 /// timeout, and at once if no consumer or expiry can free space. After KLOG_ERR_OUTCOME_UNKNOWN the records may be
 /// stored; after any other error they are not.
 ///
+/// A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
+///
 /// Thread class T0 (thread-safe), cost class C4 (may wait). topic and records are required; call, positions and err are
 /// nullable.
 #[unsafe(no_mangle)]

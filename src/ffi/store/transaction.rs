@@ -111,6 +111,8 @@ pub extern "C" fn klog_txn_get_packed(
 
 /// Copies records into the transaction. The commit checks them.
 ///
+/// A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
+///
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and records are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]

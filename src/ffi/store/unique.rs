@@ -23,6 +23,8 @@ fn from_pointer(record: *const klog_record) -> Result<Message> {
 /// The record needs a key. The call waits and fails as klog_store_send does. Under an owner of klog 0.5.0 it returns
 /// KLOG_ERR_UNSUPPORTED.
 ///
+/// A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
+///
 /// Thread class T0 (thread-safe), cost class C4 (may wait). topic and record are required; call, stored and err are
 /// nullable.
 #[unsafe(no_mangle)]
@@ -72,6 +74,8 @@ pub extern "C" fn klog_store_send_unique_packed(
 
 /// Copies a record into the transaction, as for klog_store_send_unique. The commit decides whether it is stored, and
 /// klog_txn_positions then gives a dropped record the offset -1. The job that starts sees all that the transaction stores.
+///
+/// A record's timestamp_ms of 0 means now. With KLOG_RECORD_HAS_TIMESTAMP it means 1970.
 ///
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and record are required; err is nullable.
 #[unsafe(no_mangle)]

@@ -154,7 +154,8 @@ pub struct klog_record {
     pub header_count: u64,
     /// The record's offset. Set by reads, ignored by appends.
     pub offset: i64,
-    /// The timestamp, used with KLOG_RECORD_HAS_TIMESTAMP. Otherwise it must be 0 or KLOG_TIMESTAMP_NOW.
+    /// Milliseconds since 1970. An append uses it only with KLOG_RECORD_HAS_TIMESTAMP. Without that flag it must be 0 or
+    /// KLOG_TIMESTAMP_NOW, and both mean now. In klog_append_one, 0 means 1970.
     pub timestamp_ms: i64,
     /// Leader epoch of its batch, -1 for none. Set by reads, ignored by appends.
     pub leader_epoch: i32,

@@ -105,7 +105,8 @@ public final class KlogLog implements AutoCloseable {
     /**
      * Appends one record.
      *
-     * @param timestamp in ms since 1970, {@link RecordBatchBuilder#TIMESTAMP_NOW} or {@link RecordBatchBuilder#TIMESTAMP_NONE}
+     * @param timestamp in ms since 1970, {@link RecordBatchBuilder#TIMESTAMP_NOW} or {@link RecordBatchBuilder#TIMESTAMP_NONE}.
+     *     0 means 1970, not now.
      * @param key may be null
      * @param value null is a tombstone
      * @return its offset

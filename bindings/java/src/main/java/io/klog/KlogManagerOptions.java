@@ -48,8 +48,7 @@ public final class KlogManagerOptions {
      * Sets {@code klog.defaults=application}, unless the configuration states that key. Each log then keeps to the limits that are
      * stated for it, and deletes nothing else. Unknown keys are refused, and {@link #background} is on by default.
      *
-     * <p>Without it Kafka's defaults apply: any topic config, even a codec alone, deletes records after 7 days, unless it sets
-     * {@code retention.ms}.
+     * <p>Without it Kafka's defaults apply, which can delete records: see docs/reference/topic-configuration.md.
      *
      * @param on true to enable
      * @return this

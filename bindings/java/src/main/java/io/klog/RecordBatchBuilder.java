@@ -75,7 +75,8 @@ public final class RecordBatchBuilder {
     /**
      * Adds a record.
      *
-     * @param timestamp in ms since 1970, {@link #TIMESTAMP_NOW} or {@link #TIMESTAMP_NONE}
+     * @param timestamp in ms since 1970, {@link #TIMESTAMP_NOW} or {@link #TIMESTAMP_NONE}.
+     *     0 means 1970, not now.
      * @param key may be null
      * @param value null is a tombstone
      * @return this
@@ -87,7 +88,8 @@ public final class RecordBatchBuilder {
     /**
      * Adds a record with headers.
      *
-     * @param timestamp in ms since 1970, {@link #TIMESTAMP_NOW} or {@link #TIMESTAMP_NONE}
+     * @param timestamp in ms since 1970, {@link #TIMESTAMP_NOW} or {@link #TIMESTAMP_NONE}.
+     *     0 means 1970, not now.
      * @param key may be null
      * @param value null is a tombstone
      * @param headers in order
@@ -126,7 +128,8 @@ public final class RecordBatchBuilder {
     /**
      * Adds a record without headers: the remaining bytes of key and value, whose positions stay.
      *
-     * @param timestamp in ms since 1970, {@link #TIMESTAMP_NOW} or {@link #TIMESTAMP_NONE}
+     * @param timestamp in ms since 1970, {@link #TIMESTAMP_NOW} or {@link #TIMESTAMP_NONE}.
+     *     0 means 1970, not now.
      * @param key may be null
      * @param value null is a tombstone
      * @return this
