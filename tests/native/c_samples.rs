@@ -40,12 +40,15 @@ fn every_sample_is_short_and_tested_here() {
         "append",
         "appender",
         "archive",
+        "changelog",
         "compaction",
         "epoll",
         "fetch",
         "outbox",
         "poll",
         "processor",
+        "recorder",
+        "replay",
         "retention",
         "sendfile",
         "stock",
@@ -220,6 +223,9 @@ fn samples_are_clean_under_valgrind() {
             // drops what comes of it if there is no content. Valgrind sees the comparison alone.
             let options = ["--undef-value-errors=no"];
             run_watched_with(&options, &program, &[&data, Path::new("5")]);
+        } else if name == "replay" {
+            printed(Command::new(sample(scratch.path(), "recorder")).arg(&data));
+            run_watched(&program, &[&data, Path::new("0")]);
         } else if name == "archive" {
             run_watched(&program, &[&data, &scratch.path().join("copies")]);
         } else {

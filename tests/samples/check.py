@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 import unittest
 from pathlib import Path
 
@@ -83,6 +84,10 @@ def contents(directory, names):
     return {file: file.read_bytes() for file in directory.glob(names) if file.is_file()}
 
 
+def disk_bytes(directory):
+    return sum(file.stat().st_size for file in directory.rglob("*") if file.is_file())
+
+
 class Samples(unittest.TestCase):
     may_warn = False  # Go and Java log the warnings of klog, such as those about a broker's topics.
 
@@ -92,8 +97,8 @@ class Samples(unittest.TestCase):
         self.scratch = Path(scratch.name)
         self.data = self.scratch / "data"
 
-    def run_sample(self, *words, status=0):
-        result = subprocess.run(command(*words), capture_output=True, text=True, timeout=TIMEOUT, cwd=self.scratch)
+    def run_sample(self, *words, status=0, stdin=""):
+        result = subprocess.run(command(*words), input=stdin, capture_output=True, text=True, timeout=TIMEOUT, cwd=self.scratch)
         self.assertEqual(result.returncode, status, f"{words}: {result.stderr}")
         return result
 
@@ -248,9 +253,61 @@ class Samples(unittest.TestCase):
             self.assertEqual(result.stderr, f"fetch: no partition absent-3 in {directory}\n")
         self.assertEqual(list(self.scratch.iterdir()), [])
 
+    def replay(self, language, time_ms):
+        """Returns the timestamp and the text of each line."""
+        lines = (line.split(" ", 1) for line in self.lines(language, "replay", str(time_ms)))
+        return [(int(timestamp), text) for timestamp, text in lines]
+
+    def test_a_recorder_keeps_the_newest_lines_within_its_limit(self):
+        for language in LANGUAGES:
+            self.data = self.scratch / language
+            lines = [f"{n:01000}" for n in range(25000)]
+            self.assertEqual(self.run_sample(language, "recorder", self.data, stdin="\n".join(lines)).stderr, "")
+            self.assertTrue(10_000_000 <= disk_bytes(self.data) <= 13_600_000, f"{language}: {disk_bytes(self.data)}")
+            kept = [text for _, text in self.replay(language, 0)]
+            self.assertTrue(len(kept) > 9000 and kept == lines[-len(kept):], language)
+
+    def test_a_killed_recorder_loses_no_appended_line(self):
+        self.run_sample("c", "recorder", self.data, stdin="first\n\n")
+        expected = ["first", ""]
+        for language in LANGUAGES:
+            expected.append(language)
+            with subprocess.Popen(command(language, "recorder", self.data), stdin=subprocess.PIPE, stderr=subprocess.DEVNULL) as recorder:
+                recorder.stdin.write(f"{language}\n".encode())
+                recorder.stdin.flush()
+                deadline = time.monotonic() + TIMEOUT
+                while len(self.replay("c", 0)) < len(expected) and time.monotonic() < deadline:
+                    time.sleep(0.05)
+                recorder.kill()
+        self.run_sample("c", "recorder", self.data, stdin="last\n")
+        for language in LANGUAGES:
+            self.assertEqual([text for _, text in self.replay(language, 0)], [*expected, "last"])
+
+    def test_replay_starts_at_the_first_line_of_its_time(self):
+        for language in LANGUAGES:
+            self.run_sample(language, "recorder", self.data, stdin=f"{language} 1\n{language} 2\n")
+        lines = self.replay("c", 0)
+        self.assertEqual(len(lines), 6)
+        for language, time_ms in itertools.product(LANGUAGES, [lines[2][0], lines[3][0] + 1, lines[5][0] + 1]):
+            self.assertEqual(self.replay(language, time_ms), [line for line in lines if line[0] >= time_ms], language)
+
+    def test_a_changelog_restores_its_settings_and_stays_small(self):
+        for language in LANGUAGES:
+            self.data = self.scratch / language
+            self.lines(language, "changelog", "deleted", "1")
+            self.assertEqual(sorted(self.lines(language, "changelog", "empty", "")), ["deleted=1", "empty="])
+            self.assertEqual(self.lines(language, "changelog", "deleted"), ["empty="])
+            self.assertIn("override.cleanup.policy=compact", (self.data / "sample-settings-0/klog.properties").read_text())
+        for n in range(100):
+            self.lines("c", "changelog", "large", f"{n:0120000}")
+        self.assertLess(disk_bytes(self.data), 3 * 120_000 + (8 << 20))
+        for language in LANGUAGES:
+            self.assertTrue(sorted(self.lines(language, "changelog")) == ["empty=", f"large={99:0120000}"], language)
+
     def test_wrong_arguments_print_the_usage(self):
         cases = [[name, *words] for name in [*WRITERS, "fetch"] for words in ([], ["--help"], ["data", "1x"])]
         cases += [["fetch", "data", *words.split()] for words in ["-1", "1 orders 4294967296", "1 orders 0 0"]]
+        cases += [["recorder"], ["changelog", "--help"], ["replay", "data"], ["replay", "data", "-1"]]
         for language, words in itertools.product(LANGUAGES, cases):
             result = self.run_sample(language, *words, status=2)
             self.assertRegex(result.stderr, f"(?i)^usage: {words[0]} DIR")

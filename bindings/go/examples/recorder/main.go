@@ -1,0 +1,49 @@
+// Recorder records each line of standard input, and keeps the newest 10 MB. The sample replay prints them.
+//
+// Usage: recorder DIR
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	klog "klog/bindings/go"
+)
+
+func main() {
+	if len(os.Args) != 2 || strings.HasPrefix(os.Args[1], "-") {
+		fmt.Fprintln(os.Stderr, "Usage: recorder DIR")
+		os.Exit(2)
+	}
+	if err := run(context.Background(), os.Args[1]); err != nil {
+		fmt.Fprintln(os.Stderr, "recorder:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, dir string) (err error) {
+	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{Application: true, CreateDirs: true})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, manager.Close()) }()
+
+	config := klog.Config{"retention.bytes": "10000000", "flush.ms": "1000"}
+	log, err := manager.Log("sample-lines", 0, &klog.LogOptions{Create: true, Config: config})
+	if err != nil {
+		return err
+	}
+	lines := bufio.NewScanner(os.Stdin)
+	lines.Buffer(nil, 1<<20) // The default of max.message.bytes.
+	for lines.Scan() {
+		if _, err := log.AppendOne(nil, lines.Bytes(), time.Now()); err != nil {
+			return err
+		}
+	}
+	return lines.Err()
+}
