@@ -18,10 +18,10 @@ fn compile(scratch: &Path, source: &str, name: &str, linking: Linking, extra: &[
     compile_c(scratch, &Path::new(ROOT).join(source), name, linking, extra)
 }
 
-/// The README's last program, which uses a manager.
+/// The README's first program, which uses a manager.
 fn readme_program(scratch: &Path) -> PathBuf {
     let readme = std::fs::read_to_string(format!("{ROOT}/bindings/c/README.md")).unwrap();
-    let (_, behind) = readme.rsplit_once("```c\n").unwrap();
+    let (_, behind) = readme.split_once("```c\n").unwrap();
     let (program, _) = behind.split_once("```").unwrap();
     let source = scratch.join("readme.c");
     std::fs::write(&source, program).unwrap();

@@ -222,7 +222,7 @@ fn the_readmes_program_does_what_it_says() {
 fn run_example_of(page: &str) {
     let scratch = scratch();
     let readme = std::fs::read_to_string(format!("{ROOT}/{page}")).unwrap();
-    let (_, behind) = readme.rsplit_once("```cpp\n").unwrap();
+    let (_, behind) = readme.split_once("```cpp\n").unwrap();
     let source = scratch.path().join("readme.cpp");
     std::fs::write(&source, behind.split_once("```").unwrap().0).unwrap();
     let program = scratch.path().join("readme");

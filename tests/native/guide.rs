@@ -14,23 +14,77 @@ fn c_blocks(page: &str) -> Vec<String> {
         .collect()
 }
 
-#[test]
-fn the_readme_appends_compacts_and_reads() {
-    let scratch = scratch();
-    let source = scratch.path().join("readme.c");
-    let code = [
-        c_blocks("docs/using/guide.md")[0].as_str(),
-        "int main(void) {\n",
-        c_blocks("README.md")[0].as_str(),
-        "printf(\"%d %d\", (int)result.bytes, (int)result.next_offset);\n}\n",
-    ]
-    .concat();
+/// Returns a program like the README's, with each first text replaced by the second.
+fn readme_program(scratch: &Path, name: &str, changes: &[(&str, &str)]) -> Command {
+    let mut code = c_blocks("README.md").remove(0);
+    for (old, new) in changes {
+        assert!(code.contains(old), "{old}");
+        code = code.replace(old, new);
+    }
+    let source = scratch.join(format!("{name}.c"));
     fs::write(&source, code).unwrap();
-    let program = compile_c(scratch.path(), &source, "readme", Linking::Shared, &[]);
-    // Each run leaves one batch, of 79 bytes.
-    for expected in ["79 1", "79 2"] {
-        let output = printed(Command::new(&program).current_dir(scratch.path()));
-        assert_eq!(output, expected);
+    let mut program = Command::new(compile_c(scratch, &source, name, Linking::Shared, &[]));
+    program.current_dir(scratch);
+    program
+}
+
+const APPEND: &str = "must(klog_append(log, &record, 1, NULL, NULL, &err));";
+
+/// Code that appends `count` records with values of 100 bytes.
+fn appends(count: u32) -> String {
+    format!(
+        "static char value[100]; record.value = value; record.value_len = 100;
+         for (int n = 0; n < {count}; n++) {{ {APPEND} }}"
+    )
+}
+
+fn log_bytes(scratch: &Path) -> u64 {
+    let files = fs::read_dir(scratch.join("data/orders-0")).unwrap();
+    files
+        .map(|file| file.unwrap().metadata().unwrap().len())
+        .sum()
+}
+
+#[test]
+fn the_readme_prints_its_records_before_and_after_retention() {
+    let scratch = scratch();
+    let mut readme = readme_program(scratch.path(), "readme", &[]);
+    assert_eq!(printed(&mut readme), "0 paid\n");
+    assert_eq!(printed(&mut readme), "0 paid\n1 paid\n");
+
+    let filler = [(APPEND, &*appends(100_000))];
+    printed(&mut readme_program(scratch.path(), "filler", &filler));
+    let output = printed(&mut readme);
+    assert!(!output.starts_with("0 ") && output.ends_with("\n100002 paid\n"));
+    let bytes = log_bytes(scratch.path());
+    assert!((10_000_000..=13_500_000).contains(&bytes), "{bytes} bytes");
+}
+
+#[test]
+fn the_readme_compacts_with_the_config_of_its_table() {
+    let scratch = scratch();
+    let changes = [
+        ("retention.bytes=10000000", "cleanup.policy=compact"),
+        (APPEND, &*appends(100_000)),
+    ];
+    let output = printed(&mut readme_program(scratch.path(), "readme", &changes));
+    assert!(output.ends_with("\n99999 \n"));
+    assert!(log_bytes(scratch.path()) < 8 << 20);
+}
+
+#[test]
+fn the_readme_keeps_old_records_unless_it_limits_their_age() {
+    let old = "record.flags = KLOG_RECORD_HAS_TIMESTAMP; record.timestamp_ms = 1;";
+    let append_old = format!("{old} {APPEND}");
+    for (config, expected) in [
+        ("retention.bytes=10000000", "0 paid\n1 paid\n"),
+        ("retention.ms=86400000", "1 paid\n"),
+    ] {
+        let scratch = scratch();
+        let changes = [("retention.bytes=10000000", config), (APPEND, &append_old)];
+        printed(&mut readme_program(scratch.path(), "old", &changes));
+        let mut readme = readme_program(scratch.path(), "readme", &changes[..1]);
+        assert_eq!(printed(&mut readme), expected, "{config}");
     }
 }
 
@@ -81,10 +135,7 @@ fn the_guide_builds_a_bounded_buffer_that_survives_restarts() {
         ] {
             assert!(output.lines().any(|found| found == line), "{output}");
         }
-        let files = fs::read_dir(scratch.path().join("data/orders-0")).unwrap();
-        let bytes: u64 = files
-            .map(|file| file.unwrap().metadata().unwrap().len())
-            .sum();
+        let bytes = log_bytes(scratch.path());
         assert!((4_000_000..=6_000_000).contains(&bytes), "{bytes} bytes");
     }
 }

@@ -1,4 +1,4 @@
-//! The store in C and C++: the samples, the first program of each README, and the tests of the C++ header.
+//! The store in C and C++: the samples, the last program of each README, and the tests of the C++ header.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -54,7 +54,7 @@ fn the_readme_programs_resume_after_their_acknowledgement() {
     for language in ["c", "cpp"] {
         let scratch = scratch();
         let readme = fs::read_to_string(format!("{ROOT}/bindings/{language}/README.md")).unwrap();
-        let (_, rest) = readme.split_once(&format!("```{language}\n")).unwrap();
+        let (_, rest) = readme.rsplit_once(&format!("```{language}\n")).unwrap();
         let source = scratch.path().join(format!("readme.{language}"));
         fs::write(&source, rest.split_once("```").unwrap().0).unwrap();
         let program = compile(scratch.path(), &source, &[]);

@@ -145,8 +145,8 @@ func TestArchiveDeletesNothingThatItHasNotCopied(t *testing.T) {
 
 // The program of the README, in a module of its own as a newcomer makes it, by the README's words.
 func TestTheReadmesProgramDoesWhatItSays(t *testing.T) {
-	runReadmeProgram(t, "## Store", "0 paid\n", "1 paid\n")
-	runReadmeProgram(t, "## Manager", "0 paid\n", "0 paid\n1 paid\n")
+	runReadmeProgram(t, "## The store", "0 paid\n", "1 paid\n")
+	runReadmeProgram(t, "## The log API", "0 paid\n", "0 paid\n1 paid\n")
 }
 
 func runReadmeProgram(t *testing.T, heading string, outputs ...string) {

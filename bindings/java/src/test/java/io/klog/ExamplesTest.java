@@ -108,7 +108,7 @@ class ExamplesTest {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"## Store", "## Manager"})
+    @ValueSource(strings = {"## The log API", "## The store"})
     void theReadmesExampleRuns(String heading) throws IOException {
         Path source = Files.writeString(dir.resolve("Orders.java"), readmeExample(heading));
         Here.Ended ended = Here.java("-cp", Here.jar().toString(), source.toString(), dir.resolve("data").toString());
