@@ -39,7 +39,7 @@ use support::{fixture, shim, tree};
 
 /// The largest peak of resident memory.
 const PEAK_KIB: u64 = 64 * 1024 + CLIENT_KIB;
-/// What docs/reference/cli.md adds for the code of `push` and `pull`.
+/// What `klog --help` adds for the code of `push` and `pull`.
 const CLIENT_KIB: u64 = if cfg!(feature = "cluster") { 4096 } else { 0 };
 const SEGMENT: &str = "00000000000000000000";
 
