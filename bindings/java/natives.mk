@@ -3,6 +3,7 @@
 #
 #   KLOG_ARCHIVE   libklog.a, where it is built elsewhere; else cargo builds one
 #   JAVA_HOME      a JDK, for its jni.h
+#   OBJCOPY        removes the line tables in place of the linker. Zig needs it, because its linker would remove the symbols too
 #   KLOG_NATIVES_BUILT   set by `make dist`, which has already built the target `library` for each platform
 CC ?= cc
 ROOT := ../..
@@ -18,7 +19,13 @@ OBJECT := $(OUT)/klogjni-$(PLATFORM).o
 ifeq ($(filter macos-%,$(PLATFORM)),)
 LIBRARY := $(NATIVE)/libklogjni.so
 EXPORTS := src/main/c/klogjni.map
-LINK := -s -Wl,--version-script=$(EXPORTS) -Wl,--gc-sections -Wl,--no-undefined -Wl,-z,nodelete -lpthread -ldl -lm
+LINK := -Wl,--version-script=$(EXPORTS) -Wl,--gc-sections -Wl,--no-undefined -Wl,-z,nodelete -lpthread -ldl -lm
+# The symbols stay in the library, where a JVM's crash report looks for them.
+ifdef OBJCOPY
+STRIP_DEBUG := $(OBJCOPY) --strip-debug $(LIBRARY)
+else
+LINK += -Wl,--strip-debug
+endif
 else
 LIBRARY := $(NATIVE)/libklogjni.dylib
 EXPORTS := src/main/c/klogjni.symbols
@@ -75,6 +82,7 @@ $(OUT)/archive-path: always
 $(LIBRARY): $(OBJECT) $(EXPORTS) $(KLOG_ARCHIVE) $(OUT)/archive-path
 	mkdir -p $(NATIVE)
 	$(CC) -shared -o $@ $(OBJECT) $(KLOG_ARCHIVE) $(LINK) $(LDFLAGS)
+	$(STRIP_DEBUG)
 
 $(LIBRARY).sha256: $(LIBRARY)
 	{ sha256sum 2>/dev/null || shasum -a 256; } < $< | cut -d ' ' -f 1 > $@

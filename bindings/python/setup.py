@@ -4,6 +4,7 @@ KLOG_ARCHIVE    a libklog.a that is already built [default: cargo builds one]
 KLOG_PROFILE    the cargo profile [default: release]
 KLOG_LICENSES   a file of third-party licences to include
 CC, LDFLAGS     the C compiler, which may be a cross compiler, and its linker flags
+OBJCOPY         removes the line tables in place of the linker. Zig needs it, because its linker would remove the symbols too
 """
 
 import os
@@ -22,6 +23,7 @@ from setuptools.command.build_ext import build_ext
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 CC = shlex.split(os.environ.get("CC", "cc"))
+OBJCOPY = shlex.split(os.environ.get("OBJCOPY", ""))
 SOURCES = ["native/records.c", "native/cancel.c", "native/fork.c", "native/loop.c"]
 
 
@@ -42,7 +44,7 @@ def archive() -> Path:
         return ROOT / given
     if not shutil.which(os.environ.get("CARGO", "cargo")):
         raise SystemExit("cannot build klog: cargo was not found. Install Rust, or a wheel from `make dist`.")
-    # The module is stripped, so line tables would only cost time.
+    # The module keeps no line tables, so they would only cost time.
     environment = {"CARGO_PROFILE_RELEASE_DEBUG": "false", **os.environ}
     subprocess.run([ROOT / "packaging/build", "--locked"], check=True, env=environment)
     profile = os.environ.get("KLOG_PROFILE", "release")
@@ -61,12 +63,19 @@ def copy_python_headers(target: Path) -> None:
         shutil.copy(config, target)
 
 
-def link_flags() -> list[str]:
-    flags = shlex.split(os.environ.get("LDFLAGS", ""))
-    if subprocess.check_output([ROOT / "packaging/platform", *CC], text=True).startswith("macos"):
-        return ["-Wl,-undefined,dynamic_lookup", "-Wl,-dead_strip", *flags]
-    exports = f"-Wl,--version-script={HERE / 'native/exports.map'}"
-    return ["-s", exports, "-Wl,--gc-sections", "-lpthread", "-ldl", "-lm", *flags]
+def link(arguments: list[str], output: Path) -> None:
+    """The module keeps its symbols, for profiles and backtraces."""
+    is_macos = subprocess.check_output([ROOT / "packaging/platform", *CC], text=True).startswith("macos")
+    if is_macos:
+        flags = ["-Wl,-undefined,dynamic_lookup", "-Wl,-dead_strip"]
+    else:
+        flags = [f"-Wl,--version-script={HERE / 'native/exports.map'}", "-Wl,--gc-sections", "-lpthread", "-ldl", "-lm"]
+        if not OBJCOPY:
+            flags.append("-Wl,--strip-debug")
+    flags += shlex.split(os.environ.get("LDFLAGS", ""))
+    subprocess.run([*CC, "-shared", *arguments, *flags, "-o", output], check=True)
+    if OBJCOPY and not is_macos:
+        subprocess.run([*OBJCOPY, "--strip-debug", output], check=True)
 
 
 class BuildNative(build_ext):
@@ -82,8 +91,7 @@ class BuildNative(build_ext):
             copy_python_headers(Path(work))
             ffi.emit_c_code(f"{work}/native.c")
             flags = ["-O2", "-fPIC", "-DNDEBUG", "-DPy_LIMITED_API=0x030A0000", f"-I{work}", f"-I{ROOT / 'include'}"]
-            inputs = [f"{work}/native.c", *ext.sources, str(archive())]
-            subprocess.run([*CC, "-shared", *flags, *inputs, *link_flags(), "-o", output], check=True)
+            link([*flags, f"{work}/native.c", *ext.sources, str(archive())], output)
         shutil.copy(ROOT / "LICENSE", output.parent)
         if licenses := os.environ.get("KLOG_LICENSES"):
             shutil.copy(licenses, output.parent / "LICENSE-THIRD-PARTY")
