@@ -43,3 +43,12 @@ add_custom_command(OUTPUT "${shared}" "${static}"
 add_custom_target(klog_libraries ALL DEPENDS "${shared}" "${static}")
 add_dependencies(klog::klog klog_libraries)
 add_dependencies(klog::klog_static klog_libraries)
+
+# install(TARGETS) does not take imported targets, so a project cannot easily install the library that its programs load.
+option(KLOG_INSTALL "Install klog's shared library with the project" ON)
+if(KLOG_INSTALL)
+    get_target_property(soname klog::klog IMPORTED_SONAME)
+    get_filename_component(soname "${soname}" NAME)
+    install(PROGRAMS "${shared}" "${PROJECT_BINARY_DIR}/lib/${soname}" "${PROJECT_BINARY_DIR}/lib/libklog${CMAKE_SHARED_LIBRARY_SUFFIX}" TYPE LIB)
+    install(FILES "${shared}.debug" TYPE LIB OPTIONAL)
+endif()

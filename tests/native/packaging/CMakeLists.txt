@@ -12,6 +12,8 @@ else()
     find_package(klog ${WANTED} REQUIRED)
 endif()
 
+set(CMAKE_INSTALL_RPATH "$ORIGIN/../lib")
+
 add_executable(shared ${ROOT}/examples/quickstart.c)
 target_link_libraries(shared PRIVATE klog::klog)
 
@@ -20,3 +22,5 @@ target_link_libraries(static PRIVATE klog::klog_static)
 
 add_executable(cpp ${ROOT}/tests/cpp/everything.cpp)
 target_link_libraries(cpp PRIVATE klog::cpp)
+
+install(TARGETS shared cpp)
