@@ -2,7 +2,7 @@
 #ifndef KLOG_GO_COMPARE_H
 #define KLOG_GO_COMPARE_H
 
-#include "klog.h"
+#include "shim.h"
 
 static inline void klog_go_nothing(void) {}
 

@@ -7,7 +7,12 @@
 
 #include <fcntl.h>
 
+#if __has_include("klog.h")
 #include "klog.h"
+#else
+#error "this copy of the Go binding lacks klog's header and library. In a checkout of klog, run `make go-lib` and use its bindings/go, \
+or build a complete module with `make dist PACKAGES=go GO_MODULE=PATH`. For an installed klog, build with -tags klog_dynamic"
+#endif
 
 /* A descriptor of the library's for Go's runtime to wait on: not to block in a read that nobody does. */
 static inline int klog_go_dup(int fd) {
