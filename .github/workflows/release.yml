@@ -31,7 +31,7 @@ jobs:
           python-version: "3.11"
       # For the tests on glibc 2.17 and on older JDKs.
       - uses: mamba-org/setup-micromamba@v3
-      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends musl-tools qemu-user
+      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends binutils-aarch64-linux-gnu musl-tools qemu-user
       - run: JAVA25_HOME=$JAVA_HOME_25_X64 packaging/release build "$GITHUB_REF_NAME"
       - run: packaging/release test "$GITHUB_REF_NAME"
       - uses: actions/upload-artifact@v7
