@@ -4,7 +4,7 @@ KLOG_ARCHIVE    a libklog.a that is already built [default: cargo builds one]
 KLOG_PROFILE    the cargo profile [default: release]
 KLOG_LICENSES   a file of third-party licences to include
 CC, LDFLAGS     the C compiler, which may be a cross compiler, and its linker flags
-OBJCOPY         removes the line tables in place of the linker. Zig needs it, because its linker would remove the symbols too
+OBJCOPY         removes the line tables in place of the linker. Zig needs it, or it would remove the symbols too
 """
 
 import os
@@ -91,7 +91,7 @@ class BuildNative(build_ext):
             copy_python_headers(Path(work))
             ffi.emit_c_code(f"{work}/native.c")
             flags = ["-O2", "-fPIC", "-DNDEBUG", "-DPy_LIMITED_API=0x030A0000", f"-I{work}", f"-I{ROOT / 'include'}"]
-            link([*flags, f"{work}/native.c", *ext.sources, str(archive())], output)
+            link([*flags, f"{work}/native.c", *map(str, ext.sources), str(archive())], output)
         shutil.copy(ROOT / "LICENSE", output.parent)
         if licenses := os.environ.get("KLOG_LICENSES"):
             shutil.copy(licenses, output.parent / "LICENSE-THIRD-PARTY")
