@@ -32,6 +32,8 @@ pub(crate) struct LogRules {
     pub(crate) searches_later_segments: bool,
     /// A segment with an impossible future timestamp expires with the later ones, so that a wrong clock cannot stop retention.
     pub(crate) distrusts_future_timestamps: bool,
+    /// Any future timestamp is distrusted, because a short maximum age and a size limit cannot wait for it to pass.
+    pub(crate) distrusts_near_future: bool,
     /// `retention.ms` deletes records that a group has not consumed, because it is a stated maximum age. Only a dead job delays it.
     pub(crate) expires_unconsumed: bool,
     /// Retention deletes the segments that all groups have consumed, whatever their age, because nothing reads them again.
@@ -89,6 +91,7 @@ impl LogRules {
             resumes_index_interval: is_declared || manager.resumes_index_intervals,
             searches_later_segments: is_declared,
             distrusts_future_timestamps: is_declared || is_application,
+            distrusts_near_future: is_declared,
             expires_unconsumed: is_declared,
             deletes_when_consumed: is_queue,
             syncs_after_emptying: is_declared,

@@ -1,8 +1,8 @@
 //! `max_age` holds for receives and gets before retention has deleted anything.
 
-use klog::Store;
-use klog::TopicKind::{self, History, Queue, Table};
+use klog::TopicKind::{self, History, Queue, Ring, Table};
 use klog::store::{Delivery, Message, Nack, Setting, Start, StoreOptions, Topic};
+use klog::{FileSystem, Store, TimestampMs};
 
 use crate::setup::*;
 
@@ -176,4 +176,85 @@ fn compaction_does_not_keep_an_expired_value_on_the_disk() {
         sim.clock.advance(MAX_AGE_MS / 4);
     }
     assert!(!is_stored());
+}
+
+const AHEAD_MS: i64 = 1_800_000;
+
+/// Sends a megabyte to `t`, of which the records that `is_ahead` selects are dated in the future.
+fn send_megabyte(sim: &Sim, topic: &Topic, round: usize, is_ahead: impl Fn(usize) -> bool) {
+    for number in 80 * round..80 * (round + 1) {
+        let mut record = Message::new(number.to_string(), [0; 12_000]);
+        record.timestamp = is_ahead(number).then(|| sim.now().0 + AHEAD_MS);
+        topic.send_all(vec![record], NOW).unwrap();
+    }
+}
+
+/// Gives the new segments of `t` a modification time. The simulated disk only counts its writes.
+fn date_new_segments(sim: &Sim, time: TimestampMs) {
+    for (path, _) in sim.fs.files_below("/data/t-0".as_ref()) {
+        if sim.fs.stat(&path).unwrap().modified.0 < YEAR_MS {
+            sim.fs.set_modified(&path, time).unwrap();
+        }
+    }
+}
+
+fn expiring_within_limit(store: &Store, kind: TopicKind) -> Topic {
+    declare(store, "t", kind, |options| {
+        options.max_age_ms = Setting::Limit(MAX_AGE_MS as u64);
+        options.max_bytes = Setting::Limit(3 << 20);
+    })
+    .unwrap()
+}
+
+#[test]
+fn records_from_a_fast_clock_do_not_keep_expired_ones() {
+    // The fast clock dates one record, or some in each segment.
+    for (period, rounds) in [(usize::MAX, 40), (4, 5)] {
+        for kind in [Table, History, Queue, Ring] {
+            let sim = Sim::new();
+            let process = sim.start();
+            let topic = expiring_within_limit(process.store(), kind);
+            for round in 0..rounds {
+                send_megabyte(&sim, &topic, round, |number| number % period == 0);
+                date_new_segments(&sim, sim.now());
+                sim.clock.advance(MAX_AGE_MS + 1);
+                process.tick();
+                let bytes = topic_status(process.store(), "t").bytes;
+                assert!(bytes < 3 << 19, "{kind} has {bytes} in round {round}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_small_step_back_of_the_clock_does_not_keep_expired_records() {
+    for kind in [Table, History, Queue] {
+        let sim = Sim::new();
+        let process = sim.start();
+        let topic = expiring_within_limit(process.store(), kind);
+        for round in 0..6 {
+            let error_ms = if round == 0 { AHEAD_MS } else { 0 };
+            sim.clock.set_error(error_ms);
+            send_megabyte(&sim, &topic, round, |_| false);
+            date_new_segments(&sim, TimestampMs(sim.now().0 + error_ms));
+            sim.clock.advance(MAX_AGE_MS + 1);
+        }
+    }
+}
+
+#[test]
+fn a_record_from_a_fast_clock_stays_for_the_maximum_age() {
+    // A copy may have lost the modification times, which then say nothing.
+    for (has_times, age_ms) in [(true, MAX_AGE_MS), (false, AHEAD_MS / 2)] {
+        let sim = Sim::new();
+        let process = sim.start();
+        let table = expiring_within_limit(process.store(), Table);
+        send_megabyte(&sim, &table, 0, |_| true);
+        if has_times {
+            date_new_segments(&sim, sim.now());
+        }
+        sim.clock.advance(age_ms);
+        process.tick();
+        assert_eq!(read(&table).len(), 80);
+    }
 }

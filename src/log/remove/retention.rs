@@ -127,6 +127,9 @@ fn expired_prefix(
 /// But the present clock may be the wrong one, and a few records that were stamped by it must not delete a whole log. So:
 /// - The expired later segments must have at least as many bytes as the future-dated ones.
 /// - The modification times of their files must have expired too, because a program can give new records old timestamps.
+///
+/// With the rule `distrusts_near_future`, any timestamp after `now` makes a segment future-dated. A sender with a fast clock may put one
+/// into every segment, so such a segment also expires by the time of its last write. No record is younger than that.
 fn read_ages(
     ages: &mut [SegmentAge],
     segments: &[&Arc<Segment>],
@@ -143,7 +146,13 @@ fn read_ages(
     let mut ahead = Vec::new();
     let mut unmatched_bytes = 0;
     for (index, segment) in segments.iter().enumerate() {
-        let time = segment.largest_timestamp()?;
+        let mut time = segment.largest_timestamp()?;
+        let is_distrusted = config.rules.distrusts_near_future && time > now;
+        // A file time that is far from the timestamp may be wrong itself, for example after a copy.
+        if is_distrusted && segment.modified()?.0 >= time.0.saturating_sub(CLOCK_ERROR_MS_MIN) {
+            time = time.min(segment.modified()?);
+        }
+        let latest_ms = if is_distrusted { now.0 } else { latest_ms };
         ages[index].largest_timestamp = time;
         if config.rules.distrusts_future_timestamps && time.0 > latest_ms {
             ahead.push(index);
