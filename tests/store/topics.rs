@@ -455,3 +455,33 @@ fn a_read_only_handle_follows_and_changes_nothing() {
         );
     });
 }
+
+#[test]
+fn a_declaration_warns_of_names_that_rule_out_workers() {
+    let sim = Sim::new();
+    let long = "g".repeat(245);
+    for (name, kind, group, is_warned) in [
+        ("named-1.dead", Queue, None, true),
+        ("named-2.dead", Queue, Some("mail"), true),
+        ("named-3.dead", History, Some("mail"), true),
+        ("named-4.dead", Ring, Some("mail"), true),
+        ("named-5.dead", Table, Some("mail"), true),
+        ("named-6", Queue, Some(&*long), true),
+        ("named-7.dead", Table, None, false),
+        ("named-8.deadline", Queue, Some("dead.mail"), false),
+    ] {
+        // A handle limits the rate of its warnings.
+        let process = sim.start_with(recording());
+        let topic = declare(process.store(), name, kind, |options| {
+            options.max_bytes = Setting::Limit(1 << 20);
+            options.groups.extend(group.map(str::to_owned));
+        })
+        .unwrap();
+        if group.is_some() {
+            let joined = topic.subscribe_with(group, &retries(1, 0), NOW);
+            assert_eq!(joined.is_err(), is_warned);
+        }
+        process.store().close().unwrap();
+        assert_eq!(warnings_about(name).len(), usize::from(is_warned), "{name}");
+    }
+}

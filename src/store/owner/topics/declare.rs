@@ -9,7 +9,9 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use super::groups::GROUPS_KEY;
-use super::{Catalog, Topic, check_group, dead_letter_origin, dead_letters_of, is_internal};
+use super::{
+    Catalog, Topic, check_group, check_work_group, dead_letter_origin, dead_letters_of, is_internal,
+};
 use crate::config::{ConfigSet, Declared, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Request;
@@ -46,7 +48,7 @@ fn invalid(name: &str, what: impl Display) -> Error {
 
 /// Without a `kind`, the topic must exist. If it then has no options either, or the store is read-only, nothing is changed.
 ///
-/// `session` is the caller's store handle, which receives any warning about a new group.
+/// `session` is the caller's store handle, which receives any warning about the names or a new group.
 pub(crate) fn declare(
     catalog: &Catalog,
     upkeep: &Upkeep,
@@ -117,6 +119,14 @@ fn create_or_check(
     let topic = create(catalog, name, declared, &set)?;
     if stored_kind.is_none() {
         adopt_dead_letters(catalog, &topic)?;
+    }
+    // A name that rules out workers is no error, because a group may read in order.
+    let any_group = (kind == TopicKind::Queue).then_some("GROUP");
+    let mut names = options.groups.iter().map(String::as_str).chain(any_group);
+    if dead_letter_origin(name).is_none()
+        && let Err(error) = names.try_for_each(|group| check_work_group(name, group))
+    {
+        session.warn("names", error.message());
     }
     // The topic may have a higher limit or a shorter age now.
     upkeep.space_changed();
