@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::path::Path;
 
-use klog::TopicKind::{History, Queue, Table};
+use klog::TopicKind::{History, Queue, Ring, Table};
 use klog::store::{Message, Setting};
 use klog::{BackupOptions, FileSystem, SimFs, Store};
 
@@ -46,6 +46,39 @@ fn a_backlog_of_busy_keys_is_read_three_times_at_most() {
             }
         });
         assert!(read <= 3 * keys * 400_000, "{read} with {keys} keys");
+    }
+}
+
+/// Each key's jobs are so few that the next key's ready job is near, and all keys advance in step.
+#[test]
+fn short_backlogs_of_many_busy_keys_are_read_a_few_times() {
+    let small = [Queue, History, Ring, Table].map(|kind| (kind, 50, 60));
+    for (kind, keys, jobs) in small
+        .into_iter()
+        .chain([(Queue, 500, 60), (Queue, 50, 600)])
+    {
+        let sim = Sim::new();
+        let process = sim.start();
+        let topic = declare(process.store(), "q", kind, |options| {
+            options.max_bytes = Setting::Limit(1 << 30);
+        })
+        .unwrap();
+        for key in 0..keys {
+            let records = vec![Message::new(key.to_string(), [0; 5000]); jobs];
+            topic.send_all(records, NOW).unwrap();
+        }
+        let member = worker(&topic, &retries(3, 0));
+        let read = bytes_read(&sim.fs, || {
+            for _ in 0..jobs {
+                let running: Vec<_> = (0..keys).map(|_| member.receive(NOW).unwrap()).collect();
+                for job in running {
+                    process.store().ack(job.token, NOW).unwrap();
+                }
+            }
+        });
+        let percent = 100 * read / (keys * jobs * 5000);
+        println!("{kind} with {keys} keys of {jobs} jobs: {percent}%");
+        assert!(percent < 600);
     }
 }
 

@@ -211,17 +211,19 @@ impl Dispatcher {
         let JobId { source, offset } = id;
         let log = stored.log(source);
         let jobs = stored.jobs();
-        if let Some(record) = self.prefetch.take(id)
+        let running = jobs.selection().running();
+        if let Some(record) = self.prefetch.take(id, running)
             && offset >= log.start_offset()
         {
             return Ok(Some(record));
         }
-        // A job that is retried usually has no ready jobs near it, and reading further records would be wasted. That differs if many jobs
-        // have failed together.
-        let count = if jobs.selection().has_ready_after(id, PREFETCH_RECORDS) {
+        // The records after a new job are probably its key's backlog, which must leave space for those of the other keys. A job that is
+        // retried usually has no ready jobs near it, unless many have failed together.
+        let is_new = jobs.get(id).is_some_and(|job| job.attempts == 0);
+        let count = if is_new {
+            PREFETCH_RECORDS.min(self.prefetch.share())
+        } else if jobs.selection().has_ready_after(id, PREFETCH_RECORDS) {
             PREFETCH_RECORDS
-        } else if jobs.get(id).is_some_and(|job| job.attempts == 0) {
-            PREFETCH_RECORDS.min(self.prefetch.share(jobs.selection().running()))
         } else {
             1
         };
@@ -234,11 +236,13 @@ impl Dispatcher {
             Err(_) if count > 1 => return self.cursors.read_one(log, offset, on_corruption),
             read => read?,
         };
-        let unfinished = read
-            .into_iter()
-            .filter(|record| jobs.get(source.job(record.offset)).is_some());
-        self.prefetch.add_again(source, unfinished);
-        Ok(self.prefetch.take(id))
+        // The read for a retry is not limited to a key's share, so it must not cache the backlogs that it passes.
+        let wanted = read.into_iter().filter(|record| {
+            let job = jobs.get(source.job(record.offset));
+            job.is_some_and(|job| is_new || job.attempts > 0)
+        });
+        self.prefetch.add_again(source, wanted);
+        Ok(self.prefetch.take(id, running))
     }
 
     /// Reads up to `records` records from the next source that has any, and adds them as jobs. Returns whether it has added any.
