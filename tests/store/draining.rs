@@ -3,8 +3,9 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use klog::TopicKind::Queue;
+use klog::TopicKind::{History, Queue, Ring, Table};
 use klog::store::{Message, Nack, Setting, SubscribeOptions, When};
+use klog::{Clock, TimestampMs};
 
 use crate::setup::*;
 
@@ -95,4 +96,22 @@ fn a_slow_handler_runs_once_despite_a_time_limit() {
     });
     assert_eq!(count.unwrap(), 1);
     assert_eq!(group_status(process.store()).failed_attempts, 0);
+}
+
+/// The bindings round a time up to the next millisecond, so that no send is early.
+#[test]
+fn a_job_that_was_sent_for_the_present_time_runs() {
+    both_with(&limited(16 << 20), |store, _| {
+        for kind in [Queue, History, Ring, Table] {
+            let topic = store.topic(kind.name(), kind).unwrap();
+            for _ in 0..100 {
+                let now = When::At(TimestampMs(klog::io::SystemClock.now().0 + 1));
+                topic
+                    .send_later(Message::new("k", "v"), now, None, &soon())
+                    .unwrap();
+                let count = topic.drain("w", &SubscribeOptions::default(), |_| Ok(()));
+                assert_eq!(count.unwrap(), 1);
+            }
+        }
+    });
 }

@@ -13,12 +13,12 @@ use super::index::TimerReader;
 use super::pending::PendingTimer;
 use super::{TimerLog, Timers};
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::Stopwatch;
+use crate::io::{Stopwatch, thread};
 use crate::log::lock_order::{Held, Level};
 use crate::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::store::owner::clock::Now;
 use crate::store::owner::space::Author;
-use crate::types::to_usize;
+use crate::types::{Offset, to_usize};
 
 /// One round fires about so many timers, which bounds how long it holds their claims.
 const ROUND_TIMERS: usize = 4096;
@@ -60,6 +60,15 @@ impl Timers {
         let Some(timer_log) = self.log()?.filter(|_| !self.context.is_read_only()) else {
             return Ok(());
         };
+        // The bindings round a time up, so a send for the present time is due only in the next millisecond. It must not be early.
+        let at_ms = timer_log.now().wall_ms.saturating_add(1);
+        let offset = Offset::ZERO;
+        let next = (timer_log.index()?.due)
+            .of(topic.unwrap_or_default(), DueEntry { at_ms, offset })
+            .next();
+        if next.is_some_and(|next| next.at_ms == at_ms) {
+            thread::sleep(Duration::from_millis(1));
+        }
         // The time is fixed, so that the loop ends although a schedule becomes due again.
         let now_ms = timer_log.now().wall_ms;
         self.backoffs.lock().until_ms.clear();
