@@ -181,7 +181,7 @@ const OWNERS: [Owner; 3] = [
             (
                 "report",
                 "Reports",
-                "context read fullness topics queue groups timers jobs",
+                "context read space fullness topics queue groups timers jobs",
             ),
             (
                 "repeats",

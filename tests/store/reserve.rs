@@ -7,7 +7,9 @@ use klog::ErrorKind;
 use klog::TopicKind::{History, Queue, Table};
 use klog::io::Volume;
 use klog::io::sim::OpKind;
-use klog::store::{Delivery, JobFilter, JobState, Message, Nack, Setting, SimProcess, Topic, When};
+use klog::store::{
+    Delivery, JobFilter, JobState, Message, Nack, Setting, SimProcess, StoreOptions, Topic, When,
+};
 
 use crate::limits::{fill, numbered};
 use crate::setup::*;
@@ -313,6 +315,84 @@ fn the_alert_fires_before_a_send_is_refused() {
             assert!(full_ratio(store) > 0.95, "{kind}: {}", full_ratio(store));
             assert!(store.status(NOW).unwrap().bytes > 1 << 20);
         }
+    }
+}
+
+/// Writes the keys from 0 on, with values of 10 kB, until they make up `percent` of `bytes`.
+fn write_share(topic: &Topic, bytes: u64, percent: u64) {
+    let records =
+        (0..bytes * percent / 100 / 10_000).map(|key| Message::new(key.to_string(), [0; 10_000]));
+    for some in records.collect::<Vec<_>>().chunks(4) {
+        topic.send_all(some.to_vec(), NOW).unwrap();
+    }
+}
+
+#[test]
+fn replaced_values_do_not_count_as_fullness() {
+    for (bytes, partitions, is_disk) in [
+        (20 << 20, 1, false),
+        (20 << 20, 3, true),
+        (200 << 20, 4, false),
+    ] {
+        let (sim, process) = if is_disk {
+            on_disk(bytes)
+        } else {
+            let sim = Sim::new();
+            let process = sim.start_with(limited(bytes));
+            (sim, process)
+        };
+        let table = declare(process.store(), "t", Table, |options| {
+            options.partitions = Some(partitions);
+        })
+        .unwrap();
+        write_share(&table, bytes, 36);
+        let live = full_ratio(process.store());
+        write_share(&table, bytes, 28);
+        assert!(topic_status(process.store(), "t").bytes > bytes / 10 * 6);
+        let viewer = sim.start_with(with(|options: &mut StoreOptions| options.read_only = true));
+        for store in [process.store(), viewer.store()] {
+            let ratio = full_ratio(store);
+            assert!((ratio - live).abs() < 0.04, "{ratio} after {live}");
+        }
+        // The estimate costs the same at any size.
+        let before = sim.fs.counts().bytes_read;
+        full_ratio(process.store());
+        let read = sim.fs.counts().bytes_read - before;
+        assert!(read < 8 << 20, "{read}");
+    }
+}
+
+#[test]
+fn many_replaced_counters_do_not_hide_a_few_large_values() {
+    let sim = Sim::new();
+    let process = sim.start_with(limited(BYTES));
+    let table = process.store().topic("t", Table).unwrap();
+    for key in 0..25 {
+        let mut records = vec![Message::new("counter", "1"); 200];
+        records.push(Message::new(key.to_string(), vec![0; 100_000]));
+        table.send_all(records, NOW).unwrap();
+    }
+    assert!(full_ratio(process.store()) > 0.7);
+}
+
+#[test]
+fn only_the_jobs_that_a_group_needs_count_as_fullness() {
+    for kind in [Queue, History] {
+        let sim = Sim::new();
+        let process = sim.start_with(limited(5 * BYTES));
+        let (store, topic) = (process.store(), process.store().topic("q", kind).unwrap());
+        write_share(&topic, 5 * BYTES, 64);
+        assert!(full_ratio(store) > 0.7);
+        let jobs = worker(&topic, &retries(3, 0));
+        for job in drain(&jobs).iter().skip(1).step_by(2) {
+            store.ack(job.token, NOW).unwrap();
+        }
+        assert_eq!(
+            full_ratio(store) < 0.5,
+            kind == Queue,
+            "{}",
+            full_ratio(store)
+        );
     }
 }
 

@@ -67,8 +67,8 @@ impl<'a> Fullness<'a> {
         self.space.used()
     }
 
-    /// Returns `None` if the store has no limit, and the free space of its disk is unknown.
-    pub(crate) fn thousandths(&self) -> Option<u32> {
+    /// Returns `None` if the store has no limit, and the free space of its disk is unknown. `obsolete_bytes` count as free.
+    pub(crate) fn thousandths(&self, obsolete_bytes: u64) -> Option<u32> {
         let logs = self.context.manager().logs();
         let topics = logs.chunk_by(|a, b| a.partition().topic == b.partition().topic);
         let largest = Backlog::of(topics.map(queued_bytes).max().unwrap_or(0));
@@ -80,21 +80,21 @@ impl<'a> Fullness<'a> {
             let rings = logs.iter().filter(|log| log.config().deletes_when_full());
             let taken = usage
                 .taken
-                .saturating_sub(rings.map(|log| log.size_bytes()).sum());
+                .saturating_sub(obsolete_bytes + rings.map(|log| log.size_bytes()).sum::<u64>());
             let ceiling = usage.ceiling(Rank::Plain, margin(usage));
             ratio(ceiling.saturating_sub(taken), ceiling)
         });
         let free = self.context.fs().free_bytes(self.context.dir());
         let on_disk = free
             .and_then(|free| self.space.whole_disk_usage(free))
-            .map(|usage| disk_ratio(usage, margin(usage)));
+            .map(|usage| disk_ratio(usage, margin(usage), obsolete_bytes));
         limited.max(on_disk)
     }
 }
 
-fn disk_ratio(usage: Usage, margin: u64) -> u32 {
+fn disk_ratio(usage: Usage, margin: u64, obsolete_bytes: u64) -> u32 {
     let ceiling = usage.ceiling(Rank::Plain, margin);
-    let left = ceiling.saturating_sub(usage.taken);
+    let left = ceiling.saturating_sub(usage.taken.saturating_sub(obsolete_bytes));
     // The budget of a disk has the size of the volume, or the store's limit if that is lower.
     let least = usage
         .budget
