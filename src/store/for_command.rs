@@ -46,25 +46,28 @@ pub fn key_reader(logs: &[Arc<Log>], batch_bytes_max: usize, is_reverse: bool) -
 /// The status as the running owner of the store in `dir` sees it. Only that process knows what blocks its workers. Returns `None` if
 /// there is no such owner to ask, and fails if it does not answer soon.
 pub fn status_of_owner(dir: &Path) -> Result<Option<Status>> {
-    match ask(dir, &[Request::StatusWithFigures, Request::Status]) {
-        Ok(Some(Reply::StatusWithFigures(status, figures))) => Ok(Some(figures.added_to(status))),
-        Ok(Some(Reply::Status(status))) => Ok(Some(status)),
-        Err(e) if e.kind() == ErrorKind::TimedOut => Err(e),
+    match ask(dir, &[Request::StatusWithFigures, Request::Status])? {
+        Some(Reply::StatusWithFigures(status, figures)) => Ok(Some(figures.added_to(status))),
+        Some(Reply::Status(status)) => Ok(Some(status)),
         _ => Ok(None),
     }
 }
 
 /// As [`status_of_owner`], for the metrics.
-#[must_use]
-pub fn metrics_of_owner(dir: &Path) -> Option<String> {
-    match ask(dir, &[Request::Metrics]).ok()?? {
-        Reply::Text(text) => Some(text),
-        _ => None,
+pub fn metrics_of_owner(dir: &Path) -> Result<Option<String>> {
+    match ask(dir, &[Request::Metrics])? {
+        Some(Reply::Text(text)) => Ok(Some(text)),
+        _ => Ok(None),
     }
 }
 
+/// Fails only if there is an owner that does not answer.
 fn ask(dir: &Path, requests: &[Request]) -> Result<Option<Reply>> {
-    ask_owner(&host_without_threads(Arc::new(RealFs), dir)?, requests)
+    let host = host_without_threads(Arc::new(RealFs), dir);
+    match host.and_then(|host| ask_owner(&host, requests)) {
+        Err(e) if e.kind() != ErrorKind::TimedOut => Ok(None),
+        answer => answer,
+    }
 }
 
 /// The topic to which the records of a topic with this name belong: for a dead-letter queue that of its jobs, and otherwise itself.

@@ -1,7 +1,10 @@
 //! The status of a store leaves nothing out, and the commands that it prints work.
 
-use klog::store::{Message, Nack};
-use klog::{Patience, Store, TopicKind};
+use std::sync::Arc;
+
+use klog::io::{RealFs, SystemClock};
+use klog::store::{Message, Nack, SimMachine, StoreOptions, TopicOptions, When};
+use klog::{Clock, Patience, Store, TimestampMs, TopicKind};
 
 use crate::store::Site;
 use crate::support::child::{Worker, say, wait_for_the_end, work_dir};
@@ -51,6 +54,7 @@ fn an_owner_that_does_not_answer_needs_attention() {
         return wait_for_the_end();
     }
     let (site, _) = Site::new();
+    send_old_jobs(&site.open(), "q", TopicKind::Queue, &["w"]);
     let mut owner = Worker::start(
         "attention::an_owner_that_does_not_answer_needs_attention",
         &site.path("d"),
@@ -63,7 +67,16 @@ fn an_owner_that_does_not_answer_needs_attention() {
         libc::kill(process, libc::SIGSTOP);
         libc::waitpid(process, std::ptr::null_mut(), libc::WUNTRACED);
     }
+    let others = [
+        ("status d --metrics", 1, "klog_store_size_bytes"),
+        ("status d --json", 0, "attention"),
+        ("jobs d", 0, "w"),
+        ("groups d --jobs", 0, "w"),
+    ]
+    .map(|(line, code, part)| (site.spawn(line, ""), line, code, part));
     let status = site.feed("status d", "", 0, "");
+    let others = others
+        .map(|(child, line, code, part)| (child.wait_with_output().unwrap(), line, code, part));
     // SAFETY: as above.
     unsafe { libc::kill(process, libc::SIGCONT) };
     owner.end();
@@ -71,6 +84,89 @@ fn an_owner_that_does_not_answer_needs_attention() {
         status.contains("attention: the owner does not answer"),
         "{status}"
     );
+    // Only the owner knows the members.
+    assert!(!status.contains("no worker"), "{status}");
+    for (output, line, code, part) in others {
+        let [out, errors] =
+            [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+        assert!(
+            output.status.code() == Some(code)
+                && out.contains(part)
+                && format!("{out}{errors}").contains("the owner does not answer"),
+            "{line}: {output:?}"
+        );
+    }
+    site.run("status d --metrics", "klog_store_size_bytes");
+}
+
+/// Declares a topic, and sends it 5,000 records that are six hours old.
+fn send_old_jobs(store: &Store, name: &str, kind: TopicKind, groups: &[&str]) {
+    let mut options = TopicOptions::default();
+    options.groups = groups.iter().map(ToString::to_string).collect();
+    let topic = store.declare(name, Some(kind), &options, NOW).unwrap();
+    let records = (0..5000).map(|key| {
+        let mut record = Message::new(key.to_string(), "mail");
+        record.timestamp = Some(SystemClock.now().0 - 6 * 3_600_000);
+        record
+    });
+    topic.send_all(records.collect(), NOW).unwrap();
+}
+
+#[test]
+fn old_jobs_without_a_worker_need_attention() {
+    use TopicKind::{History, Queue, Ring, Table};
+
+    let (site, store) = Site::new();
+    drop(worker(&store, "recent"));
+    send_old_jobs(&store, "archive", History, &[]);
+    let mut options = klog::store::SubscribeOptions::default();
+    options.work = Some(klog::store::Retries::default());
+    let kinds = [Queue, History, Ring, Table];
+    let workers = kinds.map(|kind| {
+        send_old_jobs(&store, kind.name(), kind, &["w"]);
+        store
+            .named(kind.name())
+            .subscribe_with(Some("w"), &options, NOW)
+            .unwrap()
+    });
+    assert!(!site.run("status d", "").contains("attention"));
+    drop(workers);
+    for application in [Some(store), None] {
+        let status = site.run("status d", "");
+        for kind in kinds {
+            let finding = format!("attention: group w of topic {kind} has no worker");
+            assert!(status.contains(&finding), "{status}");
+        }
+        assert_eq!(status.matches("attention").count(), 4, "{status}");
+        drop(application);
+    }
+}
+
+#[test]
+fn an_overdue_send_is_not_blamed_on_space_alone() {
+    use TopicKind::{History, Queue, Ring, Table};
+
+    let (site, _) = Site::new();
+    // A simulated process has no thread that would make the sends before the limit is lowered.
+    let machine = SimMachine::new(Arc::new(RealFs), Arc::new(SystemClock), site.path("d"));
+    let process = machine.start(&StoreOptions::default()).unwrap();
+    let mut lowered = TopicOptions::default();
+    lowered.config = vec![("max.message.bytes".into(), "1000".into())];
+    for kind in [Queue, History, Ring, Table] {
+        let topic = process.store().topic(kind.name(), kind).unwrap();
+        let (record, when) = (Message::new("k", [0; 5000]), When::At(TimestampMs(1)));
+        topic.send_later(record, when, None, NOW).unwrap();
+        process
+            .store()
+            .declare(kind.name(), None, &lowered, NOW)
+            .unwrap();
+    }
+    process.store().close().unwrap();
+    drop(process);
+    let count = |part| site.run("status d", "").matches(part).count();
+    assert_eq!(count("late; no application has the store open"), 4);
+    let _application = site.open();
+    assert_eq!(count("may exceed the topic's max.message.bytes"), 4);
 }
 
 #[test]

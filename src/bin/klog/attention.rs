@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use klog::io::{Holder, RealFs, free_bytes};
-use klog::store::{JobFilter, Status, TopicStatus};
+use klog::io::{RealFs, free_bytes};
+use klog::store::{JobFilter, Status, TopicStatus, admin};
 use klog::unstable::{
     Evidence, describe_incomplete, describe_losses, free_inodes, is_near_own_limit, is_nearly_full,
     lost_segments, status_of_owner,
@@ -15,6 +15,9 @@ use crate::output::units;
 
 /// A scheduled send that is this late is reported.
 const OVERDUE_MS: u64 = 10_000;
+
+/// Jobs that have waited this long without a worker are reported. A deployment takes less.
+const UNATTENDED_MS: u64 = 15 * 60_000;
 
 /// A new segment or topic needs several.
 const INODES_MIN: u64 = 32;
@@ -33,10 +36,7 @@ impl Attention {
     pub(crate) fn read(dir: &Path, files: &Store, now_ms: i64) -> Result<(Status, Self)> {
         let mut findings = missing_data(dir);
         let of_owner = status_of_owner(dir).unwrap_or_else(|_| {
-            findings.push(format!(
-                "the owner does not answer, so the calls of other processes wait; it may be stopped or overloaded, and another takes over if it ends{}",
-                Holder::clause(&dir.join(".lock"))
-            ));
+            findings.push(crate::store::silent_owner(dir));
             None
         });
         let status = of_owner.map_or_else(|| files.status(&Patience::ENDLESS), Ok)?;
@@ -100,6 +100,9 @@ fn nearly_full(dir: &Path, status: &Status, ratio: f64) -> String {
 }
 
 fn of_topics(dir: &Path, store: &Store, status: &Status, now_ms: i64) -> Vec<String> {
+    let is_open = admin::is_held(dir).unwrap_or(true);
+    // The files do not show the members of a store that is open.
+    let knows_members = status.owner.is_some() || !is_open;
     let dir = shell_word(dir);
     let mut found = Vec::new();
     for topic in &status.topics {
@@ -126,6 +129,13 @@ fn of_topics(dir: &Path, store: &Store, status: &Status, now_ms: i64) -> Vec<Str
                     .iter()
                     .map(|why| format!("{subject} is blocked: {why}")),
             );
+            let is_unattended = knows_members && group.members == 0 && group.blocked.is_none();
+            if is_unattended && group.oldest_due_ms > UNATTENDED_MS {
+                found.push(format!(
+                    "{subject} has no worker, and a job has waited for {}; start one, or delete the group",
+                    units::duration(group.oldest_due_ms)
+                ));
+            }
             for (count, state) in [(group.dead, "dead"), (group.delayed, "delayed")] {
                 if count > 0 {
                     let jobs =
@@ -137,21 +147,26 @@ fn of_topics(dir: &Path, store: &Store, status: &Status, now_ms: i64) -> Vec<Str
                 }
             }
         }
-        found.extend(overdue(store, topic, now_ms));
+        found.extend(overdue(store, topic, now_ms, is_open));
     }
     found
 }
 
-fn overdue(store: &Store, topic: &TopicStatus, now_ms: i64) -> Option<String> {
+fn overdue(store: &Store, topic: &TopicStatus, now_ms: i64, is_open: bool) -> Option<String> {
     let named = store.named(&topic.name);
     // An error is already that of a topic.
     let page = named
         .list_jobs(&JobFilter::default(), None, 1, &Patience::ENDLESS)
         .ok()?;
     let late_ms = u64::try_from(now_ms - page.jobs.first()?.due_ms?).ok()?;
+    let cause = if is_open {
+        "it may exceed the topic's max.message.bytes, or lack space; the owner logs the reason"
+    } else {
+        "no application has the store open"
+    };
     (late_ms > OVERDUE_MS).then(|| {
         format!(
-            "a scheduled send to topic {} is {} late; it needs space, and an application that has the store open",
+            "a scheduled send to topic {} is {} late; {cause}",
             topic.name,
             units::duration(late_ms)
         )

@@ -1,6 +1,7 @@
 //! How a verb reaches the directory of a store: through the application that has it open, or while it keeps applications out.
 
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 use std::time::Duration;
 
 use klog::io::{FileLock, FileSystem, Holder, RealFs};
@@ -135,17 +136,31 @@ pub(crate) fn open_read_only(dir: &Path) -> Result<Store> {
     admin::open_alone(memory::files(), dir, options)
 }
 
+/// What to report if the owner of the store in `dir` does not answer.
+pub(crate) fn silent_owner(dir: &Path) -> String {
+    let holder = Holder::clause(&dir.join(".lock"));
+    format!(
+        "the owner does not answer, so the calls of other processes wait; it may be stopped or overloaded, and another takes over if it ends{holder}"
+    )
+}
+
+/// The files lack the members and the running jobs, so a verb must not use them in silence.
+fn warn_of_silent_owner<T>(dir: &Path) -> Option<T> {
+    eprintln!("klog: warning: {}", silent_owner(dir));
+    None
+}
+
 /// The status that an application would get. The files stand in for an owner that is not running or does not answer.
 pub(crate) fn status(dir: &Path) -> Result<Status> {
     status_of_owner(dir)
-        .unwrap_or_default()
+        .unwrap_or_else(|_| warn_of_silent_owner(dir))
         .map_or_else(|| open_read_only(dir)?.status(&Patience::ENDLESS), Ok)
 }
 
 /// As [`status`], for a caller that has opened the `files` already.
 pub(crate) fn status_with(dir: &Path, files: &Store) -> Result<Status> {
     status_of_owner(dir)
-        .unwrap_or_default()
+        .unwrap_or_else(|_| warn_of_silent_owner(dir))
         .map_or_else(|| files.status(&Patience::ENDLESS), Ok)
 }
 
@@ -167,8 +182,12 @@ pub(crate) fn each_job(
 }
 
 /// The store's own metrics as OpenMetrics text. Those of its logs count what the owner has done, which the files do not tell.
-pub(crate) fn metrics(dir: &Path) -> Result<String> {
-    let of_owner = metrics_of_owner(dir);
+/// The exit status is a failure if the owner does not answer, so that monitoring notices that.
+pub(crate) fn metrics(dir: &Path) -> Result<(String, ExitCode)> {
+    let (of_owner, code) = match metrics_of_owner(dir) {
+        Ok(of_owner) => (of_owner, ExitCode::SUCCESS),
+        Err(_) => (warn_of_silent_owner(dir), ExitCode::FAILURE),
+    };
     // While the owner is only slow, a counter of 0 would look like a restart.
     let has_counts = of_owner.is_some();
     let all = of_owner.map_or_else(|| open_read_only(dir)?.metrics(&Patience::ENDLESS), Ok)?;
@@ -185,7 +204,7 @@ pub(crate) fn metrics(dir: &Path) -> Result<String> {
             .find_map(|lead| line.strip_prefix(lead));
         name.unwrap_or(line).starts_with("klog_store_") || line.starts_with("# EOF")
     };
-    Ok(all.split_inclusive('\n').filter(is_own).collect())
+    Ok((all.split_inclusive('\n').filter(is_own).collect(), code))
 }
 
 /// The stored size limit. One that cannot be read does not apply.

@@ -83,9 +83,9 @@ impl Verb for StatusArgs {
 
     fn run(&self) -> Exit {
         if self.metrics {
-            let text = store::metrics(store::required(&self.dir.dirs(), "--metrics")?)?;
+            let (text, code) = store::metrics(store::required(&self.dir.dirs(), "--metrics")?)?;
             write!(terminal::stdout(), "{text}").map_err(|e| output_error(&e))?;
-            return Ok(ExitCode::SUCCESS);
+            return Ok(code);
         }
         let config = config_args::resolve_for_report(&self.dir, None)?;
         let selection = Selection::new(self.dir.dirs(), Vec::new());
