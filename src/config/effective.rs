@@ -114,6 +114,9 @@ impl Resolved {
         config.fit_limits(self.broker.dir_max_bytes);
         if let Some(declared) = settings.declared {
             config.fit_kind(declared, self.broker.store_volume_bytes);
+            if self.broker.rules.leaves_topic_limits_to_store {
+                config.refuses_above = None;
+            }
         }
         if settings.is_application {
             config.fit_application();

@@ -157,6 +157,8 @@ pub(crate) struct ManagerRules {
     pub(crate) unmarked_dirs: DirRules,
     /// Retention and compaction skip undeclared topics, without a warning, because those belong to another program.
     pub(crate) manages_only_declared_topics: bool,
+    /// The logs of a declared topic do not check `retention.bytes`. The store does, over all partitions and by the kind of each write.
+    pub(crate) leaves_topic_limits_to_store: bool,
     /// With `klog.on.corruption=fail`, recovery still truncates a tail that a crash may have torn, so that no crash needs a repair.
     pub(crate) truncates_torn_tails: bool,
     /// With `klog.on.corruption=salvage`, every load scans the active segment, to find the corruption that earlier loads have skipped.
@@ -179,6 +181,7 @@ impl ManagerRules {
     pub(crate) const STORE: Self = Self {
         unmarked_dirs: DirRules::STORE,
         manages_only_declared_topics: true,
+        leaves_topic_limits_to_store: true,
         truncates_torn_tails: true,
         salvages_active_segments: true,
         resumes_index_intervals: true,

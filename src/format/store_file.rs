@@ -92,6 +92,8 @@ impl DeletedTopics {
 pub struct StoreFile {
     /// The size limit.
     pub max_bytes: Option<u64>,
+    /// How far handlers may fill the store, because the limit was lowered. It is `u64::MAX` until an owner has counted the files.
+    pub grace_bytes: Option<u64>,
     /// Absent if an earlier release has written the file.
     pub identity: Option<Identity>,
     /// A hash of where the logs ended after a restore. It reveals whether anybody has appended since.
@@ -104,6 +106,9 @@ impl StoreFile {
     pub(crate) fn write(&self) -> Vec<u8> {
         let limit = self.max_bytes.map_or(-1, i128::from);
         let mut text = format!("# Written by klog. Do not edit.\nversion=1\nmax.bytes={limit}\n");
+        if let Some(bytes) = self.grace_bytes {
+            let _ = writeln!(text, "grace.bytes={bytes}");
+        }
         if let Some(Identity { store, generation }) = self.identity {
             let _ = writeln!(text, "id={store}\ngeneration={generation}");
         }
@@ -129,6 +134,7 @@ impl StoreFile {
         match (number("version"), number("max.bytes")) {
             (Some(1), Some(limit @ -1..)) => Ok(Self {
                 max_bytes: u64::try_from(limit).ok(),
+                grace_bytes: value("grace.bytes").and_then(|bytes| bytes.parse().ok()),
                 identity: (uuid("id").zip(uuid("generation")))
                     .map(|(store, generation)| Identity { store, generation }),
                 restored: value("restored").and_then(|hash| hash.parse().ok()),
@@ -153,6 +159,7 @@ mod tests {
     fn the_list_of_deleted_topics_is_bounded() {
         let mut file = StoreFile {
             max_bytes: Some(1 << 62),
+            grace_bytes: Some(u64::MAX),
             identity: Some(Identity::random().unwrap()),
             restored: Some(u64::MAX),
             deleted: DeletedTopics::default(),

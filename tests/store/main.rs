@@ -34,6 +34,7 @@ mod keys;
 mod last_errors;
 mod later;
 mod limits;
+mod lowered_limits;
 mod processes;
 mod progress;
 mod protocol;

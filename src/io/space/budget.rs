@@ -33,7 +33,7 @@ const DISK_MARGIN_MAX: u64 = 64 << 20;
 pub(crate) enum Rank {
     #[default]
     Plain,
-    /// It gets no more than a plain write, but is worth any compaction, because consumers cannot continue without it.
+    /// It gets no more than a plain write, except under a lowered limit. But it is worth any compaction, because consumers cannot continue without it.
     Urgent,
     /// A store's write that adds no live data, but whose space the next compaction may not return, such as a tombstone that is larger
     /// than its value. It gets only half of the ordinary relief reserve.
@@ -279,7 +279,9 @@ pub(crate) struct Usage {
     /// By how much a directory that was too large when it was opened still exceeds what plain writes may use. Other writes have
     /// their share on top of that.
     pub(crate) excess: u64,
-    /// Whether tombstones get that too. One of their writes must first be known to free a record. Otherwise tombstones that free
+    /// The part of that which a store's handlers get too, after its limit was lowered.
+    pub(crate) handler_excess: u64,
+    /// Whether tombstones get the excess too. One of their writes must first be known to free a record. Otherwise tombstones that free
     /// nothing would enlarge the directory at each start.
     pub(crate) tombstones_free_records: bool,
     /// What any tombstones have on top, once the planner has [renewed](super::Space::renew_reserve) their reserve.
@@ -297,6 +299,7 @@ impl Usage {
             capacity,
             taken,
             excess: 0,
+            handler_excess: 0,
             tombstones_free_records: false,
             tombstone_excess: 0,
             is_crowded: false,
@@ -322,7 +325,8 @@ impl Usage {
     /// How many bytes must be freed for a write.
     pub(crate) fn shortfall(&self, request: &Request) -> u64 {
         let excess = match request.rank {
-            Rank::Plain | Rank::Urgent => 0,
+            Rank::Plain => 0,
+            Rank::Urgent => self.handler_excess,
             Rank::Relief { loan } => {
                 // A loan comes out of the same headroom.
                 let renewed = self.tombstone_excess.saturating_sub(loan);

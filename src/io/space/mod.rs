@@ -185,6 +185,18 @@ impl Space {
         (self.ledger.get()).is_some_and(|ledger| ledger.renew_reserve(transient))
     }
 
+    /// Gives a store's handlers space on top of the present use, but not beyond `bytes_max`. It shrinks with the directory.
+    pub(crate) fn begin_grace(&self, bytes_max: u64) {
+        if let Some(ledger) = self.ledger.get() {
+            ledger.begin_grace(bytes_max);
+        }
+    }
+
+    /// How far handlers may fill the directory, while that is more than its limit leaves them.
+    pub(crate) fn grace_bytes(&self) -> Option<u64> {
+        self.ledger.get()?.grace_bytes()
+    }
+
     /// Lets all further writes reach the limit. A renewed reserve may have taken a part of the space that was kept for the close.
     pub(crate) fn begin_close(&self) {
         (self.ledger.get()).inspect(|ledger| ledger.begin_close());

@@ -463,12 +463,10 @@ impl Claim {
         // The bytes that the journal entry has besides the new batches.
         let mut descriptions = 0;
         for share in &mut *shares {
-            let checked = share.writer.check_atomic(
-                &share.bytes,
-                &share.headers,
-                &share.log.local.config(),
-                rank,
-            );
+            let checked =
+                share
+                    .writer
+                    .check_atomic(&share.bytes, &share.headers, &share.log.local.config());
             checked.map_err(|e| share.refusal(e))?;
             let own = share.request();
             request.bytes += own.bytes;

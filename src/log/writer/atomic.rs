@@ -10,7 +10,6 @@ use crate::config::LogConfig;
 use crate::error::Result;
 use crate::format::batch::BatchHeader;
 use crate::io::KeptOpen;
-use crate::io::Rank;
 use crate::log::lock_order::{Held, Level};
 use crate::types::{Offset, to_usize};
 
@@ -53,18 +52,11 @@ impl WriterGuard<'_> {
         bytes: &[u8],
         headers: &[BatchHeader],
         config: &LogConfig,
-        rank: Rank,
     ) -> Result<()> {
         let stamped = Stamped { bytes, headers };
         self.check_writable()?;
         check_append_size(&stamped, config)?;
         check_range(&stamped, self.state.end)?;
-        // `rank` says how much of the directory's reserved space the write may use. `Settle` marks a write that frees as much as it adds.
-        // Only klog's `Store` API makes such writes, and it has already checked them against the size limit of the whole topic. So they
-        // skip the check of this log's own limit (`retention.bytes`).
-        if matches!(rank, Rank::Settle { .. }) {
-            return Ok(());
-        }
         self.check_own_limit(bytes.len() as u64, config)
     }
 

@@ -49,6 +49,18 @@ impl Manager {
             .store_limit(&self.context, &self.registry, dir, max_bytes)
     }
 
+    /// Replaces the grace in `klog.store`, if that still has this `limit`.
+    pub(crate) fn store_grace(
+        &self,
+        dir: &Path,
+        limit: Option<u64>,
+        bytes: Option<u64>,
+    ) -> Result<()> {
+        self.dirs
+            .store_files()
+            .store_grace(&self.context, dir, limit, bytes)
+    }
+
     pub(crate) fn write_store_file(&self, dir: &Path, file: &StoreFile) -> Result<()> {
         self.dirs.store_files().replace(&self.context, dir, file)
     }

@@ -51,12 +51,35 @@ impl StoreFiles {
             stored => stored.unwrap_or_default(),
         };
         file.identity = Some(file.identity.map_or_else(Identity::random, Ok)?);
+        let is_lowered = max_bytes.unwrap_or(u64::MAX) < file.max_bytes.unwrap_or(u64::MAX);
+        // A grace depends on the limit, so a higher one that is still too low needs another.
+        let is_renewed = file.grace_bytes.is_some() && max_bytes != file.max_bytes;
+        if is_renewed || is_lowered && !registry.logs().is_empty() {
+            file.grace_bytes = Some(u64::MAX);
+        }
         file.max_bytes = max_bytes;
         let path = dir.join(FILE);
         if max_bytes.is_none() && registry.logs().is_empty() && !exists(context.fs(), &path)? {
             // Without a limit or a log, the file has nothing to protect yet. The first flush of any log syncs this directory.
             return context.essential(|| replace_file_unnamed(context.fs(), &path, &file.write()));
         }
+        write_store_file(context, dir, &file)
+    }
+
+    /// Replaces the grace, unless the file has another `limit` by now.
+    pub(super) fn store_grace(
+        &self,
+        context: &Context,
+        dir: &Path,
+        limit: Option<u64>,
+        grace_bytes: Option<u64>,
+    ) -> Result<()> {
+        let _changing = self.changing.lock();
+        let mut file = read_store_file(context.fs(), dir)?;
+        if file.max_bytes != limit || file.grace_bytes == grace_bytes {
+            return Ok(());
+        }
+        file.grace_bytes = grace_bytes;
         write_store_file(context, dir, &file)
     }
 

@@ -18,6 +18,7 @@
 //! | `read` | The shared cursors. Which records a session sees, and which have expired |
 //! | `continuation.rs` | No state. The text with which a listing continues |
 //! | `space.rs` | No state. The kinds of write in a full store, and how far each may fill it |
+//! | `grace.rs` | Whether `klog.store` has a grace, the handlers' space after the size limit was lowered |
 //! | `fullness.rs` | No state. The figure for how full the store is |
 //! | `topics` | The loaded topics, their declarations, their lists of groups and their own size limits |
 //! | `admission.rs` | No state. It gives a write its permit, or a refusal that names its bound |
@@ -50,6 +51,7 @@ mod context;
 mod continuation;
 mod fullness;
 mod gate;
+mod grace;
 mod groups;
 mod jobs;
 mod lookup;
@@ -86,6 +88,7 @@ pub(super) use commits::marks_in;
 use context::Context;
 pub(super) use context::{Host, Warnings};
 use gate::Gate;
+use grace::Grace;
 use lookup::Indexer;
 pub(super) use open::is_brokers;
 pub(super) use queue::finished_ahead;
@@ -117,6 +120,7 @@ pub(super) struct Engine {
     indexer: Arc<Indexer>,
     timer_thread: Arc<TimerThread>,
     requests: Requests,
+    grace: Grace,
     background: Mutex<Option<Background>>,
     opened: Stopwatch,
 }
@@ -245,6 +249,9 @@ impl Engine {
         if !self.is_retired() {
             self.sessions.remove_stale_locks_if_changed();
             self.recovery.retry_logs();
+            self.grace.forget_if_over(&self.context);
+            // The clock takes a longer time without a reading for a suspension of the process.
+            self.context.handler_clock().at(self.context.monotonic().0);
         }
     }
 }

@@ -8,6 +8,7 @@ use super::admin::{Administration, store_limit};
 use super::commits::Commits;
 use super::context::{Context, Host, Warnings};
 use super::gate::Gate;
+use super::grace::Grace;
 use super::groups::Groups;
 use super::jobs::JobRequests;
 use super::lookup::{Contention, Indexer, KeyWaits, Lookups};
@@ -167,6 +168,7 @@ impl Engine {
             catalog,
             recovery,
             requests,
+            grace: Grace::default(),
             background: Mutex::default(),
             opened: Stopwatch::start(),
         })
@@ -213,6 +215,7 @@ impl Engine {
             let marked = manager.store_limit(dir, file.max_bytes);
             marked.or_else(|e| if e.lacks_space() { Ok(()) } else { Err(e) })?;
         }
+        self.grace.start(context);
         self.sessions.remove_stale_locks();
         if let Err(error) = self.catalog.complete_deletions() {
             context.warn(error.context("cannot complete the deletion of a topic"));

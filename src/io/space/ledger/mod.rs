@@ -102,6 +102,8 @@ struct State {
     excess: u64,
     tombstones_free_records: bool,
     tombstone_excess: u64,
+    /// How far a store's handlers may fill it, while that is beyond the ceiling of plain writes. It only falls.
+    grace_bytes: Option<u64>,
     /// Whether the directory has lacked the headroom for a rewrite since it was opened.
     is_crowded: bool,
     /// Whether the manager is closing. No commit follows, so the files of the close may use the headroom for commits.
@@ -189,9 +191,11 @@ impl Ledger {
     }
 
     fn limit_usage_of(&self, state: &State) -> Option<Usage> {
+        let handler_excess = self.handler_excess(state);
         self.limit.map(|budget| Usage {
             demand: state.demand,
-            excess: state.excess,
+            excess: state.excess.max(handler_excess),
+            handler_excess,
             tombstones_free_records: state.tombstones_free_records,
             tombstone_excess: state.tombstone_excess,
             is_crowded: self.is_crowded(state),
@@ -486,6 +490,34 @@ impl Ledger {
         has_gained
     }
 
+    pub(super) fn begin_grace(&self, bytes_max: u64) {
+        let mut state = self.state.lock();
+        state.grace_bytes = Some(bytes_max);
+        self.lower_grace(&mut state);
+    }
+
+    pub(super) fn grace_bytes(&self) -> Option<u64> {
+        self.state.lock().grace_bytes
+    }
+
+    /// Half of the handlers' share is more than the margin of any handler's write.
+    fn lower_grace(&self, state: &mut State) {
+        if let Some(line) = &mut state.grace_bytes {
+            let share = self.limit.map_or(0, Budget::margin_max);
+            *line = (*line).min(state.used + state.allowances + share / 2);
+            if self.handler_excess(state) == 0 {
+                state.grace_bytes = None;
+            }
+        }
+    }
+
+    fn handler_excess(&self, state: &State) -> u64 {
+        let Some((line, budget)) = state.grace_bytes.zip(self.limit) else {
+            return 0;
+        };
+        (line + budget.kept(state.demand, Rank::Plain)).saturating_sub(budget.limit)
+    }
+
     pub(super) fn begin_close(&self) {
         self.state.lock().is_closing = true;
     }
@@ -558,6 +590,7 @@ impl Ledger {
         self.taken.fetch_sub(bytes, SeqCst);
         state.excess = state.excess.min(self.excess_of(state));
         state.tombstone_excess = state.tombstone_excess.min(self.excess_of(state));
+        self.lower_grace(state);
         state.is_crowded = state.is_crowded && self.lacks_headroom(state);
         self.publish(state);
     }
@@ -571,7 +604,8 @@ impl Ledger {
         } else {
             budget.limit - budget.commit_headroom()
         };
-        let excess = state.excess.saturating_sub(state.allowances);
+        let excess = state.excess.max(self.handler_excess(state));
+        let excess = excess.saturating_sub(state.allowances);
         if state.used.saturating_add(bytes) <= ceiling + excess + state.overdraft {
             return Ok(());
         }

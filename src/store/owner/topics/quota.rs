@@ -2,6 +2,9 @@
 //!
 //! A write *claims* its bytes before it starts. If they do not fit, the manager frees space as it does under the store's limit. The
 //! *kind* of the write decides how far it may fill the topic, and one that *settles* frees at least what it adds there.
+//!
+//! A topic may exceed a limit that was lowered. The writes that let it shrink again then keep to its *grace*, a line just above its
+//! size. Those are the writes that settle, and the output of a queue's own jobs.
 
 use std::sync::Arc;
 
@@ -14,7 +17,6 @@ use crate::log::lock_order::{Held, Level};
 use crate::manager::{Manager, SEGMENT_OVERHEAD, TopicNeed};
 use crate::store::owner::space::{Backlog, WriteKind};
 
-#[derive(Default)]
 pub(super) struct Quota(Mutex<State>);
 
 #[derive(Default)]
@@ -23,14 +25,36 @@ struct State {
     estimate: Option<u64>,
     /// The bytes of the claims that exist.
     running: u64,
+    /// The limit at the last write.
+    limit: Option<u64>,
+    /// It only falls, until the limit is lowered again.
+    grace: u64,
+}
+
+fn bytes_of(logs: &[Arc<Log>]) -> u64 {
+    logs.iter().map(|log| log.size_bytes()).sum()
+}
+
+/// Half of the handlers' share above the topic's size.
+fn grace_for(logs: &[Arc<Log>], limit: u64) -> u64 {
+    bytes_of(logs) + limit / 32
 }
 
 impl State {
+    /// Must precede each write.
+    fn follow_limit(&mut self, logs: &[Arc<Log>], config: &LogConfig) {
+        let before = std::mem::replace(&mut self.limit, config.retention_bytes);
+        if let Some(limit) = self.limit
+            && limit < before.unwrap_or(u64::MAX)
+        {
+            self.grace = grace_for(logs, limit);
+        }
+    }
+
     fn fits(&mut self, logs: &[Arc<Log>], bytes: u64, ceiling: u64) -> bool {
         let fits = |used: Option<u64>| used.is_some_and(|used| used + bytes <= ceiling);
         if !fits(self.estimate) {
-            self.estimate =
-                Some(logs.iter().map(|log| log.size_bytes()).sum::<u64>() + self.running);
+            self.estimate = Some(bytes_of(logs) + self.running);
         }
         fits(self.estimate)
     }
@@ -74,6 +98,12 @@ fn ceiling_for(config: &LogConfig, write: TopicWrite) -> Option<u64> {
     Some(limit - write.kind.margin(write.backlog, share))
 }
 
+/// The size up to which a topic takes settling writes. What they free becomes garbage only once they are stored. A partition can also
+/// hold as much garbage as a new segment takes, before its compaction gains anything.
+fn tolerated(logs: &[Arc<Log>], limit: u64) -> u64 {
+    limit + logs.len() as u64 * SEGMENT_OVERHEAD
+}
+
 /// Fails if a write can never fit in the topic `name`.
 pub(super) fn check_fits(name: &str, config: &LogConfig, write: TopicWrite) -> Result<()> {
     if ceiling_for(config, write).is_none_or(|ceiling| write.bytes <= ceiling) {
@@ -88,12 +118,22 @@ pub(super) fn check_fits(name: &str, config: &LogConfig, write: TopicWrite) -> R
 }
 
 impl Quota {
+    /// A topic that is far beyond its limit has had that lowered under an earlier owner, and so gets a grace at its first write.
+    pub(super) fn new(logs: &[Arc<Log>]) -> Self {
+        let is_kept = |limit: &u64| bytes_of(logs) <= tolerated(logs, limit + limit / 16);
+        Self(Mutex::new(State {
+            limit: logs[0].config().retention_bytes.filter(is_kept),
+            ..State::default()
+        }))
+    }
+
     /// Sets space aside in the topic that has these `logs`, if nothing must be freed for that.
     pub(super) fn try_claim(&self, logs: &[Arc<Log>], write: TopicWrite) -> Option<Claim<'_>> {
         let _order = Held::enter(Level::TopicState);
         let mut state = self.0.lock();
-        let ceiling = ceiling_for(&logs[0].config(), write);
-        ceiling
+        let config = logs[0].config();
+        state.follow_limit(logs, &config);
+        ceiling_for(&config, write)
             .is_none_or(|ceiling| state.fits(logs, write.bytes, ceiling))
             .then(|| self.take(&mut state, write.bytes))
     }
@@ -109,9 +149,17 @@ impl Quota {
         let mut state = self.0.lock();
         let (name, config) = (&logs[0].partition().topic, logs[0].config());
         check_fits(name, &config, write)?;
-        if let Some((ceiling, limit)) = ceiling_for(&config, write).zip(config.retention_bytes)
-            && !state.fits(logs, write.bytes, ceiling)
-        {
+        state.follow_limit(logs, &config);
+        let Some((ceiling, limit)) = ceiling_for(&config, write).zip(config.retention_bytes) else {
+            return Ok(self.take(&mut state, write.bytes));
+        };
+        state.grace = state.grace.min(grace_for(logs, limit));
+        let excess = if write.backlog.is_own || write.kind == WriteKind::Settles {
+            state.grace.saturating_sub(limit)
+        } else {
+            0
+        };
+        if !state.fits(logs, write.bytes, ceiling + excess) {
             let request = Request {
                 bytes: state.running + write.bytes,
                 rank: write.kind.rank(false),
@@ -123,17 +171,14 @@ impl Quota {
                 Error::new(ErrorKind::LogFull, text).at_bound(SpaceBound::Topic(Arc::clone(name)));
             let need = TopicNeed {
                 logs,
-                limit,
-                ceiling,
+                limit: limit + excess,
+                ceiling: ceiling + excess,
                 request,
             };
             if let Err(refusal) = manager.free_topic_space(full, need) {
-                // What a settling write frees becomes garbage only once it is stored. A partition can also hold as much
-                // garbage as a new segment takes, before its compaction gains anything.
-                let tolerated = limit + logs.len() as u64 * SEGMENT_OVERHEAD;
                 if write.kind != WriteKind::Settles
                     || !refusal.lacks_space()
-                    || !state.fits(logs, 0, tolerated)
+                    || !state.fits(logs, 0, tolerated(logs, limit + excess))
                 {
                     return Err(refusal);
                 }
@@ -147,7 +192,7 @@ impl Quota {
     pub(super) fn recount(&self, logs: &[Arc<Log>]) {
         let (state, name) = (self.0.lock(), &logs[0].partition().topic);
         assert_eq!(state.running, 0, "a claim on {name} was not released");
-        let bytes: u64 = logs.iter().map(|log| log.size_bytes()).sum();
+        let bytes = bytes_of(logs);
         let estimate = state
             .estimate
             .filter(|_| logs[0].config().kind() == Some(TopicKind::Queue));

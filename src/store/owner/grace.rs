@@ -1,0 +1,42 @@
+//! The *grace* after the size limit was lowered: a line above the store's present size, up to which handlers may still write.
+//!
+//! Senders have filled the store under the old limit, so the handlers' share of the new one is already taken. The line starts half a
+//! share above the files, falls with them, and ends once the ordinary lines are higher. `klog.store` has it meanwhile. Without that, a
+//! restart would either stall the handlers or let the store grow each time.
+
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
+use super::context::Context;
+use crate::manager::read_store_file;
+
+#[derive(Default)]
+pub(super) struct Grace {
+    is_stored: AtomicBool,
+}
+
+impl Grace {
+    /// Must precede the first request.
+    pub(super) fn start(&self, context: &Context) {
+        let file = read_store_file(context.fs(), context.dir());
+        if let Some(stored) = file.ok().and_then(|file| file.grace_bytes) {
+            self.is_stored.store(true, SeqCst);
+            context.manager().space().begin_grace(stored);
+            self.store(context);
+        }
+    }
+
+    pub(super) fn forget_if_over(&self, context: &Context) {
+        if self.is_stored.load(SeqCst) && context.manager().space().grace_bytes().is_none() {
+            self.store(context);
+        }
+    }
+
+    /// After a failure the file keeps a higher line, which only lets the next owner grant half a share again.
+    fn store(&self, context: &Context) {
+        let (manager, limit) = (context.manager(), context.limit());
+        let line = manager.space().grace_bytes();
+        if manager.store_grace(context.dir(), limit, line).is_ok() {
+            self.is_stored.store(line.is_some(), SeqCst);
+        }
+    }
+}
