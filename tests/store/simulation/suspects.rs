@@ -175,6 +175,48 @@ fn many_suspects_take_at_most_half_of_the_time_of_another_group() {
 }
 
 #[test]
+fn new_jobs_start_between_suspects_which_still_run_alone() {
+    for (count, job_ms) in [(16, 4000), (160, 3000), (16, 9000)] {
+        let sim = Sim::new();
+        let owner = sim.start();
+        let [queue, ..] = TOPICS.map(|name| owner.store().topic(name, Queue).unwrap());
+        let suspects = vec![Message::unkeyed("suspect"); count];
+        queue.send_all(suspects, NOW).unwrap();
+        for _ in 0..2 {
+            let victim = Application::start(&sim, 5);
+            assert_eq!(drain(&victim.workers[0]).len(), count);
+            victim.process.kill();
+        }
+        let application = Application::start(&sim, 5);
+        let (mut running, mut finished) = (Vec::<(Delivery, i64)>::new(), 0);
+        let mut sent_ms = None;
+        while finished < count {
+            let now_ms = sim.now().0;
+            for (job, _) in running.extract_if(.., |(_, end_ms)| *end_ms <= now_ms) {
+                application.process.store().ack(job.token, NOW).unwrap();
+                finished += usize::from(text(&job) == "suspect");
+            }
+            for job in drain(&application.workers[0]) {
+                if text(&job) == "new" {
+                    sent_ms = None;
+                    running.push((job, now_ms + 1000));
+                } else {
+                    assert_eq!(running.len(), 0, "{count} of {job_ms} ms");
+                    running.push((job, now_ms + job_ms));
+                }
+            }
+            if sent_ms.is_none() && now_ms % 7000 == 0 {
+                queue.send_all(vec![Message::unkeyed("new")], NOW).unwrap();
+                sent_ms = Some(now_ms);
+            }
+            let waited_ms = now_ms - sent_ms.unwrap_or(now_ms);
+            assert!(waited_ms <= 10_000 + ROUND_MS, "{count} of {job_ms} ms");
+            sim.clock.advance(ROUND_MS);
+        }
+    }
+}
+
+#[test]
 fn idle_time_after_a_suspect_delays_no_later_one() {
     for is_held_back_once in [false, true] {
         let sim = Sim::new();

@@ -150,26 +150,33 @@ impl Dispatcher {
         change.waits_mut().set_held_back_by(None);
         // Jobs are stored in pages of `PAGE_JOBS`. The first read fills one page, which is usually enough.
         let mut records = PAGE_JOBS;
-        if change.jobs().selection().lacks_new_job() {
+        let suspects_yield = self.holds.is_turn_of_others(change, process);
+        let selection = change.jobs().selection();
+        if selection.lacks_new_job() || suspects_yield && selection.next_ordinary().is_none() {
             // A source that cannot be read must not stop the ready jobs. Its error is returned once there are none.
             let _ = self.read_ahead(group, change, worker, records);
         }
         loop {
-            let Some(Candidate { id, is_suspect }) = change.jobs_mut().choose(process) else {
+            let chosen = change.jobs_mut().choose(process, suspects_yield);
+            let Some(Candidate { id, is_suspect }) = chosen else {
                 // More jobs would not help a process that waits for a job which must run alone.
                 if let Some(suspect) = change.jobs().selection().suspect_holding_up(process) {
                     if self.holds.end_if_overdue(group, change, worker, suspect) {
-                        continue;
+                        return self.next_job(group, change, worker);
                     }
                     change.waits_mut().note_idle_worker();
                     return Ok(None);
                 }
+                self.holds.end(process);
                 if !self.read_ahead(group, change, worker, records)? {
                     return Ok(None);
                 }
                 records = READ_RECORDS_MAX.min(2 * records);
                 continue;
             };
+            if !is_suspect {
+                self.holds.end(process);
+            }
             // A session sees unsynced records only if it defers its own syncs. Such a session may have read this record ahead, while the
             // present one must wait for the sync.
             if id.offset >= visible_end(change.log(id.source), session) {

@@ -159,11 +159,17 @@ impl Selection {
     }
 
     /// The job that starts next in a process. Returns `None` if no job is ready for it, or if it runs or waits to run a suspect.
-    pub(super) fn choose(&mut self, process: ProcessId) -> Option<Candidate> {
+    /// If `suspects_yield`, they come after the other jobs.
+    pub(super) fn choose(&mut self, process: ProcessId, suspects_yield: bool) -> Option<Candidate> {
         let first = self.next_ready()?;
         let own = self.one_running_in(process);
         if own.is_some_and(|job| job.is_suspect) {
             return None;
+        }
+        if suspects_yield && let Some(job) = self.next_ordinary() {
+            self.isolated_process
+                .take_if(|isolated| *isolated == process);
+            return Some(job);
         }
         // Suspects are left to another process that runs one, or that is finishing its other jobs to do so. In the second case this process
         // takes them over if it is idle, because it can start at once.
@@ -186,7 +192,8 @@ impl Selection {
         suspect.or_else(|| self.next_ordinary())
     }
 
-    fn next_ordinary(&self) -> Option<Candidate> {
+    /// As [`Self::next_ready`], without the suspects.
+    pub(crate) fn next_ordinary(&self) -> Option<Candidate> {
         let set = if self.is_turn_of_new && !self.new.is_empty() && self.preferred.is_empty() {
             &self.new
         } else {

@@ -283,8 +283,26 @@ impl Jobs {
     }
 
     /// The job that starts next in a process.
-    pub(crate) fn choose(&mut self, process: ProcessId) -> Option<Candidate> {
-        self.selection.choose(process)
+    pub(crate) fn choose(&mut self, process: ProcessId, suspects_yield: bool) -> Option<Candidate> {
+        self.selection.choose(process, suspects_yield)
+    }
+
+    /// Marks a delayed job as waiting for space, and lets its delay last for at least `time` from now.
+    pub(crate) fn defer(&mut self, id: JobId, time: Duration) {
+        let length_ms = countdown(self.now, time).length_ms;
+        let end_ms = self.now.monotonic_ms.saturating_add(length_ms);
+        let earlier = self.deferred.insert(id, end_ms);
+        if let Some(slot) = self.slot_of(id).filter(|_| earlier.is_some()) {
+            self.add_to_indexes(slot);
+        }
+    }
+
+    pub(crate) fn is_deferred(&self, id: JobId) -> bool {
+        self.deferred.contains_key(&id)
+    }
+
+    pub(crate) fn deferred_count(&self) -> usize {
+        self.deferred.len()
     }
 
     /// Lets these ready jobs start before the others.
