@@ -44,6 +44,8 @@ pub struct TopicStatus {
     pub error: Option<String>,
     /// Sorted by name.
     pub groups: Vec<GroupStatus>,
+    /// What compaction would free. Only a read-only handle estimates it, and only near the topic's own limit.
+    pub(super) obsolete_bytes: u64,
 }
 
 /// A group of a topic at one moment.
@@ -191,7 +193,8 @@ pub fn is_near_own_limit(topic: &TopicStatus) -> bool {
     let limit = topic
         .max_bytes
         .filter(|_| topic.kind != Some(TopicKind::Ring));
-    limit.is_some_and(|limit| topic.bytes > limit / 1000 * u64::from(NEARLY_FULL_THOUSANDTHS))
+    let live_bytes = topic.bytes.saturating_sub(topic.obsolete_bytes);
+    limit.is_some_and(|limit| live_bytes > limit / 1000 * u64::from(NEARLY_FULL_THOUSANDTHS))
 }
 
 impl Status {

@@ -143,6 +143,37 @@ fn old_jobs_without_a_worker_need_attention() {
 }
 
 #[test]
+fn old_jobs_of_a_queue_that_has_never_had_a_worker_need_attention() {
+    let (site, store) = Site::new();
+    let recent = store.topic("recent", TopicKind::Queue).unwrap();
+    recent.send("k", "job").unwrap();
+    send_old_jobs(&store, "old", TopicKind::Queue, &[]);
+    let status = site.run("status d", "attention: queue old has no group");
+    assert_eq!(status.matches("attention").count(), 1, "{status}");
+}
+
+#[test]
+fn replaced_values_do_not_bring_a_table_near_its_own_limit() {
+    let (site, store) = Site::new();
+    let mut options = TopicOptions::default();
+    options.max_bytes = klog::store::Setting::Limit(10 << 20);
+    options.config = vec![("min.cleanable.dirty.ratio".into(), "0.99".into())];
+    let table = store
+        .declare("profiles", Some(TopicKind::Table), &options, NOW)
+        .unwrap();
+    let write = |keys: std::ops::Range<u32>| {
+        for key in keys {
+            table.send(key.to_string(), [0; 50_000]).unwrap();
+        }
+    };
+    write(0..90);
+    write(0..80);
+    assert!(!site.run("status d", "").contains("attention"));
+    write(90..180);
+    site.run("status d", "attention: topic profiles uses");
+}
+
+#[test]
 fn an_overdue_send_is_not_blamed_on_space_alone() {
     use TopicKind::{History, Queue, Ring, Table};
 

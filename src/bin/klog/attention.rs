@@ -1,14 +1,15 @@
 //! What an operator should look at in a store, for `status` and `report`.
 
+use std::cell::LazyCell;
 use std::path::Path;
 
 use klog::io::{RealFs, free_bytes};
-use klog::store::{JobFilter, Status, TopicStatus, admin};
+use klog::store::{JobFilter, Status, SubscribeOptions, TopicStatus, admin};
 use klog::unstable::{
-    Evidence, describe_incomplete, describe_losses, free_inodes, is_near_own_limit, is_nearly_full,
-    lost_segments, status_of_owner,
+    Evidence, describe_incomplete, describe_losses, free_inodes, is_dead_letter_queue,
+    is_near_own_limit, is_nearly_full, lost_segments, status_of_owner,
 };
-use klog::{Patience, Result, Store};
+use klog::{Patience, Result, Store, TopicKind};
 
 use crate::output::terminal::{shell_word, topic_with};
 use crate::output::units;
@@ -103,6 +104,16 @@ fn of_topics(dir: &Path, store: &Store, status: &Status, now_ms: i64) -> Vec<Str
     let is_open = admin::is_held(dir).unwrap_or(true);
     // The files do not show the members of a store that is open.
     let knows_members = status.owner.is_some() || !is_open;
+    // Only the status of the files leaves out a topic's replaced values.
+    let of_files = LazyCell::new(|| {
+        store
+            .status(&Patience::ENDLESS)
+            .unwrap_or_else(|_| status.clone())
+    });
+    let is_live_data_near_limit = |name: &str| {
+        let mut topics = of_files.topics.iter();
+        topics.any(|topic| topic.name == name && is_near_own_limit(topic))
+    };
     let dir = shell_word(dir);
     let mut found = Vec::new();
     for topic in &status.topics {
@@ -113,7 +124,10 @@ fn of_topics(dir: &Path, store: &Store, status: &Status, now_ms: i64) -> Vec<Str
                 .iter()
                 .map(|error| format!("topic {name} fails: {error}")),
         );
-        if let Some(limit) = topic.max_bytes.filter(|_| is_near_own_limit(topic)) {
+        if let Some(limit) = topic
+            .max_bytes
+            .filter(|_| is_near_own_limit(topic) && is_live_data_near_limit(name))
+        {
             found.push(format!(
                 "topic {name} uses {} of its own limit of {}, at which it refuses sends; `klog config {dir} {}` raises that",
                 units::bytes(topic.bytes),
@@ -121,6 +135,7 @@ fn of_topics(dir: &Path, store: &Store, status: &Status, now_ms: i64) -> Vec<Str
                 topic_with(name, "--max-bytes SIZE")
             ));
         }
+        found.extend(without_group(store, topic, now_ms));
         for group in &topic.groups {
             let subject = format!("group {} of topic {name}", group.name);
             found.extend(
@@ -150,6 +165,30 @@ fn of_topics(dir: &Path, store: &Store, status: &Status, now_ms: i64) -> Vec<Str
         found.extend(overdue(store, topic, now_ms, is_open));
     }
     found
+}
+
+/// Reports the old jobs of a queue whose workers have never started.
+fn without_group(store: &Store, topic: &TopicStatus, now_ms: i64) -> Option<String> {
+    let name = &topic.name;
+    if topic.kind != Some(TopicKind::Queue)
+        || !topic.groups.is_empty()
+        || is_dead_letter_queue(name)
+    {
+        return None;
+    }
+    // An error is already that of a topic.
+    let reader = store
+        .named(name)
+        .subscribe_with(None, &SubscribeOptions::default(), &Patience::ENDLESS)
+        .ok()?;
+    let first = reader.receive(&Patience::NONE).ok()?;
+    let waited_ms = u64::try_from(now_ms - first.timestamp?).ok()?;
+    (waited_ms > UNATTENDED_MS).then(|| {
+        format!(
+            "queue {name} has no group, and a job has waited for {}; start a worker",
+            units::duration(waited_ms)
+        )
+    })
 }
 
 fn overdue(store: &Store, topic: &TopicStatus, now_ms: i64, is_open: bool) -> Option<String> {

@@ -37,6 +37,7 @@
 //! | `subscriptions` | Join, fetch, take, answer and leave. Whether the jobs that ran alone under an earlier owner were found |
 //! | `jobs` | No state. It lists, retries and discards jobs |
 //! | `admin` | No state. It deletes topics, and resets, pauses and renames groups |
+//! | `obsolete.rs` | No state. It estimates what compaction would free |
 //! | `report.rs` | No state. The status and the metrics |
 //! | `repeats.rs` | No state. Whether a call without a reply has taken effect |
 //! | `transfer` | No state. Snapshots for `push`, and restores for `pull` |
@@ -55,6 +56,7 @@ mod grace;
 mod groups;
 mod jobs;
 mod lookup;
+mod obsolete;
 mod open;
 mod queue;
 mod read;

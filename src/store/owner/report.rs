@@ -4,32 +4,27 @@
 //! Workers read from *sources*: the topic's partitions, and the group's dead-letter queue, whose records are *letters*.
 
 use std::fmt::Write;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::config::TopicKind;
 use crate::error::Result;
 use crate::format::group_notes::{MemberId, Phase};
 use crate::format::timer;
-use crate::keys::Found;
-use crate::log::{CursorOptions, Log, with_limits};
+use crate::log::Log;
 use crate::manager::{GroupOffset, read_stored_limit};
 use crate::sorted::{OrderBy, SortedSet};
 use crate::store::owner::context::Context;
 use crate::store::owner::fullness::Fullness;
 use crate::store::owner::groups::{Group, GroupHandle, Groups, Mode};
 use crate::store::owner::jobs::job_state;
+use crate::store::owner::obsolete::obsolete_bytes;
 use crate::store::owner::queue::{PAUSED, WorkQueue};
-use crate::store::owner::read::{Cursors, OnCorruption, count_records, distance, live_start};
-use crate::store::owner::space::Freed;
+use crate::store::owner::read::{Cursors, OnCorruption, count_records, live_start};
 use crate::store::owner::timers::Timers;
-use crate::store::owner::topics::{Catalog, Topic, is_own_dead_letters};
+use crate::store::owner::topics::{Catalog, is_own_dead_letters};
+use crate::store::status::is_near_own_limit;
 use crate::store::{GroupStatus, JobState, Status, TopicStatus};
 use crate::types::Offset;
-
-/// About so many records of a store are read to estimate its replaced values. The standard error is under 5% of its size.
-const SAMPLES: u64 = 128;
 
 pub(crate) struct Reports {
     context: Arc<Context>,
@@ -118,26 +113,12 @@ impl Reports {
             // Finding the obsolete records costs reads, which a store that is at most half full does not need.
             full_thousandths: fullness.and_then(|fullness| match fullness.thousandths(0)? {
                 low @ ..=500 => Some(low),
-                _ => fullness.thousandths(self.obsolete_bytes()),
+                _ => fullness.thousandths(obsolete_bytes(
+                    self.context.manager(),
+                    &self.catalog.loaded(),
+                )),
             }),
         })
-    }
-
-    /// What a send can free without a wait: the replaced values of tables, and the finished jobs of queues.
-    fn obsolete_bytes(&self) -> u64 {
-        let (manager, topics) = (self.context.manager(), self.catalog.loaded());
-        let sample_bytes = topics.iter().map(|topic| topic.bytes()).sum::<u64>() / SAMPLES + 1;
-        let mut obsolete = 0;
-        for topic in &topics {
-            for log in topic.logs() {
-                obsolete += if topic.kind() == Some(TopicKind::Table) && !topic.is_for_timers() {
-                    replaced_bytes(topic, log, sample_bytes)
-                } else {
-                    (log.size_bytes()).saturating_sub(manager.unfinished_bytes(log))
-                };
-            }
-        }
-        obsolete
     }
 
     /// A read-only store has only the stored limit.
@@ -171,6 +152,9 @@ impl Reports {
                 config.retention_bytes,
                 config.retention_ms.map(i64::unsigned_abs),
             );
+        }
+        if self.context.is_read_only() && is_near_own_limit(status) {
+            status.obsolete_bytes = obsolete_bytes(self.context.manager(), &[Arc::clone(&topic)]);
         }
         topic.first_log().dir_health().check()?;
         let offsets = offsets.as_ref().map_err(Clone::clone)?;
@@ -299,32 +283,4 @@ impl Reports {
     fn count(&self, log: &Log, offsets: Range<Offset>) -> u64 {
         count_records(self.context.manager(), log, offsets)
     }
-}
-
-/// Estimates the replaced values in a log of a table, from one random record for each `sample_bytes`. An unreadable one counts as live.
-fn replaced_bytes(topic: &Topic, log: &Arc<Log>, sample_bytes: u64) -> u64 {
-    let mut replaced = 0;
-    for (segment, end) in with_limits(log.segments().as_slice(), log.end_offset()) {
-        let (base, size) = (segment.base_offset(), segment.size_bytes());
-        let (offsets, samples) = (distance(base, end), size.div_ceil(sample_bytes));
-        let (mut by_count, mut by_size) = (0, 0);
-        for number in (0..samples).filter(|_| offsets > 0) {
-            // A hash keeps the estimate steady while the table is unchanged.
-            let seed = (log.partition(), base.0, number);
-            let random = BuildHasherDefault::<DefaultHasher>::new().hash_one(seed) % offsets;
-            let offset = base + ((number * offsets + random) / samples).cast_signed();
-            if let Ok(records) = log.cursor(offset, CursorOptions::default()).next_records(1)
-                && let Some(record) = records.get(0).filter(|record| record.offset < end)
-                && let Ok(Some(latest)) = topic.key_index().latest(record.key.unwrap_or_default())
-                && latest.offset > record.offset
-                && let Some(Freed(bytes)) = Freed::copy_of(0, &record, records.batch_of(0))
-            {
-                by_count += size / samples;
-                by_size += bytes * offsets / samples;
-            }
-        }
-        // Many small replaced values must not stand for large live ones, nor a large one for many small ones.
-        replaced += by_count.min(by_size);
-    }
-    replaced
 }

@@ -115,6 +115,7 @@ fn status() -> Status {
         max_age_ms: Some(45),
         error: Some("offline".into()),
         groups: vec![group],
+        obsolete_bytes: 0,
     };
     Status {
         full_thousandths: None,

@@ -407,7 +407,7 @@ structs! {
     KeyWait { topic, key, after, view, number }
     Retries { attempts, delays, time_limit }
     Status { bytes, max_bytes, owner, topics; ..Status::default() }
-    TopicStatus { name, kind, partitions, bytes, records, max_bytes, max_age_ms, error, groups }
+    TopicStatus { name, kind, partitions, bytes, records, max_bytes, max_age_ms, error, groups; ..TopicStatus::default() }
     GroupStatus { name, members, lag, waiting, running, delayed, dead, oldest_age_ms, blocked; ..GroupStatus::default() }
     Figures { full_thousandths, groups }
     GroupFigures { oldest_due_ms, finished_jobs, failed_attempts, dead_letters }
